@@ -478,3 +478,18 @@ def test_the_status_tells_the_count_and_when_the_member_is_replaced() -> None:
         "; a new member takes its place unless it is back by 2026-11-21T12:04:00Z"
     )
     assert answer(PLAN, "a-1").status
+
+
+# --- learners ---------------------------------------------------------------------------------------------------------
+
+
+def test_a_learner_that_stays_without_a_leader_is_replaced_and_one_that_may_be_getting_a_snapshot_is_not() -> None:
+    seen = observation()
+    known = seen.answers["a-0"].members
+    assert known is not None
+    listed = replace(known, members=tuple(replace(each, is_learner=each.name == "a-1") for each in known.members))
+    seen = counted(ill(replace(seen, answers={name: answer(PLAN, name, listed=listed) for name in seen.answers})))
+    assert replace_unwell_member(judged(seen)) is None
+    step = the_step(with_answer(seen, "a-1", leaderless(answer(PLAN, "a-1", listed=listed, is_learner=True))))
+    assert isinstance(step, RemoveMember)
+    assert step.member == "a-1"
