@@ -282,8 +282,8 @@ spec:
                         - claimName
                       properties:
                         claimName:
-                          description: Name of the PersistentVolumeClaim. Whoever is to read a backup from elsewhere
-                            must be able to mount it there.
+                          description: 'Name of the PersistentVolumeClaim. Any access mode will do: one pod at a
+                            time mounts it for a restore.'
                           type: string
                           minLength: 1
                           maxLength: 253

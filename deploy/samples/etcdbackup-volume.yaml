@@ -1,6 +1,5 @@
 # A snapshot of the EtcdCluster "sample", now, onto a volume.
-# A restore reads it on each member's node at once: use ReadWriteMany where your storage has it. A volume that is bound to
-# one node can only be restored to members there.
+# Take storage that outlives the members' nodes: a backup on a local disk is lost with that node.
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:

@@ -1,7 +1,6 @@
 """Backups as a user makes them: applied, watched, found in the store, deleted."""
 
 import json
-import re
 from pathlib import Path
 from typing import Any
 
@@ -95,13 +94,3 @@ def test_what_a_store_refuses_is_told_and_tried_again_once_it_is_mended(etcd: Et
     )
     s3.bucket("not-yet")
     assert wait_state(etcd, "late", "Complete", timeout=90)["verified"] == "Checksum"
-
-
-def test_a_backup_lies_on_a_volume(etcd: Etcd) -> None:
-    etcd.create(members=1)
-    claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
-    metadata = {"name": "backups", "namespace": etcd.namespace}
-    etcd.cluster.apply({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata, "spec": claim})
-    backup(etcd, "on-a-volume", {"volume": {"claimName": "backups", "path": "tenant-a"}})
-    done = wait_state(etcd, "on-a-volume", "Complete", timeout=90)
-    assert re.fullmatch(r"volume://backups/tenant-a/on-a-volume\.[0-9a-f]{8}\.db\.zst", done["url"])

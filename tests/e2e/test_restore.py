@@ -1,6 +1,7 @@
 """An etcd goes back to a backup in place, and back again, and another one begins with it."""
 
 import json
+import re
 from typing import Any
 
 import pytest
@@ -122,3 +123,29 @@ def test_a_restore_is_rolled_back_and_another_etcd_begins_with_the_backup(
         kill_operator(etcd.cluster)
         wait_told(other, "copy", "Done")
         assert other.read("greeting") == "old"
+
+
+def test_a_backup_on_a_volume_of_one_node_comes_back_to_members_on_all(etcd: Etcd) -> None:
+    etcd.create(members=3)
+    assert len({pod["spec"]["nodeName"] for pod in etcd.pods().values()}) > 1
+    etcd.put("greeting", "old")
+    claim = {
+        "accessModes": ["ReadWriteOnce"],
+        "storageClassName": "local-path",
+        "resources": {"requests": {"storage": "1Gi"}},
+    }
+    metadata = {"name": "backups", "namespace": etcd.namespace}
+    etcd.cluster.apply({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata, "spec": claim})
+    backup(etcd, "old", {"volume": {"claimName": "backups", "path": "tenant-a"}})
+    done = wait_state(etcd, "old", "Complete", timeout=90)
+    assert re.fullmatch(r"volume://backups/tenant-a/old\.[0-9a-f]{8}\.db\.zst", done["url"])
+    etcd.put("greeting", "new")
+
+    restore(etcd, "back", clusterRef={"name": "a"}, **{"from": {"backupRef": {"name": "old"}}})
+    etcd.cluster.wait_for_one(bool, "pods", etcd.namespace, "a-restore-relay", timeout=RESTORED)
+    kill_operator(etcd.cluster)
+    etcd.cluster.delete("pods", etcd.namespace, "a-restore-relay")
+    wait_told(etcd, "back", "Done")
+    assert etcd.read("greeting") == "old"
+    for plural in ("pods", "networkpolicies"):
+        etcd.cluster.wait_until_gone(plural, etcd.namespace, name="a-restore-relay", timeout=30)

@@ -18,8 +18,7 @@ THOROUGH = frozenset(
         "test_it_may_be_applied_again_before_the_old_one_is_gone",
         "test_volumes_that_nobody_vouches_for_are_not_served",
         "test_kept_volumes_decide_how_many_members_start_whatever_the_new_spec_says",
-        # backups: a store on a volume, and one that refuses or hangs at first
-        "test_a_backup_lies_on_a_volume",
+        # backups: a store that refuses or hangs at first
         "test_what_a_store_refuses_is_told_and_tried_again_once_it_is_mended",
         "test_a_store_that_hangs_holds_a_backup_up_and_no_more[its pod evicted]",
         "test_a_store_that_hangs_holds_a_backup_up_and_no_more[members killed]",

@@ -26,6 +26,7 @@ from etcd_operator.resources.config_map import config_map
 from etcd_operator.resources.names import Manifest, Names
 from etcd_operator.resources.network_policies import members_policy
 from etcd_operator.resources.pod_disruption_budget import pod_disruption_budget
+from etcd_operator.resources.proxy import Login
 from etcd_operator.resources.secrets import (
     LeafRequest,
     Side,
@@ -45,7 +46,7 @@ NOW = datetime(2026, 11, 21, 12, 0, 0, tzinfo=UTC)
 #: When everything was made, and when its bootstrap was recorded.
 EARLIER, RECORDED = "2026-11-21T09:00:00Z", "2026-11-21T10:00:00Z"
 UID, INCARNATION, FRESH = "uid-a", "first", "fresh"
-PASSWORD = "nobody-knows"
+LOGIN = Login("stats", "nobody-knows")
 NAMES = Names(name="a", namespace="ns", domain="cluster.local")
 #: What has nothing to do with the proxy is tried without.
 NO_PROXY = {"proxy": {"enabled": False}}
@@ -100,7 +101,7 @@ def observation(
         objects=_objects(plan),
         answers={member: answer(plan, member) for member in plan.members},
         fresh_incarnation=FRESH,
-        fresh_password=PASSWORD,
+        fresh_login=LOGIN,
     )
 
 
@@ -108,7 +109,7 @@ def unfounded(*, members: int = 3, **spec: Any) -> Observation:
     """An EtcdCluster right after it was applied."""
     cluster = etcd_cluster(members=members, **spec)
     return Observation(
-        at=NOW, cluster=cluster, names=NAMES, objects=Objects(), fresh_incarnation=FRESH, fresh_password=PASSWORD
+        at=NOW, cluster=cluster, names=NAMES, objects=Objects(), fresh_incarnation=FRESH, fresh_login=LOGIN
     )
 
 

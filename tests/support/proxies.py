@@ -15,7 +15,7 @@ from etcd_operator.resources.proxy import (
     proxy_secret,
 )
 from etcd_operator.resources.services import client_service
-from support.builders import EARLIER, PASSWORD, live, observation, with_object
+from support.builders import EARLIER, LOGIN, live, observation, with_object
 
 PLACES = {
     "Secret": "secrets",
@@ -32,10 +32,10 @@ def proxied(*, ready: int = 2, through_proxy: bool = True, **proxy: Any) -> Obse
     seen = observation(proxy={"enabled": True, **proxy})
     plan = Judged.of(seen).blueprint
     made = (
-        proxy_secret(plan, PASSWORD),
+        proxy_secret(plan, LOGIN),
         proxy_config_map(plan),
         members_service(plan),
-        proxy_deployment(plan, PASSWORD),
+        proxy_deployment(plan, LOGIN),
         proxy_disruption_budget(plan),
         proxy_policy(plan),
         members_policy(plan),

@@ -9,6 +9,8 @@ from etcd_operator.cluster.degraded_condition import degraded
 from etcd_operator.cluster.observation import Observation
 from etcd_operator.cluster.steps import Apply, Delete, Outcome, Plan
 from etcd_operator.resources.names import Manifest, proxy_selector
+from etcd_operator.resources.proxy import Login
+from etcd_operator.resources.secrets import content
 from support.builders import down, edited, judged, live, observation, with_object, with_spec, without
 from support.plans import planned
 from support.proxies import PLACES, proxied, proxy_pod
@@ -71,9 +73,12 @@ def test_what_is_deleted_is_made_again(kind: str, name: str, again: str) -> None
     assert names(planned(without(proxied(), kind, name))) == [again]
 
 
-def test_the_password_stays() -> None:
-    seen = replace(proxied(), fresh_password="another")
+def test_user_and_password_are_generated_once() -> None:
+    seen = replace(proxied(), fresh_login=Login("somebody", "another"))
     assert planned(seen) == Plan(rule="at_rest")
+    (step,) = planned(without(seen, "secrets", "a-proxy")).steps
+    assert isinstance(step, Apply)
+    assert content(step.manifest) == {"username": b"somebody", "password": b"another"}
 
 
 def test_another_setting_makes_other_proxies_but_restarts_no_member() -> None:

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from etcd_operator.resources.haproxy import BACKENDS, haproxy_config
-from etcd_operator.resources.proxy import proxy_config_map, proxy_deployment, proxy_disruption_budget
+from etcd_operator.resources.proxy import Login, proxy_config_map, proxy_deployment, proxy_disruption_budget
 from etcd_operator.resources.services import client_service
 from support.builders import NAMES, blueprint
 
@@ -17,7 +17,7 @@ def config(**proxy: Any) -> list[str]:
 
 
 def pod(password: str = "known", **proxy: Any) -> Any:
-    made = proxy_deployment(blueprint(proxy={"enabled": True, **proxy}), password)
+    made = proxy_deployment(blueprint(proxy={"enabled": True, **proxy}), Login("stats", password))
     assert made is not None
     return made["spec"]["template"]
 
@@ -101,4 +101,8 @@ def test_a_load_balancer_lets_in_only_whom_the_user_names() -> None:
 
 def test_there_is_nothing_while_it_is_switched_off() -> None:
     plan = blueprint()
-    assert (proxy_config_map(plan), proxy_deployment(plan, "x"), proxy_disruption_budget(plan)) == (None, None, None)
+    assert (proxy_config_map(plan), proxy_deployment(plan, Login("x", "y")), proxy_disruption_budget(plan)) == (
+        None,
+        None,
+        None,
+    )

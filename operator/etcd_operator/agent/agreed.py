@@ -1,4 +1,4 @@
-"""What the operator and the programs that work on backups agree on: variables, exit codes, a port.
+"""What the operator and the programs that work on backups agree on: variables, exit codes, ports.
 
 Pure, and without anything that the operator would not load for itself.
 """
@@ -11,6 +11,8 @@ NAME_VARIABLE: Final = "BACKUP_NAME"
 #: What is to be saved, as JSON, see `save.Task`; the UID of the EtcdBackup whose backup is to be deleted.
 TASK_VARIABLE: Final = "BACKUP_TASK"
 UID_VARIABLE: Final = "BACKUP_UID"
+#: The pod that passes a backup on a volume on, as JSON, see `relay.Relay`.
+RELAY_VARIABLE: Final = "BACKUP_RELAY"
 
 #: Exit codes: a Job tries again after the first, and not after the second.
 AGAIN: Final = 1
@@ -18,6 +20,8 @@ FINAL: Final = 3
 
 #: Where a program tells how far it is, see `progress`.
 PROGRESS_PORT: Final = 8082
+#: Where a relay listens.
+RELAY_PORT: Final = 8083
 
 
 def damaged(backup: str) -> str:

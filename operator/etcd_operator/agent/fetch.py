@@ -22,7 +22,7 @@ from etcd_operator.agent.loopback import write_identity
 from etcd_operator.agent.outcome import TERMINATION_LOG, FailedError, leave, run
 from etcd_operator.agent.reading import snapshot_of, stored_manifest
 from etcd_operator.agent.store_errors import plain_error
-from etcd_operator.agent.stores import BackupStore, open_store, write_all
+from etcd_operator.agent.stores import Readable, open_store, write_all
 from etcd_operator.agent.stream import DamagedError
 
 #: Of a node's disk, the share that a trial restore leaves free. With less the kubelet evicts pods, by its defaults
@@ -41,7 +41,7 @@ def check_node(folder: Path, snapshot: int) -> None:
         )
 
 
-async def fetch(store: BackupStore, name: str, path: Path) -> dict[str, Any]:
+async def fetch(store: Readable, name: str, path: Path) -> dict[str, Any]:
     """Put the snapshot of that backup under `path`; its manifest. Raises `FailedError`."""
     manifest = await stored_manifest(store, name)
     if manifest is None:

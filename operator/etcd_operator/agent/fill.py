@@ -24,7 +24,7 @@ from etcd_operator.agent.fetch import fetch
 from etcd_operator.agent.loopback import write_identity
 from etcd_operator.agent.outcome import TERMINATION_LOG, FailedError, leave, run
 from etcd_operator.agent.reading import stored_manifest
-from etcd_operator.agent.stores import open_store
+from etcd_operator.agent.relay import open_source
 
 #: What is left free beside the snapshot and the database that is made of it: etcd sets aside two log files of 64 MB at
 #: its start, and the member that serves from the volume must not run out of room.
@@ -69,7 +69,7 @@ def prepare_copy(volume: Path, name: str, source: str) -> None:
 async def bring(volume: Path, name: str) -> dict[str, Any]:
     """Bring the snapshot to the volume; what its manifest says. Raises `FailedError`."""
     folder = prepare(volume, name)
-    store, backup = open_store(os.environ), os.environ[NAME_VARIABLE]
+    store, backup = open_source(os.environ), os.environ[NAME_VARIABLE]
     manifest = await stored_manifest(store, backup)
     if manifest is not None:
         check_room(volume, manifest.snapshot_bytes)

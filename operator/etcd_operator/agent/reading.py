@@ -8,11 +8,11 @@ from etcd_operator.agent.agreed import data_name
 from etcd_operator.agent.backup import BackupManifest, UnreadableManifestError, manifest_name
 from etcd_operator.agent.outcome import FailedError
 from etcd_operator.agent.progress import Progress
-from etcd_operator.agent.stores import BackupStore
+from etcd_operator.agent.stores import Readable
 from etcd_operator.agent.stream import DamagedError, Unpacker
 
 
-async def stored_manifest(store: BackupStore, name: str) -> BackupManifest | None:
+async def stored_manifest(store: Readable, name: str) -> BackupManifest | None:
     """What stands beside the backup; `None` where there is no such backup. Raises `FailedError`."""
     text = await store.get(manifest_name(name))
     try:
@@ -22,7 +22,7 @@ async def stored_manifest(store: BackupStore, name: str) -> BackupManifest | Non
 
 
 async def snapshot_of(
-    store: BackupStore, manifest: BackupManifest, progress: Progress | None = None
+    store: Readable, manifest: BackupManifest, progress: Progress | None = None
 ) -> AsyncGenerator[bytes, None]:
     """The snapshot, piece by piece. It is whole and true only when this ends without `DamagedError`."""
     unpacker = Unpacker()

@@ -38,15 +38,23 @@ _RETRY: dict[str, Any] = {
 }
 
 
-class BackupStore(Protocol):
+class Readable(Protocol):
+    """Where backups can be read. Every method raises `StoreError`."""
+
+    def read(self, name: str) -> AsyncGenerator[bytes, None]:
+        """The object's bytes in order."""
+        ...
+
+    async def get(self, name: str) -> bytes | None:
+        """A small object, `None` where there is none."""
+        ...
+
+
+class BackupStore(Readable, Protocol):
     """Where backups lie. Every method raises `StoreError`."""
 
     async def write(self, name: str, content: AsyncIterator[bytes]) -> None:
         """Write an object of any size; it is there once this returns, and a former one of the name until then."""
-        ...
-
-    def read(self, name: str) -> AsyncGenerator[bytes, None]:
-        """The object's bytes in order."""
         ...
 
     async def put(self, name: str, content: bytes) -> None:
@@ -55,10 +63,6 @@ class BackupStore(Protocol):
 
     async def create(self, name: str, content: bytes) -> bool:
         """Write a small object unless there is one of the name; whether it was written."""
-        ...
-
-    async def get(self, name: str) -> bytes | None:
-        """A small object, `None` where there is none."""
         ...
 
     async def delete(self, name: str) -> None:

@@ -88,7 +88,7 @@ class VolumeStore(ApiModel):
     """A volume of this Kubernetes cluster."""
 
     claim_name: Annotated[str, Field(min_length=1, max_length=253)]
-    """Name of the PersistentVolumeClaim. Whoever is to read a backup from elsewhere must be able to mount it there."""
+    """Name of the PersistentVolumeClaim. Any access mode will do: one pod at a time mounts it for a restore."""
     path: _Folder = ""
     """Folder on the volume; it is made where it is missing."""
 

@@ -11,7 +11,7 @@ from etcd_operator.cluster.trouble import age, last_words
 from etcd_operator.resources import names as n
 
 #: How long a pod may take to mount its volumes and to get its image before a person is told where to look: why it does
-#: not start stands in events alone, such as that another node has the volume with the backups.
+#: not start stands in events alone, such as that another node still has a volume.
 STARTS_WITHIN = timedelta(seconds=60)
 
 

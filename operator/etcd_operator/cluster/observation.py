@@ -12,6 +12,7 @@ from enum import Enum
 from etcd_operator.api import EtcdCluster, RestoreRequest
 from etcd_operator.etcd.model import Answer, Handshake, KeyHash
 from etcd_operator.resources.names import DIGEST, Manifest, Names
+from etcd_operator.resources.proxy import Login
 from etcd_operator.resources.restorable import Obstacle
 from etcd_operator.resources.secrets import Side
 
@@ -203,8 +204,8 @@ class Observation:
     agent_image: str = ""
     #: A new incarnation's name, should one be needed; drawn outside so that `plan` stays pure.
     fresh_incarnation: str
-    #: A password that nobody knows yet, should one be needed; drawn outside as well.
-    fresh_password: str = field(repr=False)
+    #: A user and a password that nobody knows yet, should they be needed; drawn outside as well.
+    fresh_login: Login = field(repr=False)
 
     def is_accepted(self, desired: Manifest, live: Manifest | None) -> bool:
         """Whether `live` is still just what came of applying `desired`, which somebody in the API server rewrites."""

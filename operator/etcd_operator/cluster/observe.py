@@ -24,6 +24,7 @@ from etcd_operator.etcd.model import Answer, Endpoint
 from etcd_operator.kube import Kube
 from etcd_operator.kube.agent_image import AgentImage
 from etcd_operator.resources.names import OLD_DATA
+from etcd_operator.resources.proxy import Login
 from etcd_operator.resources.secrets import content
 
 #: Seconds until bindings are asked again whether they still list a member that is gone, while nothing else happens.
@@ -100,7 +101,7 @@ class Observer:
                 picture.cluster, picture.objects, told, lambda: self.endpoints(picture)
             ),
             fresh_incarnation=uuid.uuid4().hex[:10],
-            fresh_password=secrets.token_urlsafe(18),
+            fresh_login=Login(f"stats-{secrets.token_hex(4)}", secrets.token_urlsafe(18)),
         )
 
     async def _look_up(self, picture: Picture, *, anew: bool) -> Mapping[str, Place]:

@@ -9,10 +9,12 @@ from etcd_operator.cluster.judged import Judged
 from etcd_operator.cluster.object_rules import applies
 from etcd_operator.cluster.outside import is_listed
 from etcd_operator.cluster.records import is_terminating, owner_uids
+from etcd_operator.cluster.relay import relay_of
 from etcd_operator.cluster.steps import Delete, Plan
 from etcd_operator.resources.names import Manifest, proxy_selector
-from etcd_operator.resources.network_policies import members_policy, proxy_policy
+from etcd_operator.resources.network_policies import members_policy, proxy_policy, relay_policy
 from etcd_operator.resources.proxy import (
+    Login,
     members_service,
     proxy_config_map,
     proxy_deployment,
@@ -26,19 +28,26 @@ from etcd_operator.resources.services import member_services
 def keep_proxy_right(judged: Judged) -> Plan | None:
     """Apply every object of the proxy that is missing or differs; the Deployment after all that its pods use."""
     seen, plan = judged.seen, judged.blueprint
-    known = content(seen.objects.secrets.get(plan.names.proxy)).get("password", b"").decode(errors="replace")
+    login = _login(judged)
     used = (
-        *applies(judged, seen.objects.secrets, [proxy_secret(plan, known or seen.fresh_password)]),
+        *applies(judged, seen.objects.secrets, [proxy_secret(plan, login)]),
         *applies(judged, seen.objects.config_maps, [proxy_config_map(plan)]),
         *applies(judged, seen.objects.services, [members_service(plan)]),
     )
     if used:
         return Plan(steps=used)
     steps = (
-        *applies(judged, seen.objects.deployments, [proxy_deployment(plan, known)]),
+        *applies(judged, seen.objects.deployments, [proxy_deployment(plan, login)]),
         *applies(judged, seen.objects.disruption_budgets, [proxy_disruption_budget(plan)]),
     )
     return Plan(steps=steps) if steps else None
+
+
+def _login(judged: Judged) -> Login:
+    """What the Secret has stays, also where a person has put it there; what it lacks is generated."""
+    known = content(judged.seen.objects.secrets.get(judged.blueprint.names.proxy))
+    kept = {key: known[key].decode(errors="replace") for key in Login._fields if known.get(key)}
+    return judged.seen.fresh_login._replace(**kept)
 
 
 def keep_member_services(judged: Judged) -> Plan | None:
@@ -62,9 +71,13 @@ def keep_member_services(judged: Judged) -> Plan | None:
 
 def keep_network_policies(judged: Judged) -> Plan | None:
     """Last of all: where the API server takes none, nothing else waits for it."""
-    plan = judged.blueprint
-    steps = applies(judged, judged.seen.objects.network_policies, [members_policy(plan), proxy_policy(plan)])
+    steps = applies(judged, judged.seen.objects.network_policies, _policies(judged))
     return Plan(steps=tuple(steps)) if steps else None
+
+
+def _policies(judged: Judged) -> list[Manifest | None]:
+    plan = judged.blueprint
+    return [members_policy(plan), proxy_policy(plan), relay_policy(plan) if relay_of(judged) else None]
 
 
 def remove_proxy(judged: Judged) -> Plan | None:
@@ -76,18 +89,17 @@ def remove_proxy(judged: Judged) -> Plan | None:
     wanted = {
         (each["kind"], each["metadata"]["name"])
         for each in (
-            proxy_secret(plan, "?"),
+            proxy_secret(plan, judged.seen.fresh_login),
             proxy_config_map(plan),
             members_service(plan),
-            proxy_deployment(plan, "?"),
+            proxy_deployment(plan, judged.seen.fresh_login),
             proxy_disruption_budget(plan),
-            proxy_policy(plan),
-            members_policy(plan),
+            *_policies(judged),
         )
         if each is not None
     }
     steps = tuple(
-        Delete.of(each["kind"], each, "the spec does not ask for it any more")
+        Delete.of(each["kind"], each, "it is not needed any more")
         for each in _made(judged)
         if (each["kind"], each["metadata"]["name"]) not in wanted
     )
@@ -102,6 +114,7 @@ def _made(judged: Judged) -> Iterator[Manifest]:
         (objects.disruption_budgets, names.proxy),
         (objects.network_policies, names.proxy),
         (objects.network_policies, names.members_policy),
+        (objects.network_policies, names.relay),
         (objects.config_maps, names.proxy),
         (objects.secrets, names.proxy),
         (objects.services, names.members_service),

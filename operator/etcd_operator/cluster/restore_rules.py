@@ -24,6 +24,7 @@ from etcd_operator.cluster.membership_rules import wanted_members
 from etcd_operator.cluster.observation import AWAY, Nodes
 from etcd_operator.cluster.old_data_rules import reserve
 from etcd_operator.cluster.records import annotations, is_terminating, timestamp
+from etcd_operator.cluster.relay import access_to, make_relay, relay_trouble, take_away_relay
 from etcd_operator.cluster.restore import (
     RETRY_AT_MOST,
     Facts,
@@ -50,7 +51,7 @@ from etcd_operator.resources.restoration import Restore, raised_at_founding, rai
 
 def take_away_fillers(judged: Judged) -> Plan | None:
     """Let pods go that have nothing to fill any more, or not where they are: they must hold up nobody else."""
-    steps = []
+    steps = [*take_away_relay(judged)]
     for pod in judged.seen.objects.other_pods.values():
         if n.FILLS not in annotations(pod):
             continue
@@ -246,10 +247,12 @@ def _fillers(judged: Judged, restore: Restore, request: RestoreRequest, fills: l
             reason = f"the log of before is read on the volume of {fill.member}"
         elif restore.rollback and plan.restored:
             manifest = rollback_pod(plan, restore, plan.restored.version or plan.spec.version, place)
-        elif request.location is not None:
-            manifest = filling_pod(plan, restore, request.location, place)
-        else:
+        elif request.location is None:
             continue
+        elif access := access_to(judged, request.location):
+            manifest = filling_pod(plan, restore, access, place)
+        else:
+            return make_relay(judged, restore, request.location)
         steps.append(Apply(manifest=sealed(manifest), absent=True, reason=reason))
     return tuple(steps)
 
@@ -276,7 +279,7 @@ def told_filling(judged: Judged, restore: Restore, fills: list[Fill]) -> str:
     how_far = f"{done} of {len(fills)} volumes filled"
     if restore.rollback and not restore.source:
         how_far = "looking for the member that had the latest data"
-    away = f"; {told}" if (told := unreachable(judged)) else ""
+    away = "".join(f"; {told}" for told in (relay_trouble(judged), unreachable(judged)) if told)
     doubt = f"; not all data of before can be read ({restore.problem})" if restore.problem else ""
     return f"{what}: {how_far}{troubles}{away}{doubt}"
 

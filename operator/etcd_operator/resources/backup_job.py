@@ -8,7 +8,7 @@ import json
 from typing import Any
 
 from etcd_operator.agent.agreed import FINAL, PROGRESS_PORT, TASK_VARIABLE, UID_VARIABLE
-from etcd_operator.api import EtcdBackup, EtcdCluster
+from etcd_operator.api import EtcdBackup, EtcdCluster, EtcdClusterSpec
 from etcd_operator.resources.names import CLIENT_OF, MANAGED_BY_LABEL, MANAGER, WORKS_FOR, Manifest, Names
 from etcd_operator.resources.pod_security import restricted_container, restricted_pod
 from etcd_operator.resources.store_access import AGENT_USER, StoreAccess, store_access
@@ -54,13 +54,18 @@ def saving_job(backup: EtcdBackup, cluster: EtcdCluster, *, image: str) -> Manif
         mount = {"name": "etcd-client", "mountPath": _CERTIFICATE_PATH, "readOnly": True}
         pod["spec"]["containers"][0]["volumeMounts"].append(mount)
         pod["spec"]["volumes"].append({"name": "etcd-client", "secret": {"secretName": names.client_access}})
-    given = cluster.spec.pod_template.spec
-    pull = [{"name": each.name} for each in cluster.spec.image.pull_secrets]
-    pod["spec"] |= {"imagePullSecrets": pull, **{key: given[key] for key in _AS_THE_MEMBERS if given.get(key)}}
+    pod["spec"] |= placement(cluster.spec)
     if backup.spec.verify == "Restore":
         add_trial_restore(pod["spec"], cluster)
         job["spec"]["podFailurePolicy"]["rules"] = _failure_rules(CONTAINER, *PROGRAMS)
     return job
+
+
+def placement(spec: EtcdClusterSpec) -> Manifest:
+    """The fields of a pod's spec that let it run where the EtcdCluster's pods may."""
+    given = spec.pod_template.spec
+    pull = [{"name": each.name} for each in spec.image.pull_secrets]
+    return {"imagePullSecrets": pull, **{key: given[key] for key in _AS_THE_MEMBERS if given.get(key)}}
 
 
 def removing_job(backup: EtcdBackup, *, image: str) -> Manifest:

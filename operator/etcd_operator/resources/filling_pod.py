@@ -9,12 +9,11 @@ What the operator's own programs do is told by `etcd_operator.agent.fill`.
 
 from dataclasses import dataclass, replace
 
-from etcd_operator.api import BackupLocation
 from etcd_operator.resources.blueprint import Blueprint
 from etcd_operator.resources.names import FILLS, Manifest
 from etcd_operator.resources.restoration import Restore
 from etcd_operator.resources.stateful_set import READABLE
-from etcd_operator.resources.store_access import store_access
+from etcd_operator.resources.store_access import StoreAccess
 from etcd_operator.resources.volume_pod import (
     data_mount,
     etcd_container,
@@ -44,9 +43,8 @@ class Place:
     mark: str
 
 
-def filling_pod(blueprint: Blueprint, restore: Restore, location: BackupLocation, place: Place) -> Manifest:
+def filling_pod(blueprint: Blueprint, restore: Restore, access: StoreAccess, place: Place) -> Manifest:
     """Fill the volume of a member from a backup."""
-    access = store_access(location.store, location.name)
     fetch = _program(blueprint, place, FETCH, "fetch", restore.incarnation)
     fetch = {**fetch, "env": list(access.env), "volumeMounts": [*fetch["volumeMounts"], *access.mounts]}
     pod = _filling(blueprint, restore, place, [fetch])

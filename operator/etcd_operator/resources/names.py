@@ -47,6 +47,8 @@ RESTORE = f"{GROUP}/restore"
 RESTORED = f"{GROUP}/restored"
 #: On pods that fill a volume with a backup's data: the directory, and the UID of the volume's claim.
 FILLS = f"{GROUP}/fills"
+#: On the pod that passes a backup on to those: the directory that they make.
+RELAYS = f"{GROUP}/relays"
 #: On PersistentVolumeClaims: the requests for restores that were carried out. It outlives all other records, and a
 #: request that still stands must not bring old data back a second time.
 RESTORES = f"{GROUP}/restores"
@@ -208,6 +210,11 @@ class Names:
     def proxy(self) -> str:
         """The proxy's Deployment, PodDisruptionBudget and ConfigMap, and the Secret of its statistics page."""
         return f"{self.name}-proxy"
+
+    @property
+    def relay(self) -> str:
+        """The pod that reads a backup from a volume for a restore, and its NetworkPolicy."""
+        return f"{self.name}-restore-relay"
 
     @property
     def members_domain(self) -> str:

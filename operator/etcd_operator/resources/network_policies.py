@@ -7,7 +7,7 @@ from collections.abc import Sequence
 
 from etcd_operator.api import NetworkPolicyPeer
 from etcd_operator.resources.blueprint import Blueprint, owned_metadata
-from etcd_operator.resources.names import CLIENT_OF, Manifest, proxy_selector, selector_labels
+from etcd_operator.resources.names import CLIENT_OF, Manifest, helper_labels, proxy_selector, selector_labels
 
 #: Set by Kubernetes on every namespace.
 NAMESPACE_NAME = "kubernetes.io/metadata.name"
@@ -37,6 +37,12 @@ def proxy_policy(blueprint: Blueprint) -> Manifest | None:
     selector = proxy_selector(blueprint.names.name)
     rules = [_clients(blueprint), _rule([_operator(blueprint)], "stats"), *_metrics(blueprint, "stats")]
     return _policy(blueprint, blueprint.names.proxy, selector, rules)
+
+
+def relay_policy(blueprint: Blueprint) -> Manifest | None:
+    """Only the pods that fill this etcd's volumes come to the relay of a backup."""
+    fillers, relay = (helper_labels(blueprint.names.name, purpose) for purpose in ("restore", "relay"))
+    return _policy(blueprint, blueprint.names.relay, relay, [_rule([_pods(fillers)], "relay")])
 
 
 def _policy(blueprint: Blueprint, name: str, selector: dict[str, str], rules: list[Manifest]) -> Manifest | None:

@@ -4,6 +4,7 @@ Pure. See `haproxy` for what the proxy does.
 """
 
 import base64
+from typing import NamedTuple
 
 from etcd_operator.resources.blueprint import Blueprint, owned_metadata
 from etcd_operator.resources.compare import digest
@@ -34,17 +35,23 @@ LINGER = 3
 _FOLDER = "/usr/local/etc/haproxy"
 
 
-def proxy_secret(blueprint: Blueprint, password: str) -> Manifest | None:
+class Login(NamedTuple):
+    """What opens the statistics page, by the keys of its Secret."""
+
+    username: str
+    password: str
+
+
+def proxy_secret(blueprint: Blueprint, login: Login) -> Manifest | None:
     """User and password of the statistics page."""
     if not blueprint.proxy.enabled:
         return None
-    data = {"username": "stats", "password": password}
     return {
         "apiVersion": "v1",
         "kind": "Secret",
         "metadata": owned_metadata(blueprint, blueprint.names.proxy),
         "type": "kubernetes.io/basic-auth",
-        "data": {key: base64.b64encode(value.encode()).decode() for key, value in data.items()},
+        "data": {key: base64.b64encode(value.encode()).decode() for key, value in login._asdict().items()},
     }
 
 
@@ -90,10 +97,10 @@ def proxy_disruption_budget(blueprint: Blueprint) -> Manifest | None:
     }
 
 
-def proxy_deployment(blueprint: Blueprint, password: str) -> Manifest | None:
+def proxy_deployment(blueprint: Blueprint, login: Login) -> Manifest | None:
     """The proxies: a new one is ready before an old one goes, and each lingers until nobody is sent to it any more.
 
-    password: that of the Secret, which HAProxy reads when it starts, as it does its file.
+    login: that of the Secret, which HAProxy reads when it starts, as it does its file.
     """
     config = proxy_config_map(blueprint)
     if config is None:
@@ -110,8 +117,8 @@ def proxy_deployment(blueprint: Blueprint, password: str) -> Manifest | None:
             "template": {
                 "metadata": {
                     "labels": helper_labels(blueprint.names.name, "proxy"),
-                    # Another file is another pod, and so is another password, of which this says next to nothing.
-                    "annotations": {CONFIG_DIGEST: f"{digest(config['data'])}-{digest({'': password})[:4]}"},
+                    # Another file is another pod, and so is another login, of which this says next to nothing.
+                    "annotations": {CONFIG_DIGEST: f"{digest(config['data'])}-{digest(login._asdict())[:4]}"},
                 },
                 "spec": _pod(blueprint),
             },

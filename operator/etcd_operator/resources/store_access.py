@@ -82,7 +82,7 @@ def _s3(s3: S3Store) -> StoreAccess:
     if s3.ca_ref:
         told["ca"] = f"{_AUTHORITY_PATH}/ca.crt"
         secrets |= {s3.ca_ref.name: (*secrets.get(s3.ca_ref.name, ()), "ca.crt")}
-        mounts, volumes = _files(_AUTHORITY, _AUTHORITY_PATH, s3.ca_ref.name)
+        mounts, volumes = secret_files(_AUTHORITY, _AUTHORITY_PATH, s3.ca_ref.name)
     return StoreAccess(
         env=(_told(told), *env),
         mounts=tuple(mounts),
@@ -97,7 +97,7 @@ def _gcs(gcs: GCSStore) -> StoreAccess:
     if gcs.credentials_ref is None:
         return StoreAccess(env=(_told(told),), service_account=gcs.service_account_name)
     told["config"] = {"service_account": f"{_CREDENTIALS_PATH}/credentials.json"}
-    mounts, volumes = _files(_CREDENTIALS, _CREDENTIALS_PATH, gcs.credentials_ref.name)
+    mounts, volumes = secret_files(_CREDENTIALS, _CREDENTIALS_PATH, gcs.credentials_ref.name)
     return StoreAccess(
         env=(_told(told),),
         mounts=tuple(mounts),
@@ -141,6 +141,7 @@ def _from_secret(secret: str, needed: tuple[str, ...], possible: tuple[str, ...]
     ]
 
 
-def _files(name: str, path: str, secret: str) -> tuple[list[Manifest], list[Manifest]]:
+def secret_files(name: str, path: str, secret: str) -> tuple[list[Manifest], list[Manifest]]:
+    """The mount and the volume that bring a Secret's files to that path."""
     mount = {"name": name, "mountPath": path, "readOnly": True}
     return [mount], [{"name": name, "secret": {"secretName": secret}}]

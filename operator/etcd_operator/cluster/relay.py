@@ -1,0 +1,72 @@
+"""The relay of a restore whose backup lies on a volume: when it is made, when it goes, and what holds it up.
+
+Pure. It only reads, so it may go at any moment, without a word from its kubelet: who was reading from it tries again.
+"""
+
+from etcd_operator.api import BackupLocation
+from etcd_operator.cluster.helper_pods import has_failed, held_up
+from etcd_operator.cluster.judged import Judged
+from etcd_operator.cluster.records import annotations, is_terminating
+from etcd_operator.cluster.restore import fill_of, retries_at
+from etcd_operator.cluster.steps import Apply, Delete, Step
+from etcd_operator.cluster.trouble import is_ready
+from etcd_operator.resources import names as n
+from etcd_operator.resources.compare import sealed
+from etcd_operator.resources.relay_pod import relay_access, relay_pod
+from etcd_operator.resources.restoration import Restore
+from etcd_operator.resources.store_access import StoreAccess, store_access
+
+
+def relay_of(judged: Judged) -> n.Manifest | None:
+    """Its pod, if there is one."""
+    return judged.seen.objects.other_pods.get(judged.blueprint.names.relay)
+
+
+def access_to(judged: Judged, location: BackupLocation) -> StoreAccess | None:
+    """How pods on the members' nodes reach a backup; `None` while it is on a volume and no relay is ready."""
+    if location.store.volume is None:
+        return store_access(location.store, location.name)
+    pod = relay_of(judged)
+    if pod is None or not is_ready(pod) or is_terminating(pod):
+        return None
+    return relay_access(judged.blueprint, pod, location.name)
+
+
+def make_relay(judged: Judged, restore: Restore, location: BackupLocation) -> tuple[Step, ...]:
+    """The step that makes it, unless it is on its way."""
+    if relay_of(judged) is not None:
+        return ()
+    pod = relay_pod(judged.blueprint, location, image=judged.seen.agent_image, incarnation=restore.incarnation)
+    reason = "the backup is read from its volume, for members on all nodes"
+    return (Apply(manifest=sealed(pod), absent=True, reason=reason),)
+
+
+def take_away_relay(judged: Judged) -> tuple[Step, ...]:
+    """The step that ends it, where it is of no more use."""
+    pod = relay_of(judged)
+    reason = _why_it_goes(judged, pod) if pod else ""
+    if pod is None or not reason or pod["metadata"].get("deletionGracePeriodSeconds") == 0:
+        return ()
+    return (Delete.of("Pod", pod, reason, grace=0),)
+
+
+def _why_it_goes(judged: Judged, pod: n.Manifest) -> str:
+    """Also between two tries: the volume is free for backups meanwhile, and the next relay has fresh certificates."""
+    restore = judged.blueprint.restore
+    if restore is None or restore.state != "Filling" or annotations(pod).get(n.RELAYS) != restore.incarnation:
+        return "its backup is not read any more"
+    ended = pod.get("status", {}).get("phase") in ("Failed", "Succeeded")  # evicted, or its node was shut down
+    if is_terminating(pod) or (ended and judged.seen.at >= retries_at(pod, restore)):
+        return "it was ended, and another one takes its place"
+    fills = (fill_of(judged, restore, member) for member in restore.members)
+    over = all(fill.done or (fill.pod is not None and has_failed(fill.pod)) for fill in fills)
+    return "nobody reads the backup just now" if over else ""
+
+
+def relay_trouble(judged: Judged) -> str:
+    """Why the backup cannot be read from its volume, in words; empty where nothing is known against it."""
+    pod = relay_of(judged)
+    if pod is None or is_ready(pod):
+        return ""
+    trouble, _ = held_up(judged, "", pod)
+    return f"waiting for pod {pod['metadata']['name']}, which reads the backup's volume{trouble and f': {trouble}'}"
