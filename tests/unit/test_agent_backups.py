@@ -258,6 +258,8 @@ def test_the_words_of_stores_become_plain_ones() -> None:
             PermissionDeniedError("<Code>InvalidKey</Code><Message>No such key.</Message>"),
             r"No such key \(InvalidKey\)",
         ),
+        (GenericError("<Code>ServerBusy</Code><Message>Busy.\nRequestId:0a1d</Message>"), r"Busy \(ServerBusy\)$"),
+        (PermissionDeniedError("<Message>Server failed to authenticate the request."), "^Azure does not accept"),
         (FileNotFoundError("... <Code>NoSuchBucket</Code> ..."), "the bucket does not exist"),
         (OSError(errno.ENOSPC, "No space left on device"), "the volume is full"),
         (GenericError("Generic S3 error:  something\nnew\n\nDebug source: ..."), "Generic S3 error: something new"),

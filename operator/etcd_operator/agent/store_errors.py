@@ -29,6 +29,7 @@ _SENTENCES: tuple[tuple[str, str], ...] = (
         "the credentials have expired (ExpiredToken): renew AWS_SESSION_TOKEN and the keys that belong to it",
     ),
     ("<Code>AccessDenied<", "the credentials do not allow it (AccessDenied): give them that right at the store"),
+    ("Server failed to authenticate", "Azure does not accept the credentials: correct them, or the account's name"),
     ("169.254.169.254", "no credentials: the store names none, and the pod has no identity at the cloud"),
     ("metadata.google.internal", "no credentials: the store names none, and the pod has no identity at the cloud"),
     ("UnknownIssuer", "the server's certificate is signed by nobody who is trusted: name its authority"),
@@ -38,7 +39,8 @@ _SENTENCES: tuple[tuple[str, str], ...] = (
     ("Connection refused", "connection refused: nothing listens there"),
     ("TimedOut", "the store gave no answer in time"),
 )
-_CODE, _MESSAGE = re.compile(r"<Code>(\w+)</Code>"), re.compile(r"<Message>([^<]*)</Message>")
+#: Of a message the first line: Azure goes on with the request's ID and time.
+_CODE, _MESSAGE = re.compile(r"<Code>(\w+)</Code>"), re.compile(r"<Message>([^<\n]*)")
 #: Codes that say that there is no such object; other things can be missing as well.
 _NO_OBJECT = ("NoSuchKey", "BlobNotFound", "")
 _LONGEST = 300
@@ -74,5 +76,9 @@ def _words(error: Exception, path: str) -> str:
         return known
     if (code := _CODE.search(text)) and (message := _MESSAGE.search(text)):
         return f"{path}: {message[1].rstrip('.')} ({code[1]})"[:_LONGEST]
-    first = re.sub(r"\s+", " ", text.strip().split("\n\n")[0])
-    return f"{path}: {first}"[:_LONGEST]
+    return f"{path}: {gist(error)}"[:_LONGEST]
+
+
+def gist(error: Exception) -> str:
+    """What the library says, in one line, without the dump of its structures that follows."""
+    return re.sub(r"\s+", " ", str(error).strip().split("\n\n")[0])

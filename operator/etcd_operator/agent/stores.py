@@ -18,7 +18,7 @@ from obstore.exceptions import AlreadyExistsError, BaseError
 from obstore.store import AzureStore, GCSStore, S3Store
 
 from etcd_operator.agent.agreed import STORE_VARIABLE
-from etcd_operator.agent.store_errors import StoreError, plain_error
+from etcd_operator.agent.store_errors import StoreError, gist, plain_error
 
 #: Bytes of a part that is written: S3 takes 10,000 parts of 5 MiB or more, so 60 GiB; etcd's database ends far below.
 PART = 6 * 1024 * 1024
@@ -78,7 +78,7 @@ def open_store(environment: Mapping[str, str]) -> BackupStore:
             return Folder(Path(told["folder"]))
         return Bucket(_library_store(told), told["prefix"])
     except (KeyError, ValueError, BaseError, OSError) as error:
-        raise StoreError(f"the store cannot be used as it is told: {error}") from error
+        raise StoreError(f"the store cannot be used as it is told: {gist(error)}") from error
 
 
 def _library_store(told: Mapping[str, Any]) -> Any:
