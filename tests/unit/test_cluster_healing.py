@@ -483,13 +483,21 @@ def test_the_status_tells_the_count_and_when_the_member_is_replaced() -> None:
 # --- learners ---------------------------------------------------------------------------------------------------------
 
 
-def test_a_learner_that_stays_without_a_leader_is_replaced_and_one_that_may_be_getting_a_snapshot_is_not() -> None:
-    seen = observation()
+@pytest.mark.parametrize(
+    ("learners", "started", "wanted"),
+    [(("a-3", "a-4"), True, 5), (("a-4",), False, 7)],
+    ids=["two at once", "one that others are to follow"],
+)
+def test_learners_whose_nodes_stay_away_wait_for_nobody(learners: tuple[str, ...], started: bool, wanted: int) -> None:
+    seen, five = with_spec(observation(members=5), members=wanted), blueprint(members=5)
     known = seen.answers["a-0"].members
     assert known is not None
-    listed = replace(known, members=tuple(replace(each, is_learner=each.name == "a-1") for each in known.members))
-    seen = counted(ill(replace(seen, answers={name: answer(PLAN, name, listed=listed) for name in seen.answers})))
-    assert replace_unwell_member(judged(seen)) is None
-    step = the_step(with_answer(seen, "a-1", leaderless(answer(PLAN, "a-1", listed=listed, is_learner=True))))
-    assert isinstance(step, RemoveMember)
-    assert step.member == "a-1"
+    differs: dict[str, Any] = {"is_learner": True, **({} if started else {"name": "", "client_urls": ()})}
+    members = tuple(replace(each, **differs) if each.name in learners else each for each in known.members)
+    answers = {name: answer(five, name, listed=replace(known, members=members)) for name in seen.answers}
+    seen = replace(seen, answers=answers)
+    for name in learners:
+        seen = counted(ill(seen, name, place=AWAY), name)
+    made = replace_unwell_member(judged(seen))
+    assert made is not None
+    assert f"member {learners[0]} is given up" in made.steps[0].reason

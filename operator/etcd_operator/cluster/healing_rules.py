@@ -76,12 +76,10 @@ def _is_due(judged: Judged, member: SeenMember, wanted: Cure) -> bool:
 def replace_unwell_member(judged: Judged) -> Plan | None:
     """Replace the member that has been unwell for spec.healing.replaceAfter; the one that has been for longest."""
     for member in sorted(judged.membership.members, key=lambda each: unwell_for(judged, each), reverse=True):
-        if not _is_due(judged, member, Cure.REPLACE) or _another_joins(judged, member):
+        if not _is_due(judged, member, Cure.REPLACE) or _waits_its_turn(judged, member):
             continue
         if member.name not in wanted_members(judged):
             continue
-        if missing_members(judged) and not _is_waited_for(judged, member):
-            continue  # one at a time
         if has_just_started(member, judged.seen.at, STARTING) and not is_cut_off(judged, member):
             continue
         where = whereabouts(judged, member)
@@ -97,8 +95,11 @@ def _is_waited_for(judged: Judged, member: SeenMember) -> bool:
     return member.name in behind(judged) or too_few_to_add(judged) or restart_goes_first(judged)
 
 
-def _another_joins(judged: Judged, member: SeenMember) -> bool:
-    return any(learner is not member for learner in judged.membership.learners)
+def _waits_its_turn(judged: Judged, member: SeenMember) -> bool:
+    """One voter at a time. A learner waits for nobody: no quorum counts on it, and others may be waiting for it."""
+    if member.role == "Learner":
+        return False
+    return bool(judged.membership.learners or (missing_members(judged) and not _is_waited_for(judged, member)))
 
 
 def _replacement(judged: Judged, member: SeenMember, reason: str) -> Plan | None:

@@ -101,7 +101,7 @@ def cure(judged: Judged, member: SeenMember) -> Cure | None:
         return Cure.REPLACE
     if member.name in judged.seen.defragmented:
         return None  # it answers nobody for as long as that takes
-    if member.pod is None or (member.role == "Learner" and not _has_no_leader(member)):
+    if member.role == "Learner" or member.pod is None:
         return None
     if is_terminating(member.pod) and member.name in judged.seen.places:
         return None  # its node is there, and ends it some time
@@ -110,12 +110,6 @@ def cure(judged: Judged, member: SeenMember) -> Cure | None:
         return Cure.RESTART if hangs and not _catches_up(judged, member) else None
     curable = "nodeName" in member.pod["spec"] and (member.trouble is None or member.trouble.reason in CURABLE)
     return Cure.REPLACE if curable else None
-
-
-def _has_no_leader(member: SeenMember) -> bool:
-    """By its own word. A learner that says nothing may be getting its first snapshot: it answers nobody before that."""
-    report = member.answer.status if member.answer else None
-    return report is not None and report.leader_id == 0
 
 
 def _catches_up(judged: Judged, member: SeenMember) -> bool:
