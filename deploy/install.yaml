@@ -591,8 +591,8 @@ spec:
                         - claimName
                       properties:
                         claimName:
-                          description: 'Name of the PersistentVolumeClaim. Any access mode will do: one pod at a
-                            time mounts it for a restore.'
+                          description: 'Name of the PersistentVolumeClaim. ReadWriteOnce will do: a single pod mounts
+                            it for a restore.'
                           type: string
                           minLength: 1
                           maxLength: 253
@@ -1035,8 +1035,8 @@ spec:
                         - claimName
                       properties:
                         claimName:
-                          description: 'Name of the PersistentVolumeClaim. Any access mode will do: one pod at a
-                            time mounts it for a restore.'
+                          description: 'Name of the PersistentVolumeClaim. ReadWriteOnce will do: a single pod mounts
+                            it for a restore.'
                           type: string
                           minLength: 1
                           maxLength: 253
@@ -2898,8 +2898,8 @@ spec:
                                     - claimName
                                   properties:
                                     claimName:
-                                      description: 'Name of the PersistentVolumeClaim. Any access mode will do:
-                                        one pod at a time mounts it for a restore.'
+                                      description: 'Name of the PersistentVolumeClaim. ReadWriteOnce will do: a
+                                        single pod mounts it for a restore.'
                                       type: string
                                       minLength: 1
                                       maxLength: 253
@@ -3637,8 +3637,8 @@ spec:
                                 - claimName
                               properties:
                                 claimName:
-                                  description: 'Name of the PersistentVolumeClaim. Any access mode will do: one
-                                    pod at a time mounts it for a restore.'
+                                  description: 'Name of the PersistentVolumeClaim. ReadWriteOnce will do: a single
+                                    pod mounts it for a restore.'
                                   type: string
                                   minLength: 1
                                   maxLength: 253
@@ -3874,8 +3874,8 @@ spec:
                                 - claimName
                               properties:
                                 claimName:
-                                  description: 'Name of the PersistentVolumeClaim. Any access mode will do: one
-                                    pod at a time mounts it for a restore.'
+                                  description: 'Name of the PersistentVolumeClaim. ReadWriteOnce will do: a single
+                                    pod mounts it for a restore.'
                                   type: string
                                   minLength: 1
                                   maxLength: 253

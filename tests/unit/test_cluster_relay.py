@@ -10,7 +10,7 @@ import pytest
 from etcd_operator.cluster.observation import Observation
 from etcd_operator.cluster.steps import Apply, Delete
 from etcd_operator.resources import names as n
-from support.builders import NOW, live, with_object, without
+from support.builders import NOW, live, with_object, with_spec, without
 from support.merge_patch import merged
 from support.plans import planned, the_step
 from unit.test_cluster_restore import FACTS, applied, asking, ended, filling, progress
@@ -100,3 +100,15 @@ def test_one_that_is_of_no_use_goes_without_its_kubelet(differs: dict[str, Any])
 
 def test_it_goes_with_a_restore_that_is_withdrawn() -> None:
     assert f"Pod {RELAY}" in deleted(applied(asking(reading(), text="")))
+
+
+def test_one_whose_node_fell_silent_goes_whatever_it_tolerates() -> None:
+    unready = {"type": "Ready", "status": "False", "lastTransitionTime": f"{NOW:%Y-%m-%dT%H:%M:%SZ}"}
+    seen = relayed(status={**READY, "conditions": [unready], "containerStatuses": [{"name": "relay", "started": True}]})
+    assert not deleted(seen)
+    assert deleted(replace(seen, at=NOW + timedelta(minutes=2))) == [f"Pod {RELAY}"]
+
+
+def test_it_does_not_keep_the_volume_from_backups_while_the_cluster_is_paused() -> None:
+    assert deleted(with_spec(relayed(status=READY), paused=True)) == [f"Pod {RELAY}"]
+    assert not deleted(with_spec(reading(), paused=True))

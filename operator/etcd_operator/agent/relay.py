@@ -81,6 +81,11 @@ class Relay:
                 if not answer.ok:
                     raise StoreError(await answer.text(), missing=answer.status == HTTPStatus.NOT_FOUND)
                 yield answer
+        except aiohttp.ConnectionTimeoutError as error:
+            raise StoreError(
+                f"the pod that reads the backup from its volume does not answer at {address}:{self.port}:"
+                " its node is away, or a NetworkPolicy is in between"
+            ) from error
         except (aiohttp.ClientError, TimeoutError) as error:
             raise StoreError(f"the pod that reads the backup from its volume did not give it: {error}") from error
 

@@ -88,7 +88,7 @@ class VolumeStore(ApiModel):
     """A volume of this Kubernetes cluster."""
 
     claim_name: Annotated[str, Field(min_length=1, max_length=253)]
-    """Name of the PersistentVolumeClaim. Any access mode will do: one pod at a time mounts it for a restore."""
+    """Name of the PersistentVolumeClaim. ReadWriteOnce will do: a single pod mounts it for a restore."""
     path: _Folder = ""
     """Folder on the volume; it is made where it is missing."""
 

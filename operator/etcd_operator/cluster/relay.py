@@ -3,18 +3,23 @@
 Pure. It only reads, so it may go at any moment, without a word from its kubelet: who was reading from it tries again.
 """
 
+from datetime import datetime, timedelta
+
 from etcd_operator.api import BackupLocation
-from etcd_operator.cluster.helper_pods import has_failed, held_up
+from etcd_operator.cluster.helper_pods import has_failed, held_up, statuses
 from etcd_operator.cluster.judged import Judged
 from etcd_operator.cluster.records import annotations, is_terminating
-from etcd_operator.cluster.restore import fill_of, retries_at
+from etcd_operator.cluster.restore import Fill, fill_of, retries_at
 from etcd_operator.cluster.steps import Apply, Delete, Step
-from etcd_operator.cluster.trouble import is_ready
+from etcd_operator.cluster.trouble import is_ready, ready_changed
 from etcd_operator.resources import names as n
 from etcd_operator.resources.compare import sealed
 from etcd_operator.resources.relay_pod import relay_access, relay_pod
 from etcd_operator.resources.restoration import Restore
 from etcd_operator.resources.store_access import StoreAccess, store_access
+
+#: How long its node may be away. Kubernetes would never evict it where members, whose tolerations it has, are to stay.
+SILENT = timedelta(seconds=60)
 
 
 def relay_of(judged: Judged) -> n.Manifest | None:
@@ -58,9 +63,22 @@ def _why_it_goes(judged: Judged, pod: n.Manifest) -> str:
     ended = pod.get("status", {}).get("phase") in ("Failed", "Succeeded")  # evicted, or its node was shut down
     if is_terminating(pod) or (ended and judged.seen.at >= retries_at(pod, restore)):
         return "it was ended, and another one takes its place"
-    fills = (fill_of(judged, restore, member) for member in restore.members)
-    over = all(fill.done or (fill.pod is not None and has_failed(fill.pod)) for fill in fills)
-    return "nobody reads the backup just now" if over else ""
+    if _fell_silent(pod, judged.seen.at):
+        return f"its node {pod['spec'].get('nodeName')} does not answer"
+    needed = any(_is_to_read(judged, fill_of(judged, restore, member)) for member in restore.members)
+    return "" if needed else "nobody reads the backup just now"
+
+
+def _fell_silent(pod: n.Manifest, now: datetime) -> bool:
+    """It has no readiness probe: once started, only the loss of its node makes it unready."""
+    since, started = ready_changed(pod), any(each.get("started") for each in statuses(pod))
+    return started and not is_ready(pod) and since is not None and now - since > SILENT
+
+
+def _is_to_read(judged: Judged, fill: Fill) -> bool:
+    if fill.pod is None:
+        return not judged.seen.cluster.spec.paused
+    return not (fill.done or fill.facts or has_failed(fill.pod))
 
 
 def relay_trouble(judged: Judged) -> str:
