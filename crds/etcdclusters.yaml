@@ -2007,6 +2007,10 @@ spec:
                     message:
                       description: What happens now, what keeps it from going on, and what can be done.
                       type: string
+                    trouble:
+                      description: What keeps the volumes from being filled, if anything does; it is tried again,
+                        and may need a person.
+                      type: string
                     clusterID:
                       description: etcd's cluster ID of the restored etcd, once the members are switched to it.
                       type: string

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from etcd_operator.cluster.observation import Observation
-from etcd_operator.cluster.old_data_rules import old_data, put_aside
+from etcd_operator.cluster.old_data_rules import old_data, put_aside, reserve
 from etcd_operator.cluster.records import timestamp
 from etcd_operator.cluster.steps import Annotate, Apply, Delete
 from etcd_operator.resources import names as n
@@ -217,3 +217,8 @@ def test_a_pod_that_is_going_is_not_waited_for_on_a_node_that_may_be_away() -> N
     step = the_step(cleaning(kept(observation(), OLD), deletionTimestamp="2026-11-21T12:00:00Z"))
     assert isinstance(step, Delete)
     assert step.grace == 0
+
+
+def test_what_a_restore_left_over_is_not_told_as_data_that_was_kept() -> None:
+    step = the_step(kept(observation(), reserve({}, "filled")[n.OLD_DATA], YOUNG))
+    assert step.reason.endswith("filled on data-a-1, left over by a restore and never served")

@@ -1,15 +1,17 @@
 """What a restore needs next, what stands in its way, and what its status tells of both."""
 
+from datetime import timedelta
 from typing import Any
 
 import pytest
 
-from etcd_operator.api import RestoreRequest
+from etcd_operator.api import EtcdBackup, EtcdCluster, RestoreRequest
 from etcd_operator.resources.restorable import Obstacle
-from etcd_operator.restore.observation import Seen, Snapshot, is_over, others_of
+from etcd_operator.restore.observation import Seen, Snapshot, is_over, others_of, snapshot_of
 from etcd_operator.restore.rules import Ask, CreateCluster, Follow, TakeSnapshot, Withdraw, move
 from etcd_operator.restore.status import status
-from support.restores import NEW, SOURCE, cluster, seen
+from support.merge_patch import merged
+from support.restores import NEW, NOW, SOURCE, cluster, seen
 
 GOOD = Snapshot(name="back-before-x", state="Good", message="")
 RUNS = Obstacle(reason="BackupRuns", summary="s", message="m")
@@ -230,3 +232,48 @@ def test_members_that_were_switched_hold_up_nobody_once_their_restore_is_deleted
     assert others_of(cluster(state="Starting", of="other"), "u-back") == ()
     assert others_of(cluster(state="Starting", of="other", request={}), "u-back") == ("other",)
     assert others_of(cluster(state="Stopping", of="other"), "u-back") == ("other",)
+
+
+def changed(there: EtcdCluster, **patch: Any) -> EtcdCluster:
+    return EtcdCluster.model_validate(merged(there.model_dump(by_alias=True, exclude_none=True, mode="json"), patch))
+
+
+def test_what_keeps_volumes_from_being_filled_comes_first_and_asks_for_a_person() -> None:
+    filling = cluster(state="Filling", request=ASKED)
+    assert status(seen(filling), Follow()).conditions[1].status == "False"
+    told = status(seen(changed(filling, status={"restore": {"trouble": "a-1: no room"}})), Follow())
+    assert (told.state, told.summary, told.conditions[1].status) == ("Filling", "Held up: a-1: no room", "True")
+
+
+@pytest.mark.parametrize(
+    ("state", "why", "summary", "seconds", "degraded"),
+    [
+        ("Waiting", "ClaimNotFound", "Waiting: no claim", 60, True),
+        ("Running", "Starting", "Starting: no node", 60, True),
+        ("Running", "Starting", "Starting: no node", 5, False),
+        ("Running", "Starting", "Starting", 600, False),
+        ("Running", "Saving", "Saving 5%", 600, False),
+    ],
+)
+def test_a_safety_snapshot_that_gets_nowhere_asks_for_a_person(
+    state: str, why: str, summary: str, seconds: int, degraded: bool
+) -> None:
+    complete = {"type": "Complete", "status": "False", "reason": why, "message": "the whole cause"}
+    conditions = [{**complete, "lastTransitionTime": NOW - timedelta(seconds=seconds)}]
+    backup = {
+        "metadata": {"name": "before", "namespace": "ns", "uid": "u"},
+        "spec": {"clusterRef": {"name": "a"}, "store": SOURCE.location.store},
+        "status": {"state": state, "summary": summary, "conditions": conditions},
+    }
+    found = seen(cluster(), snapshot=snapshot_of(EtcdBackup.model_validate(backup)))
+    told = status(found, move(found))
+    assert (told.state, told.conditions[1].status) == ("Snapshotting", str(degraded))
+    assert ("the whole cause; mend that, or set spec.safetySnapshot: false" in told.conditions[1].message) == degraded
+
+
+@pytest.mark.parametrize(("made_by", "backup"), [("u-back", "corrected"), ("another", SOURCE.location.name)])
+def test_a_backup_that_was_corrected_in_the_new_cluster_is_the_one_that_is_told(made_by: str, backup: str) -> None:
+    location = {"store": {"s3": {"bucket": "etcd"}}, "name": "corrected"}
+    there = changed(cluster(made_by=made_by), spec={"bootstrap": {"from": {"location": location}}})
+    found = seen(there, newCluster=NEW)
+    assert status(found, move(found)).backup == backup

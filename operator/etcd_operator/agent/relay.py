@@ -87,7 +87,8 @@ class Relay:
                 " its node is away, or a NetworkPolicy is in between"
             ) from error
         except (aiohttp.ClientError, TimeoutError) as error:
-            raise StoreError(f"the pod that reads the backup from its volume did not give it: {error}") from error
+            why = error.strerror if isinstance(error, aiohttp.ClientSSLError) else "the connection broke off"
+            raise StoreError(f"the pod that reads the backup from its volume did not give it: {why}") from error
 
 
 def open_source(environment: Mapping[str, str]) -> Readable:

@@ -63,6 +63,8 @@ class RestoreProgress(ApiModel):
     """
     message: str
     """What happens now, what keeps it from going on, and what can be done."""
+    trouble: str | None = None
+    """What keeps the volumes from being filled, if anything does; it is tried again, and may need a person."""
     cluster_id: Annotated[str | None, Field(alias="clusterID")] = None
     """etcd's cluster ID of the restored etcd, once the members are switched to it."""
     revision: int | None = None

@@ -5,7 +5,7 @@ Pure. Which directories there are, and since when, stands on the volume's claim.
 The pod that deletes them never holds up anything else: it is taken away when anything else is to be done.
 """
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from datetime import UTC, datetime, timedelta
 
 from etcd_operator.cluster.judged import Judged
@@ -131,7 +131,7 @@ def _strike_off(judged: Judged, pod: n.Manifest, deleted: list[str]) -> Step | N
     left = {incarnation: since for incarnation, since in kept.items() if incarnation not in deleted}
     if left == kept:
         return None
-    reason = f"deleted {', '.join(deleted)}: kept aside for longer than spec.healing.keepOldData"
+    reason = f"deleted {', '.join(deleted)}: {_why_deleted(judged, claim, deleted)}"
     return Annotate.of("PersistentVolumeClaim", claim, reason, annotations={n.OLD_DATA: _recorded(left)})
 
 
@@ -144,12 +144,18 @@ def delete_old_data(judged: Judged) -> Plan | None:
         due = _due(judged, member)
         if not due or member.pod is None:
             continue
-        node, keep = member.pod["spec"]["nodeName"], judged.seen.cluster.spec.healing.keep_old_data
+        node, claim = member.pod["spec"]["nodeName"], judged.blueprint.names.claim(member.name)
         manifest = cleaning_pod(judged.blueprint, member.name, due, node=node, image=judged.seen.agent_image)
-        where = f"{', '.join(due)} on {judged.blueprint.names.claim(member.name)}"
-        reason = f"deleting old data of {member.name}: {where}, kept for longer than spec.healing.keepOldData ({keep})"
+        why = _why_deleted(judged, judged.seen.objects.claims[claim], due)
+        reason = f"deleting old data of {member.name}: {', '.join(due)} on {claim}, {why}"
         return Plan(steps=(Apply(manifest=sealed(manifest), absent=True, reason=reason),))
     return None
+
+
+def _why_deleted(judged: Judged, claim: n.Manifest, directories: Iterable[str]) -> str:
+    kept, keep = old_data(annotations(claim)), judged.seen.cluster.spec.healing.keep_old_data
+    aged, unused = f"kept for longer than spec.healing.keepOldData ({keep})", "left over by a restore and never served"
+    return " or ".join(sorted({unused if kept.get(each) == NOBODYS else aged for each in directories}))
 
 
 def _due(judged: Judged, member: SeenMember) -> tuple[str, ...]:

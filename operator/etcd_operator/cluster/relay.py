@@ -87,4 +87,4 @@ def relay_trouble(judged: Judged) -> str:
     if pod is None or is_ready(pod):
         return ""
     trouble, _ = held_up(judged, "", pod)
-    return f"waiting for pod {pod['metadata']['name']}, which reads the backup's volume{trouble and f': {trouble}'}"
+    return trouble and f"the backup's volume cannot be read: {trouble} (pod {pod['metadata']['name']})"

@@ -180,7 +180,7 @@ def fill_of(judged: Judged, restore: Restore, member: str) -> Fill:
     names, objects = judged.blueprint.names, judged.seen.objects
     claim, pod = objects.claims.get(names.claim(member)), objects.other_pods.get(names.filling_pod(member))
     if claim is None or is_terminating(claim) or claim.get("status", {}).get("phase") != "Bound":
-        return Fill(member=member, claim=None, pod=pod, done=False, trouble="its volume is not there")
+        return Fill(member=member, claim=None, pod=pod, done=False, trouble="its volume is not there yet")
     if annotations(claim).get(n.CLUSTER_ID, "") not in ("", judged.blueprint.cluster_id):
         return Fill(member=member, claim=None, pod=pod, done=False, trouble="its volume holds another etcd's data")
     if pod is None or is_terminating(pod) or annotations(pod).get(n.FILLS) != fills_mark(restore, claim):

@@ -9,6 +9,7 @@ from etcd_operator.api import RestoreProgress
 from etcd_operator.api.etcdcluster_restore import RestoreState
 from etcd_operator.cluster.judged import Judged
 from etcd_operator.cluster.members import Quorum
+from etcd_operator.cluster.relay import relay_trouble
 from etcd_operator.cluster.restore import (
     asked,
     awaited,
@@ -18,6 +19,7 @@ from etcd_operator.cluster.restore import (
     objection,
     passed_over,
     standing,
+    unreachable,
     wish_of,
 )
 from etcd_operator.cluster.restore_rules import told_filling
@@ -109,20 +111,29 @@ def progress(judged: Judged) -> RestoreProgress | None:
         )
         return _told(judged, request.id, "Failed", f"{refused}; {goes_on}")
     if plan.restore is None or plan.restore.id != request.id:
-        first = f"what the status of EtcdCluster {judged.seen.cluster.metadata.name} tells comes first"
+        first = f"EtcdCluster {judged.seen.cluster.metadata.name} finishes what it is doing first"
         waits = "spec.paused is true" if judged.seen.cluster.spec.paused else first
         return _told(judged, request.id, "RollingBack" if request.rollback else "Filling", f"waiting: {waits}")
     return _before(judged, plan.restore)
 
 
 def _before(judged: Judged, restore: Restore) -> RestoreProgress:
+    trouble = None
     if restore.state == "Stopping":
         state: RestoreState = "Stopping"
-        message = stuck(judged) or "all volumes are filled; the members stop, to start again with the restored data"
+        message = stuck(judged) or f"all volumes are filled; the members stop, to start again with {_data(restore)}"
     else:
         state = "Filling"
-        message = told_filling(judged, restore, [fill_of(judged, restore, member) for member in restore.members])
-    return _told(judged, restore.id, "RollingBack" if restore.rollback else state, message)
+        fills = [fill_of(judged, restore, member) for member in restore.members]
+        message = told_filling(judged, restore, fills)
+        of_pods = (f"{fill.member}: {fill.trouble}" for fill in fills if fill.pod and fill.trouble)
+        trouble = relay_trouble(judged) or unreachable(judged) or next(of_pods, None)
+    told = _told(judged, restore.id, "RollingBack" if restore.rollback else state, message)
+    return told.model_copy(update={"trouble": trouble})
+
+
+def _data(restore: Restore | Restored) -> str:
+    return "the data of before" if restore.rollback else "the restored data"
 
 
 def _after(judged: Judged, restored: Restored) -> RestoreProgress:
@@ -150,7 +161,7 @@ def _starting(judged: Judged, restored: Restored) -> str:
         awaited = "; ".join(f"{member.name}: {member.why}" for member in members.ailing)
         return f"the restored data is served, and is checked once all members are well ({awaited})"
     if members.quorum is Quorum.HEALTHY or judged.blueprint.stopped_for_restore or _is_young(judged):
-        return "the members start with the restored data, and are checked"
+        return f"the members start with {_data(restored)}, and are checked"
     ailing = "; ".join(f"{member.name}: {member.why}" for member in members.ailing)
     ways_out = f"{_ways_out(judged)}, spec.recovery.forceFrom goes on from one member"
     return f"the restored etcd has no quorum ({ailing}): {ways_out}"

@@ -41,6 +41,8 @@ class Snapshot:
     name: str
     state: Literal["Running", "Good", "Failed"]
     message: str
+    #: While it saves nothing: since when it has been asked for, and all that it says of the cause.
+    idle: tuple[datetime, str] | None = None
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -70,6 +72,11 @@ class Seen:
         """The name of the EtcdCluster, be it there or not."""
         spec = self.restore.spec
         return spec.new_cluster.name if spec.new_cluster else spec.cluster_ref.name if spec.cluster_ref else ""
+
+    @property
+    def made_cluster(self) -> bool:
+        """Whether the EtcdCluster is there, and was made by this very restore."""
+        return self.cluster is not None and self.cluster.metadata.annotations.get(MADE_BY) == self.restore.metadata.uid
 
     @property
     def request(self) -> RestoreRequest | None:
@@ -111,7 +118,16 @@ def snapshot_of(backup: EtcdBackup) -> Snapshot:
         case "Failed":
             return Snapshot(name=name, state="Failed", message=failure_of(backup))
         case _:
-            return Snapshot(name=name, state="Running", message=backup.status.summary or "begins")
+            return Snapshot(name=name, state="Running", message=backup.status.summary or "begins", idle=_idle(backup))
+
+
+def _idle(backup: EtcdBackup) -> tuple[datetime, str] | None:
+    told = next((each for each in backup.status.conditions if each.type == "Complete"), None)
+    if told is None or not (backup.status.state == "Waiting" or told.reason in ("Starting", "TryingAgain")):
+        return None
+    if backup.status.summary == told.reason:
+        return None  # it names no cause: its pod may be saving, and only cannot be asked how far it is
+    return told.last_transition_time, told.message
 
 
 def nothing_good_yet(schedule: str) -> Obstacle:

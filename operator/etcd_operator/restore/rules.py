@@ -6,7 +6,7 @@ the EtcdCluster has the word.
 """
 
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import timedelta
 
 from etcd_operator.api import DEFAULT_VERSION, RESTORE_OVER, Condition, EtcdCluster, RestoreRequest, RestoreSource
@@ -14,10 +14,12 @@ from etcd_operator.etcd.options import minor
 from etcd_operator.resources.names import NO_SPACE
 from etcd_operator.resources.restorable import Obstacle, request_for
 from etcd_operator.resources.restoration import version_problem
-from etcd_operator.restore.observation import CANNOT_BEGIN, CANNOT_ROLL_BACK, MADE_BY, OVERTAKEN, Seen
+from etcd_operator.restore.observation import CANNOT_BEGIN, CANNOT_ROLL_BACK, OVERTAKEN, Seen, Snapshot
 
 #: For so long clients cannot write to an etcd that is down.
 UNAVAILABLE = timedelta(seconds=30)
+#: How long a safety snapshot may save nothing before a person is asked to look; it waits 20 s for a quorum by itself.
+BEGINS_WITHIN = timedelta(seconds=45)
 
 
 @dataclass(frozen=True, slots=True)
@@ -167,13 +169,24 @@ def _safety_snapshot(seen: Seen) -> Move | None:
         case "Good":
             return None
         case "Running":
-            return snapshotting(name, told)
+            return _awaited(seen, seen.snapshot)
         case "Failed" if _is_down(seen, seen.cluster):
             return None
         case "Failed":
             again = f"delete EtcdBackup {name} to try again"
             message = f"what the etcd has now could not be backed up: {name}: {told}; {again}, or {_GO_ON}"
             return Obstacle(reason="SnapshotFailed", summary="The safety snapshot failed", message=message)
+
+
+def _awaited(seen: Seen, snapshot: Snapshot) -> Obstacle:
+    """One that gets nowhere is told with its cause, and with the way around it."""
+    told = snapshotting(snapshot.name, snapshot.message)
+    if snapshot.idle is None:
+        return told
+    since, why = snapshot.idle
+    if (left := (since + BEGINS_WITHIN - seen.at).total_seconds()) > 0:
+        return replace(told, again=left)
+    return replace(told, waits=False, message=f"EtcdBackup {snapshot.name} gets nowhere: {why}; mend that, or {_GO_ON}")
 
 
 def snapshotting(name: str, told: str) -> Obstacle:
@@ -226,7 +239,7 @@ def _why_no_snapshot(seen: Seen) -> str:
 
 def _cluster_of_another(seen: Seen) -> Move | None:
     """An EtcdCluster that this restore did not make is not its business, whatever it is called."""
-    if seen.cluster is None or seen.cluster.metadata.annotations.get(MADE_BY) == seen.restore.metadata.uid:
+    if seen.cluster is None or seen.made_cluster:
         return None
     name = seen.cluster_name
     message = f"EtcdCluster {name} exists already; name another one, or restore it in place with spec.clusterRef"

@@ -34,12 +34,13 @@ def status(seen: Seen, step: Move) -> EtcdRestoreStatus:
     if isinstance(step, TakeSnapshot):
         step = snapshotting(step.name, "begins")
     before, state = seen.restore.status, _state(seen, step)
-    source = seen.source if isinstance(seen.source, RestoreSource) else before.source
+    source = _source(seen)
     snapshot = before.safety_snapshot
     if seen.snapshot:
         snapshot = seen.snapshot.name if seen.snapshot.state != "Failed" else None
     progress, summary, message = seen.progress, *_words(seen, step, state, snapshot)
-    needs_person = state == "Failed" or (isinstance(step, Obstacle) and not step.waits and state != "Withdrawn")
+    held_up = not step.waits if isinstance(step, Obstacle) else bool(progress and progress.trouble)
+    needs_person = state == "Failed" or (held_up and state != "Withdrawn")
     reason = step.reason if isinstance(step, Obstacle) else state
     restored = Told(type="Restored", status="True" if state == "Done" else "False", reason=reason, message=message)
     degraded = Told(
@@ -62,6 +63,17 @@ def status(seen: Seen, step: Move) -> EtcdRestoreStatus:
             (restored, degraded), before.conditions, generation=seen.restore.metadata.generation, at=seen.at
         ),
     )
+
+
+def _source(seen: Seen) -> RestoreSource | None:
+    """The backup that was chosen; or the one that a person has put in its place, in the EtcdCluster that was made."""
+    chosen = seen.source if isinstance(seen.source, RestoreSource) else seen.restore.status.source
+    if chosen is None or seen.cluster is None or not seen.made_cluster:
+        return chosen
+    named = seen.cluster.spec.bootstrap.from_
+    if named is None or named.location is None or named.location == chosen.location:
+        return chosen
+    return RestoreSource(location=named.location)
 
 
 def _state(seen: Seen, step: Move) -> str:
@@ -89,6 +101,8 @@ def _words(seen: Seen, step: Move, state: str, snapshot: str | None) -> tuple[st
     if seen.progress is None:
         return _SUMMARIES[state], f"EtcdCluster {seen.cluster_name} is asked for it"
     message = seen.progress.message
+    if seen.progress.trouble:
+        return _short(f"Held up: {seen.progress.trouble}"), f"{message}; it goes on by itself once the cause is gone"
     if state in ("Filling", "RollingBack"):
         return _short(message[:1].upper() + message[1:]), message
     if state == "Failed":
