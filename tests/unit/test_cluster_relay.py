@@ -56,8 +56,9 @@ def test_one_pod_mounts_the_volume_wherever_that_can_be_and_the_others_read_from
 
 def test_a_volume_that_cannot_be_mounted_is_told_and_nobody_is_filled() -> None:
     words = 'persistentvolumeclaim "backups" not found'
-    seen = relayed(status={"conditions": [{"type": "PodScheduled", "status": "False", "message": words}]})
-    assert progress(seen).trouble == f"the backup's volume cannot be read: {words} (pod {RELAY})"
+    unscheduled = {"type": "PodScheduled", "status": "False", "message": f"0/3 nodes are available: {words}"}
+    seen = relayed(status={"conditions": [unscheduled]})
+    assert progress(seen).trouble == f"the backup's volume: {words} (pod {RELAY})"
     assert words in progress(seen).message
     assert progress(relayed(metadata={"creationTimestamp": NOW.isoformat()})).trouble is None
     assert not planned(made(seen, "network_policies")).steps

@@ -86,5 +86,5 @@ def relay_trouble(judged: Judged) -> str:
     pod = relay_of(judged)
     if pod is None or is_ready(pod):
         return ""
-    trouble, _ = held_up(judged, "", pod)
-    return trouble and f"the backup's volume cannot be read: {trouble} (pod {pod['metadata']['name']})"
+    trouble = held_up(judged, "", pod)[0].rpartition("nodes are available: ")[2]  # so that the cause fits a column
+    return trouble and f"the backup's volume: {trouble} (pod {pod['metadata']['name']})"
