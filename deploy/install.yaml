@@ -1543,7 +1543,7 @@ spec:
                               max-request-bytes: 3145728
                               log-level: debug
 
-                        A key that is the operator's business is refused with what to use instead. A key that this version of etcd does not know is not applied; the condition Degraded tells so.
+                        A key that is the operator's business is refused with what to use instead. A key that this version of etcd does not know is not applied; the condition Progressing reports it. A value can have at most 2048 characters.
                       type: object
                       maxProperties: 64
                       x-kubernetes-preserve-unknown-fields: true

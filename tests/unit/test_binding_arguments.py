@@ -299,3 +299,9 @@ def taken_out(words: list[str], names: list[str]) -> tuple[list[str], dict[str, 
                 del rest[at - 1 : at + (rest[at - 1] == spelled)]
                 times[name] += 1
     return rest, times
+
+
+def test_long_option_of_a_shell_is_parsed() -> None:
+    """A backtracking pattern needs minutes for this input."""
+    words = ["sh", "--x=" + "c" * 10, "-" + "c" * 200_000 + "=1", f"--etcd-servers={URL}"]
+    assert flags(container(words)) == {"etcd-servers": URL}

@@ -135,3 +135,25 @@ def test_durations_become_nanoseconds_in_the_file() -> None:
     for bad in ("", "5", "5 s", "s", "-1s", "1h 30m"):
         with pytest.raises(ValueError, match="not a duration"):
             nanoseconds(bad)
+
+
+@pytest.mark.parametrize(
+    ("key", "value"),
+    [
+        pytest.param("grpc-keepalive-timeout", "1" * 200_000, id="digits"),
+        pytest.param("grpc-keepalive-timeout", "1s" * 100_000, id="duration parts"),
+        pytest.param("feature-gates", "A" * 200_000, id="feature gate"),
+        pytest.param("cipher-suites", ["a"] * 50_000, id="list"),
+        pytest.param("a" * 200_000, 1, id="key"),
+    ],
+)
+def test_oversized_option_is_rejected_with_a_short_message(key: str, value: object) -> None:
+    (problem,) = check_extra("3.7.3", {key: value})
+    assert "must be at most" in problem
+    assert len(problem) < 200
+
+
+@pytest.mark.parametrize("value", ["9" * 400 + "s", "9999999999h", "١s"], ids=["infinite", "overflow", "not ASCII"])
+def test_duration_that_etcd_cannot_read_is_rejected(value: str) -> None:
+    (problem,) = check_extra("3.7.3", {"grpc-keepalive-timeout": value})
+    assert "must be a duration" in problem

@@ -88,5 +88,5 @@ class EtcdOptions(ApiModel):
           log-level: debug
 
     A key that is the operator's business is refused with what to use instead. A key that this version of etcd
-    does not know is not applied; the condition Degraded tells so.
+    does not know is not applied; the condition Progressing reports it. A value can have at most 2048 characters.
     """

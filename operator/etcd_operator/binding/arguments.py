@@ -37,8 +37,7 @@ PROGRAM = "kube-apiserver"
 #: kube-apiserver's own, where --etcd-prefix is not given.
 DEFAULT_PREFIX = "/registry"
 
-#: A shell with a `-c` among its options, some of which (`-o pipefail`) have a word of their own behind them.
-_SHELL = re.compile(r"(?:^|[\s/])(?:a|ba|da|k|z)?sh (?:[-+]\S*o \w+ |[-+]\S+ )*-[a-zA-Z]*c[a-zA-Z]* ")
+_SHELLS = frozenset({"sh", "ash", "bash", "dash", "ksh", "zsh"})
 #: Flags, or the program, with more behind or before them in one word.
 _LINE = re.compile(rf"\s[\"']?--etcd[-_]|^--etcd[-_][^=\s]*\s|^(?!-)(?:.*[\s/])?{PROGRAM}\s", re.DOTALL)
 
@@ -207,10 +206,23 @@ def _has_value(container: Manifest, word: str, behind: str | None) -> bool:
     return word.startswith("-") and behind is not None and not behind.startswith("-")
 
 
+def _runs_shell_command(words: list[str]) -> bool:
+    """Whether the words start a shell with `-c` among its options. The time is linear in their length."""
+    in_shell_options = False
+    expects_value = False
+    for word in " ".join(words).split():
+        is_option = in_shell_options and word.startswith(("-", "+"))
+        if is_option and word.startswith("-") and word[1:].isalpha() and "c" in word:
+            return True
+        in_shell_options = is_option or expects_value or word.rpartition("/")[2] in _SHELLS
+        expects_value = is_option and word.endswith("o")  # As in `-o pipefail`.
+    return False
+
+
 def _refuse_lines(container: Manifest, words: list[str]) -> None:
     """Raise for a shell's line, and for several words written as one; nothing of it is told, as it may be secret."""
     remedy = "each flag in an item of its own, such as --etcd-servers=https://etcd:2379"
-    if _SHELL.search(" ".join([*words, ""])):
+    if _runs_shell_command(words):
         raise UnreadableArgumentsError(
             container,
             f"runs a shell line: write {PROGRAM} as command and its flags as args, {remedy}",

@@ -26,7 +26,15 @@ SOCKET_OPTIONS = frozenset({"reuse-port", "reuse-address"})  # client/pkg/transp
 _RENAMED = {"experimental-snapshot-catch-up-entries": "snapshot-catchup-entries"}
 
 _NANOSECONDS = {"ns": 1, "us": 10**3, "µs": 10**3, "ms": 10**6, "s": 10**9, "m": 60 * 10**9, "h": 3600 * 10**9}
-_DURATION_PART = re.compile(r"(\d+(?:\.\d+)?)(ns|us|µs|ms|s|m|h)")
+#: Every repetition is bounded, so the time to match does not depend on the length of the input.
+_DURATION_PART = re.compile(r"([0-9]{1,19}(?:\.[0-9]{1,19})?)(ns|us|µs|ms|s|m|h)")
+_DURATION = re.compile(f"0|(?:{_DURATION_PART.pattern}){{1,8}}")
+#: etcd reads durations and integers into 64-bit values.
+_MAX_INT64 = 2**63 - 1
+#: Limits in characters for one entry of `spec.options.extra`; a value is measured as JSON. The CRD cannot enforce
+#: them, because the values have no schema. The longest real value is a list of all cipher suites.
+MAX_KEY_LENGTH = 100
+MAX_VALUE_LENGTH = 2048
 
 _WANTED = {
     "string": "a string",
@@ -74,16 +82,17 @@ def file_value(version: str, key: str, value: Any) -> Any:
 
 def nanoseconds(duration: str) -> int:
     """A duration in Go's notation (`1m30s`) in nanoseconds; ValueError when it is none."""
-    parts = _DURATION_PART.findall(duration)
-    if "".join(number + unit for number, unit in parts) != duration or not parts:
-        if duration == "0":
-            return 0
+    if not _DURATION.fullmatch(duration):
         raise ValueError(f"not a duration: {duration}")
-    return sum(round(float(number) * _NANOSECONDS[unit]) for number, unit in parts)
+    return sum(round(float(number) * _NANOSECONDS[unit]) for number, unit in _DURATION_PART.findall(duration))
 
 
 def _problem(release: str, key: str, value: Any) -> str | None:
+    if len(key) > MAX_KEY_LENGTH:
+        return f"spec.options.extra.{key[:20]}...: the key must be at most {MAX_KEY_LENGTH} characters long"
     path = f"spec.options.extra.{key}"
+    if len(json.dumps(value)) > MAX_VALUE_LENGTH:
+        return f"{path} must be at most {MAX_VALUE_LENGTH} characters long"
     if key in OWNED_OPTIONS:
         return f"{path} is the operator's business: {OWNED_OPTIONS[key]}"
     successor = _successor(release, key)
@@ -136,13 +145,13 @@ def _fits(kind: str, value: Any) -> bool:
         case "boolean":
             return isinstance(value, bool)
         case "integer":
-            return isinstance(value, int) and not isinstance(value, bool) and value >= 0
+            return isinstance(value, int) and not isinstance(value, bool) and 0 <= value <= _MAX_INT64
         case "strings":
             return isinstance(value, list) and all(isinstance(item, str) for item in value)
         case "object":
             return isinstance(value, Mapping)
     try:
-        return isinstance(value, str) and nanoseconds(value) >= 0
+        return isinstance(value, str) and nanoseconds(value) <= _MAX_INT64
     except ValueError:
         return False
 
