@@ -249,11 +249,11 @@ class Etcd:
         return found["spec"]["nodeName"], status["containerID"].removeprefix("containerd://")
 
     def volume_folder(self, member: str) -> str:
-        """Where a member's local-path volume lies on its node."""
+        """The directory on the member's node that contains its data directories."""
         volume = self.cluster.get("persistentvolumes", None, self.claims()[f"data-{member}"]["spec"]["volumeName"])
         assert volume is not None, member
         source = volume["spec"].get("hostPath") or volume["spec"]["local"]
-        return str(source["path"])
+        return f"{source['path']}/{self.name}-peers.{self.namespace}.svc.cluster.local"
 
     def ready_addresses(self) -> set[str]:
         """The addresses behind the client Service now."""

@@ -96,7 +96,7 @@ class MemberProcess:
         """Write the member's file with what the operator's builder makes of the arguments."""
         defaults: dict[str, Any] = {
             "name": self.name,
-            "incarnation": "i1",
+            "data_dir": "/var/lib/etcd/i1",
             "version": self.version,
             "peer_url": self.peer_url,
             "client_url": self.client_url,

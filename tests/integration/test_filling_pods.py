@@ -20,7 +20,7 @@ from etcd_operator.resources.names import Manifest
 from etcd_operator.resources.restoration import RAISE, Restore
 from etcd_operator.resources.stateful_set import READABLE
 from integration.etcd_processes import VERSIONS, Lab, etcd_program, free_ports, lab
-from support.builders import blueprint
+from support.builders import NAMES, blueprint
 
 MINE = "a-0"
 VALUE = b"a value to be found"
@@ -47,7 +47,7 @@ def commands(plan: Blueprint, volume: Path) -> dict[str, list[str]]:
         for word in container["command"]:
             for port, free in ports.items():
                 word = word.replace("0.0.0.0", "127.0.0.1").replace(f".0.1:{port}", f".0.1:{free}")
-            words.append(word.replace("/var/lib/etcd", str(volume)))
+            words.append(word.replace(NAMES.data_root, str(volume)))
         if words[0] == "python3":
             return [sys.executable, *words[1:], f"--result={volume / 'told'}"]
         return [str(etcd_program(plan.spec.version, Path(words[0]).name)), *words[1:]]
@@ -129,7 +129,7 @@ async def test_kept_data_comes_back_as_another_etcd_above_all_revisions(tmp_path
         assert not (member.folder / "restored.filling").exists()
 
         fuse = {"initial_cluster": {name: member.peer_url}, "state": "existing"}
-        member.write(opened.tls, incarnation="restored", **fuse)
+        member.write(opened.tls, data_dir="/var/lib/etcd/restored", **fuse)
         await member.start()
         await opened.all_well()
         client, endpoint = opened.client, opened.endpoint(name)

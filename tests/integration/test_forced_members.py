@@ -24,7 +24,7 @@ from etcd_operator.etcd.model import Endpoint
 from etcd_operator.resources.blueprint import Recovery
 from etcd_operator.resources.recovery_pod import recovery_pod
 from integration.etcd_processes import FAST, VERSIONS, Lab, MemberProcess, lab
-from support.builders import blueprint
+from support.builders import NAMES, blueprint
 
 #: How many writes are acknowledged before a member is lost, and before all are killed.
 SOME, ENOUGH = 100, 300
@@ -59,7 +59,7 @@ async def commit(directory: Path) -> None:
     pod = recovery_pod(blueprint(), Recovery(loss="", member="a-0", state="Forcing", revision=0), "operator:1")
     (container,) = pod["spec"]["initContainers"]
     python, *words, told = container["command"]
-    assert (python, told) == ("python3", "/var/lib/etcd/first")
+    assert (python, told) == ("python3", NAMES.data_directory("first"))
     process = await asyncio.create_subprocess_exec(
         sys.executable, *words, directory, f"--result={directory.parent / 'told'}", env=os.environ
     )
@@ -74,7 +74,7 @@ async def forced(opened: Lab, member: MemberProcess, name: str) -> MemberProcess
     await commit(folder / "i1")
     text = recovery_file(
         name=member.name,
-        incarnation="i1",
+        data_dir="/var/lib/etcd/i1",
         version=member.version,
         peer_url=member.peer_url,
         client_url=member.client_url,

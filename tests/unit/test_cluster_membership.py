@@ -84,7 +84,7 @@ def test_a_joiner_has_the_whole_list_and_a_directory_of_its_own() -> None:
     for name in ("a-3", "a-4"):
         own = hex_id(ADDED + NAMES.members(7).index(name))
         assert '"existing"' in files[f"{name}.yaml"]
-        assert f'"/var/lib/etcd/{own}"' in files[f"{name}.yaml"]
+        assert f'"/var/lib/etcd/a-peers.ns.svc.cluster.local/{own}"' in files[f"{name}.yaml"]
         for member in NAMES.members(5):
             assert f"{member}={blueprint().peer_url(member)}" in files[f"{name}.yaml"]
     assert f'initial-cluster: "a-0={blueprint().peer_url("a-0")}"' in files["a-0.yaml"], "the others keep their fuse"
@@ -332,7 +332,7 @@ def test_a_member_without_data_is_removed_and_added_anew(said: str) -> None:
     assert step.peer_url == blueprint().peer_url("a-1")
     seen = carried_out(added(removed(seen, "a-1"), "a-1"))
     files = seen.objects.config_maps["a-config"]["data"]
-    assert f'"/var/lib/etcd/{hex_id(ADDED + 1)}"' in files["a-1.yaml"]
+    assert f'"/var/lib/etcd/a-peers.ns.svc.cluster.local/{hex_id(ADDED + 1)}"' in files["a-1.yaml"]
     step = the_step(seen)
     assert isinstance(step, Delete)
     assert (step.kind, step.name) == ("Pod", "a-1"), "its pod belongs to the member that was removed"

@@ -104,7 +104,7 @@ def test_what_was_kept_for_long_enough_is_deleted_on_the_members_node() -> None:
     (container,) = spec["containers"]
     assert metadata["name"] == "a-1-cleaning"
     assert NAMES.ordinal(metadata["name"]) is None
-    assert container["command"][-2:] == ["/var/lib/etcd", "before"]
+    assert container["command"][-2:] == ["/var/lib/etcd/a-peers.ns.svc.cluster.local", "before"]
     assert (container["image"], spec["nodeName"]) == ("operator:1", "node-a-1")
     assert spec["volumes"] == [{"name": "data", "persistentVolumeClaim": {"claimName": "data-a-1"}}]
     assert step.reason.endswith("before on data-a-1, kept for longer than spec.healing.keepOldData (168h)")

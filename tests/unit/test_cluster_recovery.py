@@ -48,7 +48,7 @@ from support.builders import (
 from support.plans import planned
 
 SINCE = "2026-11-21T11:00:00Z"
-DIRECTORY = "/var/lib/etcd/first"
+DIRECTORY = "/var/lib/etcd/a-peers.ns.svc.cluster.local/first"
 FUSE = '{"level":"fatal","msg":"discovery failed","error":"cannot fetch cluster info from peer urls: no answer"}'
 
 
@@ -358,7 +358,7 @@ def test_then_a_pod_of_its_own_makes_it_the_only_member() -> None:
     manifest = step.manifest
     assert (manifest["kind"], manifest["metadata"]["name"], step.absent) == ("Pod", "a-2-recovery", True)
     (etcd,) = manifest["spec"]["containers"]
-    assert etcd["command"][-1] == f"--config-file=/etc/etcd/{RECOVERY_FILE}"
+    assert etcd["command"][-1] == f"--config-file=/etc/etcd/$(POD_NAMESPACE)/{RECOVERY_FILE}"
     assert etcd["readinessProbe"]["httpGet"]["path"] == "/readyz?exclude=data_corruption"
     (before,) = manifest["spec"]["initContainers"]
     assert (before["image"], before["command"][-2:]) == ("operator:1", ["etcd_operator.agent.commit", DIRECTORY])

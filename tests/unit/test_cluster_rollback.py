@@ -33,7 +33,10 @@ def looked(seen: Observation, **ends: End | None) -> Observation:
         assert isinstance(step, Apply)
         name = step.manifest["metadata"]["name"]
         (container,) = step.manifest["spec"]["containers"]
-        assert container["command"][-2:] == ["etcd_operator.agent.last_entry", "/var/lib/etcd/before"]
+        assert container["command"][-2:] == [
+            "etcd_operator.agent.last_entry",
+            "/var/lib/etcd/a-peers.ns.svc.cluster.local/before",
+        ]
         pods[name] = live(step.manifest)
         if end := ends.get(name.removesuffix("-restore").replace("-", "")):
             message = json.dumps({"done": {"term": end[0], "index": end[1]}})
@@ -91,7 +94,7 @@ def test_a_rollback_fills_one_volume_from_the_kept_data_above_all_revisions() ->
     assert isinstance(step, Apply)
     containers = {each["name"]: each for each in step.manifest["spec"]["initContainers"]}
     assert list(containers) == ["prepare", "before", "save", "restore"]
-    assert "--data-dir=/var/lib/etcd/before" in containers["before"]["command"]
+    assert "--data-dir=/var/lib/etcd/a-peers.ns.svc.cluster.local/before" in containers["before"]["command"]
     assert "--client-cert-auth" in containers["before"]["command"]
     assert containers["before"]["image"].endswith(":v3.7.2")
     assert containers["before"]["startupProbe"]["httpGet"]["path"] == "/readyz?exclude=data_corruption"

@@ -16,7 +16,7 @@ URLS = {f"a-{index}": f"https://a-{index}.a-peers.ns.svc.cluster.local:2380" for
 def text(version: str = "3.7.3", **given: Any) -> str:
     arguments: dict[str, Any] = {
         "name": "a-0",
-        "incarnation": "i1",
+        "data_dir": "/var/lib/etcd/i1",
         "version": version,
         "peer_url": URLS["a-0"],
         "client_url": "https://a-0.a-peers.ns.svc.cluster.local:2379",
@@ -66,7 +66,7 @@ def test_bootstrap_lists_all_and_is_the_same_whatever_the_order(version: str) ->
 
 
 def test_the_data_directory_is_the_incarnations() -> None:
-    assert settings(incarnation="i7")["data-dir"] == "/var/lib/etcd/i7"
+    assert settings(data_dir="/var/lib/etcd/i7")["data-dir"] == "/var/lib/etcd/i7"
 
 
 @pytest.mark.parametrize("version", VERSIONS)
@@ -140,7 +140,7 @@ def test_strings_stay_strings(name: str) -> None:
 def test_the_file_that_makes_a_member_the_only_one_lets_nobody_in(version: str) -> None:
     made = recovery_file(
         name="a-0",
-        incarnation="i1",
+        data_dir="/var/lib/etcd/i1",
         version=version,
         peer_url=URLS["a-0"],
         client_url="https://a-0.a-peers.ns.svc.cluster.local:2379",

@@ -53,14 +53,14 @@ def test_once_recorded_every_file_is_the_fuse() -> None:
 
 def test_data_lives_in_a_directory_of_its_incarnation_and_so_does_the_token() -> None:
     file = file_of(blueprint(incarnation="second"), "a-0")
-    assert file["data-dir"] == "/var/lib/etcd/second"
+    assert file["data-dir"] == "/var/lib/etcd/a-peers.ns.svc.cluster.local/second"
     assert file["initial-cluster-token"] == "a-second"
 
 
 def test_a_member_may_have_an_incarnation_of_its_own() -> None:
     plan = replace(blueprint(), seats={"a-1": Seat(incarnation="later")})
-    assert file_of(plan, "a-1")["data-dir"] == "/var/lib/etcd/later"
-    assert file_of(plan, "a-0")["data-dir"] == "/var/lib/etcd/first"
+    assert file_of(plan, "a-1")["data-dir"] == "/var/lib/etcd/a-peers.ns.svc.cluster.local/later"
+    assert file_of(plan, "a-0")["data-dir"] == "/var/lib/etcd/a-peers.ns.svc.cluster.local/first"
 
 
 def test_the_cluster_id_is_the_one_that_etcd_gives_itself() -> None:

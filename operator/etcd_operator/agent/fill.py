@@ -40,7 +40,7 @@ def prepare(volume: Path, name: str) -> Path:
         if refused := refuse_data_in_use(left):
             raise FailedError(refused, final=True)
         shutil.rmtree(left, ignore_errors=True)
-    folder.mkdir(mode=0o700)
+    folder.mkdir(mode=0o700, parents=True)
     return folder
 
 
@@ -88,6 +88,7 @@ def finish(volume: Path, name: str) -> None:
     _sync(folder / "data")
     (folder / "data").rename(whole)
     _sync(volume)
+    _sync(volume.parent)  # `prepare` may have created the data root.
     shutil.rmtree(folder)
 
 

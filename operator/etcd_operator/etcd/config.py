@@ -14,7 +14,6 @@ from etcd_operator.etcd.options import FEATURE_GATES, MANY_LEARNERS, file_value,
 
 CLIENT_PORT, PEER_PORT, METRICS_PORT, HTTP_PORT = 2379, 2380, 2381, 2382
 
-DATA_ROOT = "/var/lib/etcd"
 TLS_ROOT = "/tls"
 
 #: The same in every member's file from bootstrap on, for good: each member judges it when it applies a change, and
@@ -50,7 +49,7 @@ class Options:
 def member_file(
     *,
     name: str,
-    incarnation: str,
+    data_dir: str,
     version: str,
     peer_url: str,
     client_url: str,
@@ -65,7 +64,7 @@ def member_file(
     fuse = state == "existing" and set(initial_cluster) == {name}
     settings: dict[str, Any] = {
         "name": name,
-        "data-dir": f"{DATA_ROOT}/{incarnation}",
+        "data-dir": data_dir,
         **_urls(peer_url, client_url, tls_peer=tls_peer, tls_client=tls_client),
         "initial-cluster": ",".join(f"{member}={url}" for member, url in sorted(initial_cluster.items())),
         "initial-cluster-state": state,
@@ -81,7 +80,7 @@ def member_file(
 
 
 def recovery_file(
-    *, name: str, incarnation: str, version: str, peer_url: str, client_url: str, token: str, options: Options
+    *, name: str, data_dir: str, version: str, peer_url: str, client_url: str, token: str, options: Options
 ) -> str:
     """The text of the file with which etcd makes a member the only one of its cluster, which keeps its cluster ID.
 
@@ -92,7 +91,7 @@ def recovery_file(
     """
     settings: dict[str, Any] = {
         "name": name,
-        "data-dir": f"{DATA_ROOT}/{incarnation}",
+        "data-dir": data_dir,
         "listen-peer-urls": f"http://{_LOOPBACK}:{PEER_PORT}",
         "listen-client-urls": f"http://{_LOOPBACK}:{CLIENT_PORT}",
         "listen-metrics-urls": f"http://{_EVERYWHERE}:{METRICS_PORT}",

@@ -34,7 +34,7 @@ def _recovery(blueprint: Blueprint) -> dict[str, str]:
     member = recovery.member
     text = recovery_file(
         name=member,
-        incarnation=blueprint.seat(member).incarnation,
+        data_dir=blueprint.names.data_directory(blueprint.seat(member).incarnation),
         version=blueprint.as_of(blueprint.revision_of(member)).spec.version,
         peer_url=blueprint.peer_url(member),
         client_url=blueprint.client_url(member),
@@ -50,7 +50,7 @@ def _file(blueprint: Blueprint, member: str) -> str:
     listed = (member,) if fused else blueprint.members
     return member_file(
         name=member,
-        incarnation=seat.incarnation,
+        data_dir=blueprint.names.data_directory(seat.incarnation),
         version=blueprint.spec.version,
         peer_url=blueprint.peer_url(member),
         client_url=blueprint.client_url(member),

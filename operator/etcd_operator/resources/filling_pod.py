@@ -123,7 +123,7 @@ def _restoring(blueprint: Blueprint, restore: Restore, member: str) -> list[str]
 
 def _folder(blueprint: Blueprint, incarnation: str) -> str:
     """Where all is made, as `agent.fill` has it too."""
-    return f"{data_mount(blueprint)['mountPath']}/{incarnation}.filling"
+    return f"{blueprint.names.data_directory(incarnation)}.filling"
 
 
 def _snapshot(blueprint: Blueprint, incarnation: str) -> str:
@@ -133,7 +133,7 @@ def _snapshot(blueprint: Blueprint, incarnation: str) -> str:
 def _program(blueprint: Blueprint, place: Place, name: str, *words: str) -> Manifest:
     """One of the operator's own programs, on the volume."""
     first, *rest = words
-    command = ["fill", first, data_mount(blueprint)["mountPath"], *rest]
+    command = ["fill", first, blueprint.names.data_root, *rest]
     return operators_program(blueprint, name, place.image, command, _LIMITS)
 
 
@@ -161,7 +161,7 @@ def _alone(blueprint: Blueprint, directory: str, tls: str) -> Manifest:
     command = [
         "/usr/local/bin/etcd",
         "--name=before",
-        f"--data-dir={data_mount(blueprint)['mountPath']}/{directory}",
+        f"--data-dir={blueprint.names.data_directory(directory)}",
         "--force-new-cluster",
         "--initial-cluster-state=existing",
         f"--initial-cluster=before={_PEERS}",

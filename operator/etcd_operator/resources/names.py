@@ -120,6 +120,12 @@ NO_SPACE = "NoSpaceAlarm"
 #: On every applied object: a digest of all that the operator wants of it.
 DIGEST = f"{GROUP}/digest"
 
+#: Where pods mount a member's volume.
+DATA_MOUNT_PATH = "/var/lib/etcd"
+#: Where etcd looks for its configuration file. The kubelet substitutes the namespace that the pod runs in, so a pod
+#: that was copied to another namespace does not find the files at `Names.config_mount_path` and exits.
+CONFIG_LOOKUP_PATH = "/etc/etcd/$(POD_NAMESPACE)"
+
 CLIENT_PORT = 2379
 PEER_PORT = 2380
 METRICS_PORT = 2381
@@ -225,6 +231,24 @@ class Names:
     def peer_domain(self) -> str:
         """The domain in which the headless Service names every member."""
         return f"{self.peer_service}.{self.namespace}.svc.{self.domain}"
+
+    @property
+    def config_mount_path(self) -> str:
+        """Where pods mount the ConfigMap. See `CONFIG_LOOKUP_PATH`."""
+        return f"/etc/etcd/{self.namespace}"
+
+    @property
+    def data_root(self) -> str:
+        """The directory that contains this cluster's data directories on a mounted volume.
+
+        etcd stores the peer URLs in its data, and dials them whatever its configuration says. The path contains the
+        peer domain, so a configuration for another name, namespace or cluster domain never opens this data.
+        """
+        return f"{DATA_MOUNT_PATH}/{self.peer_domain}"
+
+    def data_directory(self, directory_id: str) -> str:
+        """The absolute path of one etcd data directory on a mounted volume."""
+        return f"{self.data_root}/{directory_id}"
 
     def member(self, ordinal: int) -> str:
         return f"{self.name}-{ordinal}"

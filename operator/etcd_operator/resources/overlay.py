@@ -114,7 +114,7 @@ def _container_problems(container: Manifest) -> list[str]:
     problems += [
         f"{where}.env: {variable['name']} belongs to the operator"
         for variable in _keyed(container.get("env"), "name")
-        if variable["name"] == "POD_NAME"
+        if variable["name"] in ("POD_NAME", "POD_NAMESPACE")
     ]
     return problems
 

@@ -12,10 +12,10 @@ from dataclasses import replace
 
 from etcd_operator.resources.blueprint import Blueprint, Recovery, owned_metadata
 from etcd_operator.resources.config_map import RECOVERY_FILE
-from etcd_operator.resources.names import RECOVERY, Manifest, helper_labels
+from etcd_operator.resources.names import CONFIG_LOOKUP_PATH, RECOVERY, Manifest, helper_labels
 from etcd_operator.resources.overlay import merge
 from etcd_operator.resources.stateful_set import READABLE, stateful_set
-from etcd_operator.resources.volume_pod import data_mount, log_reader, operators_program, volume_pod
+from etcd_operator.resources.volume_pod import log_reader, operators_program, volume_pod
 
 
 def recovery_pod(blueprint: Blueprint, recovery: Recovery, image: str) -> Manifest:
@@ -26,12 +26,12 @@ def recovery_pod(blueprint: Blueprint, recovery: Recovery, image: str) -> Manife
     names, member = blueprint.names, recovery.member
     as_the_member = replace(blueprint, template_revision=blueprint.revision_of(member))
     spec = dict(stateful_set(as_the_member)["spec"]["template"]["spec"])
-    directory = f"{data_mount(as_the_member)['mountPath']}/{blueprint.seat(member).incarnation}"
+    directory = names.data_directory(blueprint.seat(member).incarnation)
     limits = {"cpu": "1", "memory": "128Mi"}
     spec["initContainers"] = [operators_program(as_the_member, "commit", image, ["commit", directory], limits)]
     etcd = next(container for container in spec["containers"] if container["name"] == "etcd")
     ready = merge(etcd["readinessProbe"], {"httpGet": {"path": READABLE}})
-    command = ["/usr/local/bin/etcd", f"--config-file=/etc/etcd/{RECOVERY_FILE}"]
+    command = ["/usr/local/bin/etcd", f"--config-file={CONFIG_LOOKUP_PATH}/{RECOVERY_FILE}"]
     etcd = {**etcd, "command": command, "readinessProbe": ready}
     volume = {"name": "data", "persistentVolumeClaim": {"claimName": names.claim(member)}}
     metadata = owned_metadata(blueprint, names.recovery_pod(member), {RECOVERY: recovery.loss})

@@ -7,6 +7,8 @@ the StatefulSet whatever happens to it (`Retain`, always).
 from etcd_operator.resources.blueprint import Blueprint, foundation_annotations, owned_metadata
 from etcd_operator.resources.names import (
     CLIENT_PORT,
+    CONFIG_LOOKUP_PATH,
+    DATA_MOUNT_PATH,
     HTTP_PORT,
     METRICS_PORT,
     PEER_PORT,
@@ -80,8 +82,11 @@ def _etcd_container(blueprint: Blueprint) -> Manifest:
         "name": "etcd",
         "image": f"{spec.image.repository}:v{spec.version}",
         "imagePullPolicy": spec.image.pull_policy,
-        "command": ["/usr/local/bin/etcd", "--config-file=/etc/etcd/$(POD_NAME).yaml"],
-        "env": [{"name": "POD_NAME", "valueFrom": {"fieldRef": {"fieldPath": "metadata.name"}}}],
+        "command": ["/usr/local/bin/etcd", f"--config-file={CONFIG_LOOKUP_PATH}/$(POD_NAME).yaml"],
+        "env": [
+            {"name": "POD_NAME", "valueFrom": {"fieldRef": {"fieldPath": "metadata.name"}}},
+            {"name": "POD_NAMESPACE", "valueFrom": {"fieldRef": {"fieldPath": "metadata.namespace"}}},
+        ],
         "ports": [
             {"name": "client", "containerPort": CLIENT_PORT},
             {"name": "peer", "containerPort": PEER_PORT},
@@ -126,7 +131,10 @@ def _probe(path: str, *, period: int, failures: int) -> Manifest:
 
 
 def _volume_mounts(blueprint: Blueprint) -> list[Manifest]:
-    mounts = [{"name": "data", "mountPath": "/var/lib/etcd"}, {"name": "config", "mountPath": "/etc/etcd"}]
+    mounts = [
+        {"name": "data", "mountPath": DATA_MOUNT_PATH},
+        {"name": "config", "mountPath": blueprint.names.config_mount_path},
+    ]
     if blueprint.client_tls:
         mounts.append({"name": "server", "mountPath": "/tls/server"})
     if blueprint.peer_tls:

@@ -76,7 +76,7 @@ def operators_program(
 
 def log_reader(blueprint: Blueprint, image: str, directory: str) -> Manifest:
     """A container that tells where the log ends that a member has in that directory."""
-    command = ["last_entry", f"{data_mount(blueprint)['mountPath']}/{directory}"]
+    command = ["last_entry", blueprint.names.data_directory(directory)]
     return operators_program(blueprint, LOOK, image, command, {"cpu": "2", "memory": "256Mi"})
 
 
