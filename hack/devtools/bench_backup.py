@@ -30,8 +30,9 @@ from devtools.endpoints import Endpoints
 from devtools.s3_server import BUCKET, S3Server
 from etcd_operator.etcd.client import EtcdClient
 from etcd_operator.etcd.model import Endpoint
+from localcluster import versions
 from localcluster.addresses import HOST
-from localcluster.artifacts import ensure_node_programs
+from localcluster.artifacts import ensure_etcd_programs
 from localcluster.progress import Progress
 
 NAME = "saved"
@@ -186,7 +187,7 @@ def _restore(snapshot: Path, times: int) -> float:
 
 def _timed(command: list[str]) -> float:
     """Seconds of a program of etcd's."""
-    program = ensure_node_programs(Progress()) / command[0]
+    program = ensure_etcd_programs(versions.ETCD, Progress()) / command[0]
     started = time.monotonic()
     environ = {name: value for name, value in os.environ.items() if not name.lower().endswith("_proxy")}
     done = subprocess.run([program, *command[1:]], env=environ, capture_output=True, timeout=PATIENCE)

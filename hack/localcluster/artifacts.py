@@ -12,18 +12,19 @@ import shutil
 import subprocess
 from pathlib import Path
 
-from localcluster import debian, gobuild, haproxy, images, operatorimage, versions
+from localcluster import debian, gobuild, haproxy, images, operatorimage, programs, versions
 from localcluster.cache import BuildError, cache_dir
 from localcluster.progress import Progress
 
 __all__ = [
     "BuildError",
     "cache_dir",
-    "ensure_api_server_programs",
+    "ensure_api_server",
     "ensure_etcd_image",
     "ensure_etcd_programs",
     "ensure_haproxy_image",
     "ensure_haproxy_root",
+    "ensure_kubeadm",
     "ensure_kubectl",
     "ensure_node_images",
     "ensure_node_programs",
@@ -32,23 +33,23 @@ __all__ = [
 ]
 
 
-def ensure_node_programs(progress: Progress) -> Path:
-    """A folder with kube (and links kubelet, kubeadm, kubectl, kube-*), containerd, its shim, ctr, runc and etcd.
+def ensure_node_programs(kubernetes_version: str, progress: Progress) -> Path:
+    """A folder with kubelet, kubeadm, kubectl, containerd, its shim, ctr, runc and etcd's programs.
 
     Also installs the Debian packages that nodes use on the host.
     """
     debian.ensure_packages(debian.NODE_PACKAGES, progress)
-    return gobuild.cluster_programs(progress)
+    return programs.node(kubernetes_version, progress)
 
 
-def ensure_node_images(progress: Progress) -> list[Path]:
+def ensure_node_images(kubernetes_version: str, progress: Progress) -> list[Path]:
     """docker-archives that every node imports; `versions` has the images' names."""
-    return images.node_images(gobuild.cluster_programs(progress), progress)
+    return images.node_images(kubernetes_version, progress)
 
 
 def ensure_etcd_image(version: str, progress: Progress) -> Path:
     """A docker-archive of gcr.io/etcd-development/etcd:v`version`: distroless, programs in /usr/local/bin."""
-    return images.etcd_image(version, ensure_etcd_programs(version, progress), progress)
+    return images.etcd_image(version, progress)
 
 
 def ensure_haproxy_image(progress: Progress) -> Path:
@@ -63,7 +64,7 @@ def ensure_haproxy_root(progress: Progress) -> Path:
 
 def ensure_etcd_programs(version: str, progress: Progress) -> Path:
     """A folder with etcd, etcdctl and etcdutl of `version` ("3.7.3"), for use on the host."""
-    return images.etcd_programs(version, progress)
+    return programs.etcd(version, progress)
 
 
 def ensure_s3_server(progress: Progress) -> Path:
@@ -71,17 +72,22 @@ def ensure_s3_server(progress: Progress) -> Path:
     return gobuild.extra_programs("versitygw", progress) / "versitygw"
 
 
-def ensure_api_server_programs(progress: Progress) -> Path:
-    """A folder with kube-apiserver and etcd, for tests outside a cluster."""
-    return gobuild.cluster_programs(progress)
+def ensure_api_server(kubernetes_version: str, progress: Progress) -> Path:
+    """Return kube-apiserver, for tests outside a cluster. `versions.NEWEST_KUBERNETES` takes minutes to build."""
+    return programs.api_server(kubernetes_version, progress)
+
+
+def ensure_kubeadm(progress: Progress) -> Path:
+    """Return kubeadm of the default Kubernetes version, for tests outside a cluster."""
+    return programs.kubernetes(versions.KUBERNETES, progress) / "kubeadm"
 
 
 def ensure_kubectl(progress: Progress) -> Path:
-    """A kubectl: the one on PATH unless it is older than `versions.OLDEST_KUBECTL`, else the built one."""
+    """A kubectl: the one on PATH unless it is older than `versions.OLDEST_KUBECTL`, else the packaged one."""
     on_path = shutil.which("kubectl")
     if on_path and _kubectl_version(on_path) >= versions.OLDEST_KUBECTL:
         return Path(on_path)
-    return gobuild.cluster_programs(progress) / "kubectl"
+    return programs.kubectl(versions.KUBERNETES, progress)
 
 
 def _kubectl_version(kubectl: str) -> tuple[int, int]:

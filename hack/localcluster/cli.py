@@ -43,11 +43,14 @@ def up(
     etcd_certs: Annotated[
         Path | None, typer.Option(metavar="DIR", help="With that etcd's ca.crt, and tls.crt and tls.key of a client.")
     ] = None,
+    kubernetes: Annotated[
+        str | None, typer.Option(metavar="VERSION", help=f"Kubernetes version (new cluster: {versions.KUBERNETES}).")
+    ] = None,
 ) -> None:
     """Bring a cluster up, or repair it: makes what is missing, leaves what is healthy alone."""
     started = time.monotonic()
     etcd = external_etcd.read(etcd_servers, etcd_certs)
-    made = Cluster.up(name, nodes, Progress(), control_planes=control_planes, etcd=etcd)
+    made = Cluster.up(name, nodes, Progress(), control_planes=control_planes, etcd=etcd, kubernetes=kubernetes)
     names = ", ".join(node.name for node in made.nodes)
     typer.echo(f"Cluster {name} is up ({names}; {time.monotonic() - started:.1f} s). Next:")
     typer.echo(f"  export KUBECONFIG={made.kubeconfig}")

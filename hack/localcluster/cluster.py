@@ -65,17 +65,20 @@ class Cluster:
         *,
         control_planes: int | None = None,
         etcd: ExternalEtcd | None = None,
+        kubernetes: str | None = None,
     ) -> Cluster:
         """Make the cluster healthy; a second when it is. `nodes`: at least as it has, None for as many as it has.
 
         `control_planes` and `etcd`, the one outside that it is to use, are for a new cluster; None for as it is.
+        The same applies to `kubernetes`, a version such as "1.31".
         Raises ClusterError, telling which log to read, or artifacts.BuildError.
         """
         progress = progress or Progress()
         state.check(name, nodes, control_planes)
+        version = state.resolve_kubernetes(kubernetes) if kubernetes else None
         servers = etcd.servers if etcd else None
         with state.cluster_lock(name), _stopping_on_interrupt():
-            found = state.allocate(name, nodes, control_planes=control_planes, etcd_servers=servers)
+            found = state.allocate(name, nodes, control_planes=control_planes, etcd_servers=servers, kubernetes=version)
             if etcd:
                 external_etcd.keep(etcd, found)
             cluster = cls(state=found)
@@ -119,7 +122,9 @@ class Cluster:
 
     @property
     def kubectl(self) -> Kubectl:
-        programs = machines.programs_of(self.nodes[0]) or artifacts.ensure_node_programs(Progress())
+        programs = machines.programs_of(self.nodes[0]) or artifacts.ensure_node_programs(
+            self.state.kubernetes, Progress()
+        )
         return Kubectl(program=programs / "kubectl", kubeconfig=self.kubeconfig)
 
     def node(self, name: str) -> Node:
@@ -179,7 +184,7 @@ class Cluster:
                 files = self._balancer_files(Progress())
                 _prepare_machine()
                 self._start_balancer(files)
-                machines.start(node, artifacts.ensure_node_programs(Progress()))
+                machines.start(node, artifacts.ensure_node_programs(self.state.kubernetes, Progress()))
                 self._load_remembered([node])
                 self._wait_for_api_server()
                 self._wait_ready([node], since)
@@ -197,8 +202,9 @@ class Cluster:
         remove(self.name)
 
     def _mend(self, progress: Progress) -> None:
-        programs = artifacts.ensure_node_programs(progress)
-        pattern = imagestore.ensure_pattern(artifacts.ensure_node_images(progress), programs, progress)
+        programs = artifacts.ensure_node_programs(self.state.kubernetes, progress)
+        archives = artifacts.ensure_node_images(self.state.kubernetes, progress)
+        pattern = imagestore.ensure_pattern(archives, programs, progress)
         files = self._balancer_files(progress)
         since = _now()
         with progress.step(f"Starting {_count(self.nodes)} of cluster {self.name}", estimate=3):

@@ -26,13 +26,7 @@ NODE_PACKAGES = {
     "kmod": "modprobe",
 }
 
-#: What building images and programs uses.
-RUNC_PACKAGES = {
-    "gcc": "gcc",
-    "libc6-dev": "/usr/include/stdio.h",
-    "pkg-config": "pkg-config",
-    "libseccomp-dev": "/usr/include/seccomp.h",
-}
+#: What building images uses.
 IMAGE_PACKAGES = {"buildah": "buildah", "mmdebstrap": "mmdebstrap"}
 
 

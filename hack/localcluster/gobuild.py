@@ -1,7 +1,6 @@
-"""Build the Go programs of a local cluster, as few compilations as possible.
+"""Build the Go programs that have no suitable package, from unmodified sources.
 
-One module (`go/`) requires everything that the demo needs, so packages that Kubernetes, containerd, CoreDNS and
-etcd share compile once; `go/extra/NAME` are modules of their own for what only some tests need.
+The module `go/` holds pause and local-path-provisioner. Each `go/extra/NAME` is a module that is built on demand.
 Go's own caches stay where the user has them. Says nothing about images.
 """
 
@@ -14,52 +13,29 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from localcluster import debian, versions
+from localcluster import versions
 from localcluster.cache import BuildError, digest, entry, log_file, run
-from localcluster.gopatch import PATCHES, patched_mod_file
 from localcluster.progress import Progress, Step
 from localcluster.toolchain import ensure_go, go_version
 
 SOURCE = Path(__file__).parent / "go"
 
 #: Seconds that two cores take for 1,000 packages, and to link the programs in the end; for the estimate only.
-SECONDS_PER_1000_PACKAGES = 95.0
+SECONDS_PER_1000_PACKAGES = 80.0
 LINK_SECONDS = 30.0
 
 #: The same for all programs, or nothing compiles only once: no profile of one program may shape the code of
-#: all (pgo), no debug data that the linker would drop again (dwarf), none of the file systems and tracing
-#: that need more libraries.
+#: all (pgo), no debug data that the linker would drop again (dwarf), no gRPC tracing.
 FLAGS = (
     "-trimpath",
     "-buildvcs=false",
     "-pgo=off",
     "-gcflags=all=-dwarf=false",
-    "-tags=no_btrfs,no_zfs,no_devmapper,grpcnotrace,seccomp",
+    "-tags=grpcnotrace",
 )
 
-_VERSION = "k8s.io/component-base/version"
-LINKER_FLAGS = " ".join(
-    [
-        "-s -w",
-        f"-X {_VERSION}.gitVersion=v{versions.KUBERNETES}",
-        f"-X {_VERSION}.gitMajor={versions.KUBERNETES.split('.')[0]}",
-        f"-X {_VERSION}.gitMinor={versions.KUBERNETES.split('.')[1]}",
-        f"-X {_VERSION}.gitTreeState=clean",
-        f"-X github.com/containerd/containerd/v2/version.Version=v{versions.CONTAINERD}",
-        f"-X main.VERSION=v{versions.LOCAL_PATH_PROVISIONER}",
-    ]
-)
-
-#: The programs that the binary `kube` is, told by the name it is called by.
-KUBE_PROGRAMS = (
-    "kubelet",
-    "kubeadm",
-    "kubectl",
-    "kube-apiserver",
-    "kube-controller-manager",
-    "kube-scheduler",
-    "kube-proxy",
-)
+#: The version that a module's programs report. Kubernetes also derives its enabled features from it.
+VERSION_FLAGS = {"kube-apiserver": f"-X k8s.io/component-base/version.gitVersion=v{versions.NEWEST_KUBERNETES}"}
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -68,54 +44,13 @@ class Build:
 
     title: str
     packages: tuple[str, ...]
-    cgo: bool = False
-    linker_flags: str = LINKER_FLAGS
-
-
-CLUSTER_BUILDS = (
-    Build(
-        title="Building Kubernetes, containerd, etcd and CoreDNS",
-        packages=(
-            "./kube",
-            "./etcd",
-            "./coredns",
-            "./pause",
-            "go.etcd.io/etcd/etcdctl/v3",
-            "go.etcd.io/etcd/etcdutl/v3",
-            "github.com/containerd/containerd/v2/cmd/containerd",
-            "github.com/containerd/containerd/v2/cmd/containerd-shim-runc-v2",
-            "github.com/containerd/containerd/v2/cmd/ctr",
-        ),
-    ),
-    # By itself: it imports Sirupsen/logrus, and Go refuses a build in which sirupsen/logrus occurs as well.
-    Build(title="Building local-path-provisioner", packages=("github.com/rancher/local-path-provisioner",)),
-    Build(
-        title="Building runc",
-        packages=("github.com/opencontainers/runc",),
-        cgo=True,  # what enters the container's namespaces before Go's threads start is C; so is libseccomp
-        linker_flags=f"-s -w -X main.version={versions.RUNC}",
-    ),
-)
+    linker_flags: str
 
 
 def cluster_programs(progress: Progress) -> Path:
-    """The folder with every program of the cluster, `KUBE_PROGRAMS` as links; built when missing."""
+    """Return a directory with pause and local-path-provisioner. Raises BuildError."""
     check_versions(SOURCE, versions.GO_MODULES)
-    go = ensure_go(SOURCE, progress)
-    sources = [path for name in ("kube", "etcd", "coredns", "pause") for path in (SOURCE / name, name)]
-    key = _key(go, SOURCE / "go.mod", SOURCE / "go.sum", *sources, repr(CLUSTER_BUILDS), repr(PATCHES))
-
-    def build(target: Path) -> None:
-        debian.ensure_packages(debian.RUNC_PACKAGES, progress)
-        with progress.step("Downloading Kubernetes' client library", estimate=None):
-            mod_file = patched_mod_file(go, SOURCE, _environment(go))
-        programs = target / "bin"
-        for one in CLUSTER_BUILDS:
-            go_build(go, SOURCE, one, programs, progress, mod_file)
-        for name in KUBE_PROGRAMS:
-            (programs / name).symlink_to("kube")
-
-    return entry("programs", key, build) / "bin"
+    return _module_programs("local-path-provisioner", SOURCE, progress)
 
 
 def extra_programs(name: str, progress: Progress) -> Path:
@@ -127,11 +62,19 @@ def extra_programs(name: str, progress: Progress) -> Path:
         raise BuildError(f"{name} cannot be built here; what can: {', '.join(sorted(versions.EXTRA_GO_MODULES))}")
     module = SOURCE / "extra" / name
     check_versions(module, versions.EXTRA_GO_MODULES[name])
+    return _module_programs(name, module, progress)
+
+
+def _module_programs(name: str, module: Path, progress: Progress) -> Path:
     go = ensure_go(module, progress)
-    mains = [f"./{path.parent.name}" for path in sorted(module.glob("*/main.go"))]
-    build = Build(title=f"Building {name}", packages=("tool", *mains), linker_flags="-s -w")
-    key = f"{name}-{_key(go, module, repr(build))}"
-    return entry("extra-programs", key, lambda target: go_build(go, module, build, target / "bin", progress)) / "bin"
+    mains = sorted(module.glob("*/main.go"))
+    build = Build(
+        title=f"Building {name}",
+        packages=("tool", *(f"./{main.parent.name}" for main in mains)),
+        linker_flags=f"-s -w {VERSION_FLAGS.get(name, '')}",
+    )
+    key = _key(go, module / "go.mod", module / "go.sum", *mains, repr(build))
+    return entry(f"go-{name}", key, lambda target: go_build(go, module, build, target / "bin", progress)) / "bin"
 
 
 def _key(go: Path, *parts: Path | str) -> str:
@@ -139,9 +82,9 @@ def _key(go: Path, *parts: Path | str) -> str:
     return digest(version, platform.machine(), *FLAGS, *parts)
 
 
-def _environment(go: Path, *, cgo: bool = False) -> dict[str, str]:
+def _environment(go: Path) -> dict[str, str]:
     return {
-        "CGO_ENABLED": "1" if cgo else "0",
+        "CGO_ENABLED": "0",
         "GOTOOLCHAIN": "local",
         "GOFLAGS": "-mod=readonly",
         "GOWORK": "off",
@@ -150,23 +93,20 @@ def _environment(go: Path, *, cgo: bool = False) -> dict[str, str]:
     }
 
 
-def go_build(
-    go: Path, module: Path, build: Build, target: Path, progress: Progress, mod_file: Path | None = None
-) -> None:
+def go_build(go: Path, module: Path, build: Build, target: Path, progress: Progress) -> None:
     """Compile the packages of `build` into the folder `target`, telling how many of them are done.
 
-    mod_file: takes the place of the module's own go.mod. Raises BuildError with the log's last lines.
+    Raises BuildError with the log's last lines.
     """
-    env = _environment(go, cgo=build.cgo)
-    flags = [*FLAGS, f"-modfile={mod_file or module / 'go.mod'}"]
+    env = _environment(go)
     log = log_file("go-" + re.sub(r"\W+", "-", build.title.lower()))
     with progress.step(f"{build.title} (downloading sources)", estimate=None) as step:
-        stale = _stale_packages([go, "list", "-deps", *flags], module, build, env, log, step)
+        stale = _stale_packages([go, "list", "-deps", *FLAGS], module, build, env, log, step)
     estimate = SECONDS_PER_1000_PACKAGES * stale / 1000 + LINK_SECONDS * len(build.packages) / 10
     with progress.step(build.title, estimate=estimate) as step:
         counter = _Counter(step, stale)
         run(
-            [go, "build", "-v", *flags, f"-ldflags={build.linker_flags}", "-o", f"{target}/", *build.packages],
+            [go, "build", "-v", *FLAGS, f"-ldflags={build.linker_flags}", "-o", f"{target}/", *build.packages],
             log=log,
             cwd=module,
             env=env,

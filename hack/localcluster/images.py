@@ -1,4 +1,4 @@
-"""The images that nodes start with, and etcd's, from the programs that `gobuild` made.
+"""The images that nodes start with, and etcd's, from the programs that `programs` provides.
 
 Names and tags are those that kubeadm and upstream's manifests ask for, so nothing that runs in the cluster can
 tell that no registry was asked. The operator's own image is made elsewhere.
@@ -9,7 +9,7 @@ from __future__ import annotations
 import subprocess
 from pathlib import Path
 
-from localcluster import debian, gobuild, versions
+from localcluster import debian, gobuild, programs, versions
 from localcluster.cache import digest, entry
 from localcluster.pack import Folder, Image, Layer, Link, write_archive
 from localcluster.progress import Progress
@@ -33,35 +33,42 @@ DISTROLESS: Layer = {
 
 #: kube-proxy reads its rules back once an hour and when it starts. Without the names of protocols (netbase) nft tells
 #: numbers, and kube-proxy takes all rules of Services for old ones and deletes them (seen).
-NFT_PACKAGES = ("nftables", "netbase")
+#: kube-proxy 1.31 also runs conntrack.
+NFT_PACKAGES = ("nftables", "netbase", "conntrack")
 #: Left out of the layer that gives kube-proxy its nft: most of the C library's weight is character sets.
 NOT_FOR_NFT = ("/usr/lib/*/gconv/*", "/usr/share/zoneinfo/*", "/usr/share/perl*", "/var/cache/*")
 #: Left out of HAProxy's image: what a proxy without a shell never opens.
 NOT_FOR_HAPROXY = (*NOT_FOR_NFT, "/usr/bin/dpkg*", "/usr/bin/perl*", "/var/lib/dpkg/info/*", "/bin/tar")
 
 
-def node_images(programs: Path, progress: Progress) -> list[Path]:
+def node_images(kubernetes_version: str, progress: Progress) -> list[Path]:
     """docker-archives of everything that a new node needs before it can run a pod."""
-    system = entry("images", f"system-{_key(programs)}", lambda folder: _write_system(folder, programs, progress))
-    cluster_etcd = entry(
-        "images",
-        f"etcd-{versions.ETCD}-{_key(programs)}",
-        lambda folder: _write_etcd(
-            folder, versions.ETCD, programs, progress, (versions.etcd_image(versions.ETCD), versions.KUBEADM_ETCD_IMAGE)
-        ),
-    )
-    return [system / "images.tar", cluster_etcd / "images.tar"]
+    etcd_versions = sorted({versions.ETCD, versions.CONTROL_PLANE_ETCD[kubernetes_version]})
+    return [
+        _kubernetes_images(kubernetes_version, progress),
+        _addon_images(progress),
+        *(etcd_image(version, progress) for version in etcd_versions),
+    ]
 
 
-def etcd_image(version: str, programs: Path, progress: Progress) -> Path:
-    """A docker-archive of etcd `version`, laid out as upstream's, from `programs`."""
-    names = (versions.etcd_image(version),)
-    folder = entry(
-        "images",
-        f"etcd-{version}-only-{_key(programs)}",
-        lambda folder: _write_etcd(folder, version, programs, progress, names),
-    )
-    return folder / "images.tar"
+def etcd_image(version: str, progress: Progress) -> Path:
+    """Return a docker-archive of etcd `version` with upstream's layout, under upstream's and kubeadm's names."""
+    binaries = programs.etcd(version, progress)
+    key = f"etcd-{version}-{_key(binaries)}"
+    return entry("images", key, lambda folder: _write_etcd(folder, version, binaries, progress)) / "images.tar"
+
+
+def _kubernetes_images(version: str, progress: Progress) -> Path:
+    binaries = programs.kubernetes(version, progress)
+    key = f"kubernetes-{versions.KUBERNETES_BASE_SUITE}-{_key(binaries)}"
+    return entry("images", key, lambda folder: _write_kubernetes(folder, version, binaries, progress)) / "images.tar"
+
+
+def _addon_images(progress: Progress) -> Path:
+    coredns = programs.coredns(progress)
+    built = gobuild.cluster_programs(progress)
+    key = f"addons-{_key(coredns, built)}"
+    return entry("images", key, lambda folder: _write_addons(folder, coredns, built, progress)) / "images.tar"
 
 
 def haproxy_image(progress: Progress) -> Path:
@@ -97,20 +104,21 @@ def _write_haproxy(folder: Path, progress: Progress) -> None:
         root.unlink()
 
 
-def _key(programs: Path) -> str:
-    # The folder's own name is a key made of all that went into the programs.
-    return digest(LAYOUT, programs.parent.name, versions.PAUSE, Path(__file__), Path(__file__).with_name("pack.py"))
+def _key(*sources: Path) -> str:
+    # The path of a cache entry contains a digest of its inputs.
+    return digest(LAYOUT, *map(str, sources), versions.PAUSE, Path(__file__), Path(__file__).with_name("pack.py"))
 
 
-def _write_etcd(folder: Path, version: str, programs: Path, progress: Progress, names: tuple[str, ...]) -> None:
+def _write_etcd(folder: Path, version: str, binaries: Path, progress: Progress) -> None:
+    kubeadm_name = f"{versions.KUBERNETES_REPOSITORY}/etcd:{versions.kubeadm_etcd_tag(version)}"
     with progress.step(f"Packing the image of etcd {version}", estimate=1):
         files: Layer = {
-            **{f"/usr/local/bin/{name}": programs / name for name in ("etcd", "etcdctl", "etcdutl")},
+            **{f"/usr/local/bin/{name}": binaries / name for name in ("etcd", "etcdctl", "etcdutl")},
             "/var/etcd": Folder(),
             "/var/lib/etcd": Folder(0o755),
         }
         image = Image(
-            names=names,
+            names=(versions.etcd_image(version), kubeadm_name),
             layers=(DISTROLESS, files),
             command=("/usr/local/bin/etcd",),
             workdir="/var/lib/etcd/",
@@ -120,62 +128,56 @@ def _write_etcd(folder: Path, version: str, programs: Path, progress: Progress, 
         write_archive(folder / "images.tar", [image])
 
 
-def _write_system(folder: Path, programs: Path, progress: Progress) -> None:
-    debian.ensure_packages(debian.IMAGE_PACKAGES, progress)
-    nft = folder / "nft.tar"
+def _write_addons(folder: Path, coredns: Path, built: Path, progress: Progress) -> None:
     busybox = folder / "busybox"
-    with progress.step("Fetching nftables and busybox for images", estimate=6):
-        debian.root_file_system(nft, NFT_PACKAGES, variant="extract", drop=NOT_FOR_NFT)
+    with progress.step("Packing the DNS and storage images", estimate=3):
         debian.unpack("busybox-static", busybox)
-    with progress.step("Packing the images of the nodes", estimate=3):
         images = [
-            *_kubernetes(programs, nft),
             Image(
                 names=(versions.PAUSE_IMAGE,),
-                layers=({"/pause": programs / "pause"},),
+                layers=({"/pause": built / "pause"},),
                 entrypoint=("/pause",),
                 user="65535:65535",
             ),
             Image(
                 names=(versions.COREDNS_IMAGE,),
-                layers=(DISTROLESS, {"/coredns": programs / "coredns"}),
+                layers=(DISTROLESS, {"/coredns": coredns}),
                 entrypoint=("/coredns",),
             ),
             Image(
                 names=(versions.LOCAL_PATH_IMAGE,),
-                layers=(DISTROLESS, {"/usr/bin/local-path-provisioner": programs / "local-path-provisioner"}),
+                layers=(DISTROLESS, {"/usr/bin/local-path-provisioner": built / "local-path-provisioner"}),
                 entrypoint=("local-path-provisioner",),
             ),
             Image(
                 names=(versions.BUSYBOX_IMAGE,),
-                layers=(DISTROLESS, _busybox(busybox / "bin" / "busybox")),
+                layers=(DISTROLESS, _busybox(next(busybox.glob("**/bin/busybox")))),
                 command=("sh",),
             ),
         ]
         write_archive(folder / "images.tar", images)
-    nft.unlink()
     subprocess.run(["rm", "-r", busybox], check=True)
 
 
-def _kubernetes(programs: Path, nft: Path) -> list[Image]:
-    """One image for each program of the control plane; the binary is the lowest layer of all: it is unpacked once."""
-    binary: Layer = {"/usr/local/bin/kube": programs / "kube"}
-    images = []
-    for name in ("kube-apiserver", "kube-controller-manager", "kube-scheduler", "kube-proxy"):
-        own: Layer = {f"/usr/local/bin/{name}": Link("kube")}
-        layers = (binary, nft, own) if name == "kube-proxy" else (binary, DISTROLESS, own)
-        images.append(Image(names=(versions.kubernetes_image(name),), layers=layers))
-    return images
+def _write_kubernetes(folder: Path, version: str, binaries: Path, progress: Progress) -> None:
+    """Write one image per component. The shared base provides the dynamic loader, and nft for kube-proxy."""
+    debian.ensure_packages(debian.IMAGE_PACKAGES, progress)
+    base = folder / "nft.tar"
+    with progress.step(f"Packing the images of Kubernetes {version}", estimate=10):
+        suite = versions.KUBERNETES_BASE_SUITE
+        debian.root_file_system(base, NFT_PACKAGES, variant="extract", suite=suite, drop=NOT_FOR_NFT)
+        images = [
+            Image(
+                names=(versions.kubernetes_image(name, version),),
+                layers=(base, DISTROLESS, {f"/usr/local/bin/{name}": binaries / name}),
+            )
+            for name in ("kube-apiserver", "kube-controller-manager", "kube-scheduler", "kube-proxy")
+        ]
+        write_archive(folder / "images.tar", images)
+    base.unlink()
 
 
 def _busybox(program: Path) -> Layer:
     applets = subprocess.run([program, "--list"], capture_output=True, text=True, check=True).stdout.split()
     links = {f"/bin/{applet}": Link("busybox") for applet in applets if applet != "busybox"}
     return {"/bin/busybox": program, **links}
-
-
-def etcd_programs(version: str, progress: Progress) -> Path:
-    """The folder with etcd, etcdctl and etcdutl of `version`; built when missing."""
-    if version == versions.ETCD:
-        return gobuild.cluster_programs(progress)
-    return gobuild.extra_programs(f"etcd-{version}", progress)

@@ -33,11 +33,10 @@ IMPORT_TIMEOUT = 300.0
 START_TIMEOUT = 60.0
 
 PATTERN_TOML = """\
-version = 3
+version = 2
 root = "{root}"
 state = "{state}/state"
-disabled_plugins = ["io.containerd.nri.v1.nri", "io.containerd.internal.v1.opt", "io.containerd.grpc.v1.cri",
-  "io.containerd.cri.v1.images", "io.containerd.cri.v1.runtime", "io.containerd.cri.v1.podsandbox"]
+disabled_plugins = ["io.containerd.nri.v1.nri", "io.containerd.internal.v1.opt", "io.containerd.grpc.v1.cri"]
 [grpc]
   address = "{state}/containerd.sock"
 [ttrpc]

@@ -72,7 +72,7 @@ def _cluster_config(state: ClusterState) -> dict[str, Any]:
         "apiVersion": "kubeadm.k8s.io/v1beta4",
         "kind": "ClusterConfiguration",
         "clusterName": state.name,
-        "kubernetesVersion": f"v{versions.KUBERNETES}",
+        "kubernetesVersion": f"v{state.kubernetes}",
         "encryptionAlgorithm": "ECDSA-P256",  # made in no time; RSA keys take seconds
         "dns": {"imageTag": versions.COREDNS_TAG},
         "networking": {"podSubnet": cluster_pods(state.number), "serviceSubnet": SERVICES},
@@ -104,7 +104,7 @@ def _etcd(state: ClusterState) -> dict[str, Any]:
         return {"external": external_etcd.kubeadm_section(state.etcd_servers)}
     return {
         "local": {
-            "imageTag": versions.ETCD_TAG,
+            "imageTag": versions.kubeadm_etcd_tag(versions.CONTROL_PLANE_ETCD[state.kubernetes]),
             # Nothing in this cluster needs to outlive a power cut of the machine; bootstrapping is twice as fast.
             "extraArgs": _arguments({"unsafe-no-fsync": "true"}),
         }

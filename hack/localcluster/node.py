@@ -26,28 +26,27 @@ from localcluster.state import ClusterState
 START_TIMEOUT = 60.0
 
 CONTAINERD_TOML = """\
-version = 3
+version = 2
 root = "/var/lib/containerd"
 state = "/run/containerd"
 disabled_plugins = ["io.containerd.nri.v1.nri", "io.containerd.internal.v1.opt"]
 [grpc]
   address = "/run/containerd/containerd.sock"
-[plugins."io.containerd.cri.v1.runtime"]
+[plugins."io.containerd.grpc.v1.cri"]
+  sandbox_image = "@PAUSE@"
   enable_unprivileged_ports = true
   enable_unprivileged_icmp = true
   disable_apparmor = true
   # Without CAP_SYS_RESOURCE nobody may lower an OOM score, and runc gives up trying.
   restrict_oom_score_adj = true
-  [plugins."io.containerd.cri.v1.runtime".cni]
-    bin_dirs = ["/usr/lib/cni", "/opt/cni/bin"]
+  [plugins."io.containerd.grpc.v1.cri".cni]
+    bin_dir = "/usr/lib/cni"
     conf_dir = "/run/node/state/cni"
-  [plugins."io.containerd.cri.v1.runtime".containerd.runtimes.runc]
+  [plugins."io.containerd.grpc.v1.cri".containerd.runtimes.runc]
     runtime_type = "io.containerd.runc.v2"
-    [plugins."io.containerd.cri.v1.runtime".containerd.runtimes.runc.options]
+    [plugins."io.containerd.grpc.v1.cri".containerd.runtimes.runc.options]
       SystemdCgroup = false
       BinaryName = "/run/node/programs/runc"
-[plugins."io.containerd.cri.v1.images".pinned_images]
-  sandbox = "@PAUSE@"
 """
 
 

@@ -12,11 +12,10 @@ import os
 import re
 from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import MISSING, asdict, dataclass, fields, replace
+from dataclasses import asdict, dataclass, fields, replace
 from pathlib import Path
-from typing import Any
 
-from localcluster import artifacts, records
+from localcluster import artifacts, records, versions
 from localcluster.addresses import MAX_CLUSTERS, MAX_NODES
 from localcluster.errors import ClusterError
 
@@ -39,6 +38,8 @@ class ClusterState:
     control_planes: int = 1
     #: URLs of the etcd outside of the cluster that its API servers use; none: each control plane has a member.
     etcd_servers: tuple[str, ...] = ()
+    #: The Kubernetes version, a key of `versions.CONTROL_PLANE_ETCD`.
+    kubernetes: str = versions.KUBERNETES
 
     @property
     def folder(self) -> Path:
@@ -82,12 +83,23 @@ def check(name: str, nodes: int | None, control_planes: int | None = None) -> No
         raise ClusterError(f"{control_planes} control planes need as many nodes, not {nodes}")
 
 
+def resolve_kubernetes(requested: str) -> str:
+    """Return the full version for "1.31", "1.31.4" or "v1.31.4". Raises ClusterError if it is not available."""
+    for version in versions.CONTROL_PLANE_ETCD:
+        minor = version.rpartition(".")[0]
+        if requested.removeprefix("v") in (version, minor):
+            return version
+    available = ", ".join(versions.CONTROL_PLANE_ETCD)
+    raise ClusterError(f"Kubernetes {requested} is not available for local clusters. Use one of: {available}.")
+
+
 def allocate(
     name: str,
     nodes: int | None,
     *,
     control_planes: int | None = None,
     etcd_servers: tuple[str, ...] | None = None,
+    kubernetes: str | None = None,
 ) -> ClusterState:
     """The cluster of that name with at least its nodes recorded; a new one gets the lowest free number.
 
@@ -97,7 +109,7 @@ def allocate(
     with machine_lock():
         before = find(name)
         if before:
-            _refuse_changes(before, nodes, control_planes, etcd_servers)
+            _refuse_changes(before, nodes, control_planes, etcd_servers, kubernetes)
             state = replace(before, nodes=nodes or before.nodes)
         else:
             state = ClusterState(
@@ -106,14 +118,19 @@ def allocate(
                 nodes=nodes or control_planes or 1,
                 control_planes=control_planes or 1,
                 etcd_servers=etcd_servers or (),
+                kubernetes=kubernetes or versions.KUBERNETES,
             )
         if state != before:
-            records.write(state.folder / "cluster.json", _recorded(state))
+            records.write(state.folder / "cluster.json", asdict(state))
     return state
 
 
 def _refuse_changes(
-    before: ClusterState, nodes: int | None, control_planes: int | None, etcd_servers: tuple[str, ...] | None
+    before: ClusterState,
+    nodes: int | None,
+    control_planes: int | None,
+    etcd_servers: tuple[str, ...] | None,
+    kubernetes: str | None,
 ) -> None:
     """Raise ClusterError for what cannot become of a cluster that is there."""
     wrong = ""
@@ -124,16 +141,12 @@ def _refuse_changes(
     elif etcd_servers not in (None, before.etcd_servers):
         has = f"the etcd at {', '.join(before.etcd_servers)}" if before.etcd_servers else "an etcd of its own"
         wrong = f"has {has} and cannot move to another one"
+    elif kubernetes not in (None, before.kubernetes):
+        wrong = f"runs Kubernetes {before.kubernetes} and cannot change to {kubernetes}"
     if wrong:
         raise ClusterError(
             f"cluster {before.name} {wrong}: take it down first (hack/cluster down --name {before.name})"
         )
-
-
-def _recorded(state: ClusterState) -> dict[str, Any]:
-    """What is written: a checkout from before a field was invented can read the clusters that do without it."""
-    defaults = {field.name: field.default for field in fields(ClusterState) if field.default is not MISSING}
-    return {name: value for name, value in asdict(state).items() if name not in defaults or value != defaults[name]}
 
 
 def _free_number() -> int:

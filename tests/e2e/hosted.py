@@ -57,7 +57,7 @@ class Hosted:
                 "replicas": replicas,
                 "selector": {"matchLabels": {"app": NAME}},
                 "strategy": {"rollingUpdate": {"maxUnavailable": 0, "maxSurge": 1}},
-                "template": {"metadata": {"labels": {"app": NAME}}, "spec": _pod(arguments)},
+                "template": {"metadata": {"labels": {"app": NAME}}, "spec": _pod(self._image(NAME), arguments)},
             },
         }
         return [secret, deployment]
@@ -71,8 +71,13 @@ class Hosted:
         return [
             {"apiVersion": "v1", "kind": "Service", **service},
             {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": f"{NAME}-access", **head}, "data": access},
-            *(_controller(name, self.namespace) for name in CONTROLLERS),
+            *(_controller(name, self._image(name), self.namespace) for name in CONTROLLERS),
         ]
+
+    def _image(self, program: str) -> str:
+        """Return the image that the nodes already have: the one of the cluster's own version."""
+        version = self.cluster.request("GET", "/version").json()["gitVersion"]
+        return kubernetes_image(program, version.removeprefix("v"))
 
     def _kubeconfig(self) -> str:
         server = {"server": f"https://{NAME}.{self.namespace}.svc", "insecure-skip-tls-verify": True}
@@ -149,7 +154,7 @@ class Hosted:
         }
 
 
-def _pod(arguments: tuple[str, ...]) -> Manifest:
+def _pod(image: str, arguments: tuple[str, ...]) -> Manifest:
     own = tuple(f"--{name}={value}" for name, value in _OWN.items())
     probe = {"path": "/readyz", "port": 6443, "scheme": "HTTPS"}
     return {
@@ -159,7 +164,7 @@ def _pod(arguments: tuple[str, ...]) -> Manifest:
         "containers": [
             {
                 "name": NAME,
-                "image": kubernetes_image("kube-apiserver"),
+                "image": image,
                 "command": ["kube-apiserver"],
                 "args": [*own, *arguments],
                 "resources": {"requests": {"cpu": "50m", "memory": "256Mi"}},
@@ -178,12 +183,12 @@ def _pod(arguments: tuple[str, ...]) -> Manifest:
     }
 
 
-def _controller(name: str, namespace: str) -> Manifest:
+def _controller(name: str, image: str, namespace: str) -> Manifest:
     """A Deployment of one controller of the hosted control plane."""
     arguments = ["--kubeconfig=/access/kubeconfig", "--leader-elect=true", "--cert-dir=/certificates"]
     container = {
         "name": name,
-        "image": kubernetes_image(name),
+        "image": image,
         "command": [name],
         "args": arguments,
         "resources": {"requests": {"cpu": "20m", "memory": "64Mi"}},

@@ -22,7 +22,8 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from integration.etcd_processes import free_ports
-from localcluster.artifacts import ensure_api_server_programs
+from localcluster import versions
+from localcluster.artifacts import ensure_api_server, ensure_etcd_programs
 from localcluster.progress import Progress
 
 #: Seconds until the API server must answer; it takes three to five on two cores.
@@ -40,11 +41,16 @@ rules: [{level: Metadata}]
 class ApiServer:
     """One API server that can be stopped and started again on the same data, port and certificates."""
 
-    def __init__(self, folder: Path, *, etcd: Mapping[str, str] | None = None) -> None:
+    def __init__(
+        self, folder: Path, *, etcd: Mapping[str, str] | None = None, version: str = versions.KUBERNETES
+    ) -> None:
         """`etcd`: its flags for an etcd that is there, without the dashes; else it gets one of its own."""
         self._folder = folder
         self._given = etcd
-        self._programs = ensure_api_server_programs(Progress())
+        self._programs = {
+            "kube-apiserver": ensure_api_server(version, Progress()),
+            "etcd": ensure_etcd_programs(versions.ETCD, Progress()) / "etcd",
+        }
         self.port, self._etcd_port, self._etcd_peer_port = free_ports(3)
         self._pki = _Pki(folder)
         self._etcd: subprocess.Popen[bytes] | None = None
@@ -175,7 +181,7 @@ class ApiServer:
 
     def _spawn(self, program: str, arguments: Sequence[str]) -> subprocess.Popen[bytes]:
         with (self._folder / f"{program}.log").open("ab") as log:
-            return subprocess.Popen([self._programs / program, *arguments], stdout=log, stderr=log, cwd=self._folder)
+            return subprocess.Popen([self._programs[program], *arguments], stdout=log, stderr=log, cwd=self._folder)
 
     def _wait_until_ready(self) -> None:
         assert self._server is not None

@@ -13,7 +13,7 @@ from etcd_operator.binding import arguments
 from etcd_operator.binding.kubeadm_config import configured, restored
 from etcd_operator.binding.wiring import Wiring
 from etcd_operator.resources.names import Manifest
-from localcluster.artifacts import ensure_api_server_programs
+from localcluster.artifacts import ensure_kubeadm
 from localcluster.progress import Progress
 from support.merge_patch import merged
 
@@ -24,7 +24,7 @@ IDENTITY = "ns/b/1"
 
 def kubeadm(*words: str, folder: Path) -> str:
     """What it says; what it would write to a node is in the folder."""
-    program = ensure_api_server_programs(Progress()) / "kubeadm"
+    program = ensure_kubeadm(Progress())
     environment = {**os.environ, "KUBEADM_INIT_DRYRUN_DIR": str(folder)}
     done = subprocess.run([program, *words], env=environment, capture_output=True, text=True, timeout=60, check=False)
     assert (done.returncode, "warning" in done.stderr.lower()) == (0, False), done

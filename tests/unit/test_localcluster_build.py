@@ -190,12 +190,12 @@ def test_the_versions_table_and_the_go_modules_agree() -> None:
         gobuild.check_versions(gobuild.SOURCE / "extra" / name, modules)
     assert {path.name for path in (gobuild.SOURCE / "extra").iterdir()} == set(versions.EXTRA_GO_MODULES)
     with pytest.raises(BuildError, match=r"says k8s\.io/kubernetes 1\.37"):
-        gobuild.check_versions(gobuild.SOURCE, {"k8s.io/kubernetes": "1.37"})
+        gobuild.check_versions(gobuild.SOURCE / "extra" / "kube-apiserver", {"k8s.io/kubernetes": "1.37"})
 
 
 def test_every_etcd_version_has_a_way_to_be_built() -> None:
-    others = {f"etcd-{version}" for version in versions.ETCD_VERSIONS} - {f"etcd-{versions.ETCD}"}
-    assert others == {name for name in versions.EXTRA_GO_MODULES if name.startswith("etcd-")}
+    modules = {f"etcd-{version}" for version in versions.ETCD_VERSIONS}
+    assert modules == {name for name in versions.EXTRA_GO_MODULES if name.startswith("etcd-")}
 
 
 def test_an_unknown_module_is_refused_with_the_known_ones() -> None:

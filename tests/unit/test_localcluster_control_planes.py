@@ -65,11 +65,18 @@ def test_without_a_number_of_nodes_all_are_control_planes() -> None:
     assert state.allocate("dev", None, control_planes=3).nodes == 3
 
 
-def test_a_record_from_before_there_were_several_control_planes_is_read_and_still_written() -> None:
-    old = {"name": "dev", "number": 0, "nodes": 3}
-    state.allocate("dev", 3)
-    assert record_of("dev") == old
-    assert state.find("dev") == ALONE
+@pytest.mark.parametrize("requested", ["1.31", "1.31.4", "v1.31.4"])
+def test_cluster_keeps_its_kubernetes_version(requested: str) -> None:
+    state.allocate("dev", 1, kubernetes=state.resolve_kubernetes(requested))
+    assert state.allocate("dev", 2).kubernetes == "1.31.4"
+    with pytest.raises(ClusterError, match=r"runs Kubernetes 1\.31\.4 and cannot change"):
+        state.allocate("dev", None, kubernetes="1.34.3")
+
+
+@pytest.mark.parametrize("requested", ["1.3", "1", "1.30", "1.31.0", "latest"])
+def test_unavailable_kubernetes_version_is_rejected(requested: str) -> None:
+    with pytest.raises(ClusterError, match=r"Use one of: 1\.31\.4, "):
+        state.resolve_kubernetes(requested)
 
 
 def test_a_record_from_a_later_checkout_is_read_as_far_as_it_is_understood() -> None:
