@@ -60,6 +60,8 @@ class StoreKube:
         self._store = store
         self._meanwhile = meanwhile
         self.faults: dict[int, Fault] = {}
+        #: The error for every write of a kind, such as "apply Secret".
+        self.denied: dict[str, KubeError] = {}
         self.writes: list[str] = []
         self.reads = 0
         self._dead = False
@@ -123,6 +125,8 @@ class StoreKube:
         """Let a write through, or meet its fault; `failure` makes the error that a failed one ends with."""
         self.check()
         self.writes.append(what)
+        if what in self.denied:
+            raise self.denied[what].with_traceback(None)
         fault = self.faults.pop(len(self.writes), None)
         if fault == "crash before":
             self._dead = True

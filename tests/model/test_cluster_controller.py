@@ -147,13 +147,14 @@ def test_what_is_refused_around_the_members_does_not_hide_that_they_restart_as_p
     world.edit("Service", "a", {"spec": {"type": "NodePort"}})
     world.edit("EtcdCluster", "a", {"metadata": {"annotations": {"externaletcd.io/rotate-peer": "now"}}})
     told: list[str] = []
+    progress: list[str] = []
     for _ in range(100):
         world.round()
         world.tick()
         told.append(condition(world, "Degraded")["reason"])
-    assert "Restarting" in told
-    assert "MembersUnhealthy" not in told
-    assert told[-1] == "Refused"
+        progress.append(condition(world, "Progressing")["reason"])
+    assert "RestartingMembers" in progress
+    assert set(told) == {"Refused"}
     assert "already allocated" in condition(world, "Progressing")["message"]
 
 

@@ -7,7 +7,11 @@ from typing import Any
 
 import pytest
 
-from etcd_operator.cluster.membership_rules import change_of_membership, restart_pods_of_older_members
+from etcd_operator.cluster.membership_rules import (
+    add_missing_members,
+    change_of_membership,
+    restart_pods_of_older_members,
+)
 from etcd_operator.cluster.observation import Observation
 from etcd_operator.cluster.steps import (
     AddMember,
@@ -78,6 +82,18 @@ def test_the_next_learner_is_added_when_the_one_before_has_started() -> None:
     assert second.member == "a-4"
 
 
+def test_no_learner_is_added_while_a_promotion_would_restore_fault_tolerance() -> None:
+    observed = added(removed(with_spec(observation(), members=5), "a-2"), "a-2", started=True)
+    assert add_missing_members(judged(with_answer(observed, "a-2", learner("a-2")))) is None
+
+
+def test_no_third_learner_is_added_while_two_can_be_promoted() -> None:
+    observed = added(with_spec(observation(), members=7), "a-3", "a-4", started=True)
+    for name in ("a-3", "a-4"):
+        observed = with_answer(with_object(observed, "pods", pod(name)), name, learner(name))
+    assert add_missing_members(judged(observed)) is None
+
+
 def test_a_joiner_has_the_whole_list_and_a_directory_of_its_own() -> None:
     step = the_step(added(with_spec(observation(), members=5), "a-3", "a-4"))
     files = step.manifest["data"]
@@ -144,7 +160,7 @@ def test_nobody_is_added_while_a_learner_may_tell_the_joiner_who_was_removed() -
 def test_etcds_refusal_leaves_all_else_going() -> None:
     seen = replace(with_spec(observation(), members=5), refusal="etcd asks to wait")
     made = planned(without(seen, "disruption_budgets"))
-    assert made.rule == "keep_objects_right"
+    assert made.rule == "keep_supporting_objects"
     assert planned(seen).waiting.endswith("etcd asks to wait")
 
 

@@ -126,7 +126,9 @@ def test_a_new_cluster_gets_what_pods_mount_before_it_gets_pods() -> None:
     assert (made.rule, applied(made)) == ("keep_objects_right", ["Service a-peers"])
     assert all(step.absent for step in made.steps if isinstance(step, Apply))
     seen = replace(without(observation(recorded=False), "stateful_sets", "a"), answers={})
-    assert applied(planned(without(seen, "disruption_budgets"))) == ["StatefulSet a", "PodDisruptionBudget a"]
+    assert applied(planned(without(seen, "disruption_budgets"))) == ["StatefulSet a"]
+    seen = replace(without(observation(recorded=False), "disruption_budgets"), answers={})
+    assert applied(planned(seen)) == ["PodDisruptionBudget a"]
 
 
 def test_bootstrap_is_recorded_when_all_have_joined() -> None:

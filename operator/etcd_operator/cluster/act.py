@@ -116,6 +116,8 @@ class Hands:
     #: What it answered when clients' Secrets were to be written, or removed, elsewhere; see `Elsewhere.refusals`.
     refusals: dict[Spot, DeliveryRefusal] = field(default_factory=dict)
     proxies: Proxies = field(default_factory=Proxies)
+    #: The steps that failed, each with its error.
+    failures: list[tuple[Step, BaseException]] = field(default_factory=list)
 
 
 #: By kind and name, what the API server keeps otherwise than it was applied; see `Observation.accepted`.
@@ -133,9 +135,10 @@ async def act(
     outcomes = await asyncio.gather(
         *(_step(hands, cluster, raw, step, memory) for step in steps), return_exceptions=True
     )
-    for outcome in outcomes:
-        if isinstance(outcome, BaseException):
-            raise outcome
+    failures = [(step, error) for step, error in zip(steps, outcomes, strict=True) if error is not None]
+    hands.failures.extend(failures)
+    for _, error in failures:
+        raise error
 
 
 async def _step(hands: Hands, cluster: EtcdCluster, raw: Manifest, step: Step, accepted: Accepted) -> None:

@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from datetime import UTC, datetime, timedelta
 
 from etcd_operator.cluster.authority import has_expired, trusts_only, trusts_strangers
-from etcd_operator.cluster.certificates import authority, due
+from etcd_operator.cluster.certificates import access_due, authority, due
 from etcd_operator.cluster.deleted_claims import deleted_claim
 from etcd_operator.cluster.judged import Judged
 from etcd_operator.cluster.members import Quorum, SeenMember
@@ -24,6 +24,15 @@ HEARD_WITHIN = timedelta(seconds=10)
 
 def issue_certificates(judged: Judged) -> Plan | None:
     steps = due(judged.seen, judged.blueprint)
+    return Plan(steps=steps) if steps else None
+
+
+def renew_client_certificate(state: Judged) -> Plan | None:
+    """Keep an existing client Secret valid while a rejected write blocks `publish_access`."""
+    desired = state.blueprint
+    if not desired.bootstrapped or desired.names.client_access not in state.seen.objects.secrets:
+        return None
+    steps = access_due(state.seen, desired)
     return Plan(steps=steps) if steps else None
 
 

@@ -45,6 +45,19 @@ def due(seen: Observation, plan: Blueprint) -> tuple[Step, ...]:
     return _leaves_due(seen, plan)
 
 
+def has_usable_member_certificates(observed: Observation, desired: Blueprint) -> bool:
+    """Whether a new pod could start with the existing certificates, even if they are due for renewal."""
+    for side in wanted_authorities(desired):
+        for request in _requests(desired, side):
+            data = content(observed.objects.secrets.get(request.secret))
+            certificate = data.get("tls.crt", b"")
+            if _pair_problem(certificate, data.get("tls.key", b""), data.get("ca.crt", b"")):
+                return False
+            if has_expired(certificate, _latest(observed)):
+                return False
+    return True
+
+
 def lost_authorities(seen: Observation, plan: Blueprint) -> tuple[str, ...]:
     """Authorities that are gone, broken or replaced while certificates of the old one are in use.
 

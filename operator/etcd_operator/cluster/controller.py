@@ -7,8 +7,8 @@ before anything is changed. Losing them costs a read.
 import asyncio
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
+from textwrap import shorten
 from time import monotonic
-from types import MappingProxyType
 
 import structlog
 
@@ -21,7 +21,8 @@ from etcd_operator.cluster.members import Quorum
 from etcd_operator.cluster.object_observe import Picture
 from etcd_operator.cluster.observation import ResizeRefusal
 from etcd_operator.cluster.observe import Observer
-from etcd_operator.cluster.plan import AROUND, plan
+from etcd_operator.cluster.plan import decide
+from etcd_operator.cluster.rejections import STATUS_WRITE, FailedWrites, Write, summarize, write_of
 from etcd_operator.cluster.restore_observe import awaited_backup
 from etcd_operator.cluster.status import has_changed, status
 from etcd_operator.cluster.steps import Defragment, DisarmAlarm, EtcdStep, Outcome, Plan, Step
@@ -64,6 +65,8 @@ DEFRAGMENTED = 600.0
 #: Of the time for which nothing has happened, the part to wait until the next look: 0.1 s after a second, RESTING
 #: after most of a minute. A cluster that stays broken costs hardly more than one that rests.
 PATIENCE = 0.1
+#: A webhook can reject a write with a message of any length.
+MAX_CAUSE_CHARACTERS = 800
 
 #: Told the cluster's key and its conditions' states after every round, or `None` when it is gone; for metrics.
 ConditionObserver = Callable[[Key, Mapping[str, str] | None], None]
@@ -105,6 +108,7 @@ class EtcdClusterController:
         #: The EtcdBackup that each etcd which has not begun yet is to begin with.
         self._awaited: dict[Key, Key] = {}
         self._at_rest: set[Key] = set()
+        self._failed_writes: dict[Key, FailedWrites] = {}
         self._last_steps: dict[Key, tuple[Step, ...]] = {}
         self._accepted: dict[Key, Accepted] = {}
         #: What etcd answered to a change that it refused, and until when it is not asked again.
@@ -123,7 +127,7 @@ class EtcdClusterController:
         return [cluster for cluster, backup in self._awaited.items() if backup == key]
 
     async def reconcile(self, key: Key, *, changed: bool) -> Result:
-        """One round; raises what kept it from being carried out, after the status has told it."""
+        """Reconcile once. Raises KubeError for a failure that may be transient; rejections go into the status."""
         if changed:
             self._quiet_since.pop(key, None)
         kept = None if changed else self._kept(key)
@@ -133,7 +137,7 @@ class EtcdClusterController:
         if self._going.get(key) == picture.cluster.metadata.uid:
             return Result()
         judged, decided = await self._judge(key, picture, anew=kept is None)
-        if kept and (decided.steps or self._differs(picture, judged, Outcome(plan=decided))):
+        if kept and (decided.steps or self._differs(picture, judged, self._outcome(key, decided))):
             picture = await self._look(key)
             if picture is None:
                 return await self._see_off(key)
@@ -142,21 +146,12 @@ class EtcdClusterController:
             judged, decided = await self._judge(key, picture, _still_true(judged.seen.answers, kept, picture))
         return await self._carry_out(key, picture, judged, decided)
 
-    async def _carry_out(
-        self,
-        key: Key,
-        picture: Picture,
-        judged: Judged,
-        decided: Plan,
-        refused: Mapping[str, Trouble] = MappingProxyType({}),
-    ) -> Result:
-        """refused: what Kubernetes has just said to the rules that were asked before this one."""
+    async def _carry_out(self, key: Key, picture: Picture, judged: Judged, decided: Plan) -> Result:
         structlog.contextvars.bind_contextvars(step=decided.rule)
-        failure: Exception | None = None
-        outcome = Outcome(plan=decided, around=next(iter(refused.values()), None))
         if decided.steps:
             log.info("cluster.acting", reasons=list(dict.fromkeys(step.reason for step in decided.steps)))
             hands = self._hands(key, picture, judged)
+            started_at = monotonic()
             try:
                 await act(hands, picture.cluster, picture.raw, decided.steps, self._accepted.setdefault(key, {}))
             except Fenced:
@@ -172,23 +167,75 @@ class EtcdClusterController:
                     log.info("cluster.namespace_terminating")
                     self._going[key] = picture.cluster.metadata.uid
                     return Result()
-                trouble = _as_trouble(error)
-                if trouble is not None and decided.rule in AROUND:
-                    refused = {**refused, decided.rule: trouble}
-                    others = plan(judged, refused.keys())
-                    if others.steps or others.waiting:
-                        log.info("cluster.refused", error=str(error))
-                        return await self._carry_out(key, picture, judged, others, refused)
-                failure, outcome = error, Outcome(plan=decided, error=next(iter(refused.values()), trouble))
+                if not self._record_attempt(key, picture, decided, hands, started_at):
+                    await self._write_status(key, picture, judged, self._outcome(key, decided))
+                    raise
+                return await self._continue_after_rejection(key, picture, judged, decided, hands)
             else:
+                self._record_attempt(key, picture, decided, hands, started_at)
                 done = tuple(step for step in decided.steps if getattr(step, "spot", None) not in hands.refusals)
                 self._tell_done(key, picture, judged, decided, done)
                 if not await self._follow_up(key, picture, hands, judged, decided):
                     return self._look_again(key)
-        await self._write_status(key, picture, judged, outcome)
-        if failure is not None:
-            raise failure
+        await self._write_status(key, picture, judged, self._outcome(key, decided))
         return self._next_look(key, judged, decided)
+
+    async def _continue_after_rejection(
+        self, key: Key, picture: Picture, state: Judged, attempted: Plan, hands: Hands
+    ) -> Result:
+        """Report the rejection. Other work continues from a new observation, as some steps may have taken effect."""
+        failed = [step for step, _ in hands.failures]
+        self._tell_done(key, picture, state, attempted, tuple(step for step in attempted.steps if step not in failed))
+        await self._write_status(key, picture, state, self._outcome(key, self._plan(key, state)))
+        self._at_rest.discard(key)
+        return self._look_again(key)
+
+    def _record_attempt(self, key: Key, picture: Picture, attempted: Plan, hands: Hands, started_at: float) -> bool:
+        """Record the result of each step, and return whether any write was rejected."""
+        rejected = False
+        for step in attempted.steps:
+            write = write_of(attempted.rule, step)
+            error = next((error for failed, error in hands.failures if failed is step), None)
+            if error is None:
+                self._failed_writes[key].forget(write)
+            elif isinstance(error, NameTakenError | PKIError | KubeError):
+                rejected |= self._record_failure(key, picture, write, error, started_at)
+        return rejected
+
+    def _record_failure(
+        self, key: Key, picture: Picture, write: Write, error: NameTakenError | PKIError | KubeError, started_at: float
+    ) -> bool:
+        """Record a failed write, and return whether it counts as a rejection."""
+        failed_writes = self._failed_writes[key]
+        is_new = write not in failed_writes.rejections(started_at)
+        trouble = _as_trouble(write, error)
+        transient = isinstance(error, NotFound | Conflict | Fenced) or (
+            isinstance(error, KubeError) and error.retryable
+        )
+        if not failed_writes.record(write, trouble, transient=transient, started_at=started_at, now=monotonic()):
+            return False
+        log.warning("cluster.write_rejected", action=write.action, error=str(error))
+        if is_new:
+            self._events.emit(picture.raw, "Warning", trouble.reason, trouble.message)
+        return True
+
+    def _plan(self, key: Key, state: Judged) -> Plan:
+        """Plan around the rejected writes. A change of the spec may fix them, so it ends their backoff."""
+        metadata = state.seen.cluster.metadata
+        failed_writes = self._failed_writes.get(key)
+        if failed_writes is None or failed_writes.spec_version != (metadata.uid, metadata.generation):
+            failed_writes = FailedWrites(metadata.uid, metadata.generation)
+            self._failed_writes[key] = failed_writes
+        decision = decide(state, failed_writes.rejections(monotonic()))
+        for write in decision.obsolete:
+            failed_writes.forget(write)
+        return decision.plan
+
+    def _outcome(self, key: Key, decided: Plan) -> Outcome:
+        trouble = summarize(self._failed_writes[key].rejections(monotonic()))
+        if decided.steps or decided.waiting:
+            return Outcome(plan=decided, around=trouble)
+        return Outcome(plan=decided, error=trouble)
 
     def _hands(self, key: Key, picture: Picture, judged: Judged) -> Hands:
         resizes, refusals = self._resizes.setdefault(key, {}), self._clients.refusals(key.namespace, key.name)
@@ -250,7 +297,7 @@ class EtcdClusterController:
         judged = Judged.of(seen)
         if refused := await self._templates.refusals(judged):
             judged = Judged.of(replace(seen, refused_pods=refused))
-        return judged, plan(judged)
+        return judged, self._plan(key, judged)
 
     async def _look(self, key: Key) -> Picture | None:
         _, before = self._pictures.get(key, (0.0, None))
@@ -282,6 +329,7 @@ class EtcdClusterController:
         self._clients.forget(key.namespace, key.name)
         self._templates.forget(key.namespace, key.name)
         self._pictures.pop(key, None)
+        self._failed_writes.pop(key, None)
         self._last_steps.pop(key, None)
         self._accepted.pop(key, None)
         self._quiet_since.pop(key, None)
@@ -295,6 +343,7 @@ class EtcdClusterController:
 
     def _next_look(self, key: Key, judged: Judged, decided: Plan) -> Result:
         rests = not decided.steps and not decided.waiting and judged.blueprint.bootstrapped
+        rests = rests and not self._failed_writes[key].rejections(monotonic())
         (self._at_rest.add if rests else self._at_rest.discard)(key)
         repeated = bool(decided.steps) and decided.steps == self._last_steps.get(key)
         self._last_steps[key] = decided.steps
@@ -321,12 +370,23 @@ class EtcdClusterController:
         new = status(judged, outcome)
         self._told(key, {condition.type: condition.status for condition in new.conditions})
         told = as_json(new)
-        if outcome.plan.rule == "record_bootstrap" or not has_changed(told, picture.raw.get("status")):
+        if outcome.plan.rule == "record_bootstrap":
             return  # the proof was just written; the next round tells the rest
+        started_at = monotonic()
+        rejection = self._failed_writes[key].rejections(started_at).get(STATUS_WRITE)
+        # A rejected update is retried even without a change, because only a success unblocks restores.
+        is_due = rejection.retry_due if rejection else has_changed(told, picture.raw.get("status"))
+        if not is_due:
+            return
         try:
             raw = await self._kube.apply_status(status_manifest(picture.raw, told))
         except NotFound:
             return
+        except KubeError as error:
+            if isinstance(error, Fenced) or not self._record_failure(key, picture, STATUS_WRITE, error, started_at):
+                raise
+            return
+        self._failed_writes[key].forget(STATUS_WRITE)
         self._quiet_since.pop(key, None)
         self._tell(picture, tales_of_status(picture.cluster.status, new))
         well = judged.membership.quorum is Quorum.HEALTHY or not judged.published
@@ -352,16 +412,16 @@ def _uid(manifest: Manifest) -> str:
     return str(manifest["metadata"]["uid"])
 
 
-def _as_trouble(error: NameTakenError | PKIError | KubeError) -> Trouble | None:
-    """What a person can do something about; `None` for what the next try may well cure."""
+def _as_trouble(write: Write, error: NameTakenError | PKIError | KubeError) -> Trouble:
+    """Describe a failed write for conditions and events."""
     match error:
         case NameTakenError():
             return Trouble(reason="NameTaken", message=str(error))
         case PKIError():
             return Trouble(reason="AuthorityUnusable", message=f"no certificate can be issued: {error}")
-        case KubeError() if error.retryable or isinstance(error, NotFound):
-            return None
-        case Forbidden():
-            return Trouble(reason="Forbidden", message=f"the operator may not do this: {error.message}")
         case _:
-            return Trouble(reason="Refused", message=f"the API server refused an object: {error.message}")
+            cause = shorten(error.message, MAX_CAUSE_CHARACTERS) if error.status else "the API server did not answer"
+            return Trouble(
+                reason="Forbidden" if isinstance(error, Forbidden) else "Refused",
+                message=f"Cannot {write.action}: {cause.rstrip('.')}. Remove the cause; the operator keeps retrying.",
+            )

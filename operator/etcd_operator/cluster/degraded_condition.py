@@ -32,12 +32,14 @@ from etcd_operator.resources.status import Told
 def degraded(judged: Judged, outcome: Outcome) -> Told:
     """Whether something needs attention although, or because, clients may be served."""
     if not judged.blueprint.bootstrapped:
-        trouble = outcome.error or first_trouble(judged) or founding_problem(judged)
+        trouble = outcome.rejection or first_trouble(judged) or founding_problem(judged)
         if trouble:
             return Told("Degraded", "True", trouble.reason, trouble.message)
         if judged.problems and not judged.founded:
             return Told("Degraded", "True", "InvalidSpec", "; ".join(judged.problems))
         return Told("Degraded", "False", "Bootstrapping", "the cluster is being made")
+    if outcome.rejection is not None and (is_switching(judged) or is_starting(judged)):
+        return Told("Degraded", "True", outcome.rejection.reason, outcome.rejection.message)
     if held_up := stuck(judged):
         return Told("Degraded", "True", "Restoring", held_up)
     if is_switching(judged):
@@ -66,8 +68,8 @@ def degraded(judged: Judged, outcome: Outcome) -> Told:
         return Told("Degraded", "True", NO_SPACE, full)
     if ailing := tuple(member for member in judged.membership.ailing if not _restarts_as_planned(judged, member)):
         return Told("Degraded", "True", "MembersUnhealthy", "; ".join(_ailment(judged, each) for each in ailing))
-    if outcome.error is not None:
-        return Told("Degraded", "True", outcome.error.reason, outcome.error.message)
+    if outcome.rejection is not None:
+        return Told("Degraded", "True", outcome.rejection.reason, outcome.rejection.message)
     voters, size = judged.membership.voter_count, judged.seen.cluster.spec.members
     if voters % 2 == 0 and voters < size and judged.membership.list is not None:
         message = f"{voters} of {size} members vote until the next one has joined or left"

@@ -150,7 +150,7 @@ def add_missing_members(judged: Judged) -> Plan | None:
     joiner who was a member before.
     """
     missing, through = missing_members(judged), told_through(judged)
-    if through is None or not missing or too_few_to_add(judged):
+    if through is None or not missing or too_few_to_add(judged) or _promotion_goes_first(judged):
         return None
     if any(_is_joining(judged, member) and not member.cannot_start for member in judged.membership.members):
         return None
@@ -162,6 +162,18 @@ def add_missing_members(judged: Judged) -> Plan | None:
     reason = f"{name} is to be one of {judged.seen.cluster.spec.members} members"
     added = AddMember(member=name, peer_url=judged.blueprint.peer_url(name), through=through.name, reason=reason)
     return Plan(steps=(added, *_pod_on_a_volume_that_goes(judged, name)))
+
+
+def _promotion_goes_first(state: Judged) -> bool:
+    """Whether promoting the learners that are in sync would let the cluster tolerate one more failure."""
+    members = state.membership
+    ready = [
+        learner
+        for learner in members.learners
+        if learner.name in wanted_members(state) and is_caught_up(state, learner) and members.survives_with(learner)
+    ]
+    required = 1 if members.voter_count % 2 == 0 else 2
+    return len(ready) >= required
 
 
 def _pod_on_a_volume_that_goes(judged: Judged, name: str) -> tuple[Step, ...]:

@@ -93,23 +93,47 @@ def _correct_budget(judged: Judged) -> list[Step]:
 
 
 def keep_objects_right(judged: Judged) -> Plan | None:
-    """Apply every object that is missing or differs; the StatefulSet after all that its pods mount.
+    """Apply the ConfigMap and the peer Service, then the StatefulSet.
 
-    One that only shrinks makes no pod, and goes at once: what is left of removed members starts again until then.
+    A StatefulSet that only shrinks is applied at once, because the pods of removed members keep restarting until then.
     """
     seen, plan = judged.seen, judged.blueprint
-    mounted: list[Step] = [
-        *applies(judged, seen.objects.config_maps, [config_map(plan)]),
-        *applies(judged, seen.objects.services, [peer_service(plan)]),
-        *secret_steps(seen, plan),
-    ]
+    mounted = _pod_prerequisites(judged)
     wanted = stateful_set(plan)
     if mounted and not only_shrinks(seen.objects.stateful_sets.get(plan.names.stateful_set), wanted):
         return Plan(steps=tuple(mounted))
+    steps = (*mounted, *applies(judged, seen.objects.stateful_sets, [wanted]))
+    return Plan(steps=steps) if steps else None
+
+
+def _pod_prerequisites(state: Judged) -> list[Step]:
+    """Return the writes that must precede a new pod: its configuration and its DNS name."""
+    objects = state.seen.objects
+    steps = applies(state, objects.config_maps, [config_map(state.blueprint)])
+    service = peer_service(state.blueprint)
+    if not _has_desired_spec(objects.services, service):
+        steps += applies(state, objects.services, [service])
+    return steps
+
+
+def _has_desired_spec(live: Named, manifest: n.Manifest) -> bool:
+    existing = live.get(manifest["metadata"]["name"])
+    return existing is not None and is_satisfied(manifest["spec"], existing["spec"])
+
+
+def is_pod_configuration_current(state: Judged) -> bool:
+    """Whether new pods would start as desired. The StatefulSet's copy of the records may still be out of date."""
+    if _pod_prerequisites(state):
+        return False
+    return _has_desired_spec(state.seen.objects.stateful_sets, stateful_set(state.blueprint))
+
+
+def keep_supporting_objects(state: Judged) -> Plan | None:
+    """Correct what pods can start without: the PodDisruptionBudget, and metadata of Secrets and the peer Service."""
     steps = (
-        *mounted,
-        *applies(judged, seen.objects.stateful_sets, [wanted]),
-        *_correct_budget(judged),
+        *_correct_budget(state),
+        *secret_steps(state.seen, state.blueprint),
+        *applies(state, state.seen.objects.services, [peer_service(state.blueprint)]),
     )
     return Plan(steps=steps) if steps else None
 

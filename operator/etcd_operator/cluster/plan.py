@@ -5,8 +5,7 @@ observation, so finishing it is just another rule. Rules are asked in order, and
 order is the design, so it stands in one place where it can be read aloud.
 """
 
-from collections.abc import Callable, Set
-from dataclasses import replace
+from dataclasses import dataclass, replace
 
 from etcd_operator.cluster import (
     bootstrap_rules,
@@ -29,9 +28,9 @@ from etcd_operator.cluster import (
     volume_rules,
 )
 from etcd_operator.cluster.judged import Judged
+from etcd_operator.cluster.rejections import STATUS_WRITE, Rejections, Write, write_of
+from etcd_operator.cluster.rule_dependencies import Rule, blocked_by_rule, blocked_by_status
 from etcd_operator.cluster.steps import Plan
-
-Rule = Callable[[Judged], Plan | None]
 
 RULES: tuple[Rule, ...] = (
     volume_rules.release_volumes,
@@ -62,6 +61,7 @@ RULES: tuple[Rule, ...] = (
     object_rules.lower_budget,
     scale_down_rules.remove_members_scaled_away,
     object_rules.keep_objects_right,
+    object_rules.keep_supporting_objects,
     object_rules.refresh_mounted_files,
     certificate_rules.refresh_certificates,
     healing_rules.move_founders_of_lost_nodes,
@@ -72,6 +72,7 @@ RULES: tuple[Rule, ...] = (
     membership_rules.restart_pods_of_older_members,
     object_rules.shield_from_foreign_members,
     object_rules.publish_access,
+    certificate_rules.renew_client_certificate,
     membership_rules.promote_learners,
     volume_rules.retire_volumes_of_removed_members,
     volume_rules.record_members_on_volumes,
@@ -107,25 +108,42 @@ RULES: tuple[Rule, ...] = (
 )
 
 
-#: Rules for what stands around the members. Where Kubernetes refuses what one of them wants, a node port that is taken
-#: or an object above a quota, members are healed and restarted all the same.
-AROUND = frozenset(
-    rule.__name__
-    for rule in (
-        object_rules.publish_access,
-        proxy_rules.keep_proxy_right,
-        proxy_rules.remove_proxy,
-        proxy_rules.keep_member_services,
-        proxy_rules.keep_network_policies,
-        client_rules.keep_client_secrets,
-        client_rules.deliver_copies,
-    )
-)
+@dataclass(frozen=True, slots=True)
+class Decision:
+    """The next plan, and the rejected writes that the rules turned out not to need any more."""
+
+    plan: Plan
+    obsolete: frozenset[Write]
 
 
-def plan(judged: Judged, without: Set[str] = frozenset()) -> Plan:
-    """The next steps for this cluster, with the name of the rule that spoke; `without`: rules that are not asked."""
-    for rule in RULES:
-        if rule.__name__ not in without and (spoken := rule(judged)):
-            return replace(spoken, rule=rule.__name__)
-    return Plan(rule="at_rest")
+def plan(judged: Judged) -> Plan:
+    """Return the next steps for a cluster without rejected writes."""
+    return decide(judged, {}).plan
+
+
+def decide(state: Judged, rejections: Rejections) -> Decision:
+    """Return the plan of the first rule that can proceed.
+
+    A rejected write is left out until its retry is due. A rule that has no other step is skipped, together with the
+    rules that depend on it.
+    """
+    blocked = set(blocked_by_status(state)) if STATUS_WRITE in rejections else set()
+    postponed = {write for write, rejection in rejections.items() if not rejection.retry_due}
+    needed = {STATUS_WRITE}
+    for index, rule in enumerate(RULES):
+        proposed = None if rule in blocked else rule(state)
+        if proposed is None:
+            continue
+        name = rule.__name__
+        later = set(RULES[index + 1 :])
+        needed.update(write_of(name, step) for step in proposed.steps)
+        steps = tuple(step for step in proposed.steps if write_of(name, step) not in postponed)
+        if proposed.steps and not steps:
+            blocked.update(blocked_by_rule(state, rule, later))
+            continue
+        if steps:
+            # The later rules get their turn after these steps. Their rejections stay in the status until then.
+            unvisited = {later_rule.__name__ for later_rule in later}
+            needed.update(write for write in rejections if write.rule in unvisited)
+        return Decision(replace(proposed, steps=steps, rule=name), frozenset(rejections.keys() - needed))
+    return Decision(Plan(rule="at_rest"), frozenset(rejections.keys() - needed))

@@ -24,8 +24,8 @@ def progressing(judged: Judged, outcome: Outcome) -> Told:
 
     What is refused around the members comes behind that: rules judge restarts by what is told of them here.
     """
-    told, around = _progressing(judged, outcome), outcome.around
-    if around is None:
+    told, around = _progressing(judged, outcome), outcome.rejection
+    if around is None or told.reason == around.reason:
         return told
     if told.reason == "AsSpecified":
         return Told("Progressing", "False", around.reason, around.message)

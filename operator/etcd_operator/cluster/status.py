@@ -7,7 +7,7 @@ clock, size or revision stands in a condition's message; it says what happens no
 from datetime import datetime
 from typing import Any
 
-from etcd_operator.api import Bootstrap, Endpoints, EtcdClusterStatus, MemberStatus, Quantity
+from etcd_operator.api import Bootstrap, Endpoints, EtcdClusterStatus, MemberStatus, Quantity, RestoreProgress
 from etcd_operator.cluster.available_condition import available
 from etcd_operator.cluster.degraded_condition import degraded
 from etcd_operator.cluster.judged import Judged
@@ -53,11 +53,19 @@ def status(judged: Judged, outcome: Outcome) -> EtcdClusterStatus:
         bootstrap=_bootstrap(judged),
         quorum_lost=named_loss(judged, lost=told[0].reason == "QuorumLost"),
         recovery=told_recovery(judged),
-        restore=progress(judged),
+        restore=_restore(judged, outcome),
         conditions=conditions(
             told, seen.cluster.status.conditions, generation=seen.cluster.metadata.generation, at=seen.at
         ),
     )
+
+
+def _restore(state: Judged, outcome: Outcome) -> RestoreProgress | None:
+    """Return the progress of the restore, with the rejected write that blocks it."""
+    restore = progress(state)
+    if restore is None or outcome.error is None or restore.state in ("Done", "Failed", "RolledBack"):
+        return restore
+    return restore.model_copy(update={"message": outcome.error.message, "trouble": outcome.error.message})
 
 
 def has_changed(new: dict[str, Any], standing: dict[str, Any] | None) -> bool:

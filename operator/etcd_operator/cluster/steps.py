@@ -289,9 +289,14 @@ class Plan:
 class Outcome:
     """What a round came to: the plan, and the error that kept it from being carried out or the rest from being seen.
 
-    around: what Kubernetes refused around the members, while the plan went on.
+    around: a rejected write that this plan does not depend on.
     """
 
     plan: Plan
     error: Trouble | None = None
     around: Trouble | None = None
+
+    @property
+    def rejection(self) -> Trouble | None:
+        """The rejected write, whether or not other work continues."""
+        return self.error or self.around

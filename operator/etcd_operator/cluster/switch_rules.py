@@ -53,6 +53,8 @@ def _stop(judged: Judged, restore: Restore) -> Plan:
     if present != restore.filled:
         again = replace(restore, state="Filling", incarnation=judged.seen.fresh_incarnation, filled=(), kept=())
         return record(replace(plan, restore=again), "a volume was replaced after it was filled: it is filled anew")
+    if any(n.FILLS in annotations(pod) and not is_terminating(pod) for pod in standing_pods(judged)):
+        return Plan()  # The deletion of a staging pod was rejected. Stopped members would wait for it indefinitely.
     if steps := correct_stateful_set(judged, "the members stop, to start again with the restored data"):
         return Plan(steps=steps)
     if awaited := still_there(judged, standing_pods(judged)):
