@@ -41,7 +41,7 @@ class Probe:
     path: str = DEFAULT_PATH
 
 
-class _Loader(yaml.SafeLoader):
+class _Loader(yaml.CSafeLoader):
     """Reads dates as the strings that Kubernetes takes them for."""
 
 

@@ -7,7 +7,7 @@ which field they stand in; limits belong to the fields.
 import math
 import re
 from decimal import Decimal
-from functools import total_ordering
+from functools import lru_cache, total_ordering
 from typing import Any, Final, Self
 
 from pydantic import GetCoreSchemaHandler, GetJsonSchemaHandler
@@ -106,6 +106,7 @@ class Quantity(_Measure):
         return cls(f"{round(count / scale)}{unit}")
 
     @staticmethod
+    @lru_cache(maxsize=256)
     def _parse(text: str) -> int:
         match = _QUANTITY.fullmatch(text)
         if match is None:

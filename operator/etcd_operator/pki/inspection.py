@@ -2,6 +2,7 @@
 
 from dataclasses import dataclass
 from datetime import datetime
+from functools import lru_cache
 
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
@@ -45,6 +46,7 @@ class CertInfo:
         return frozenset(self.dns_names + self.ip_addresses)
 
 
+@lru_cache(maxsize=1024)  # Every reconcile inspects the same certificates many times.
 def inspect(cert_pem: bytes) -> CertInfo:
     """What the first certificate of the PEM text says; `PKIError` when there is none."""
     certificate = load_certificate(cert_pem)
