@@ -1,6 +1,28 @@
-"""The same examples in every run: what a change broke must not depend on the day."""
+"""Configuration for all test layers."""
 
+import gc
+from collections import Counter
+
+import pytest
 from hypothesis import settings
 
-settings.register_profile("ci", derandomize=True, database=None, deadline=None)
-settings.load_profile("ci")
+# Property tests generate the same examples in every run.
+settings.register_profile("deterministic", derandomize=True, database=None, deadline=None)
+settings.load_profile("deterministic")
+
+
+def pytest_collection_finish() -> None:
+    """Keep the garbage collector from scanning all imported modules and collected tests again and again."""
+    gc.freeze()
+
+
+@pytest.hookimpl(tryfirst=True)  # The markers must exist before pytest evaluates `-m`.
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+    """Mark the cases of a `sampled` test as slow, except for the first and every Nth after it."""
+    cases: Counter[str] = Counter()
+    for item in items:
+        if sampled := item.get_closest_marker("sampled"):
+            function = item.nodeid.partition("[")[0]
+            if cases[function] % sampled.kwargs["every"]:
+                item.add_marker("slow")
+            cases[function] += 1

@@ -71,7 +71,7 @@ def write() -> list[Path]:
 
 def documents(text: str) -> Iterator[Manifest]:
     """The objects in a manifest of several documents."""
-    return (document for document in yaml.safe_load_all(text) if document)
+    return (document for document in yaml.load_all(text, Loader=yaml.CSafeLoader) if document)
 
 
 def with_operator_image(manifests: list[Manifest], image: str) -> list[Manifest]:

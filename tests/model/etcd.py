@@ -175,7 +175,7 @@ class Etcd:
         if text is None:
             raise EtcdExitedError(NO_FILE % pod)
         try:
-            file = yaml.safe_load(text)
+            file = yaml.load(text, Loader=yaml.CSafeLoader)
             path = file["data-dir"]
         except (yaml.YAMLError, KeyError, TypeError):
             raise EtcdExitedError('{"level":"fatal","msg":"failed to verify flags","error":"yaml"}') from None

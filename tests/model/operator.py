@@ -6,7 +6,6 @@ made to die before or after any write, be it to Kubernetes or to etcd; what it h
 
 import asyncio
 import contextlib
-import os
 from collections.abc import Callable, Mapping
 from datetime import datetime, tzinfo
 from types import SimpleNamespace
@@ -25,6 +24,7 @@ from etcd_operator.runtime.controller import Key
 from etcd_operator.runtime.settings import Settings
 from model.calls import ModelClient
 from model.etcd import Etcd
+from model.profiles import PROFILE
 from model.store import Propagation, Store
 from model.tls import shake_hands
 
@@ -40,9 +40,8 @@ _TURNS: dict[Fault, int] = {"crash before": 1, "crash after": 1, "fail before": 
 
 
 def writes_to_meet(fault: Fault) -> range:
-    """The writes of a story, from 1, that are to meet a fault, one in each world: every third; all in a `soak`."""
-    every = os.environ.get("MODEL_PROFILE") == "soak"
-    return range(1, 100) if every else range(_TURNS[fault], 100, 3)
+    """Return the numbers, from 1, of the writes at which a sweep injects the fault in the active profile."""
+    return range(1, 100) if PROFILE.every_write else range(_TURNS[fault], 100, 3)
 
 
 class Crashed(BaseException):

@@ -63,6 +63,7 @@ def test_a_client_elsewhere_has_the_secret_of_the_cluster_and_nothing_is_written
     assert [world.round() for _ in range(3)] == [[], [], []]
 
 
+@pytest.mark.sampled(every=5)
 @pytest.mark.parametrize("fault", FAULTS)
 @pytest.mark.parametrize("at", [1, 2, 3])
 def test_withdrawing_and_agreeing_again_survive_any_fault(world: World, fault: Fault, at: int) -> None:
@@ -76,6 +77,7 @@ def test_withdrawing_and_agreeing_again_survive_any_fault(world: World, fault: F
     assert (has_copy(world), is_held(world)) == (True, True)
 
 
+@pytest.mark.sampled(every=5)
 @pytest.mark.parametrize("fault", FAULTS)
 @pytest.mark.parametrize("at", [1, 2, 3])
 def test_an_entry_that_goes_takes_both_secrets_along(world: World, fault: Fault, at: int) -> None:

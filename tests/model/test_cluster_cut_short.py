@@ -142,6 +142,7 @@ def test_the_operator_may_die_after_every_single_write(name: str) -> None:
     check(world, recorded)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("fault", ["crash after", "between"])
 @pytest.mark.parametrize("name", STORIES)
 def test_a_change_may_be_cut_short_at_any_write(fault: Fault, name: str) -> None:
@@ -162,6 +163,7 @@ def test_a_change_may_be_cut_short_at_any_write(fault: Fault, name: str) -> None
     raise AssertionError("never comes to rest")
 
 
+@pytest.mark.sampled(every=8)
 @pytest.mark.parametrize("fault", ["crash after", "fail before", "fail after", "between"])
 @pytest.mark.parametrize("story", ["founding", "adopting"])
 def test_the_operator_may_die_at_any_write_of_a_beginning(fault: Fault, story: str) -> None:
@@ -182,6 +184,7 @@ def test_the_operator_may_die_at_any_write_of_a_beginning(fault: Fault, story: s
     raise AssertionError("never comes to rest")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("fault", ["crash after", "between"])
 @pytest.mark.parametrize("story", IN_MEMORY)
 def test_a_change_of_members_in_memory_may_be_cut_short_at_any_write(fault: Fault, story: str) -> None:

@@ -107,6 +107,7 @@ def test_one_authority_expires_alone(world: World, expired: str, other: str) -> 
     check_back(world)
 
 
+@pytest.mark.sampled(every=7)
 @pytest.mark.parametrize("side", ["peer", "client"])
 @pytest.mark.parametrize("rounds", [2, 6, 10, 16, 24])
 def test_an_authority_expires_while_it_is_rotated(world: World, side: str, rounds: int) -> None:

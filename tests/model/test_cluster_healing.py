@@ -107,6 +107,7 @@ def test_an_operator_that_is_restarted_again_and_again_gets_there(world: World) 
     assert ids(world)["a-1"] != before["a-1"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("fault", ["crash after", "fail before", "fail after", "between"])
 @pytest.mark.parametrize("story", ["away", "gone"])
 def test_a_replacement_may_be_cut_short_at_any_write(fault: Fault, story: str) -> None:
@@ -222,6 +223,7 @@ def test_old_data_is_kept_for_good_where_the_user_says_so(world: World) -> None:
     assert directories(world, "a-1") == 2
 
 
+@pytest.mark.sampled(every=2)
 @pytest.mark.parametrize("fault", ["crash after", "fail before", "fail after", "between"])
 def test_the_deletion_of_old_data_may_be_cut_short_at_any_write(fault: Fault) -> None:
     for nth in writes_to_meet(fault):

@@ -7,7 +7,6 @@ its data, and with an operator that writes nothing any more.
 
 from typing import Any, ClassVar
 
-from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 
@@ -15,6 +14,7 @@ from etcd_operator.api import EtcdClusterSpec
 from etcd_operator.resources.names import RESTART
 from model.kubernetes import MACHINES
 from model.operator import Fault
+from model.profiles import machine_settings
 from model.store import Propagation
 from model.world import World
 
@@ -319,7 +319,8 @@ class RestoreMachine(ClusterMachine):
 
 
 TestClusterMachine = ClusterMachine.TestCase
+TestClusterMachine.settings = machine_settings()
 TestMemoryMachine = MemoryMachine.TestCase
-TestMemoryMachine.settings = settings(max_examples=settings().max_examples // 4)
+TestMemoryMachine.settings = machine_settings(share=1 / 4)
 TestRestoreMachine = RestoreMachine.TestCase
-TestRestoreMachine.settings = settings(max_examples=settings().max_examples // 8)
+TestRestoreMachine.settings = machine_settings(share=1 / 8)

@@ -146,6 +146,7 @@ def test_the_same_request_is_fulfilled_once(world: World, side: str) -> None:
     assert authority(world, side) != once
 
 
+@pytest.mark.sampled(every=4)
 @pytest.mark.parametrize(
     ("side", "members", "at"), [("peer", 5, 0), ("client", 5, 6), ("peer", 1, 12), ("peer", 5, 25), ("client", 1, 35)]
 )
@@ -188,6 +189,7 @@ def test_pods_killed_all_the_time_do_not_stop_it(world: World, side: str, pod: s
     check_rotated(world, side, before)
 
 
+@pytest.mark.slow
 def test_a_member_that_hangs_since_its_restart_does_not_stop_it(world: World) -> None:
     """There is no spec to correct: only another process helps, with the data that the member has."""
     before, old, members = authority(world, "client"), list(world.etcd.processes.values()), world.roster.members

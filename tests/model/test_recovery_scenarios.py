@@ -94,6 +94,7 @@ def test_a_rebuild_keeps_what_the_member_has_and_happens_once(lose: Callable[[Wo
     world.close()
 
 
+@pytest.mark.sampled(every=5)
 @pytest.mark.parametrize("nth", [1, 2])
 @pytest.mark.parametrize("fault", FAULTS)
 def test_the_operator_may_die_at_any_write_of_a_rebuild(fault: Fault, nth: int) -> None:
@@ -108,6 +109,7 @@ def test_the_operator_may_die_at_any_write_of_a_rebuild(fault: Fault, nth: int) 
     world.close()
 
 
+@pytest.mark.sampled(every=7)
 @pytest.mark.parametrize("fault", ["crash before", "crash after"])
 @pytest.mark.parametrize("back", range(1, 12))
 def test_old_members_that_come_back_in_the_middle_never_form_the_old_quorum(fault: Fault, back: int) -> None:
@@ -249,6 +251,7 @@ def progress(world: World) -> str:
     return str(conditions["Progressing"])
 
 
+@pytest.mark.sampled(every=3)
 @pytest.mark.parametrize("fault", [None, *FAULTS])
 def test_of_several_members_that_are_left_the_log_that_goes_furthest_is_taken(fault: Fault | None) -> None:
     world, ahead, kept = two_left_of_five()

@@ -8,7 +8,6 @@ import asyncio
 import json
 from typing import Any, cast
 
-from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 
@@ -17,6 +16,7 @@ from etcd_operator.kube import Conflict, EventRecorder, Kube, Manifest
 from etcd_operator.kube.resources import Resource
 from etcd_operator.restore.controller import EtcdRestoreController
 from etcd_operator.runtime.controller import Key
+from model.profiles import machine_settings
 from support.api import Api
 from support.restores import cluster, manifest
 
@@ -214,4 +214,4 @@ class Restores(RuleBasedStateMachine):
 
 
 TestRestores = Restores.TestCase
-TestRestores.settings = settings(max_examples=settings().max_examples // 4)
+TestRestores.settings = machine_settings(share=1 / 4)

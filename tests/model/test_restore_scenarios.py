@@ -25,6 +25,7 @@ def test_a_restore_brings_the_backup_back_above_all_revisions() -> None:
     world.close()
 
 
+@pytest.mark.sampled(every=3)
 @pytest.mark.parametrize(("fault", "nth"), [*((fault, 1) for fault in FAULTS), ("crash after", 2)])
 def test_the_operator_may_die_at_any_write_of_a_restore_and_of_its_rollback(fault: Fault, nth: int) -> None:
     world = backed_up()
@@ -269,6 +270,7 @@ def test_a_damaged_backup_is_refused_for_good_and_leaves_nothing_behind() -> Non
     world.close()
 
 
+@pytest.mark.sampled(every=3)
 @pytest.mark.parametrize("kind", ["ConfigMap", "StatefulSet", "both", "EtcdCluster"])
 @pytest.mark.parametrize("rounds", range(1, 5))
 def test_objects_that_are_lost_in_the_midst_of_a_switch_leave_one_etcd_or_the_other(kind: str, rounds: int) -> None:

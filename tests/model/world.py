@@ -558,7 +558,7 @@ class World:
 
 def _is_fuse(text: str) -> bool:
     try:
-        file = yaml.safe_load(text)
+        file = yaml.load(text, Loader=yaml.CSafeLoader)
         return bool(file["initial-cluster-state"] == "existing" and file["initial-cluster"].count("=") == 1)
     except (yaml.YAMLError, KeyError, TypeError):
         return False

@@ -242,6 +242,7 @@ def is_bound_to_members(scene: Scene) -> bool:
     return scene.is_bound_to(*MEMBERS)
 
 
+@pytest.mark.sampled(every=3)
 @pytest.mark.parametrize("after", [False, True], ids=["before a write", "after a write"])
 @pytest.mark.parametrize(
     ("wired", "begin", "done"),
