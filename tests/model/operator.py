@@ -164,6 +164,7 @@ class Operator:
         self._etcd = etcd
         self._clock = clock
         self._meanwhile = meanwhile
+        self.domain = "cluster.local"
         self._drawn = 0
         self._seen = -1
         self._patches = contextlib.ExitStack()
@@ -182,7 +183,7 @@ class Operator:
         self._controller = EtcdClusterController(
             kube=cast(Kube, self.kube),
             events=cast(EventRecorder, SimpleNamespace(emit=self._emit)),
-            settings=Settings(cluster_domain="cluster.local", agent_image="operator:1"),
+            settings=Settings(cluster_domain=self.domain, agent_image="operator:1"),
             on_etcd_call=lambda method, outcome: None,
             on_conditions=lambda key, conditions: None,
         )

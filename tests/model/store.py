@@ -38,6 +38,8 @@ class Store:
         self._clock = clock
         self._objects: dict[tuple[str, str], Manifest] = {}
         self._applied: dict[str, Manifest] = {}
+        #: Objects of other applications as they were created. Only `get` finds them: no simulated controller runs them.
+        self.foreign: dict[tuple[str, str], Manifest] = {}
         self._uids = 0
         self.version = 0
         #: Whether the StorageClass of the claims lets them grow.
@@ -54,8 +56,10 @@ class Store:
         wanted = (labels or {}).items()
         return [
             manifest
-            for (of, _), manifest in sorted(self._objects.items())
-            if kind in (None, of) and wanted <= (manifest["metadata"].get("labels") or {}).items()
+            for (of, name), manifest in sorted(self._objects.items())
+            if kind in (None, of)
+            and (of, name) not in self.foreign
+            and wanted <= (manifest["metadata"].get("labels") or {}).items()
         ]
 
     def create(self, manifest: Manifest) -> Manifest:
@@ -70,6 +74,22 @@ class Store:
             spec["clusterIPs"] = [f"10.96.{self._uids // 250}.{self._uids % 250 + 1}"]
         self._objects[made["kind"], made["metadata"]["name"]] = made
         return self.touch(made)
+
+    def add_foreign(self, kind: str, name: str, *, owner: Manifest | None = None, phase: str = "Bound") -> Manifest:
+        """Create an object of another application, with the labels of an etcd that a Helm chart installed."""
+        labels = {"app.kubernetes.io/name": "etcd", "app.kubernetes.io/instance": "a"}
+        metadata: Manifest = {"name": name, "namespace": "ns", "labels": labels}
+        if owner is not None:
+            metadata["ownerReferences"] = [{"kind": owner["kind"], "uid": owner["metadata"]["uid"], "controller": True}]
+        spec = {"resources": {"requests": {"storage": "1Gi"}}, "selector": {"app": "other"}, "volumes": []}
+        manifest = {"kind": kind, "metadata": metadata, "spec": spec, "data": {}, "status": {"phase": phase}}
+        self.foreign[kind, name] = self.create_new(manifest)
+        return self.foreign[kind, name]
+
+    def remove_foreign(self) -> None:
+        """Uninstall the other applications."""
+        while self.foreign:
+            del self._objects[self.foreign.popitem()[0]]
 
     def create_new(self, manifest: Manifest) -> Manifest:
         """Create what must not exist yet."""

@@ -48,3 +48,18 @@ def larger(world: World, *, expandable: bool) -> None:
     """Ask for larger volumes, of a StorageClass that can grow them or not."""
     world.store.expandable = expandable
     world.apply(spec(3, storage={"size": "9Gi"}))
+
+
+def run_for(world: World, seconds: int) -> set[str]:
+    """Reconcile once per second, and return the kinds of writes that the operator made."""
+    writes: set[str] = set()
+    for _ in range(seconds):
+        writes.update(world.round())
+        world.tick()
+    return writes
+
+
+def condition(world: World, type_: str) -> dict[str, str]:
+    """One condition of the EtcdCluster."""
+    assert world.cluster is not None
+    return next(dict(found) for found in world.cluster["status"]["conditions"] if found["type"] == type_)

@@ -15,6 +15,7 @@ from etcd_operator.kube import Forbidden, Invalid
 from etcd_operator.resources.names import Manifest
 from model.calls import ModelClient
 from model.etcd import Etcd, Process
+from model.stories import condition
 from model.world import World
 
 
@@ -24,12 +25,6 @@ def world() -> Iterator[World]:
     made.apply(EtcdClusterSpec(members=3))
     yield made
     made.close()
-
-
-def condition(world: World, type_: str) -> dict[str, Any]:
-    assert world.cluster is not None
-    found: dict[str, Any] = next(each for each in world.cluster["status"]["conditions"] if each["type"] == type_)
-    return found
 
 
 def test_a_resting_cluster_costs_kubernetes_nothing(world: World) -> None:
@@ -63,24 +58,6 @@ def test_steps_are_never_taken_on_an_old_picture(world: World) -> None:
     world.kubernetes.run()
     world.round(watch_lags=True)
     assert world.operator.kube.reads > 0
-
-
-def stranger(kind: str, name: str, **fields: Any) -> Manifest:
-    api = "apps/v1" if kind == "StatefulSet" else "v1"
-    return {"apiVersion": api, "kind": kind, "metadata": {"name": name, "namespace": "ns"}, **fields}
-
-
-@pytest.mark.parametrize(("kind", "name"), [("ConfigMap", "a-config"), ("Service", "a-peers"), ("Secret", "a-peer-ca")])
-def test_somebody_elses_object_of_the_same_name_is_spared_and_named(world: World, kind: str, name: str) -> None:
-    before = world.store.create(stranger(kind, name, data={"theirs": "eA=="}))
-    for _ in range(6):
-        world.round()
-        world.tick()
-    assert world.store.get(kind, name) == before
-    assert condition(world, "Progressing")["reason"] == "NameTaken"
-    assert f"{kind} {name}" in condition(world, "Progressing")["message"]
-    world.delete(kind, name)
-    world.settle()
 
 
 @pytest.mark.parametrize(

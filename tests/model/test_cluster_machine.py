@@ -230,6 +230,15 @@ class ClusterMachine(RuleBasedStateMachine):
     def a_secret_is_deleted(self, secret: str) -> None:
         self.world.delete("Secret", secret)
 
+    @precondition(lambda self: self.world.cluster is None and self.world.store.get("StatefulSet", "a") is None)
+    @rule(pod=PODS, running=st.booleans())
+    def another_application_takes_the_names_of_a_member(self, pod: str, running: bool) -> None:
+        store = self.world.store
+        if not store.all("Pod") and store.get("PersistentVolumeClaim", f"data-{pod}") is None:
+            store.add_foreign("PersistentVolumeClaim", f"data-{pod}")
+            if running:
+                store.add_foreign("Pod", pod, owner=store.add_foreign("StatefulSet", "a"), phase="Running")
+
     @rule()
     def the_config_map_is_deleted(self) -> None:
         self.world.delete("ConfigMap", "a-config")

@@ -14,7 +14,7 @@ from etcd_operator.cluster.volume_sizes import requested
 from etcd_operator.etcd.model import hex_id
 from etcd_operator.resources.names import CLUSTER_ID, INCARNATION, MEMBER_STATE, RECOVERY, REVISION, Manifest
 from model.etcd import Data, Etcd, Volume
-from model.kubernetes import MACHINES, Controllers, tmpfs_of
+from model.kubernetes import MACHINES, Controllers, is_in_memory, tmpfs_of
 from model.membership import Change, History, Roster
 from model.operator import Fault, Operator
 from model.restores import Backup
@@ -294,6 +294,7 @@ class World:
         self._check_fuse()
         self._check_data()
         self._check_membership()
+        self._check_foreign_objects()
         assert not self.problems, self.problems
 
     def _after_restore(self, records: set[str]) -> set[str]:
@@ -349,6 +350,14 @@ class World:
         """Whether a member with an empty directory would found an etcd cluster."""
         files = (self.store.get("ConfigMap", "a-config") or {"data": {}})["data"]
         return any('"new"' in text for text in files.values())
+
+    def _check_foreign_objects(self) -> None:
+        """No object of another application is changed, deleted or mounted."""
+        for (kind, name), original in self.store.foreign.items():
+            assert self.store.get(kind, name) == original, f"foreign {kind} {name} was changed or deleted"
+            if kind == CLAIM:
+                pods = [pod["metadata"]["name"] for pod in self.store.all("Pod") if not is_in_memory(pod)]
+                assert not any(f"data-{pod}".startswith(name) for pod in pods), f"foreign claim {name} is mounted"
 
     def _check_membership(self) -> None:
         """One voter at a time, and none that comes back with less than it had."""

@@ -133,13 +133,13 @@ def without_status(seen: Observation) -> Observation:
 
 def with_object(seen: Observation, kind: str, manifest: Manifest) -> Observation:
     """`kind` is a field of `Objects`, such as `stateful_sets`."""
-    named = {**getattr(seen.objects, kind), manifest["metadata"]["name"]: manifest}
+    named: Any = {**getattr(seen.objects, kind), manifest["metadata"]["name"]: manifest}
     return replace(seen, objects=replace(seen.objects, **{kind: named}))
 
 
 def without(seen: Observation, kind: str, *names: str) -> Observation:
     """Objects that are not there; all of the kind when none is named."""
-    kept = {name: each for name, each in getattr(seen.objects, kind).items() if names and name not in names}
+    kept: Any = {name: each for name, each in getattr(seen.objects, kind).items() if names and name not in names}
     return replace(seen, objects=replace(seen.objects, **{kind: kept}))
 
 
@@ -299,6 +299,7 @@ def terminated(message: str = "", code: int = 1, reason: str = "Error") -> dict[
 def claim(plan: Blueprint, member: str, *, phase: str = "Bound", **annotations: str) -> Manifest:
     """A member's volume claim, recorded where the blueprint is."""
     recorded = {
+        n.ORIGIN: plan.names.origin,
         n.CLUSTER_ID: plan.cluster_id,
         n.MEMBER_ID: f"{member_id(plan, member):x}",
         n.MEMBER_STATE: "member",

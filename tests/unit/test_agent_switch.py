@@ -156,6 +156,15 @@ def test_a_manifest_that_somebody_else_wrote_as_wanted_is_not_put_back(node: Nod
     assert switch(node).result == "Unchanged"
 
 
+def test_unreadable_record_is_preserved_and_blocks_the_change(node: Node) -> None:
+    node.files.write(STATE, b'{"version": 2}')
+    before = node.held()
+    ended = switch(node)
+    assert (ended.result, ended.reason) == ("Refused", "RecordUnreadable")
+    assert node.held() == before
+    assert node.files.read(STATE) == b'{"version": 2}'
+
+
 # When the API server does not come
 
 

@@ -33,7 +33,7 @@ class ReadsSideBySide:
 
     async def get(self, resource: Resource, namespace: str, name: str) -> Manifest | None:
         if resource.kind == "Pod" and name in self.unlabelled:
-            return pod(name, labels={}, ownerReferences=[])
+            return pod(name, labels={}, annotations={"externaletcd.io/revision": "r"}, ownerReferences=[])
         if resource.kind != "EtcdCluster":
             return None
         return {

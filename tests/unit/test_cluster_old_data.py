@@ -75,7 +75,7 @@ def test_a_directory_that_serves_again_is_no_old_data() -> None:
 
 
 def test_what_cannot_be_read_is_never_deleted() -> None:
-    assert old_data({n.OLD_DATA: "a,b=soon,=,c=2026-11-21T12:00:00Z"}) == {"c": NOW}
+    assert old_data({n.OLD_DATA: "a,b=soon,=,c=2026-11-21T12:00:00Z"}) == {}
 
 
 def test_the_new_member_is_recorded_with_what_is_kept_beside_it() -> None:

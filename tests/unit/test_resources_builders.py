@@ -292,3 +292,14 @@ def test_everything_belongs_to_the_etcd_cluster() -> None:
 def test_volume_claims_do_not_belong_to_it() -> None:
     """A stray delete must not cost a volume; deletionPolicy Delete adds the owner later."""
     assert "ownerReferences" not in stateful_set(blueprint())["spec"]["volumeClaimTemplates"][0]["metadata"]
+
+
+@pytest.mark.parametrize(("namespace", "finds_file"), [("ns", True), ("staging", False)])
+def test_pod_finds_its_configuration_only_in_its_own_namespace(namespace: str, finds_file: bool) -> None:
+    (etcd,) = stateful_set(blueprint())["spec"]["template"]["spec"]["containers"]
+    fields = {"metadata.name": "a-0", "metadata.namespace": namespace}
+    argument = etcd["command"][-1]
+    for variable in etcd["env"]:
+        argument = argument.replace(f"$({variable['name']})", fields[variable["valueFrom"]["fieldRef"]["fieldPath"]])
+    (mount,) = (mount for mount in etcd["volumeMounts"] if mount["name"] == "config")
+    assert (argument == f"--config-file={mount['mountPath']}/a-0.yaml") is finds_file

@@ -37,6 +37,7 @@ LONGEST_RESULT = 4000
 
 Reason = Literal[
     "",
+    "RecordUnreadable",  # the record of an earlier change cannot be parsed
     "EndpointUnreachable",  # a wanted etcd does not answer to the certificate
     "AnotherEtcd",  # a wanted address leads to another etcd cluster than the wanted one
     "DifferentData",  # the wanted etcd holds other objects than the present one

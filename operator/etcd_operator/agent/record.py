@@ -79,12 +79,9 @@ class Records:
     files: NodeFiles
 
     def read(self) -> Record | None:
-        """The record; `None` where there is none, or none that can be read, so that nothing can be put back by it."""
+        """The record, or `None` if there is none. Raises ValueError if it cannot be parsed."""
         text = self.files.read(STATE)
-        try:
-            return Record.parse(text) if text is not None else None
-        except ValueError:
-            return None
+        return Record.parse(text) if text is not None else None
 
     def former_manifest(self, record: Record) -> bytes | None:
         """The manifest that the record is about; `None` where it is not there any more."""

@@ -115,7 +115,14 @@ class Switch:
 
     def _under_way(self, present: str) -> Record | None:
         """The replacement that was begun and has brought the manifest of that digest, which has yet to prove itself."""
-        record = self._records.read()
+        try:
+            record = self._records.read()
+        except ValueError as error:
+            raise RefusedError(
+                "RecordUnreadable",
+                f"Cannot read {STATE} on the node, so the API server is not changed. If a newer operator version wrote "
+                "the file, upgrade the operator. Otherwise check that the API server works, and delete the file.",
+            ) from error
         if record is None or record.done:
             return None
         if present == record.former:

@@ -3,7 +3,7 @@
 I/O with that cluster; decides nothing.
 """
 
-from etcd_operator.binding.agent_pod import KUBE_SYSTEM, agent_pod, agent_secret
+from etcd_operator.binding.agent_pod import KUBE_SYSTEM, agent_name, agent_pod, agent_secret
 from etcd_operator.binding.control_plane import ControlPlanes
 from etcd_operator.binding.kubeadm import DropAgent, DropSecret, StartAgent
 from etcd_operator.binding.observation import Seen
@@ -22,7 +22,10 @@ class NodeHands:
         kube = self._kube(seen)
         match step:
             case StartAgent(node=node, plan=plan, files=files):
-                await kube.apply(agent_secret(node, plan, files))
+                assert seen.control_plane is not None
+                # Only a Secret with our labels is overwritten. Creating one fails if the name is taken.
+                write = kube.apply if agent_name(node) in seen.control_plane.secrets else kube.create
+                await write(agent_secret(node, plan, files))
                 await kube.create(agent_pod(node, plan, files, binding=seen.identity, image=seen.agent_image))
             case DropAgent(pod=pod):
                 metadata = pod["metadata"]

@@ -248,8 +248,8 @@ async def _refuse_strangers(kube: Kube, manifest: Manifest) -> None:
     if (found.get("labels") or {}).get(CLUSTER_LABEL) == metadata["labels"][CLUSTER_LABEL] or owners & ours:
         return
     raise NameTakenError(
-        f"{manifest['kind']} {metadata['name']} exists and does not belong to this EtcdCluster: "
-        f"delete or rename it, or give the EtcdCluster another name"
+        f"{manifest['kind']} {metadata['name']} exists and does not belong to this EtcdCluster. "
+        "The operator does not change it. Rename or remove that object."
     )
 
 

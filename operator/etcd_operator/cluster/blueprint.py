@@ -12,7 +12,13 @@ from etcd_operator.cluster.authority import sides_to_restart_for, trust_digest
 from etcd_operator.cluster.observation import Observation
 from etcd_operator.cluster.outside import outside_names
 from etcd_operator.cluster.records import Proof, annotations, foundation, is_terminating, volume_records
-from etcd_operator.cluster.roster import recorded_recovery, recorded_restore, recorded_restored, seats
+from etcd_operator.cluster.roster import (
+    preserved_records,
+    recorded_recovery,
+    recorded_restore,
+    recorded_restored,
+    seats,
+)
 from etcd_operator.cluster.settled import problems, revision_of, settled_json, target_spec
 from etcd_operator.cluster.trouble import is_ready
 from etcd_operator.cluster.upgrade import (
@@ -67,6 +73,7 @@ def blueprint(seen: Observation, proven: Proof) -> Blueprint:
         recovery=recorded_recovery(seen) if proven.cluster_id else None,
         restore=recorded_restore(seen),
         restored=recorded_restored(seen),
+        preserved_records=preserved_records(seen),
         outside=outside_names(seen),
         operator_namespace=seen.operator_namespace,
         peer_authority=_authority_digest(seen, seen.names.peer_certificate),

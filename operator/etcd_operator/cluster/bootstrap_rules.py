@@ -137,7 +137,7 @@ def wait_for_bootstrap(judged: Judged) -> Plan | None:
 def _refound(judged: Judged, reason: str) -> Plan:
     """The new incarnation is written down first: from there on every later round knows what to take away."""
     manifest = sealed(config_map(refounded(judged.seen)))
-    return Plan(steps=(Apply(manifest=manifest, absent=False, reason=f"bootstrap starts over: {reason}"),))
+    return Plan(steps=(Apply(manifest=manifest, absent=True, reason=f"bootstrap starts over: {reason}"),))
 
 
 def _all_run_without_a_leader(judged: Judged) -> bool:

@@ -11,6 +11,7 @@ from textwrap import shorten
 from time import monotonic
 
 import structlog
+from pydantic import ValidationError
 
 from etcd_operator.cluster.act import Accepted, Hands, NameTakenError, act
 from etcd_operator.cluster.client_farewell import Farewell
@@ -36,8 +37,9 @@ from etcd_operator.kube import Conflict, EventRecorder, Forbidden, Kube, KubeErr
 from etcd_operator.kube.agent_image import AgentImage
 from etcd_operator.kube.domain import cluster_domain
 from etcd_operator.kube.errors import Fenced
+from etcd_operator.kube.resources import ETCDCLUSTERS
 from etcd_operator.pki import PKIError
-from etcd_operator.resources.names import Manifest
+from etcd_operator.resources.names import RECORD_UNREADABLE, Manifest
 from etcd_operator.resources.status import as_json, status_manifest
 from etcd_operator.runtime.controller import Key, Result
 from etcd_operator.runtime.settings import Settings
@@ -301,13 +303,27 @@ class EtcdClusterController:
 
     async def _look(self, key: Key) -> Picture | None:
         _, before = self._pictures.get(key, (0.0, None))
-        picture = await self._observer.picture(key.namespace, key.name, before)
+        try:
+            picture = await self._observer.picture(key.namespace, key.name, before)
+        except ValidationError as error:
+            await self._report_unreadable(key, error)
+            raise
         self._awaited.pop(key, None)
         if picture is not None:
             self._pictures[key] = (monotonic(), picture)
             if backup := awaited_backup(picture.cluster):
                 self._awaited[key] = Key("EtcdBackup", key.namespace, backup)
         return picture
+
+    async def _report_unreadable(self, key: Key, error: ValidationError) -> None:
+        """Report an EtcdCluster that cannot be parsed. An event is used, because writing the status would erase it."""
+        field = ".".join(str(part) for part in error.errors()[0]["loc"])
+        message = (
+            f"Cannot read {field}. The operator makes no changes to this cluster, and the status is out of date. "
+            "If a newer operator version wrote the field, upgrade the operator."
+        )
+        if raw := await self._kube.get(ETCDCLUSTERS, key.namespace, key.name):
+            self._events.emit(raw, "Warning", RECORD_UNREADABLE, message)
 
     def _kept(self, key: Key) -> Picture | None:
         """The last picture, while no watch event has come since and it is fresh enough for the cluster's state."""

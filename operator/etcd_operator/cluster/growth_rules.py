@@ -20,7 +20,7 @@ from etcd_operator.cluster.membership_rules import (
 )
 from etcd_operator.cluster.observation import ResizeRefusal
 from etcd_operator.cluster.old_data_rules import keeps_old_data
-from etcd_operator.cluster.records import is_terminating, volume_records
+from etcd_operator.cluster.records import has_data_of_other_cluster, is_terminating, volume_records
 from etcd_operator.cluster.restart_rules import blocked_by, restart_under_way
 from etcd_operator.cluster.steps import Delete, GrowVolume, Plan, Step
 from etcd_operator.cluster.volume_sizes import granted, is_small, requested, size_of_new_volumes
@@ -180,7 +180,13 @@ def _claims(judged: Judged) -> dict[str, Manifest]:
         member: judged.seen.objects.claims.get(judged.blueprint.names.claim(member))
         for member in wanted_members(judged)
     }
-    return {member: claim for member, claim in found.items() if claim is not None and not is_terminating(claim)}
+    return {
+        member: claim
+        for member, claim in found.items()
+        if claim is not None
+        and not is_terminating(claim)
+        and not has_data_of_other_cluster(claim, judged.blueprint.cluster_id)
+    }
 
 
 def _small_claims(judged: Judged) -> dict[str, Manifest]:

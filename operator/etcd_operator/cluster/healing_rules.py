@@ -165,7 +165,8 @@ def _departures(judged: Judged, members: Iterable[str], homes: Container[Nodes])
         claim, place = judged.seen.objects.claims.get(judged.blueprint.names.claim(name)), judged.seen.places.get(name)
         if claim is None or place is None or is_terminating(claim) or place.home not in homes:
             continue
-        if place.volume == claim["spec"].get("volumeName"):
+        # A pending claim can name a PersistentVolume that is bound to another claim.
+        if claim.get("status", {}).get("phase") == "Bound" and place.volume == claim["spec"].get("volumeName"):
             steps.append(_departure(claim, place, name))
     return Plan(steps=tuple(steps)) if steps else None
 

@@ -13,15 +13,17 @@ from etcd_operator.cluster.blueprint import blueprint
 from etcd_operator.cluster.certificates import authority
 from etcd_operator.cluster.members import Membership, membership
 from etcd_operator.cluster.observation import Observation
+from etcd_operator.cluster.preflight import Blocker, Scope, find_blocker, limit_scale_up
 from etcd_operator.cluster.provided import provided_problems
 from etcd_operator.cluster.records import Proof, foundation, proof
 from etcd_operator.cluster.settled import pending, problems, target_spec
 from etcd_operator.cluster.upgrade import no_way_back, upgrade_problem
 from etcd_operator.resources.blueprint import Blueprint
+from etcd_operator.resources.names import COPIED_DATA, NAME_TAKEN, RECORD_UNREADABLE
 from etcd_operator.resources.secrets import wanted_authorities
 
 #: Reasons of the condition Available that are told before clients were ever let in.
-BEFORE_ACCESS = {"Bootstrapping", "Publishing", "Starting", "InvalidSpec"}
+BEFORE_ACCESS = {"Bootstrapping", "Publishing", "Starting", "InvalidSpec", COPIED_DATA, NAME_TAKEN, RECORD_UNREADABLE}
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -44,11 +46,19 @@ class Judged:
     founded: bool
     published: bool
     rotating: HeldAuthority | None
+    blocker: Blocker | None
+
+    def is_blocked(self, scope: Scope) -> bool:
+        """Whether a preflight problem has this scope or a more severe one."""
+        return self.blocker is not None and self.blocker.scope >= scope
 
     @classmethod
     def of(cls, seen: Observation) -> Self:
         proven = proof(seen)
-        plan, spec = with_upcoming(seen, blueprint(seen, proven)), seen.cluster.spec
+        desired = blueprint(seen, proven)
+        blocker = find_blocker(seen, desired)
+        seen = limit_scale_up(seen, desired)
+        plan, spec = with_upcoming(seen, desired), seen.cluster.spec
         return cls(
             seen=seen,
             proof=proven,
@@ -60,6 +70,7 @@ class Judged:
             founded=foundation(seen) is not None,
             published=_was_published(seen),
             rotating=_rotating(seen, plan),
+            blocker=blocker,
         )
 
 

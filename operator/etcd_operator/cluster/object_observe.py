@@ -5,7 +5,7 @@ where a stray hand took one off, and missing the object would be taken for a pro
 """
 
 import asyncio
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 
@@ -15,6 +15,7 @@ from etcd_operator.cluster.authority import authority_problem, has_expired, is_s
 from etcd_operator.cluster.complaints import complaints
 from etcd_operator.cluster.observation import Complaint, Named, Node, Objects
 from etcd_operator.cluster.outside import needs_nodes
+from etcd_operator.cluster.ownership import CLAIM, belongs_to_cluster, derived_names, member_ordinal
 from etcd_operator.cluster.places import Places
 from etcd_operator.cluster.records import owner_uids
 from etcd_operator.cluster.roster import seats_on
@@ -33,6 +34,12 @@ from etcd_operator.kube.resources import (
 )
 from etcd_operator.resources.names import CLUSTER_LABEL, MOST_MEMBERS, Manifest, Names
 from etcd_operator.resources.secrets import Side, content
+
+#: The kinds of objects that a cluster consists of.
+_RESOURCES = {
+    resource.kind: resource
+    for resource in (STATEFULSETS, CONFIGMAPS, SERVICES, SECRETS, PDBS, DEPLOYMENTS, NETWORKPOLICIES, PODS, PVCS)
+}
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -70,13 +77,8 @@ class ObjectObserver:
             return None
         names = Names(name=name, namespace=namespace, domain=self._domain)
         cluster = EtcdCluster.model_validate(raw)
-        in_memory = cluster.spec.storage.medium == "Memory"
-        objects = await self._with_unlabelled_pods(names, objects, in_memory=in_memory)
+        objects = await self._with_unlabelled(cluster, names, objects)
         objects = await self._with_own_pods(raw, names, objects)
-        wanted = () if in_memory else names.members(cluster.spec.members)
-        objects = await self._with_unlabelled_claims(names, objects, wanted)
-        if in_memory and (objects.config_maps or objects.stateful_sets):
-            objects = replace(objects, claims={})  # it has none: whatever is named so is somebody else's
         return Picture(
             raw=raw,
             cluster=cluster,
@@ -101,8 +103,7 @@ class ObjectObserver:
         return found
 
     async def _objects(self, namespace: str, name: str) -> Objects:
-        kinds = (STATEFULSETS, CONFIGMAPS, SERVICES, SECRETS, PDBS, DEPLOYMENTS, NETWORKPOLICIES, PODS, PVCS)
-        lists = await asyncio.gather(*(self._labelled(kind, namespace, name) for kind in kinds))
+        lists = await asyncio.gather(*(self._labelled(kind, namespace, name) for kind in _RESOURCES.values()))
         stateful_sets, config_maps, services, found, budgets, deployments, policies, pods, claims = lists
         return Objects(
             stateful_sets=stateful_sets,
@@ -134,34 +135,58 @@ class ObjectObserver:
         others = {name: pod for name, pod in pods.items() if name not in own}
         return replace(objects, pods=own, other_pods=others)
 
-    async def _with_unlabelled_pods(self, names: Names, objects: Objects, *, in_memory: bool) -> Objects:
-        """The objects with pods whose label a stray hand took, where a pod that is gone proves something.
+    async def _with_unlabelled(self, cluster: EtcdCluster, names: Names, objects: Objects) -> Objects:
+        """Look up by name what the label selector did not return, and separate our objects from foreign ones."""
+        listed = {(manifest["kind"], manifest["metadata"]["name"]) for manifest in objects.all()}
+        missing = [key for key in _names_in_use(cluster, names, objects) if key not in listed]
+        found = await asyncio.gather(
+            *(self._kube.get(_RESOURCES[kind], names.namespace, name) for kind, name in missing)
+        )
+        labelled_claims = [claim for claim in objects.claims.values() if member_ordinal(claim, names) is not None]
+        pods = dict(objects.pods)
+        claims: dict[str, Manifest] = {}
+        foreign: list[Manifest] = []
+        for manifest in (*filter(None, found), *labelled_claims):
+            if not belongs_to_cluster(manifest, names, cluster.metadata.uid):
+                foreign.append(manifest)
+            elif manifest["kind"] == CLAIM:
+                claims[manifest["metadata"]["name"]] = manifest
+            elif manifest["kind"] == "Pod" and _missing_pod_is_proof(cluster, names, objects):
+                pods[manifest["metadata"]["name"]] = manifest
+        if cluster.spec.storage.medium == "Memory":
+            # No member mounts a claim. Retained claims matter only before the bootstrap, which they prevent.
+            foreign = [manifest for manifest in foreign if manifest["kind"] != CLAIM]
+            claims = {} if _is_initialized(names, objects) else claims
+        return replace(objects, pods=pods, claims=claims, foreign=tuple(foreign))
 
-        That its data in memory is gone as well; or that nobody runs any more, while the StatefulSet is to run nobody.
-        """
-        stateful_set = objects.stateful_sets.get(names.stateful_set)
-        replicas = ((stateful_set or {}).get("spec") or {}).get("replicas")
-        members: Iterable[str] = names.members(replicas or 0) if in_memory else ()
-        if replicas == 0:
-            members = seats_on(objects.config_maps.get(names.config_map)) or seats_on(stateful_set)
-        missing = sorted(set(members) - objects.pods.keys())
-        found = await asyncio.gather(*(self._kube.get(PODS, names.namespace, member) for member in missing))
-        pods = {member: manifest for member, manifest in zip(missing, found, strict=True) if manifest is not None}
-        return replace(objects, pods={**objects.pods, **pods})
 
-    async def _with_unlabelled_claims(self, names: Names, objects: Objects, wanted: Iterable[str]) -> Objects:
-        """Claims without our label, put back or stripped by hand: those of members, and what a founding would take.
+def _is_initialized(names: Names, objects: Objects) -> bool:
+    return names.config_map in objects.config_maps or names.stateful_set in objects.stateful_sets
 
-        Nothing may be founded beside kept data, so before that every claim that a member could have is looked up.
-        """
-        founded = names.config_map in objects.config_maps or names.stateful_set in objects.stateful_sets
-        members = {*objects.pods, *(wanted if founded else names.members(MOST_MEMBERS))}
-        missing = sorted({names.claim(member) for member in members} - objects.claims.keys())
-        if not missing:
-            return objects
-        found = await asyncio.gather(*(self._kube.get(PVCS, names.namespace, claim) for claim in missing))
-        claims = {claim: manifest for claim, manifest in zip(missing, found, strict=True) if manifest is not None}
-        return replace(objects, claims={**objects.claims, **claims})
+
+def _replicas(names: Names, objects: Objects) -> int | None:
+    stateful_set = objects.stateful_sets.get(names.stateful_set)
+    return None if stateful_set is None else int(stateful_set["spec"].get("replicas", 1))
+
+
+def _missing_pod_is_proof(cluster: EtcdCluster, names: Names, objects: Objects) -> bool:
+    """Whether rules conclude from a missing pod that its in-memory data is lost, or that its member has stopped."""
+    return cluster.spec.storage.medium == "Memory" or _replicas(names, objects) == 0
+
+
+def _names_in_use(cluster: EtcdCluster, names: Names, objects: Objects) -> list[tuple[str, str]]:
+    """The kind and name of each object that matters even if it does not have the cluster's label."""
+    initialized = _is_initialized(names, objects)
+    # Before the first write, retained claims can call for more members than the spec does.
+    count = max(cluster.spec.members, _replicas(names, objects) or 0) if initialized else MOST_MEMBERS
+    recorded = seats_on(objects.config_maps.get(names.config_map)) or seats_on(objects.stateful_sets.get(names.name))
+    members = sorted({*names.members(min(count, MOST_MEMBERS)), *recorded})
+    in_use = []
+    if not initialized and cluster.status.bootstrap is None:
+        in_use += derived_names(names, cluster.spec)
+    if not initialized or cluster.spec.storage.medium != "Memory":
+        in_use += [(CLAIM, names.claim(member)) for member in members]
+    return [*in_use, *(("Pod", member) for member in members)]
 
 
 def _own_pods(

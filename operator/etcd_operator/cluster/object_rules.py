@@ -12,9 +12,11 @@ from etcd_operator.cluster.certificates import access_due, secret_steps
 from etcd_operator.cluster.eviction import allowed_now, evicted_at_once
 from etcd_operator.cluster.judged import Judged
 from etcd_operator.cluster.observation import Named
+from etcd_operator.cluster.ownership import is_copy
+from etcd_operator.cluster.preflight import Scope
 from etcd_operator.cluster.proxies import leads_to_proxy
 from etcd_operator.cluster.records import annotations, is_leftover, is_terminating, timestamp, volume_records
-from etcd_operator.cluster.steps import Annotate, Apply, Plan, Step
+from etcd_operator.cluster.steps import Annotate, Apply, Delete, Plan, Step
 from etcd_operator.resources import names as n
 from etcd_operator.resources.compare import differences, is_satisfied, sealed
 from etcd_operator.resources.config_map import config_map
@@ -24,6 +26,41 @@ from etcd_operator.resources.stateful_set import stateful_set
 
 #: How long pods may be missing before the StatefulSet's controller is nudged, and the longest pause between two nudges.
 NUDGE_AT_LEAST, NUDGE_AT_MOST = timedelta(seconds=3), timedelta(minutes=1)
+
+
+def stop_copied_workloads(state: Judged) -> Plan | None:
+    """Delete the StatefulSet and the proxy Deployment of a copy. Both are configured to reach the original's members.
+
+    Pods cannot detect another cluster domain by themselves. The claims and the ConfigMap stay, so nothing is lost. A
+    cluster whose status records a bootstrap has run here and is not stopped: the operator's domain may be wrong.
+    """
+    observed, names = state.seen, state.seen.names
+    if state.blocker is None or state.blocker.reason != n.COPIED_DATA:
+        return None
+    if observed.cluster.status.bootstrap or observed.cluster.spec.paused or state.blueprint.in_memory:
+        return None
+    record = observed.objects.config_maps.get(names.config_map)
+    if record is None or not is_copy(record, names):
+        return None
+    workloads = (observed.objects.stateful_sets.get(names.stateful_set), observed.objects.deployments.get(names.proxy))
+    steps = tuple(
+        Delete.of(workload["kind"], workload, "it was copied from another cluster and must not run")
+        for workload in workloads
+        if workload is not None and not is_terminating(workload)
+    )
+    return Plan(steps=steps) if steps else None
+
+
+def halt_when_blocked(state: Judged) -> Plan | None:
+    """Change nothing while a preflight problem makes every other rule unsafe."""
+    if state.blocker is not None and state.blocker.scope is Scope.EVERYTHING:
+        return Plan(waiting=state.blocker.message)
+    return None
+
+
+def wait_for_blocker(state: Judged) -> Plan | None:
+    """Keep reading the objects while a problem lasts. No watch event reports that a foreign object was deleted."""
+    return Plan(waiting=state.blocker.message) if state.blocker else None
 
 
 def wait_when_paused(judged: Judged) -> Plan | None:

@@ -34,6 +34,8 @@ class Objects:
     #: Pods with the cluster's label that are no members': that of a recovery, and what an older StatefulSet left.
     other_pods: Named = field(default_factory=dict)
     claims: Named = field(default_factory=dict)
+    #: Objects that have a name that the cluster may need, and no proof that they are ours. See `ownership`.
+    foreign: tuple[Manifest, ...] = ()
 
     def all(self) -> list[Manifest]:
         kinds = (

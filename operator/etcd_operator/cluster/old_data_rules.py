@@ -11,6 +11,10 @@ from datetime import UTC, datetime, timedelta
 from etcd_operator.cluster.judged import Judged
 from etcd_operator.cluster.members import Quorum, SeenMember
 from etcd_operator.cluster.membership_rules import missing_members, surplus_members
+from etcd_operator.cluster.preflight import Scope
+from etcd_operator.cluster.record_validation import (
+    parse_old_data,
+)
 from etcd_operator.cluster.records import annotations, is_terminating, timestamp
 from etcd_operator.cluster.steps import Annotate, Apply, Delete, Plan, Step
 from etcd_operator.cluster.trouble import is_ready
@@ -25,15 +29,11 @@ NOBODYS = datetime(1970, 1, 1, tzinfo=UTC)
 
 
 def old_data(found: Mapping[str, str]) -> dict[str, datetime]:
-    """The directories that a claim's annotations record as kept, and since when; what cannot be read is kept."""
-    kept = {}
-    for entry in filter(None, found.get(n.OLD_DATA, "").split(",")):
-        incarnation, _, since = entry.partition("=")
-        try:
-            kept[incarnation] = datetime.fromisoformat(since)
-        except ValueError:
-            continue
-    return kept
+    """The retained directories that a claim records, and since when. Empty if the record is unreadable."""
+    try:
+        return parse_old_data(found.get(n.OLD_DATA, ""))
+    except ValueError:
+        return {}  # `preflight` blocks the rules that would overwrite the record.
 
 
 def put_aside(found: Mapping[str, str], incarnation: str, at: datetime) -> dict[str, str]:
@@ -178,6 +178,8 @@ def _all_well(judged: Judged, cleaned: SeenMember) -> bool:
     """
     plan, members = judged.blueprint, judged.membership
     if judged.seen.cluster.spec.paused or not plan.bootstrapped or members.quorum is not Quorum.HEALTHY:
+        return False
+    if judged.is_blocked(Scope.DATA_OPERATIONS):
         return False
     if missing_members(judged) or surplus_members(judged) or members.learners or not members.confirmed:
         return False

@@ -29,11 +29,13 @@ from etcd_operator.cluster import (
 )
 from etcd_operator.cluster.judged import Judged
 from etcd_operator.cluster.rejections import STATUS_WRITE, Rejections, Write, write_of
-from etcd_operator.cluster.rule_dependencies import Rule, blocked_by_rule, blocked_by_status
+from etcd_operator.cluster.rule_dependencies import Rule, blocked_by_preflight, blocked_by_rule, blocked_by_status
 from etcd_operator.cluster.steps import Plan
 
 RULES: tuple[Rule, ...] = (
     volume_rules.release_volumes,
+    object_rules.stop_copied_workloads,
+    object_rules.halt_when_blocked,
     old_data_rules.take_away_cleaners,
     restore_rules.take_away_fillers,
     object_rules.wait_when_paused,
@@ -105,6 +107,7 @@ RULES: tuple[Rule, ...] = (
     restart_rules.wait_for_restart,
     rotation_rules.wait_for_rotation,
     object_rules.wait_for_members,
+    object_rules.wait_for_blocker,
 )
 
 
@@ -128,6 +131,7 @@ def decide(state: Judged, rejections: Rejections) -> Decision:
     rules that depend on it.
     """
     blocked = set(blocked_by_status(state)) if STATUS_WRITE in rejections else set()
+    blocked.update(blocked_by_preflight(state))
     postponed = {write for write, rejection in rejections.items() if not rejection.retry_due}
     needed = {STATUS_WRITE}
     for index, rule in enumerate(RULES):

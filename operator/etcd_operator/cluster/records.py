@@ -8,12 +8,16 @@ import json
 from collections.abc import Iterable
 from dataclasses import dataclass
 from datetime import datetime
-from functools import lru_cache
-
-from pydantic import TypeAdapter, ValidationError
 
 from etcd_operator.api import EtcdClusterSpec
 from etcd_operator.cluster.observation import Named, Observation
+from etcd_operator.cluster.record_validation import (
+    CONFIGURATION_RECORDS,
+    VOLUME_RECORDS,
+    parse_revisions,
+    parse_spec,
+    unreadable_keys,
+)
 from etcd_operator.resources.names import (
     APPLIED_SPEC,
     CLUSTER_ID,
@@ -36,7 +40,6 @@ from etcd_operator.resources.names import (
     Names,
 )
 
-_SPECS = TypeAdapter(dict[str, EtcdClusterSpec])
 #: The state of a volume whose member is in the member list, as far as the operator knows.
 MEMBER = "member"
 #: The state of a volume whose member was removed from etcd's list: its data is kept and is nobody's any more.
@@ -96,31 +99,23 @@ def is_terminating(manifest: Manifest | None) -> bool:
     return manifest is not None and bool(manifest["metadata"].get("deletionTimestamp"))
 
 
-@lru_cache(maxsize=8)
-def _spec(text: str) -> EtcdClusterSpec:
-    """The spec that a JSON text holds: one look at a cluster asks for the same ones again and again."""
-    return EtcdClusterSpec.model_validate_json(text)
-
-
 def foundation_on(manifest: Manifest | None) -> Foundation | None:
     """The foundation that a StatefulSet or ConfigMap records; `None` where it records none that can be read."""
     found = annotations(manifest)
-    if INCARNATION not in found or APPLIED_SPEC not in found:
+    if not found.get(INCARNATION) or not found.get(APPLIED_SPEC):
         return None
-    try:
-        spec, others = _spec(found[APPLIED_SPEC]), _SPECS.validate_json(found.get(REVISIONS, "{}"))
-    except ValidationError:
+    if unreadable_keys(found, CONFIGURATION_RECORDS):
         return None
     return Foundation(
         incarnation=found[INCARNATION],
-        spec=spec,
+        spec=parse_spec(found[APPLIED_SPEC]),
         cluster_id=found.get(CLUSTER_ID, ""),
         recorded_at=found.get(RECORDED_AT, ""),
         revision=found.get(REVISION, ""),
         restart=found.get(RESTART, ""),
         log_version=found.get(LOG_VERSION, ""),
-        log_index=int(index) if (index := found.get(LOG_INDEX, "")).isdecimal() else 0,
-        revisions=others,
+        log_index=int(found.get(LOG_INDEX) or 0),
+        revisions=parse_revisions(found.get(REVISIONS) or "{}"),
     )
 
 
@@ -154,9 +149,16 @@ def _own(seen: Observation, named: Named, name: str) -> Manifest | None:
     return None if is_leftover(seen, manifest) else manifest
 
 
+def has_data_of_other_cluster(claim: Manifest, cluster_id: str) -> bool:
+    """Whether a claim records another etcd cluster ID, for a current or a removed member."""
+    return annotations(claim).get(CLUSTER_ID, cluster_id) != cluster_id
+
+
 def volume_record(claim: Manifest, member: str) -> VolumeRecord | None:
     found = annotations(claim)
     if not found.get(CLUSTER_ID) or found.get(MEMBER_STATE) != MEMBER or not found.get(INCARNATION):
+        return None
+    if unreadable_keys(found, VOLUME_RECORDS):
         return None
     return VolumeRecord(
         member=member,

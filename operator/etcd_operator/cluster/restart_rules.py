@@ -143,7 +143,7 @@ def move_file(plan: Blueprint, member: SeenMember, reason: str) -> Apply:
     pod = member.pod["metadata"]["uid"] if member.pod else ""
     seat = replace(plan.seat(member.name), revision=plan.target_revision, outdated_pod=pod)
     moved = replace(plan, seats={**plan.seats, member.name: seat})
-    return Apply(manifest=sealed(config_map(moved)), absent=False, reason=reason)
+    return Apply(manifest=sealed(config_map(moved)), absent=True, reason=reason)
 
 
 def why(judged: Judged) -> str:

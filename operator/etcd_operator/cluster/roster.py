@@ -5,13 +5,19 @@ is simply seen again and finished. No entry of the list is ever served from a di
 was added after the founding has its member ID for the directory's name.
 """
 
-import json
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import replace
-
-from pydantic import TypeAdapter, ValidationError
+from typing import TypeVar
 
 from etcd_operator.cluster.observation import Observation
+from etcd_operator.cluster.record_validation import (
+    OPERATION_RECORDS,
+    parse_members,
+    parse_recovery,
+    parse_restore,
+    parse_restored,
+    unreadable_keys,
+)
 from etcd_operator.cluster.records import (
     VolumeRecord,
     annotations,
@@ -25,7 +31,7 @@ from etcd_operator.resources.names import RECOVERY, RESTORE, RESTORED, ROSTER, M
 from etcd_operator.resources.restoration import Restore, Restored
 
 Seats = dict[str, Seat]
-_RECOVERY, _RESTORE, _RESTORED = TypeAdapter(Recovery), TypeAdapter(Restore), TypeAdapter(Restored)
+Record = TypeVar("Record")
 
 
 def member_list(seen: Observation, cluster_id: str) -> tuple[MemberList | None, bool]:
@@ -49,28 +55,41 @@ def recorded_seats(seen: Observation) -> Seats:
 def recorded_recovery(seen: Observation) -> Recovery | None:
     """The last rebuild from one member's data, as the ConfigMap records it, else the StatefulSet."""
     manifest = next((manifest for manifest in foundation_objects(seen) if manifest is not None), None)
-    try:
-        return _RECOVERY.validate_json(annotations(manifest).get(RECOVERY, ""))
-    except ValidationError:
-        return None
+    return _parsed(parse_recovery, annotations(manifest).get(RECOVERY, ""))
 
 
 def recorded_restore(seen: Observation) -> Restore | None:
     """The restore that is prepared, as the objects record it."""
-    text = _on_foundation(seen, RESTORE)
-    try:
-        return _RESTORE.validate_json(text) if text else None
-    except ValidationError:
-        return None
+    return _parsed(parse_restore, _on_foundation(seen, RESTORE))
 
 
 def recorded_restored(seen: Observation) -> Restored | None:
     """The last restore that the members were switched to, as the objects record it."""
-    text = _on_foundation(seen, RESTORED)
+    return _parsed(parse_restored, _on_foundation(seen, RESTORED))
+
+
+def _parsed(parse: Callable[[str], Record], text: str) -> Record | None:
+    """The record, or `None` if it is absent or unreadable. `preflight` blocks what depends on an unreadable one."""
     try:
-        return _RESTORED.validate_json(text) if text else None
-    except ValidationError:
+        return parse(text) if text else None
+    except ValueError:
         return None
+
+
+def preserved_records(observed: Observation) -> dict[str, dict[str, str]]:
+    """By kind, the restore and recovery annotations to write back unchanged. Empty if all of them are readable.
+
+    Each object keeps its own values, because one of the two copies may be valid. An object that is created again gets
+    the values of the other one.
+    """
+    copies = [
+        {key: value for key, value in annotations(manifest).items() if key in OPERATION_RECORDS}
+        for manifest in foundation_objects(observed)
+        if foundation_on(manifest)
+    ]
+    if not any(unreadable_keys(records, OPERATION_RECORDS) for records in copies):
+        return {}
+    return {"ConfigMap": copies[0], "StatefulSet": copies[-1]}
 
 
 def _on_foundation(seen: Observation, key: str) -> str:
@@ -81,21 +100,7 @@ def _on_foundation(seen: Observation, key: str) -> str:
 
 def seats_on(manifest: Manifest | None) -> Seats:
     """The seats in an object's annotation; empty where there are none that can be read."""
-    try:
-        told = json.loads(annotations(manifest).get(ROSTER, "{}"))
-        return {
-            name: Seat(
-                incarnation=seat["incarnation"],
-                member_id=seat.get("id", ""),
-                joining=seat.get("state") == "joining",
-                revision=seat.get("revision", ""),
-                outdated_pod=seat.get("outdatedPod", ""),
-                pod=seat.get("pod", ""),
-            )
-            for name, seat in told.items()
-        }
-    except (ValueError, KeyError, TypeError, AttributeError):
-        return {}
+    return _parsed(parse_members, annotations(manifest).get(ROSTER, "")) or {}
 
 
 def seats(seen: Observation, base: Blueprint, volumes: Mapping[str, VolumeRecord]) -> Seats:

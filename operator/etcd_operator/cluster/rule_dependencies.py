@@ -16,6 +16,7 @@ from etcd_operator.cluster import (
     object_rules,
     old_data_rules,
     proxy_rules,
+    recovery_rules,
     restart_rules,
     restore_rules,
     rotation_rules,
@@ -26,6 +27,7 @@ from etcd_operator.cluster import (
 )
 from etcd_operator.cluster.certificates import has_usable_member_certificates
 from etcd_operator.cluster.judged import Judged
+from etcd_operator.cluster.preflight import Scope
 from etcd_operator.cluster.steps import Plan
 
 Rule = Callable[[Judged], Plan | None]
@@ -64,6 +66,20 @@ _INDEPENDENT_OF_PODS: Set[Rule] = {
     client_rules.deliver_copies,
     client_rules.let_go_without_copies,
     space_rules.make_room,
+}
+#: These rules act on the restore, recovery and volume records.
+_DATA_OPERATIONS: Set[Rule] = {
+    restore_rules.take_away_fillers,
+    restore_rules.fill_from_backup,
+    restore_rules.wait_for_restore,
+    switch_rules.switch_data,
+    switch_rules.mark_volumes,
+    switch_rules.confirm_restore,
+    recovery_rules.recover,
+    volume_rules.retire_volumes_of_removed_members,
+    growth_rules.renew_stateful_set_for_larger_volumes,
+    growth_rules.renew_volumes_of_missing_members,
+    growth_rules.replace_member_on_small_volume,
 }
 
 _DEPENDENTS: Mapping[Rule, Set[Rule]] = {
@@ -136,6 +152,11 @@ def blocked_by_status(state: Judged) -> Set[Rule]:
     A restore stops all members, and starts them only after the status records the new cluster ID.
     """
     return _with_defragmentation(state, _RESTORE - _PROGRESS)
+
+
+def blocked_by_preflight(state: Judged) -> Set[Rule]:
+    """Return the rules that must wait while a restore, recovery or volume record is unreadable."""
+    return _DATA_OPERATIONS if state.is_blocked(Scope.DATA_OPERATIONS) else set()
 
 
 def _leaves_pods_unable_to_start(state: Judged, rule: Rule) -> bool:

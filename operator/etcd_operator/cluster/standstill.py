@@ -19,7 +19,7 @@ from etcd_operator.resources.stateful_set import stateful_set
 
 def record(plan: Blueprint, reason: str) -> Plan:
     """The ConfigMap is the record, as it is what pods start from; the StatefulSet follows in the next look."""
-    return Plan(steps=(Apply(manifest=sealed(config_map(plan)), absent=False, reason=reason),))
+    return Plan(steps=(Apply(manifest=sealed(config_map(plan)), absent=True, reason=reason),))
 
 
 def correct_config_map(judged: Judged, reason: str) -> tuple[Step, ...]:

@@ -9,6 +9,7 @@ from typing import Any
 
 from etcd_operator.api import Bootstrap, Endpoints, EtcdClusterStatus, MemberStatus, Quantity, RestoreProgress
 from etcd_operator.cluster.available_condition import available
+from etcd_operator.cluster.blocked_status import blocked_conditions, blocked_fields
 from etcd_operator.cluster.degraded_condition import degraded
 from etcd_operator.cluster.judged import Judged
 from etcd_operator.cluster.members import SeenMember
@@ -33,11 +34,11 @@ DRIFTING = ("dbSize", "dbInUse")
 def status(judged: Judged, outcome: Outcome) -> EtcdClusterStatus:
     """Everything that was observed; times of conditions are carried over from the status that stands."""
     seen, plan, members = judged.seen, judged.blueprint, judged.membership
-    told = (available(judged), progressing(judged, outcome), degraded(judged, outcome))
+    told = blocked_conditions(judged, available(judged), progressing(judged, outcome), degraded(judged, outcome))
     leader = members.leader
     voters = members.voter_count
     external = external_member_urls(seen, plan.client_scheme, [member.name for member in members.members])
-    return EtcdClusterStatus(
+    derived = EtcdClusterStatus(
         observed_generation=seen.cluster.metadata.generation,
         ready_members=len(members.healthy),
         selector=f"{CLUSTER_LABEL}={plan.names.name}",
@@ -58,6 +59,7 @@ def status(judged: Judged, outcome: Outcome) -> EtcdClusterStatus:
             told, seen.cluster.status.conditions, generation=seen.cluster.metadata.generation, at=seen.at
         ),
     )
+    return blocked_fields(judged, derived)
 
 
 def _restore(state: Judged, outcome: Outcome) -> RestoreProgress | None:

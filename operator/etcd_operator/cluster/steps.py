@@ -20,7 +20,10 @@ from etcd_operator.resources.secrets import LeafRequest, Side
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Apply:
-    """Server-side apply of a whole object; `absent` when none of that name was seen, so that a stranger's is spared."""
+    """Server-side apply of a whole object.
+
+    `absent`: the rule has not observed an object of ours with this name, so ownership is checked before the write.
+    """
 
     manifest: Manifest
     absent: bool

@@ -11,10 +11,15 @@ from etcd_operator.cluster.judged import Judged
 from etcd_operator.cluster.members import SeenMember
 from etcd_operator.cluster.membership_rules import missing_members, told_through, wanted_members
 from etcd_operator.cluster.old_data_rules import keeps_old_data, old_data, put_aside, reserve
+from etcd_operator.cluster.record_validation import (
+    VOLUME_RECORDS,
+    unreadable_keys,
+)
 from etcd_operator.cluster.records import (
     MEMBER,
     MEMBER_REMOVED,
     annotations,
+    has_data_of_other_cluster,
     is_terminating,
     owner_uids,
     volume_records,
@@ -53,8 +58,8 @@ def _volume_record(judged: Judged, plan: Blueprint, member: SeenMember, later: s
     wanted = volume_annotations(plan, member.name, hex_id(member.answer.status.member_id))
     labels = n.object_labels(plan.names.name)
     found, metadata = annotations(claim), claim["metadata"]
-    if found.get(n.CLUSTER_ID, plan.cluster_id) != plan.cluster_id:
-        return None  # another etcd's data is on it as well, and its record is not ours to overwrite
+    if has_data_of_other_cluster(claim, plan.cluster_id) or unreadable_keys(found, VOLUME_RECORDS):
+        return None
     right = all(found.get(key) == value for key, value in wanted.items() if key not in later or key not in found)
     if right and is_satisfied(labels, metadata.get("labels")):
         return None
@@ -67,6 +72,7 @@ def _volume_record(judged: Judged, plan: Blueprint, member: SeenMember, later: s
 def volume_annotations(plan: Blueprint, member: str, member_id: str) -> dict[str, str]:
     """What a claim tells of the member whose data is on its volume."""
     return {
+        n.ORIGIN: plan.names.origin,
         n.CLUSTER_ID: plan.cluster_id,
         n.MEMBER_ID: member_id,
         n.MEMBER_STATE: MEMBER,
@@ -150,13 +156,12 @@ def own_volumes(judged: Judged) -> Plan | None:
     if plan.spec.storage.deletion_policy != "Delete":
         return None
     ours = owner_reference(plan.names, plan.uid) | {"controller": False}
-    records = volume_records(judged.seen)
     steps = []
     for member in dict.fromkeys((*plan.with_upcoming, *_with_new_claims(judged))):
-        claim, record = judged.seen.objects.claims.get(plan.names.claim(member)), records.get(member)
+        claim = judged.seen.objects.claims.get(plan.names.claim(member))
         if claim is None or is_terminating(claim) or plan.uid in owner_uids(claim):
             continue
-        if record is None or record.cluster_id == plan.cluster_id:
+        if not has_data_of_other_cluster(claim, plan.cluster_id):
             steps.append(_owners(judged, claim, [*_owners_of(claim), ours]))
     return Plan(steps=tuple(steps)) if steps else None
 

@@ -19,6 +19,7 @@ from etcd_operator.resources.names import (
     INCARNATION,
     LOG_INDEX,
     LOG_VERSION,
+    ORIGIN,
     PEER_AUTHORITY,
     RECORDED_AT,
     RECOVERY,
@@ -131,6 +132,8 @@ class Blueprint:
     #: The restore that is prepared, and the last one that the members were switched to.
     restore: Restore | None = None
     restored: Restored | None = None
+    #: By kind of object, annotations that are written back unchanged because one of them cannot be parsed.
+    preserved_records: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
     #: Names and addresses by which clients come from outside, beside those that the user gave.
     outside: tuple[str, ...] = ()
     #: Where the operator runs; for NetworkPolicies.
@@ -278,10 +281,11 @@ def owned_metadata(blueprint: Blueprint, name: str, annotations: Mapping[str, st
     return metadata
 
 
-def foundation_annotations(blueprint: Blueprint) -> dict[str, str]:
+def foundation_annotations(blueprint: Blueprint, kind: Literal["ConfigMap", "StatefulSet"]) -> dict[str, str]:
     """What StatefulSet and ConfigMap both record, so that either can be rebuilt from the other."""
     recorded = {CLUSTER_ID: blueprint.cluster_id, RECORDED_AT: blueprint.recorded_at} if blueprint.bootstrapped else {}
     return {
+        ORIGIN: blueprint.names.origin,
         INCARNATION: blueprint.incarnation,
         APPLIED_SPEC: blueprint.applied_spec,
         REVISION: blueprint.revision,
@@ -294,6 +298,7 @@ def foundation_annotations(blueprint: Blueprint) -> dict[str, str]:
         **({RESTORE: _json(blueprint.restore)} if blueprint.restore else {}),
         **({RESTORED: _json(blueprint.restored)} if blueprint.restored else {}),
         **recorded,
+        **blueprint.preserved_records.get(kind, {}),
     }
 
 

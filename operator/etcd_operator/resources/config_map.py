@@ -21,7 +21,9 @@ def config_map(blueprint: Blueprint) -> Manifest:
     return {
         "apiVersion": "v1",
         "kind": "ConfigMap",
-        "metadata": owned_metadata(blueprint, blueprint.names.config_map, foundation_annotations(blueprint)),
+        "metadata": owned_metadata(
+            blueprint, blueprint.names.config_map, foundation_annotations(blueprint, "ConfigMap")
+        ),
         "data": {f"{member}.yaml": _file(blueprint, member) for member in blueprint.members} | _recovery(blueprint),
     }
 

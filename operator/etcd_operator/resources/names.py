@@ -3,6 +3,7 @@
 Pure. A name that two modules must agree on stands here and nowhere else.
 """
 
+import hashlib
 from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Any
@@ -57,6 +58,8 @@ FORMER_ID = f"{GROUP}/former-cluster-id"
 #: On StatefulSet, ConfigMap and PersistentVolumeClaims once bootstrap was recorded: hex, as etcdctl prints it.
 CLUSTER_ID = f"{GROUP}/cluster-id"
 RECORDED_AT = f"{GROUP}/recorded-at"
+#: On StatefulSet, ConfigMap and PersistentVolumeClaims: the cluster that they were written for. See `Names.origin`.
+ORIGIN = f"{GROUP}/origin"
 #: On PersistentVolumeClaims: whose data is on the volume.
 MEMBER_ID = f"{GROUP}/member-id"
 MEMBER_STATE = f"{GROUP}/member-state"
@@ -117,6 +120,10 @@ UNTRIED = "SavedUntried"
 CORRUPT = "SavedCorrupt"
 #: Reason of the condition Available of an EtcdCluster that takes no writes for want of room, and can be read as ever.
 NO_SPACE = "NoSpaceAlarm"
+#: Condition reasons of an EtcdCluster that is blocked until a person acts. See `cluster.preflight`.
+NAME_TAKEN = "NameTaken"
+COPIED_DATA = "CopiedData"
+RECORD_UNREADABLE = "RecordUnreadable"
 #: On every applied object: a digest of all that the operator wants of it.
 DIGEST = f"{GROUP}/digest"
 
@@ -231,6 +238,16 @@ class Names:
     def peer_domain(self) -> str:
         """The domain in which the headless Service names every member."""
         return f"{self.peer_service}.{self.namespace}.svc.{self.domain}"
+
+    @property
+    def address(self) -> str:
+        """The three values that the peer URLs depend on."""
+        return f"{self.namespace}/{self.name}/{self.domain}"
+
+    @property
+    def origin(self) -> str:
+        """The address and its checksum. The checksum reveals a copy that was made with search and replace."""
+        return f"{self.address}/{hashlib.sha256(self.address.encode()).hexdigest()[:10]}"
 
     @property
     def config_mount_path(self) -> str:

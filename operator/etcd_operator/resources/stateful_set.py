@@ -35,7 +35,9 @@ def stateful_set(blueprint: Blueprint) -> Manifest:
     return {
         "apiVersion": "apps/v1",
         "kind": "StatefulSet",
-        "metadata": owned_metadata(blueprint, blueprint.names.stateful_set, foundation_annotations(blueprint)),
+        "metadata": owned_metadata(
+            blueprint, blueprint.names.stateful_set, foundation_annotations(blueprint, "StatefulSet")
+        ),
         "spec": {
             "serviceName": blueprint.names.peer_service,
             "replicas": blueprint.replicas,
