@@ -2,6 +2,7 @@
 
 `E2E_CLUSTER` names another local cluster than `test` (a developer's own, say); it is brought up where it is not. Tests
 that run side by side have a cluster for each worker.
+Mark new tests `slow`. The default tier is limited to a few journeys that share their etcd clusters.
 Nothing is taken down here: `hack/test e2e` does that, and a developer who runs one test again is glad of it.
 """
 
@@ -17,7 +18,6 @@ from devtools.s3_server import BUCKET, S3Server
 from e2e.evidence import OperatorLogs
 from e2e.hosted import Hosted
 from e2e.support import Etcd, fresh_namespace
-from e2e.thorough import THOROUGH
 from e2e.turns import turn
 from e2e.volumes import Volumes
 from localcluster import artifacts
@@ -26,24 +26,28 @@ from localcluster.cluster import Cluster as LocalCluster
 from localcluster.progress import Progress
 
 #: Files that take minutes begin first: begun last, one of them keeps a worker busy while the other has nothing to do.
-LONG = ("test_storm.py", "test_restart.py", "test_binding.py", "test_membership.py")
+LONG = (
+    "test_lifecycle.py",
+    "test_storm.py",
+    "test_healing.py",
+    "test_restart.py",
+    "test_binding.py",
+    "test_membership.py",
+)
 
 
 def pytest_configure(config: pytest.Config) -> None:
     """Declare the markers, as unknown ones are refused."""
     config.addinivalue_line("markers", "e2e: needs a local cluster (minutes)")
-    config.addinivalue_line("markers", "thorough: takes long, and runs with `hack/test thorough`")
     config.addinivalue_line("markers", "alone: no test of another worker runs beside it")
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Every test here is an e2e test: said once, so that `-m` can select by it, and some of them are thorough."""
+    """Every test here is an e2e test: said once, so that `-m` can select by it."""
     items.sort(key=lambda item: LONG.index(item.path.name) if item.path.name in LONG else len(LONG))
     for item in items:
         if Path(__file__).parent in item.path.parents:
             item.add_marker(pytest.mark.e2e)
-            if item.name in THOROUGH:
-                item.add_marker(pytest.mark.thorough)
 
 
 @pytest.hookimpl(wrapper=True)

@@ -31,6 +31,8 @@ class Storm:
     scene: Scene
     seed: str
     log: Path
+    failures: Sequence[Fault] = FAILURES
+    changes: Sequence[Fault] = CHANGES
     counts: Counter[str] = field(default_factory=Counter)
     missed: Counter[str] = field(default_factory=Counter)
     _began: float = 0.0
@@ -42,7 +44,7 @@ class Storm:
         self._began = time.monotonic()
         threads = [
             threading.Thread(target=self._strike_all, args=(faults, seconds), name=faults[0].name, daemon=True)
-            for faults in (FAILURES, CHANGES)
+            for faults in (self.failures, self.changes)
         ]
         for thread in threads:
             thread.start()
@@ -54,10 +56,10 @@ class Storm:
     @property
     def lacking(self) -> list[str]:
         """The kinds of faults that have not occurred."""
-        return [fault.name for fault in (*FAILURES, *CHANGES) if not self.counts[fault.name]]
+        return [fault.name for fault in (*self.failures, *self.changes) if not self.counts[fault.name]]
 
     def __str__(self) -> str:
-        told = ", ".join(f"{fault.name} {self.counts[fault.name]}" for fault in (*FAILURES, *CHANGES))
+        told = ", ".join(f"{fault.name} {self.counts[fault.name]}" for fault in (*self.failures, *self.changes))
         return f"{told}; without effect: {dict(self.missed)}"
 
     def _strike_all(self, faults: Sequence[Fault], seconds: float) -> None:

@@ -2,9 +2,13 @@
 
 import json
 
+import pytest
+
 from devtools import environment
 from e2e.support import Etcd, condition_of
 from localcluster.cluster import Cluster as LocalCluster
+
+pytestmark = pytest.mark.slow
 
 OWNED = ("statefulsets", "configmaps", "services", "poddisruptionbudgets", "networkpolicies", "secrets", "pods")
 

@@ -4,10 +4,14 @@ import json
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 from devtools.s3_server import BUCKET, S3Server
 from e2e.support import Etcd, Manifest, kill_operator
 from etcd_operator.backup.observation import stage
 from etcd_operator.resources.backup_job import CONTAINER
+
+pytestmark = pytest.mark.slow
 
 
 def backup(etcd: Etcd, name: str, store: Manifest, **spec: Any) -> None:

@@ -13,6 +13,8 @@ from etcd_operator.etcd.client import EtcdClient
 from etcd_operator.etcd.model import Endpoint
 from localcluster.cluster import Cluster as LocalCluster
 
+pytestmark = pytest.mark.slow
+
 
 def pod_of_backup(etcd: Etcd) -> str:
     """The pod that makes the backup, once it runs."""

@@ -12,6 +12,8 @@ import pytest
 from devtools import environment
 from e2e.support import SMALL, Cluster, Etcd, Manifest, fresh_namespace, sentence
 
+pytestmark = pytest.mark.slow
+
 #: Seconds within which a mistake is told.
 TOLD = 15.0
 #: Seconds within which everything stands once it was corrected, containers' back-off of Kubernetes included.

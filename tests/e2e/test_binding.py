@@ -97,6 +97,7 @@ def test_its_own_arguments_stay_and_its_status_tells_all(hosted: Hosted) -> None
     assert line[:6] == ["hosted", "a", f"deployment/{NAME}", "Proxy", "2/2", "Bound"]
 
 
+@pytest.mark.slow
 @pytest.mark.alone
 def test_through_the_proxy_nothing_of_it_changes_whatever_the_members_do(hosted: Hosted) -> None:
     etcd, before = etcd_of(hosted), hosted.deployment()["metadata"]["generation"]
@@ -132,6 +133,7 @@ def lose_a_member(etcd: Etcd) -> None:
     etcd.wait_settled()
 
 
+@pytest.mark.slow
 @pytest.mark.alone
 def test_a_rotated_authority_reaches_all_api_servers(hosted: Hosted) -> None:
     with using(hosted) as use:
@@ -159,6 +161,7 @@ def annotate(etcd: Etcd, what: str) -> None:
     etcd.cluster.kubectl("-n", etcd.namespace, *words)
 
 
+@pytest.mark.slow
 @pytest.mark.alone
 def test_api_servers_that_use_every_member_do_without_any_of_them(hosted: Hosted) -> None:
     etcd, binding = etcd_of(hosted), binding_of(hosted)
@@ -180,6 +183,7 @@ def test_api_servers_that_use_every_member_do_without_any_of_them(hosted: Hosted
     binding.wait_reason("Bound", timeout=ROLLOUT)
 
 
+@pytest.mark.slow
 @pytest.mark.alone
 def test_members_are_followed(hosted: Hosted) -> None:
     etcd, binding = etcd_of(hosted), binding_of(hosted)
@@ -198,6 +202,7 @@ def test_members_are_followed(hosted: Hosted) -> None:
     assert "kept" in hosted.names()
 
 
+@pytest.mark.slow
 def test_somebody_elses_edit_is_undone_and_a_quarrel_is_told(hosted: Hosted) -> None:
     binding, wired = binding_of(hosted), hosted.arguments()
     for _ in range(3):
@@ -318,6 +323,7 @@ def test_a_manual_one_tells_what_to_set(hosted: Hosted) -> None:
     hosted.cluster.delete("apiserverbindings", hosted.namespace, "unit")
 
 
+@pytest.mark.slow
 def test_from_another_namespace_where_it_is_allowed_and_back_as_it_was(hosted: Hosted) -> None:
     etcd = etcd_of(hosted)
     with fresh_namespace(hosted.cluster) as namespace:

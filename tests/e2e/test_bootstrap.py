@@ -12,6 +12,8 @@ from devtools import environment, feed
 from e2e.support import OPERATOR, OPERATOR_PODS, SMALL, Cluster, Etcd, Manifest, kill_operator
 from localcluster.cluster import Cluster as LocalCluster
 
+pytestmark = pytest.mark.slow
+
 
 def is_running(pod: Manifest) -> bool:
     return any("running" in status["state"] for status in pod["status"].get("containerStatuses", []))

@@ -9,6 +9,8 @@ import yaml
 from e2e.support import Cluster, Etcd, Manifest, fresh_namespace, is_ready_pod, lasting_pod
 from etcd_operator.pki import inspect
 
+pytestmark = pytest.mark.slow
+
 LABEL, FINALIZER = "externaletcd.io/accept-clients-from", "externaletcd.io/clients-elsewhere"
 
 

@@ -107,6 +107,7 @@ def test_the_proxies_and_nothing_else_are_behind_the_service(plain: Etcd) -> Non
     )
 
 
+@pytest.mark.slow
 def test_without_a_proxy_every_ready_member_and_nothing_else_is_behind_the_service(etcd: Etcd) -> None:
     etcd.create()
     etcd.cluster.wait_for(
@@ -176,12 +177,14 @@ def test_one_member(etcd: Etcd) -> None:
     assert etcd.read("greeting") == "hello"
 
 
+@pytest.mark.slow
 def test_more_members_than_nodes_share_and_it_is_told(etcd: Etcd) -> None:
     etcd.create(members=5)
     assert "share node" in etcd.condition("Degraded")["message"]
     assert etcd.status()["toleratedFailures"] == 2
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("version", ["3.6.16", "3.5.35"])
 def test_older_versions(etcd: Etcd, version: str, old_etcd_images: None) -> None:
     status = etcd.create(version=version)["status"]
@@ -190,6 +193,7 @@ def test_older_versions(etcd: Etcd, version: str, old_etcd_images: None) -> None
     assert etcd.read("greeting") == "hello"
 
 
+@pytest.mark.slow
 def test_without_tls(etcd: Etcd) -> None:
     etcd.create(tls={"peer": {"mode": "Off"}, "client": {"mode": "Off"}})
     assert etcd.status()["endpoints"]["client"].startswith("http://")
@@ -198,6 +202,7 @@ def test_without_tls(etcd: Etcd) -> None:
     assert {volume["name"] for volume in plain_pod["spec"]["volumes"]} == {"data", "config"}
 
 
+@pytest.mark.slow
 def test_an_image_from_a_mirror(etcd: Etcd, local: LocalCluster) -> None:
     stock, mirror = "gcr.io/etcd-development/etcd:v3.7.3", "mirror.example.com/infra/etcd"
     for node in local.nodes:
@@ -208,6 +213,7 @@ def test_an_image_from_a_mirror(etcd: Etcd, local: LocalCluster) -> None:
     assert container["image"] == f"{mirror}:v3.7.3"
 
 
+@pytest.mark.slow
 def test_two_clusters_side_by_side_share_nothing(etcd: Etcd) -> None:
     other = Etcd(cluster=etcd.cluster, namespace=etcd.namespace, name="a-0")
     etcd.apply(members=1, resources=SMALL)
@@ -221,6 +227,7 @@ def test_two_clusters_side_by_side_share_nothing(etcd: Etcd) -> None:
     assert all(is_ready_pod(pod) for pod in (*etcd.pods().values(), *other.pods().values()))
 
 
+@pytest.mark.slow
 def test_a_paused_cluster_is_watched_and_left_alone(etcd: Etcd) -> None:
     etcd.create(members=1)
     etcd.apply(members=1, paused=True)

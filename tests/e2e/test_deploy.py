@@ -9,6 +9,8 @@ from devtools import environment, kube
 from devtools.project import OPERATOR
 from e2e.support import OPERATOR_PODS, Etcd, fresh_namespace
 
+pytestmark = pytest.mark.slow
+
 ACCOUNT = f"system:serviceaccount:{OPERATOR}:{OPERATOR}"
 
 

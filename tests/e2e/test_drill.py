@@ -16,7 +16,7 @@ from e2e.hosted import CONTROLLERS, NAME, Binding, Hosted
 from e2e.support import Etcd, Manifest
 from e2e.test_backup import backup, in_bucket, secrets, wait_state
 
-pytestmark = pytest.mark.filterwarnings("ignore:Unverified HTTPS request")
+pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore:Unverified HTTPS request")]
 
 SHOP = "/api/v1/namespaces/shop"
 CONFIG_MAPS = f"{SHOP}/configmaps"

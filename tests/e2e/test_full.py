@@ -2,10 +2,14 @@
 
 import time
 
+import pytest
+
 from e2e.support import Etcd, sentence
 from etcd_operator.etcd.client import EtcdClient
 from etcd_operator.etcd.errors import EtcdError
 from etcd_operator.etcd.model import Endpoint
+
+pytestmark = pytest.mark.slow
 
 IN_USE = ("NoSpaceAlarm", "raise spec.options.quotaBackendBytes")
 

@@ -11,6 +11,8 @@ from e2e.test_recovery import listed
 from e2e.test_restart import uids
 from localcluster.cluster import Cluster as LocalCluster
 
+pytestmark = pytest.mark.slow
+
 
 def corrupt(etcd: Etcd, local: LocalCluster, member: str) -> None:
     """Spoil a member's database under it, and kill its etcd before it can notice."""

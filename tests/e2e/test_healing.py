@@ -69,7 +69,11 @@ def check_kept(etcd: Etcd, volume: str) -> None:
 Harm = Callable[[LocalCluster, str], None]
 
 
-@pytest.mark.parametrize("harm", [LocalCluster.stop_node, LocalCluster.partition], ids=["stopped", "cut off"])
+@pytest.mark.parametrize(
+    "harm",
+    [LocalCluster.stop_node, pytest.param(LocalCluster.partition, marks=pytest.mark.slow)],
+    ids=["stopped", "cut off"],
+)
 def test_a_member_whose_node_stays_away_is_replaced_on_another(
     etcd: Etcd, local: LocalCluster, victim: str, harm: Harm
 ) -> None:
@@ -104,6 +108,7 @@ def entry(told: Manifest, member: str) -> Manifest:
     return found
 
 
+@pytest.mark.slow
 def test_a_node_that_comes_back_in_time_keeps_its_member(etcd: Etcd, local: LocalCluster, victim: str) -> None:
     create(etcd, "3m")
     member, before = member_on(etcd, victim), etcd.member_ids()
@@ -116,6 +121,7 @@ def test_a_node_that_comes_back_in_time_keeps_its_member(etcd: Etcd, local: Loca
     assert etcd.member_ids() == before
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("operator", ["lives", "is killed"])
 def test_a_member_whose_node_object_is_deleted_is_replaced_at_once(
     etcd: Etcd, local: LocalCluster, victim: str, operator: str
@@ -134,6 +140,7 @@ def test_a_member_whose_node_object_is_deleted_is_replaced_at_once(
     check_kept(etcd, volume)
 
 
+@pytest.mark.slow
 def test_an_operator_killed_while_it_moves_a_member(etcd: Etcd, local: LocalCluster, victim: str) -> None:
     create(etcd)
     member, before = member_on(etcd, victim), etcd.member_ids()
@@ -161,6 +168,7 @@ def falsify(etcd: Etcd, local: LocalCluster, member: str) -> None:
     assert done.returncode == 0, done
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("old_etcd_images")
 @pytest.mark.parametrize(
     ("version", "option"),

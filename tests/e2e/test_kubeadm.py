@@ -23,6 +23,8 @@ from e2e.test_restore import restore, wait_told
 from localcluster import cluster as localcluster
 from localcluster.cluster import Cluster as LocalCluster
 
+pytestmark = pytest.mark.slow
+
 NAME = "tenant"
 NODES = [f"{NAME}-{number}" for number in (1, 2, 3)]
 SPEC: dict[str, Any] = {"proxy": {"service": {"type": "NodePort"}}, "access": {"members": "NodePort"}}

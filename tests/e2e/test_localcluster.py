@@ -21,6 +21,8 @@ from localcluster.cluster import Cluster
 from localcluster.node import running_pid
 from localcluster.progress import Progress
 
+pytestmark = pytest.mark.slow
+
 ROOT = Path(__file__).parents[2]
 #: Seconds for Kubernetes to notice that a node is gone: its grace period, and some for a busy machine.
 NOTICE = 60

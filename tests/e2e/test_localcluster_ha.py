@@ -19,6 +19,8 @@ from localcluster.errors import ClusterError
 from localcluster.node import running_pid
 from localcluster.progress import Progress
 
+pytestmark = pytest.mark.slow
+
 NAME = "ha"
 #: Seconds for kubectl to be served again after a control plane died: until the balancer has noticed, a good two, until
 #: etcd has another leader, and some for a busy machine.

@@ -6,6 +6,8 @@ from devtools import environment
 from e2e.support import Cluster, Etcd, Manifest, identity, kill_operator, move_lead
 from e2e.writers import writing
 
+pytestmark = pytest.mark.slow
+
 MEMBER_STATE = "externaletcd.io/member-state"
 
 
@@ -18,8 +20,9 @@ def check(etcd: Etcd, size: int) -> None:
     seen = etcd.wait_settled()
     assert etcd.voters() == names(size)
     assert etcd.stateful_set()["spec"]["replicas"] == size
+    without_proxies = f"{etcd.labels},app.kubernetes.io/name!=etcd-proxy"
     etcd.cluster.wait_for(
-        lambda pods: set(pods) == names(size), "pods", etcd.namespace, labels=etcd.labels, what="just the pods"
+        lambda pods: set(pods) == names(size), "pods", etcd.namespace, labels=without_proxies, what="just the pods"
     )
     status = seen["status"]
     assert status["quorum"] == f"{size}/{size}"

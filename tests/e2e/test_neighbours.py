@@ -8,6 +8,8 @@ from devtools import environment
 from e2e.support import OPERATOR, Cluster, Etcd, sentence
 from localcluster.cluster import Cluster as LocalCluster
 
+pytestmark = pytest.mark.slow
+
 
 def kill_leader(cluster: Cluster, local: LocalCluster) -> None:
     """SIGKILL the leading operator's process on its node, so that its Lease is not released."""

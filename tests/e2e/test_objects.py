@@ -18,6 +18,8 @@ from e2e.support import (
     kill_operator,
 )
 
+pytestmark = pytest.mark.slow
+
 OBJECTS = [
     ("configmaps", "a-config"),
     ("services", "a"),

@@ -26,6 +26,8 @@ from e2e.support import (
 from e2e.writers import writing
 from localcluster.cluster import Cluster as LocalCluster
 
+pytestmark = pytest.mark.slow
+
 #: Seconds until the status tells what can be known, also where the replica of the operator that acts is cut off.
 TOLD = 15.0
 #: Seconds for Kubernetes to notice that a node is cut off, or back, on a busy machine.

@@ -42,6 +42,7 @@ def front(installed: Cluster) -> Iterator[Etcd]:
         etcd.create(proxy=PROXY)
         wait_led_to(etcd, "etcd-proxy")
         wait_proxies(etcd, ready=2)
+        wait_members(etcd, 3)
         etcd.put("kept", "yes")
         yield etcd
 
@@ -105,6 +106,7 @@ def test_metrics_for_prometheus(front: Etcd) -> None:
     assert 'haproxy_backend_active_servers{proxy="members"} 3' in told
 
 
+@pytest.mark.slow
 def test_members_come_and_go_and_connections_to_those_that_stay_last(front: Etcd, tmp_path: Path) -> None:
     before = containers(front)
     addresses = [pod["status"]["podIP"] for pod in proxies(front).values()]
@@ -161,6 +163,7 @@ def test_a_member_without_its_peers_gets_no_connections(front: Etcd, local: Loca
     wait_members(front, 3)
 
 
+@pytest.mark.slow
 def test_clients_behind_the_proxies_hardly_notice_that_members_restart(front: Etcd) -> None:
     """etcd's graceful stop ends what is under way, and new connections go to members that take them."""
     before = {proxy: drained(front, proxy) for proxy in proxies(front)}
@@ -212,6 +215,7 @@ async def arrive(etcd: Etcd, over: threading.Event) -> Counter[str]:
     return outcomes
 
 
+@pytest.mark.slow
 def test_clients_from_outside_find_every_nodes_address_in_the_certificate(
     front: Etcd, local: LocalCluster, tmp_path: Path
 ) -> None:
@@ -266,6 +270,7 @@ def verifies(client: requests.Session, gateway: str) -> bool:
     return True
 
 
+@pytest.mark.slow
 def test_clients_do_without_one_proxy(front: Etcd) -> None:
     victim = next(iter(proxies(front)))
     with writing(front, application="etcd-proxy") as writers:
@@ -278,6 +283,7 @@ def test_clients_do_without_one_proxy(front: Etcd) -> None:
     assert victim not in proxies(front)
 
 
+@pytest.mark.slow
 def test_a_thousand_idle_watches_on_a_proxy_that_is_killed_are_opened_once_more(front: Etcd, tmp_path: Path) -> None:
     victim, other = proxies(front).values()
     first, second = victim["status"]["podIP"], other["status"]["podIP"]
@@ -306,6 +312,7 @@ async def reached(watches: Watches, opened: int) -> None:
             await asyncio.sleep(0.1)
 
 
+@pytest.mark.slow
 def test_proxies_that_cannot_start_are_told_and_cost_nobody_anything(front: Etcd) -> None:
     front.apply(members=3, proxy={**PROXY, "image": "registry.invalid/haproxy:1", "pullPolicy": "IfNotPresent"})
     told = front.wait_told("ProxiesUnhealthy", "registry.invalid/haproxy:1 cannot be used", timeout=60)
@@ -316,6 +323,7 @@ def test_proxies_that_cannot_start_are_told_and_cost_nobody_anything(front: Etcd
     front.wait(lambda seen: "ProxiesUnhealthy" not in str(seen["status"]), what="nothing told any more", timeout=30)
 
 
+@pytest.mark.slow
 def test_a_proxy_that_is_switched_off_leaves_nothing(front: Etcd) -> None:
     address = front.cluster.get("services", front.namespace, "a")
     front.apply(members=3, proxy={"enabled": False})

@@ -14,6 +14,8 @@ from etcd_operator.etcd.client import EtcdClient
 from etcd_operator.etcd.model import Endpoint
 from localcluster.cluster import Cluster as LocalCluster
 
+pytestmark = pytest.mark.slow
+
 #: Seconds for a rebuild with everything that follows it, the operator killed on the way included.
 REBUILT = 240.0
 

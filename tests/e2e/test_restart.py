@@ -13,6 +13,8 @@ from e2e.support import Cluster, Etcd, Manifest, identity, is_ready_pod, kill_op
 from e2e.writers import writing
 from localcluster.cluster import Cluster as LocalCluster
 
+pytestmark = pytest.mark.slow
+
 MEMBERS = {"a-0", "a-1", "a-2"}
 RESTART = "externaletcd.io/restart"
 IMAGE = "gcr.io/etcd-development/etcd:v"

@@ -11,6 +11,8 @@ from e2e.support import Etcd, Manifest, fresh_namespace, kill_operator
 from e2e.test_backup import backup, in_bucket, secrets, wait_state
 from etcd_operator.api import RESTORE_ANNOTATION
 
+pytestmark = pytest.mark.slow
+
 #: Seconds for filling, a restart of all members, and the operator's own death in between.
 RESTORED = 120.0
 

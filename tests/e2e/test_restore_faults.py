@@ -3,11 +3,15 @@
 from collections.abc import Iterator
 from contextlib import contextmanager
 
+import pytest
+
 from devtools.s3_server import BUCKET, S3Server
 from e2e.support import Etcd, Manifest, sentence
 from e2e.test_backup import backup, wait_state
 from e2e.test_restore import RESTORED, restore, saved, store_of, wait_told
 from localcluster.cluster import Cluster as LocalCluster
+
+pytestmark = pytest.mark.slow
 
 #: Nothing of what was written last is to be kept: these tests are about the way there.
 AT_ONCE = {"clusterRef": {"name": "a"}, "safetySnapshot": False}

@@ -1,8 +1,12 @@
 """Backups that make themselves, and go when they have had their time."""
 
+import pytest
+
 from devtools.s3_server import S3Server
 from e2e.support import Etcd, Manifest, kill_operator
 from e2e.test_backup import backup, in_bucket, secrets, stored, wait_state
+
+pytestmark = pytest.mark.slow
 
 OLD = "a-20260101-0000"
 

@@ -11,6 +11,8 @@ from devtools import environment
 from e2e.support import Cluster, Etcd, KubectlError, Manifest, fresh_namespace, identity
 from localcluster import versions
 
+pytestmark = pytest.mark.slow
+
 MI = 1024 * 1024
 
 

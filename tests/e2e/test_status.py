@@ -9,6 +9,8 @@ from devtools import environment, kube
 from e2e.support import OPERATOR, OPERATOR_PODS, Cluster, Etcd, condition_of, fresh_namespace, unhealthy
 from localcluster.cluster import Cluster as LocalCluster
 
+pytestmark = pytest.mark.slow
+
 #: Seconds within which the status follows what Kubernetes or etcd know, and an etcd that hangs without a sign.
 PROMPT, HUNG = 5.0, 10.0
 

@@ -13,6 +13,8 @@ from e2e.support import Cluster, Etcd, Manifest, identity, is_ready_pod, kill_op
 from e2e.writers import writing
 from localcluster.cluster import Cluster as LocalCluster
 
+pytestmark = pytest.mark.slow
+
 #: A class like the local one, which says of itself that it can expand; a test stands in for the driver that would.
 EXPANDABLE = {
     "apiVersion": "storage.k8s.io/v1",

@@ -6,14 +6,14 @@ asks; its seed is printed, and the same seed deals out the same faults, though w
 
 import os
 import uuid
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 import pytest
 
 from devtools import environment
 from devtools.endpoints import Endpoints
 from e2e.evidence import evidence
-from e2e.faults import SOON, Scene
+from e2e.faults import CHANGES, FAILURES, SOON, Fault, Scene
 from e2e.storm import Storm
 from e2e.support import Cluster, Etcd, Manifest, is_true
 from linearizability import checker
@@ -40,21 +40,35 @@ def whole(local: LocalCluster, cluster: Cluster) -> Iterator[LocalCluster]:
     environment.wait_for_operator(cluster)
 
 
+def test_history_is_linearizable_while_scaling_under_failures(etcd: Etcd, whole: LocalCluster) -> None:
+    failures = [fault for fault in FAILURES if fault.name in ("leader killed", "peers cut off", "operator killed")]
+    changes = [fault for fault in CHANGES if fault.name in ("scaled up", "scaled down")]
+    check_storm(etcd, whole, failures, changes, minutes=0.5)
+
+
+@pytest.mark.slow
 def test_history_is_linearizable_through_a_storm(etcd: Etcd, whole: LocalCluster) -> None:
+    check_storm(etcd, whole, FAILURES, CHANGES, minutes=MINUTES)
+
+
+def check_storm(
+    etcd: Etcd, whole: LocalCluster, failures: Sequence[Fault], changes: Sequence[Fault], *, minutes: float
+) -> None:
+    """Inject each fault at least once while clients run, then check their history and the members' data."""
     program = checker.program(Progress())
     created = etcd.create(options={"snapshotCount": 1000})  # so that members that join late get a snapshot
-    with evidence(etcd, f"storm-{SEED}", keep=bool(os.environ.get("E2E_KEEP"))) as folder:
-        print(f"A storm of {MINUTES:g} minutes; again with STORM_SEED={SEED}; record in {folder}", flush=True)
+    with evidence(etcd, f"storm-{SEED}-{minutes:g}min", keep=bool(os.environ.get("E2E_KEEP"))) as folder:
+        print(f"A storm of {minutes:g} minutes; again with STORM_SEED={SEED}; record in {folder}", flush=True)
         history = folder / "history.jsonl"
         endpoints = Endpoints(cluster=etcd.cluster, namespace=etcd.namespace, name=etcd.name)
         endpoints.follow()
         scene = Scene(etcd=etcd, local=whole, endpoints=endpoints)
         scene.until(lambda reports: len(reports) == 3, "three members answering", SOON)
-        storm = Storm(scene=scene, seed=SEED, log=folder / "faults.log")
+        storm = Storm(scene=scene, seed=SEED, log=folder / "faults.log", failures=failures, changes=changes)
         with Recorder(path=history) as recorder:
             clients = Clients(endpoints=lambda: endpoints.now, recorder=recorder, seed=SEED)
             with clients:
-                storm.rage(MINUTES * 60)
+                storm.rage(minutes * 60)
                 etcd.scale(3)
                 recovered(etcd, whole)
             silent = clients.read_all()
@@ -66,7 +80,7 @@ def test_history_is_linearizable_through_a_storm(etcd: Etcd, whole: LocalCluster
         assert not silent, f"no member told these keys: {silent}"
         check_members(etcd, created, set(scene.bereft.values()))
         check_hashes(etcd)
-        check_worth(recorder, storm)
+        check_worth(recorder, storm, minutes)
 
 
 def recovered(etcd: Etcd, local: LocalCluster) -> None:
@@ -97,9 +111,9 @@ def check_hashes(etcd: Etcd) -> None:
     assert len({(one.hash, one.compact_revision, one.hash_revision) for one in told.values()}) == 1, told
 
 
-def check_worth(recorder: Recorder, storm: Storm) -> None:
+def check_worth(recorder: Recorder, storm: Storm, minutes: float) -> None:
     """Enough was asked, and every kind of fault took effect; else the run proves nothing."""
-    assert recorder.acknowledged >= LEAST * MINUTES, str(recorder)
+    assert recorder.acknowledged >= LEAST * minutes, str(recorder)
     for kind in ("put", "get", "cas"):
-        assert recorder.counts[kind, "done"] >= LEAST_OF_A_KIND * MINUTES, str(recorder)
+        assert recorder.counts[kind, "done"] >= LEAST_OF_A_KIND * minutes, str(recorder)
     assert not storm.lacking, f"never took effect: {storm.lacking}; {storm}"

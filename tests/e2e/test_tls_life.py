@@ -4,6 +4,8 @@ import asyncio
 import threading
 from datetime import UTC, datetime, timedelta
 
+import pytest
+
 from devtools import environment
 from e2e.support import Cluster, Etcd, identity, kill_operator
 from e2e.test_restart import Restarts, uids
@@ -11,6 +13,8 @@ from e2e.writers import Writers, writing
 from etcd_operator.etcd.handshake import shake_hands
 from etcd_operator.etcd.model import TLSIdentity
 from etcd_operator.pki import Authority, inspect, new_authority, signed_by, split_bundle
+
+pytestmark = pytest.mark.slow
 
 PEER, CLIENT = 2380, 2382
 #: Seconds: one election timeout, and one more.

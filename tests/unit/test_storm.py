@@ -32,10 +32,10 @@ def test_a_fault_that_was_not_seen_to_take_effect_does_not_count(
 
     monkeypatch.setattr(storm, "PAUSE", (0.0, 0.0))
     monkeypatch.setattr(storm, "OVERTIME", 0.2)
-    monkeypatch.setattr(storm, "CHANGES", (Fault(name="works", strike=lambda scene, dice: "done"),))
-    monkeypatch.setattr(storm, "FAILURES", (Fault(name="fails", strike=fails),))
+    changes = (Fault(name="works", strike=lambda scene, dice: "done"),)
+    failures = (Fault(name="fails", strike=fails),)
     monkeypatch.setattr(Storm, "_own_scene", lambda self: self.scene)
-    raging = Storm(scene=None, seed="1", log=tmp_path / "faults.log")  # type: ignore[arg-type]
+    raging = Storm(scene=None, seed="1", log=tmp_path / "faults.log", failures=failures, changes=changes)  # type: ignore[arg-type]
     raging.rage(0.05)
     assert raging.counts["works"] > 0
     assert raging.missed["fails"] > 0
@@ -46,10 +46,10 @@ def test_what_breaks_the_storm_itself_is_raised(monkeypatch: pytest.MonkeyPatch,
     def breaks(scene: Scene, dice: Random) -> str:
         raise ZeroDivisionError
 
-    monkeypatch.setattr(storm, "FAILURES", (Fault(name="breaks", strike=breaks),))
-    monkeypatch.setattr(storm, "CHANGES", (Fault(name="works", strike=lambda scene, dice: "done"),))
+    failures = (Fault(name="breaks", strike=breaks),)
+    changes = (Fault(name="works", strike=lambda scene, dice: "done"),)
     monkeypatch.setattr(storm, "PAUSE", (0.0, 0.0))
     monkeypatch.setattr(Storm, "_own_scene", lambda self: self.scene)
-    raging = Storm(scene=None, seed="1", log=tmp_path / "faults.log")  # type: ignore[arg-type]
+    raging = Storm(scene=None, seed="1", log=tmp_path / "faults.log", failures=failures, changes=changes)  # type: ignore[arg-type]
     with pytest.raises(ZeroDivisionError):
         raging.rage(5)
