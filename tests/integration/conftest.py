@@ -12,12 +12,27 @@ from etcd_operator.kube import Kube
 from etcd_operator.kube.resources import ETCDCLUSTERS
 from integration.api_server import ApiServer
 from integration.support import MakeUser, apply_crds, grant, open_kube
+from localcluster import versions
+
+
+@pytest.fixture(
+    scope="session",
+    params=[
+        versions.KUBERNETES,
+        pytest.param(versions.OLDEST_KUBERNETES, marks=pytest.mark.slow),
+        pytest.param(versions.NEWEST_KUBERNETES, marks=pytest.mark.slow),
+    ],
+    ids="kubernetes-{}".format,
+)
+def kubernetes_version(request: pytest.FixtureRequest) -> str:
+    """Run a test on the default version and, in the slow tier, on both ends of the supported range."""
+    return str(request.param)
 
 
 @pytest.fixture(scope="session")
-def api_server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ApiServer]:
-    """An API server; the same for all tests of the session."""
-    server = ApiServer(tmp_path_factory.mktemp("api-server"))
+def api_server(tmp_path_factory: pytest.TempPathFactory, kubernetes_version: str) -> Iterator[ApiServer]:
+    """An API server; the same for all tests of one Kubernetes version."""
+    server = ApiServer(tmp_path_factory.mktemp("api-server"), version=kubernetes_version)
     try:
         server.start()
         yield server

@@ -30,7 +30,7 @@ async def trust_only(etcd: Lab, authority: bytes) -> None:
     await member.start()
 
 
-async def test_a_renewed_client_certificate_is_used_without_a_restart(tmp_path: Path) -> None:
+async def test_a_renewed_client_certificate_is_used_without_a_restart(tmp_path: Path, kubernetes_version: str) -> None:
     held, own = tmp_path / "held", tmp_path / "api-server"
     held.mkdir()
     own.mkdir()
@@ -40,7 +40,9 @@ async def test_a_renewed_client_certificate_is_used_without_a_restart(tmp_path: 
         hold(held, leaf_of(etcd.authority, "root", server=False))
         flags = {"cafile": "ca.crt", "certfile": "tls.crt", "keyfile": "tls.key"}
         files = {f"etcd-{flag}": str(held / name) for flag, name in flags.items()}
-        server = ApiServer(own, etcd={"etcd-servers": etcd.members["m0"].client_url, **files})
+        server = ApiServer(
+            own, etcd={"etcd-servers": etcd.members["m0"].client_url, **files}, version=kubernetes_version
+        )
         try:
             await asyncio.to_thread(server.start)
             assert writes(server, "before")
