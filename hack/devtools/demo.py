@@ -5,22 +5,27 @@ Every command that it shows is the one that it runs. It leaves everything runnin
 
 import argparse
 import shlex
-import shutil
 import sys
 import time
 from dataclasses import dataclass
-from pathlib import Path
 
 import yaml
 
-from devtools import environment, feed, kube
+from devtools import demo_options, environment, feed, kube
 from devtools.project import OPERATOR, SAMPLES
 from devtools.screen import MemberLine, Screen
+from localcluster import host_changes
 from localcluster.progress import Progress
 
-CLUSTER = "demo"
 NAMESPACE = "etcd-demo"
 SAMPLE = SAMPLES / "etcdcluster-minimal.yaml"
+
+CLUSTER_CHANGES = f"""\
+The demo adds the following to the cluster:
+- An etcd cluster in the namespace {NAMESPACE}
+    undo: kubectl delete namespace {NAMESPACE}
+- The operator, its CRDs and its RBAC objects
+    undo (also deletes every other EtcdCluster): kubectl delete -f deploy/install.yaml"""
 
 #: The names in a Secret and never what it holds: a screen is no place for a private key.
 SECRET_KEYS = """{{range $key, $_ := .data}}{{$key}} {{end}}"""
@@ -52,15 +57,19 @@ def set_stage(options: argparse.Namespace, screen: Screen) -> Stage:
     etcd = str(yaml.safe_load(SAMPLE.read_text())["metadata"]["name"])
     if options.kubeconfig:
         screen.heading("1. The operator, into the cluster that you have")
+        screen.answer(CLUSTER_CHANGES)
         cluster = kube.Cluster(options.kubeconfig)
         image = options.image
     else:
         screen.heading("1. A local Kubernetes, and the operator in it")
         progress = Progress()
-        screen.command(f"hack/cluster up --name {options.name} --nodes {options.nodes or environment.NODES}")
+        if not environment.exists(options.name):
+            screen.answer(host_changes.describe(options.name))
+        version = f" --kubernetes {options.kubernetes}" if options.kubernetes else ""
+        screen.command(f"hack/cluster up --name {options.name} --nodes {options.nodes or environment.NODES}{version}")
         if not options.image:
             environment.begin_images(progress)
-        local = environment.local_cluster(options.name, options.nodes, progress)
+        local = environment.local_cluster(options.name, options.nodes, progress, kubernetes=options.kubernetes)
         cluster = kube.Cluster(local.kubeconfig)
         image = options.image or environment.load_images(local, progress)
         screen.answer(cluster.kubectl("get", "nodes"))
@@ -192,18 +201,7 @@ def farewell(stage: Stage, options: argparse.Namespace) -> None:
 
 def main(argv: list[str] | None = None) -> int:
     """Play the demo; 0 when everything happened as shown."""
-    parser = argparse.ArgumentParser(
-        prog="hack/demo", description="See the operator work, on a local Kubernetes or on yours."
-    )
-    parser.add_argument("--kubeconfig", type=Path, help="use this cluster instead of a local one")
-    parser.add_argument("--image", help="use this operator image, which the cluster can pull or has")
-    parser.add_argument("--name", default=CLUSTER, help="the local cluster's name (%(default)s)")
-    parser.add_argument("--nodes", type=int, help="the local cluster's nodes (three)")
-    options = parser.parse_args(argv)
-    if options.kubeconfig and not options.image:
-        parser.error("--kubeconfig needs --image: which operator image can that cluster pull?")
-    if options.kubeconfig and shutil.which("kubectl") is None:
-        parser.error("kubectl is not on PATH")
+    options = demo_options.parse(argv)
     screen = Screen()
     try:
         stage = set_stage(options, screen)

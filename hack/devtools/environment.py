@@ -29,7 +29,7 @@ FAILURES = (ClusterError, artifacts.BuildError, kube.KubectlError, kube.Timeout)
 INSTALL_TIMEOUT = 120.0
 
 
-def local_cluster(name: str, nodes: int | None, progress: Progress) -> LocalCluster:
+def local_cluster(name: str, nodes: int | None, progress: Progress, *, kubernetes: str | None = None) -> LocalCluster:
     """The local cluster of that name, up and healthy, with kubectl on this process's PATH.
 
     `nodes`: None takes the cluster as large as it is, three nodes where there is none. Raises what `FAILURES` lists.
@@ -41,7 +41,7 @@ def local_cluster(name: str, nodes: int | None, progress: Progress) -> LocalClus
         os.environ[variable] = ",".join(filter(None, (os.environ.get(variable), LOCAL_ADDRESSES)))
     if nodes is None and not exists(name):
         nodes = NODES
-    return LocalCluster.up(name, nodes, progress)
+    return LocalCluster.up(name, nodes, progress, kubernetes=kubernetes)
 
 
 def exists(name: str) -> bool:

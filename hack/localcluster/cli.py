@@ -11,7 +11,19 @@ from typing import Annotated
 
 import typer
 
-from localcluster import artifacts, balancer, cluster, diagnose, external_etcd, network, shell, state, versions
+from localcluster import (
+    artifacts,
+    balancer,
+    cluster,
+    diagnose,
+    external_etcd,
+    host_changes,
+    network,
+    prerequisites,
+    shell,
+    state,
+    versions,
+)
 from localcluster import node as machines
 from localcluster.cluster import Cluster
 from localcluster.errors import ClusterError
@@ -50,6 +62,10 @@ def up(
     """Bring a cluster up, or repair it: makes what is missing, leaves what is healthy alone."""
     started = time.monotonic()
     etcd = external_etcd.read(etcd_servers, etcd_certs)
+    if problems := prerequisites.problems():
+        raise ClusterError(" ".join(problems))
+    if state.find(name) is None:
+        typer.echo(host_changes.describe(name), err=True)
     made = Cluster.up(name, nodes, Progress(), control_planes=control_planes, etcd=etcd, kubernetes=kubernetes)
     names = ", ".join(node.name for node in made.nodes)
     typer.echo(f"Cluster {name} is up ({names}; {time.monotonic() - started:.1f} s). Next:")

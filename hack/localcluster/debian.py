@@ -27,7 +27,13 @@ NODE_PACKAGES = {
 }
 
 #: What building images uses.
-IMAGE_PACKAGES = {"buildah": "buildah", "mmdebstrap": "mmdebstrap"}
+IMAGE_PACKAGES = {
+    "buildah": "buildah",
+    "mmdebstrap": "mmdebstrap",
+    "debian-archive-keyring": "/usr/share/keyrings/debian-archive-keyring.gpg",
+}
+#: Everything that a local cluster may install on the host.
+HOST_PACKAGES = NODE_PACKAGES | IMAGE_PACKAGES
 
 
 def present(proof: str) -> bool:
@@ -38,12 +44,17 @@ def present(proof: str) -> bool:
     return shutil.which(proof, path=path) is not None
 
 
+def missing_packages(packages: dict[str, str]) -> list[str]:
+    """Return the names of `packages` (name -> proof) that are not installed."""
+    return [name for name, proof in packages.items() if not present(proof)]
+
+
 def ensure_packages(packages: dict[str, str], progress: Progress) -> None:
     """Install those of `packages` (name -> proof) that are missing.
 
     Raises BuildError naming what is missing where it cannot: not Debian, not root, or apt-get failed.
     """
-    missing = [name for name, proof in packages.items() if not present(proof)]
+    missing = missing_packages(packages)
     if not missing:
         return
     if not shutil.which("apt-get"):
