@@ -16,6 +16,8 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 from etcd_operator.etcd.client import EtcdClient
 from etcd_operator.etcd.config import Options, member_file
 from etcd_operator.etcd.model import Answer, Endpoint, MemberList, TLSIdentity
@@ -23,7 +25,8 @@ from etcd_operator.etcd.probe import ask
 from etcd_operator.pki import Authority, issue, new_authority
 
 NEWEST = "3.7.3"
-VERSIONS = (NEWEST, "3.6.16", "3.5.35")
+#: Test parameters. The older versions are slow because each needs its own source build.
+VERSIONS = (NEWEST, *(pytest.param(version, marks=pytest.mark.slow) for version in ("3.6.16", "3.5.35")))
 
 FAST = Options(heartbeat_ms=50, election_ms=500)
 

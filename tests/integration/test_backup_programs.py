@@ -277,6 +277,7 @@ async def _who_sends(bench: Bench) -> str:
             await asyncio.sleep(0.005)
 
 
+@pytest.mark.slow
 async def test_memory_does_not_grow_with_the_data(bench: Bench) -> None:
     await bench.fill(150, MIB)
     saved = await bench.save("large")

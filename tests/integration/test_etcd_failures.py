@@ -146,6 +146,7 @@ async def test_a_volume_that_is_full(one: Lab) -> None:
     assert "full" in sentence
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("newer", "older"), [("3.7.3", "3.6.16"), ("3.6.16", "3.5.35")])
 async def test_data_of_a_newer_version(tmp_path: Path, newer: str, older: str) -> None:
     async with lab(tmp_path, newer) as opened:

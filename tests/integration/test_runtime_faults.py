@@ -31,6 +31,7 @@ def spare_the_lease(fault: Callable[[web.Request], Fault]) -> Callable[[web.Requ
     return lambda request: None if "/leases/" in request.path else fault(request)
 
 
+@pytest.mark.slow
 async def test_a_storm_of_errors_is_weathered(
     run: Run, proxy: FaultyProxy, kube: Kube, namespace: str, tmp_path: Path
 ) -> None:
@@ -89,6 +90,7 @@ async def test_a_controller_hears_of_an_object_that_vanished_unseen(
         await until(told, seconds=15)
 
 
+@pytest.mark.slow
 async def test_an_edge_that_kopf_cannot_keep_up_is_started_again(
     run: Run, proxy: FaultyProxy, kube: Kube, namespace: str, tmp_path: Path
 ) -> None:

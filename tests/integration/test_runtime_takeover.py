@@ -74,7 +74,7 @@ async def start(namespace: str) -> AsyncIterator[Start]:
             "HEALTH_ADDRESS": "127.0.0.1",
             "HEALTH_PORT": "0",
             "POD_NAME": f"operator-{len(replicas)}",
-            "PYTHONPATH": os.pathsep.join([str(TESTS), os.environ["PYTHONPATH"]]),
+            "PYTHONPATH": os.pathsep.join([str(TESTS), os.environ.get("PYTHONPATH", "")]),
         }
         process = await asyncio.create_subprocess_exec(
             sys.executable,
