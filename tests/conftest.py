@@ -6,9 +6,17 @@ from collections import Counter
 import pytest
 from hypothesis import settings
 
+from devtools.areas import AREAS, areas_of
+
 # Property tests generate the same examples in every run.
 settings.register_profile("deterministic", derandomize=True, database=None, deadline=None)
 settings.load_profile("deterministic")
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    """Register one marker for each feature area."""
+    for area in AREAS:
+        config.addinivalue_line("markers", f"{area}: a feature area (see hack/devtools/areas.py)")
 
 
 def pytest_collection_finish() -> None:
@@ -18,9 +26,11 @@ def pytest_collection_finish() -> None:
 
 @pytest.hookimpl(tryfirst=True)  # The markers must exist before pytest evaluates `-m`.
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Mark the cases of a `sampled` test as slow, except for the first and every Nth after it."""
+    """Add the area markers. Mark the cases of a `sampled` test as slow, except for the first and every Nth after it."""
     cases: Counter[str] = Counter()
     for item in items:
+        for area in areas_of(item.path):
+            item.add_marker(area)
         if sampled := item.get_closest_marker("sampled"):
             function = item.nodeid.partition("[")[0]
             if cases[function] % sampled.kwargs["every"]:

@@ -1,40 +1,79 @@
-"""`hack/test`: the checks of the project, layer by layer, cheapest first.
+"""`hack/test`: run the project's checks layer by layer, and stop at the first layer that fails.
 
-Runs lint, types, unit, model, integration and e2e in that order and stops at the first layer that fails.
-The last line printed is always `N passed, N failed, N skipped`: tests, plus one per check of lint and types.
-`thorough` is e2e with the tests that take longer than one wants to wait for each change (tests/e2e/thorough.py).
-A layer in which nothing was found to run has failed: an empty folder must not look like success.
+The last line is always `N passed, N failed, N skipped`. It counts tests, plus one for each lint or type check.
 """
 
 import argparse
 import os
+import platform
 import subprocess
 import sys
 import tempfile
 import time
 import xml.etree.ElementTree as ElementTree
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
 from devtools import environment
+from devtools.areas import AREAS
 from devtools.project import ROOT
+from localcluster import prerequisites
+from localcluster.progress import Progress
 
-LAYERS = ("lint", "types", "unit", "model", "integration", "e2e")
-SOURCES = ("operator", "hack", "tests")
+STATIC_CHECKS = {
+    "lint": (["ruff", "check"], ["ruff", "format", "--check"], ["lint-imports"], ["hack/generate", "--check"]),
+    "types": (["mypy", "--strict", "operator", "hack", "tests"],),
+}
+#: Each is a directory of `tests`.
+TEST_LAYERS = ("unit", "model", "integration", "e2e")
+LAYERS = (*STATIC_CHECKS, *TEST_LAYERS)
 
-#: Tests that run side by side: most use one core each.
-WORKERS = 2
-#: The same for e2e tests: one takes more than half of two cores while pods start, and a third finishes none earlier.
+#: Each e2e worker has its own local cluster. A third worker is no faster on two cores.
 E2E_WORKERS = 2
-#: Layers whose tests share nothing.
-PURE = ("unit", "model")
-#: What runs only when it is asked for by name: all e2e tests; and the storm, which takes as long as one likes.
-THOROUGH, SOAK = "thorough", "soak"
-SOAK_MINUTES = 60.0
-
-#: The local cluster that the e2e tests run on; each of several workers has its own, with the worker's name behind it.
 E2E_CLUSTER = "test"
+#: pytest-xdist options. `loadfile` keeps the tests of a file together, because they share servers or clusters.
+PARALLEL = {
+    "unit": ["--numprocesses=auto", "--maxprocesses=8", "--dist=worksteal"],
+    "model": ["--numprocesses=auto", "--maxprocesses=8", "--dist=worksteal"],
+    "integration": ["--numprocesses=2", "--dist=loadfile"],
+    "e2e": [f"--numprocesses={E2E_WORKERS}", "--dist=loadfile", "--no-loadscope-reorder"],
+}
+PYTEST = (sys.executable, "-m", "pytest")
+#: pytest's exit code when it selects no test.
+NO_TESTS_COLLECTED = 5
+
+EXAMPLES = """examples:
+  hack/test                       the default tier
+  hack/test all                   also the slow tests and every crash point
+  hack/test all restore           one area, in all layers
+  hack/test all model tls         one area in one layer
+  hack/test unit -- -k quorum -x  pass arguments to pytest, which then runs in one process
+  hack/test soak --minutes 60     check linearizability under random faults
+"""
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Options:
+    """What the command line selects.
+
+    Attributes:
+        layers: Layers in the order in which they run.
+        markers: Expression for `pytest -m`.
+        filtered: Whether areas or pytest arguments narrow the selection, which can leave a layer empty.
+        arguments: Additional pytest arguments.
+        variables: Environment variables for the tests.
+        keep: Whether the local clusters stay up after the run.
+        may_skip: Whether a layer that this host cannot run is skipped. Otherwise it fails.
+    """
+
+    layers: Sequence[str]
+    markers: str
+    filtered: bool
+    arguments: Sequence[str]
+    variables: dict[str, str]
+    keep: bool
+    may_skip: bool
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -87,172 +126,175 @@ def run_checks(*commands: Sequence[str]) -> Tally:
     return tally
 
 
-def lint(_: Sequence[str]) -> Tally:
-    """Style, formatting, the import contract, and generated files that match their sources."""
-    return run_checks(
-        [sys.executable, "-m", "ruff", "check"],
-        [sys.executable, "-m", "ruff", "format", "--check"],
-        [str(Path(sys.executable).with_name("lint-imports"))],
-        ["hack/generate", "--check"],
-    )
+def names_test_files(arguments: Sequence[str]) -> bool:
+    """Return whether the pytest arguments include a test path."""
+    return any(argument.startswith("tests/") for argument in arguments)
 
 
-def types(_: Sequence[str]) -> Tally:
-    """mypy --strict over everything."""
-    return run_checks([sys.executable, "-m", "mypy", "--strict", *SOURCES])
+def pytest_command(layer: str, options: Options) -> list[str]:
+    """Return the pytest command that selects the layer's tests."""
+    paths = [] if names_test_files(options.arguments) else [f"tests/{layer}"]
+    return [*PYTEST, "-m", options.markers, *paths, *options.arguments]
 
 
-def run_pytest(layer: str, arguments: Sequence[str], *, without: str = "") -> Tally:
-    """Run the tests in tests/LAYER side by side, or those of them that the arguments name one after the other.
+def count_tests(layer: str, options: Options) -> int | None:
+    """Return the number of selected tests in the layer, or None if pytest cannot collect them."""
+    command = [*pytest_command(layer, options), "--collect-only", "--verbosity=-1", "--no-summary"]
+    result = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
+    if result.returncode not in (0, NO_TESTS_COLLECTED):
+        return None
+    return sum("::" in line for line in result.stdout.splitlines())
 
-    Without arguments, those with the mark `without` are left out.
 
-    Tests of one file stay together where they may share what took long to make.
-    """
-    named = any(argument.startswith("tests/") for argument in arguments)
-    if not arguments:
-        workers = E2E_WORKERS if layer == "e2e" else WORKERS
-        # In the order in which they were collected: the e2e tests know which of them take long.
-        spread = "worksteal" if layer in PURE else "loadfile"
-        arguments = [f"--numprocesses={workers}", f"--dist={spread}", "--no-loadscope-reorder", "--durations=15"]
-        arguments += ["-m", f"not {without}"] if without else []
-    with tempfile.TemporaryDirectory() as folder:
-        report = Path(folder) / "junit.xml"
-        paths = [] if named else [f"tests/{layer}"]
-        code = run([sys.executable, "-m", "pytest", f"--junit-xml={report}", *paths, *arguments])
+def run_pytest(layer: str, options: Options) -> Tally:
+    """Run the layer's tests, in parallel unless the user passed pytest arguments."""
+    command = pytest_command(layer, options)
+    if not options.arguments:
+        command += [*PARALLEL[layer], "--durations=10"]
+    with tempfile.TemporaryDirectory() as directory:
+        report = Path(directory) / "junit.xml"
+        code = run([*command, f"--junit-xml={report}"])
         tally = read_junit(report)
     if code and not tally.failed:
-        # Nothing collected (5), interrupted (2), usage (4): no test failed, yet the layer did not pass.
+        # pytest found no tests, was interrupted, or rejected its arguments.
         print(f"hack/test: pytest ended with exit code {code}", file=sys.stderr, flush=True)
         return tally + Tally(failed=1)
     return tally
 
 
-def unit(arguments: Sequence[str]) -> Tally:
-    """Pure code alone."""
-    return run_pytest("unit", arguments)
-
-
-def model(arguments: Sequence[str]) -> Tally:
-    """Hypothesis machines that crash the operator between any two steps."""
-    return run_pytest("model", arguments)
-
-
-def integration(arguments: Sequence[str]) -> Tally:
-    """Real kube-apiserver and etcd processes on loopback, no nodes."""
-    return run_pytest("integration", arguments)
-
-
-def e2e(arguments: Sequence[str]) -> Tally:
-    """The operator, installed as a user would, in local clusters."""
-    return run_e2e(arguments, without=THOROUGH)
-
-
-def thorough(arguments: Sequence[str]) -> Tally:
-    """All e2e tests, also those that `e2e` leaves out."""
-    return run_e2e(arguments)
-
-
-def run_e2e(arguments: Sequence[str], *, without: str = "") -> Tally:
-    """Bring up the local clusters that e2e tests run on, and run them."""
-    # Brought up here, not by the workers: builds show how far they are, and only one makes each.
-    for name in e2e_clusters(arguments):
-        if run(["hack/cluster", "up", "--name", name, "--nodes", str(environment.NODES)]):
-            return Tally(failed=1)
-    return run_pytest("e2e", arguments, without=without)
-
-
-def soak(arguments: Sequence[str]) -> Tally:
-    """The storm of the e2e tests for as long as asked, its faults told as they happen."""
-    return run_pytest("e2e", ["tests/e2e/test_storm.py", "-s", *arguments])
-
-
-def e2e_clusters(arguments: Sequence[str]) -> list[str]:
-    """The local clusters that e2e tests run on with those arguments."""
-    if arguments or "E2E_CLUSTER" in os.environ:
-        return [e2e_cluster(None)]
-    return [e2e_cluster(f"gw{worker}") for worker in range(E2E_WORKERS)]
-
-
 def e2e_cluster(worker: str | None) -> str:
-    """The local cluster of a pytest worker; None: all tests run in one process."""
+    """Return the name of a pytest-xdist worker's local cluster. `worker` is None without pytest-xdist."""
     name = os.environ.get("E2E_CLUSTER", E2E_CLUSTER)
     return f"{name}-{worker}" if worker else name
 
 
-RUNNERS: dict[str, Callable[[Sequence[str]], Tally]] = {
-    "lint": lint,
-    "types": types,
-    "unit": unit,
-    "model": model,
-    "integration": integration,
-    "e2e": e2e,
-    THOROUGH: thorough,
-    SOAK: soak,
-}
-
-
-def take_down(clusters: Sequence[str]) -> None:
-    """Remove the clusters that the e2e tests brought up, unless they were told to use another one."""
-    if "E2E_CLUSTER" not in os.environ:
+def run_e2e(options: Options) -> Tally:
+    """Start the local clusters, run the e2e tests, and remove the clusters unless the user keeps or named them."""
+    workers = [None] if options.arguments else [f"gw{index}" for index in range(E2E_WORKERS)]
+    clusters = [e2e_cluster(worker) for worker in workers]
+    try:
+        environment.begin_images(Progress())
+        # The fixtures could start the clusters, but pytest would hide the progress of downloads and builds.
         for name in clusters:
-            run(["hack/cluster", "down", "--name", name])
+            if run(["hack/cluster", "up", "--name", name, "--nodes", str(environment.NODES)]):
+                return Tally(failed=1)
+        return run_pytest("e2e", options)
+    finally:
+        if not options.keep and "E2E_CLUSTER" not in os.environ:
+            for name in clusters:
+                run(["hack/cluster", "down", "--name", name])
 
 
-def run_layers(layers: Sequence[str], arguments: Sequence[str], *, keep: bool) -> Tally:
-    """Run the layers in their order, up to and with the first that fails."""
+def unmet_prerequisites(layer: str) -> list[str]:
+    """Return the reasons why this host cannot run the layer."""
+    if layer == "e2e":
+        return prerequisites.problems()
+    if layer == "integration" and (platform.system(), platform.machine()) != ("Linux", "x86_64"):
+        return ["The kube-apiserver for the integration tests requires Linux on x86_64."]
+    return []
+
+
+def run_layer(layer: str, options: Options) -> Tally:
+    """Run one layer, or report why it cannot run."""
+    if layer in STATIC_CHECKS:
+        return run_checks(*STATIC_CHECKS[layer])
+    if options.filtered and count_tests(layer, options) == 0:
+        print("No test in this layer matches the selection.")
+        return Tally()
+    if problems := unmet_prerequisites(layer):
+        print(f"The {layer} tests did NOT run.", *problems)
+        if options.may_skip:
+            return Tally(skipped=count_tests(layer, options) or 1)
+        return Tally(failed=1)
+    return run_e2e(options) if layer == "e2e" else run_pytest(layer, options)
+
+
+def run_layers(options: Options) -> Tally:
+    """Run the layers until one fails. A run in which nothing passed is a failure."""
     total = Tally()
-    for layer in (name for name in (*LAYERS, THOROUGH, SOAK) if name in layers):
-        print(f"--- {layer}: {RUNNERS[layer].__doc__}", flush=True)
+    for layer in options.layers:
+        print(f"--- {layer}", flush=True)
         started = time.monotonic()
-        try:
-            tally = RUNNERS[layer](arguments)
-        finally:
-            if layer in ("e2e", THOROUGH) and not keep:
-                take_down(e2e_clusters(arguments))
-            elif layer == SOAK and not keep:
-                take_down([e2e_cluster(None)])
+        tally = run_layer(layer, options)
         print(f"--- {layer}: {tally}, {time.monotonic() - started:.0f} s", flush=True)
         total += tally
         if tally.failed:
-            break
+            return total
+    if not total.passed:
+        print("hack/test: no test ran. To include slow tests, use `hack/test all`.", file=sys.stderr)
+        return total + Tally(failed=1)
     return total
 
 
-def parse(argv: Sequence[str]) -> argparse.Namespace:
-    """The command line; what follows `--` goes to pytest as it is."""
-    own, arguments = list(argv), []
-    if "--" in own:
-        cut = own.index("--")
-        own, arguments = own[:cut], own[cut + 1 :]
+def build_parser() -> argparse.ArgumentParser:
+    """Return the parser for the arguments before `--`."""
     parser = argparse.ArgumentParser(
         prog="hack/test",
-        description="Run the project's checks, in order, until a layer fails.",
-        epilog="What follows -- goes to pytest: hack/test unit -- -k quorum -x",
+        description="Run the project's checks layer by layer, and stop at the first layer that fails.",
+        epilog=EXAMPLES,
+        formatter_class=argparse.RawDescriptionHelpFormatter,
     )
-    parser.add_argument(
-        "layers", nargs="*", metavar="LAYER", help=f"run these alone: {', '.join(LAYERS)}; {THOROUGH} or {SOAK}"
-    )
-    parser.add_argument("--minutes", type=float, default=SOAK_MINUTES, help=f"how long {SOAK} takes (%(default)g)")
-    parser.add_argument("--seed", help=f"what faults {SOAK} deals out, as a run before told it (random)")
-    parser.add_argument("--keep", action="store_true", help="leave the e2e tests' local clusters up")
-    options = parser.parse_args(own)
-    if unknown := [layer for layer in options.layers if layer not in RUNNERS]:
-        parser.error(f"no such layer: {', '.join(unknown)}; there are {', '.join(RUNNERS)}")
-    if SOAK in options.layers and len(options.layers) > 1:
-        parser.error(f"{SOAK} runs by itself")
-    options.layers = options.layers or list(LAYERS)
-    options.arguments = arguments
-    return options
+    selectors = f"all; soak; a layer ({', '.join(LAYERS)}); or an area ({', '.join(AREAS)})"
+    parser.add_argument("selectors", nargs="*", metavar="SELECTOR", help=selectors)
+    parser.add_argument("--keep", action="store_true", help="keep the local clusters of the e2e tests running")
+    parser.add_argument("--no-skip", action="store_true", help="fail if this host cannot run a layer")
+    parser.add_argument("--minutes", type=float, default=60, help="duration of soak (default: %(default)g)")
+    parser.add_argument("--seed", help="repeat the faults of an earlier soak (default: random)")
+    return parser
 
 
-def main(argv: Sequence[str] | None = None) -> int:
-    """Run what was asked for; 0 when every check passed."""
-    options = parse(sys.argv[1:] if argv is None else argv)
-    if SOAK in options.layers:
-        os.environ |= {"STORM_MINUTES": str(options.minutes)} | ({"STORM_SEED": options.seed} if options.seed else {})
+def marker_expression(areas: Sequence[str], *, include_slow: bool) -> str:
+    """Return the `pytest -m` expression for the areas. Without areas, it selects every area."""
+    terms = [] if include_slow else ["not slow"]
+    if areas:
+        terms.append(f"({' or '.join(areas)})")
+    return " and ".join(terms)
+
+
+def parse(argv: Sequence[str]) -> Options:
+    """Parse the command line. Everything after `--` goes to pytest. Raises SystemExit for invalid arguments."""
+    separator = argv.index("--") if "--" in argv else len(argv)
+    arguments = list(argv[separator + 1 :])
+    parser = build_parser()
+    flags = parser.parse_intermixed_args(argv[:separator])
+    selectors = set(flags.selectors)
+    if unknown := selectors - {"all", "soak", *LAYERS, *AREAS}:
+        parser.error(f"unknown layer or area: {', '.join(sorted(unknown))}. See --help.")
+
+    variables = {}
+    if "all" in selectors:
+        variables["MODEL_PROFILE"] = os.environ.get("MODEL_PROFILE", "full")
+    if "soak" in selectors:
+        if len(selectors) > 1:
+            parser.error("soak cannot be combined with other selectors")
+        selectors = {"all", "e2e"}
+        arguments = ["tests/e2e/test_storm.py", "-s", *arguments]
+        variables["STORM_MINUTES"] = str(flags.minutes)
+        if flags.seed:
+            variables["STORM_SEED"] = flags.seed
+
+    layers = [layer for layer in LAYERS if layer in selectors]
+    if names_test_files(arguments) and len(layers) != 1:
+        parser.error("a test path requires exactly one layer, for example: hack/test unit -- tests/unit/test_pki.py")
+    areas = [area for area in AREAS if area in selectors]
+    filtered = bool(areas or arguments)
+    return Options(
+        layers=layers or (TEST_LAYERS if filtered else LAYERS),
+        markers=marker_expression(areas, include_slow="all" in selectors),
+        filtered=filtered,
+        arguments=arguments,
+        variables=variables,
+        keep=flags.keep,
+        may_skip=not layers and not flags.no_skip,
+    )
+
+
+def main(argv: Sequence[str]) -> int:
+    """Run the selected checks. Return 0 if none failed."""
+    options = parse(argv)
+    os.environ.update(options.variables)
     try:
-        total = run_layers(options.layers, options.arguments, keep=options.keep)
+        total = run_layers(options)
     except KeyboardInterrupt:
         total = Tally(failed=1)
         print("hack/test: interrupted", file=sys.stderr, flush=True)
@@ -262,4 +304,4 @@ def main(argv: Sequence[str] | None = None) -> int:
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    sys.exit(main(sys.argv[1:]))

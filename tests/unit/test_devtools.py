@@ -1,144 +1,20 @@
-"""hack/test's counting and order, the client's snapshots, and the bench's arithmetic."""
+"""The client's snapshots, and the bench's arithmetic."""
 
 import contextlib
 import functools
 import hashlib
 import json
-import os
 import subprocess
-import sys
 from collections.abc import Iterator, Sequence
-from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
 import pytest
 import requests
 
-from devtools import bench, bench_lifecycle, bench_proxy, bench_rest, bench_sides, demo, environment, kube, layers
-from devtools.layers import Tally
+from devtools import bench, bench_lifecycle, bench_proxy, bench_rest, bench_sides, demo, environment, kube
 from devtools.patience import Ticks, stretch
 from devtools.project import ROOT
-
-JUNIT = '<testsuites><testsuite tests="9" failures="2" errors="1" skipped="3"/></testsuites>'
-
-
-def test_counts_are_those_of_the_junit_report_and_broken_setups_have_failed(tmp_path: Path) -> None:
-    report = tmp_path / "junit.xml"
-    report.write_text(JUNIT)
-    assert layers.read_junit(report) == Tally(passed=3, failed=3, skipped=3)
-
-
-def test_a_run_without_a_report_has_failed(tmp_path: Path) -> None:
-    assert layers.read_junit(tmp_path / "none.xml") == Tally(failed=1)
-
-
-def test_layers_run_in_their_order_up_to_the_first_that_fails(monkeypatch: pytest.MonkeyPatch) -> None:
-    ran: list[str] = []
-
-    def runner(name: str) -> Any:
-        def run(_: Any) -> Tally:
-            ran.append(name)
-            return Tally(passed=1, failed=int(name == "unit"))
-
-        return run
-
-    monkeypatch.setattr(layers, "RUNNERS", {name: runner(name) for name in layers.LAYERS})
-    assert layers.run_layers(["model", "unit", "lint"], [], keep=True) == Tally(passed=2, failed=1)
-    assert ran == ["lint", "unit"]
-
-
-def test_the_summary_is_the_last_line_and_the_exit_code_tells_of_failures(
-    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
-) -> None:
-    monkeypatch.setattr(layers, "RUNNERS", {**layers.RUNNERS, "unit": lambda _: Tally(passed=4, failed=1, skipped=2)})
-    assert layers.main(["unit"]) == 1
-    assert capsys.readouterr().out.splitlines()[-1] == "4 passed, 1 failed, 2 skipped"
-
-
-def test_a_layer_without_tests_fails(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
-    (tmp_path / "tests" / "model").mkdir(parents=True)
-    monkeypatch.setattr(layers, "ROOT", tmp_path)
-    assert layers.run_pytest("model", []).failed == 1
-
-
-def test_the_e2e_cluster_is_taken_down_even_after_an_interrupt(monkeypatch: pytest.MonkeyPatch) -> None:
-    ran: list[list[str]] = []
-
-    def interrupted(_: Any) -> Tally:
-        raise KeyboardInterrupt
-
-    monkeypatch.delenv("E2E_CLUSTER", raising=False)
-    monkeypatch.setattr(layers, "run", ran.append)
-    monkeypatch.setattr(layers, "RUNNERS", {"e2e": interrupted})
-    with pytest.raises(KeyboardInterrupt):
-        layers.run_layers(["e2e"], [], keep=False)
-    assert ran == [["hack/cluster", "down", "--name", name] for name in ("test-gw0", "test-gw1")]
-
-
-def test_a_cluster_that_the_developer_named_is_left_alone(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setenv("E2E_CLUSTER", "dev")
-    monkeypatch.setattr(layers, "run", lambda argv: pytest.fail(f"ran {argv}"))
-    layers.take_down(layers.e2e_clusters([]))
-
-
-def test_each_worker_has_a_cluster_of_its_own_and_a_single_test_needs_but_one(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.delenv("E2E_CLUSTER", raising=False)
-    assert layers.e2e_clusters([]) == [layers.e2e_cluster(worker) for worker in ("gw0", "gw1")]
-    assert layers.e2e_clusters(["-k", "name"]) == [layers.e2e_cluster(None)] == ["test"]
-
-
-def test_e2e_fails_where_its_cluster_does_not_come_up(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(layers, "run", lambda argv: 1 if argv[:2] == ["hack/cluster", "up"] else pytest.fail("went on"))
-    assert layers.e2e([]) == Tally(failed=1)
-
-
-@pytest.mark.parametrize(("layer", "left_out"), [("e2e", True), ("thorough", False)])
-def test_what_shows_the_same_once_more_runs_only_when_asked_for(
-    monkeypatch: pytest.MonkeyPatch, layer: str, left_out: bool
-) -> None:
-    ran: list[list[str]] = []
-
-    def run(argv: list[str]) -> int:
-        ran.append(argv)
-        return 0
-
-    monkeypatch.setattr(layers, "run", run)
-    layers.RUNNERS[layer]([])
-    assert ("not thorough" in ran[-1]) is left_out
-    assert [argv[:2] for argv in ran[:-1]] == [["hack/cluster", "up"]] * 2
-    layers.RUNNERS[layer](["-k", "name"])
-    assert "not thorough" not in ran[-1]
-    assert "thorough" not in layers.parse([]).layers
-
-
-def test_a_soak_takes_as_long_as_asked_and_only_when_asked_for(monkeypatch: pytest.MonkeyPatch) -> None:
-    asked: list[tuple[str | None, ...]] = []
-
-    def soak(_: Any) -> Tally:
-        asked.append((os.environ.get("STORM_MINUTES"), os.environ.get("STORM_SEED")))
-        return Tally(passed=1)
-
-    monkeypatch.setenv("E2E_CLUSTER", "dev")
-    monkeypatch.setenv("STORM_MINUTES", "1")
-    monkeypatch.setenv("STORM_SEED", "")
-    monkeypatch.setattr(layers, "RUNNERS", {**layers.RUNNERS, "soak": soak})
-    assert layers.main(["soak", "--minutes", "8.5", "--seed", "a1"]) == 0
-    assert asked == [("8.5", "a1")]
-    assert "soak" not in layers.parse([]).layers
-    with pytest.raises(SystemExit):
-        layers.parse(["soak", "e2e"])
-
-
-def test_arguments_after_the_dashes_go_to_pytest() -> None:
-    options = layers.parse(["unit", "--", "-k", "quorum", "--", "x"])
-    assert (options.layers, options.arguments) == (["unit"], ["-k", "quorum", "--", "x"])
-
-
-def test_a_failing_check_counts_as_one_and_the_others_still_run() -> None:
-    good, bad = [sys.executable, "-c", ""], [sys.executable, "-c", "exit(3)"]
-    assert layers.run_checks(bad, good, good) == Tally(passed=2, failed=1)
-
 
 # --- waiting
 

@@ -1,0 +1,172 @@
+"""hack/test: selection, counting, skipping and cleanup. Most tests run real pytest on a miniature project."""
+
+import os
+import shutil
+import sys
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+from unittest import mock
+
+import pytest
+
+from devtools import environment, layers
+from devtools.areas import areas_of
+from devtools.layers import Tally
+from devtools.project import ROOT
+from localcluster import prerequisites
+
+SAMPLED_TEST = """
+import pytest
+
+@pytest.mark.sampled(every=3)
+@pytest.mark.parametrize("case", range(4))
+def test_case(case): ...
+"""
+JUNIT = '<testsuites><testsuite tests="9" failures="2" errors="1" skipped="3"/></testsuites>'
+
+
+def test_counts_are_those_of_the_junit_report_and_broken_setups_have_failed(tmp_path: Path) -> None:
+    report = tmp_path / "junit.xml"
+    report.write_text(JUNIT)
+    assert layers.read_junit(report) == Tally(passed=3, failed=3, skipped=3)
+
+
+def test_a_run_without_a_report_has_failed(tmp_path: Path) -> None:
+    assert layers.read_junit(tmp_path / "none.xml") == Tally(failed=1)
+
+
+def test_arguments_after_the_dashes_go_to_pytest() -> None:
+    options = layers.parse(["unit", "--", "-k", "quorum", "--", "x"])
+    assert (options.layers, options.arguments) == (["unit"], ["-k", "quorum", "--", "x"])
+
+
+def test_a_failing_check_counts_as_one_and_the_others_still_run() -> None:
+    good, bad = [sys.executable, "-c", ""], [sys.executable, "-c", "exit(3)"]
+    assert layers.run_checks(bad, good, good) == Tally(passed=2, failed=1)
+
+
+@pytest.fixture
+def project(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Iterator[Path]:
+    """Return the `tests` directory of an empty project that has the real pytest configuration."""
+    for layer in layers.TEST_LAYERS:
+        (tmp_path / "tests" / layer).mkdir(parents=True)
+        monkeypatch.setitem(layers.PARALLEL, layer, [])
+    for name in ("pyproject.toml", "tests/conftest.py"):
+        shutil.copy(ROOT / name, tmp_path / name)
+    (tmp_path / "hack").symlink_to(ROOT / "hack")
+    monkeypatch.setattr(layers, "ROOT", tmp_path)
+    with mock.patch.dict(os.environ):
+        yield tmp_path / "tests"
+
+
+@pytest.mark.parametrize(("argv", "count"), [([], 4), (["all"], 8), (["tls"], 2), (["all", "tls", "backup"], 4)])
+def test_tier_and_areas_select_tests(project: Path, argv: list[str], count: int) -> None:
+    (project / "unit/test_pki.py").write_text(SAMPLED_TEST)
+    (project / "unit/test_other.py").write_text(SAMPLED_TEST)
+    assert layers.count_tests("unit", layers.parse(argv)) == count
+
+
+@pytest.mark.parametrize(
+    ("name", "areas"),
+    [("test_backup_relay.py", ["backup", "restore"]), ("test_kubeadm.py", ["binding"]), ("test_new.py", ["core"])],
+)
+def test_areas_match_whole_words_of_the_file_name(name: str, areas: list[str]) -> None:
+    assert areas_of(Path(name)) == areas
+
+
+def test_run_stops_at_first_failed_layer_and_ends_with_summary(
+    project: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    (project / "unit/test_a.py").write_text(SAMPLED_TEST + "def test_failure(): assert False")
+    (project / "model/test_b.py").write_text(SAMPLED_TEST)
+    assert layers.main(["model", "unit"]) == 1
+    assert capsys.readouterr().out.splitlines()[-1] == "2 passed, 1 failed, 0 skipped"
+
+
+def test_empty_layer_fails(project: Path) -> None:
+    assert layers.run_layer("model", layers.parse([])) == Tally(failed=1)
+
+
+def test_selection_without_tests_fails(project: Path) -> None:
+    assert layers.main(["model", "tls"]) == 1
+
+
+def test_collection_error_is_not_mistaken_for_an_empty_selection(project: Path) -> None:
+    (project / "unit/test_pki.py").write_text("import missing_module")
+    assert layers.run_layer("unit", layers.parse(["tls"])) == Tally(failed=1)
+
+
+@pytest.mark.parametrize(
+    ("argv", "expected"), [([], Tally(skipped=2)), (["e2e"], Tally(failed=1)), (["--no-skip"], Tally(failed=1))]
+)
+def test_unavailable_layer_is_skipped_unless_required(
+    project: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], argv: list[str], expected: Tally
+) -> None:
+    (project / "e2e/test_a.py").write_text(SAMPLED_TEST)
+    monkeypatch.setattr(prerequisites, "problems", lambda: ["Root is required."])
+    assert layers.run_layer("e2e", layers.parse(argv)) == expected
+    assert "The e2e tests did NOT run. Root is required." in capsys.readouterr().out
+
+
+@pytest.fixture
+def cluster_commands(monkeypatch: pytest.MonkeyPatch) -> list[str]:
+    """Record the calls of hack/cluster, and interrupt the run when pytest starts."""
+    commands: list[str] = []
+
+    def run(argv: Sequence[str]) -> int:
+        if argv[0] != "hack/cluster":
+            raise KeyboardInterrupt
+        commands.append(f"{argv[1]} {argv[3]}")
+        return 0
+
+    monkeypatch.delenv("E2E_CLUSTER", raising=False)
+    monkeypatch.setattr(environment, "begin_images", lambda progress: None)
+    monkeypatch.setattr(layers, "run", run)
+    return commands
+
+
+@pytest.mark.parametrize(
+    ("argv", "expected"),
+    [
+        ([], ["up test-gw0", "up test-gw1", "down test-gw0", "down test-gw1"]),
+        (["--", "-x"], ["up test", "down test"]),
+        (["--keep"], ["up test-gw0", "up test-gw1"]),
+    ],
+)
+def test_clusters_are_removed_after_an_interrupt_unless_kept(
+    cluster_commands: list[str], argv: list[str], expected: list[str]
+) -> None:
+    with pytest.raises(KeyboardInterrupt):
+        layers.run_e2e(layers.parse(argv))
+    assert cluster_commands == expected
+
+
+def test_cluster_named_by_the_user_is_kept(cluster_commands: list[str], monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("E2E_CLUSTER", "dev")
+    with pytest.raises(KeyboardInterrupt):
+        layers.run_e2e(layers.parse(["--", "-x"]))
+    assert cluster_commands == ["up dev"]
+
+
+@pytest.mark.usefixtures("cluster_commands")
+def test_e2e_fails_if_a_cluster_does_not_start(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(layers, "run", lambda argv: 1 if argv[0] == "hack/cluster" else pytest.fail("pytest started"))
+    assert layers.run_e2e(layers.parse([])) == Tally(failed=1)
+
+
+def test_only_the_full_tier_uses_the_full_simulator_profile(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.delenv("MODEL_PROFILE", raising=False)
+    assert layers.parse(["all"]).variables == {"MODEL_PROFILE": "full"}
+    assert layers.parse([]).variables == {}
+
+
+def test_soak_passes_duration_and_seed_to_the_tests(project: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(layers, "run_layer", lambda layer, options: Tally(passed=int(layer == "e2e")))
+    assert layers.main(["soak", "--minutes", "8.5", "--seed", "a1"]) == 0
+    assert (os.environ["STORM_MINUTES"], os.environ["STORM_SEED"]) == ("8.5", "a1")
+
+
+@pytest.mark.parametrize("argv", [["soak", "e2e"], ["restor"], ["--", "tests/unit/test_pki.py"]])
+def test_invalid_selection_is_rejected(argv: list[str]) -> None:
+    with pytest.raises(SystemExit):
+        layers.parse(argv)
