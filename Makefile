@@ -1,0 +1,37 @@
+# Thin wrappers around the scripts in hack/.
+
+IMG ?= external-etcd-operator:0.1.0
+CONTAINER_TOOL ?= docker
+KUBECTL ?= kubectl
+
+.PHONY: help demo test test-all lint fmt manifests docker-build docker-push deploy
+
+help: ## List the targets.
+	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  %-14s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
+
+demo: ## Run the demo on a local cluster (requires root).
+	hack/demo
+
+test: ## Run the default test tier. ARGS selects layers or areas, for example ARGS=unit.
+	hack/test $(ARGS)
+
+test-all: ## Run all tests, including the slow ones. Accepts ARGS.
+	hack/test all $(ARGS)
+
+lint: ## Check style, imports, generated files and types.
+	hack/test lint types
+
+fmt: ## Format the Python code.
+	hack/python -m ruff format
+
+manifests: ## Regenerate the CRDs and the install manifests.
+	hack/generate
+
+docker-build: ## Build the operator image IMG.
+	$(CONTAINER_TOOL) build -f Containerfile -t $(IMG) .
+
+docker-push: ## Push the operator image IMG.
+	$(CONTAINER_TOOL) push $(IMG)
+
+deploy: ## Install the CRDs and the operator, with the image IMG, in the current kubectl context.
+	sed 's|image: external-etcd-operator:.*|image: $(IMG)|' deploy/install.yaml | $(KUBECTL) apply -f -
