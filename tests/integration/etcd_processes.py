@@ -220,6 +220,27 @@ class Lab:
                         assert process is None or process.returncode is None, self.members[name].last_log()
                         await asyncio.sleep(0.05)
 
+    async def etcdctl(self, *arguments: str) -> None:
+        """Run etcdctl as root against the first member. Raises RuntimeError with its output if it fails."""
+        root = leaf_of(self.authority, "root", server=False)
+        flags = [f"--endpoints={next(iter(self.members.values())).client_url}"]
+        for flag, pem in (("cacert", self.authority.cert_pem), ("cert", root.cert_pem), ("key", root.key_pem)):
+            path = self.tls / f"etcdctl-{flag}.pem"
+            path.write_bytes(pem)
+            flags.append(f"--{flag}={path}")
+        process = await asyncio.create_subprocess_exec(
+            etcd_program(self.version, "etcdctl"), *flags, *arguments, stderr=asyncio.subprocess.PIPE
+        )
+        _, errors = await process.communicate()
+        if process.returncode:
+            raise RuntimeError(errors.decode())
+
+    async def enable_auth(self) -> None:
+        """Enable etcd's authentication, with root as the only user."""
+        await self.etcdctl("user", "add", "root", "--no-password")
+        await self.etcdctl("user", "grant-role", "root", "root")
+        await self.etcdctl("auth", "enable")
+
     async def leader(self) -> str:
         reports = {name: await self.client.status(self.endpoint(name)) for name in self.members}
         return next(name for name, report in reports.items() if report.is_leader)

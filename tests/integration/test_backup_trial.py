@@ -78,13 +78,8 @@ async def test_what_was_saved_is_what_comes_out(tmp_path: Path, version: str, co
         for number in range(19):
             await etcd.client.put(etcd.endpoint("m0"), f"k{number % 5}".encode(), b"v")
         if compacted:
-            etcd_ctl(etcd, "compact", "--physical", str(compacted))
-        for words in (
-            ("user", "add", "root", "--no-password"),
-            ("user", "grant-role", "root", "root"),
-            ("auth", "enable"),
-        ):
-            etcd_ctl(etcd, *words)
+            await etcd.etcdctl("compact", "--physical", str(compacted))
+        await etcd.enable_auth()
         manifest = await saved(etcd, store)
         assert (manifest.keys, manifest.revision, manifest.compacted_revision) == (5, 20, compacted)
         assert (manifest.hash is None) == (compacted == 20)
@@ -97,12 +92,3 @@ async def test_what_was_saved_is_what_comes_out(tmp_path: Path, version: str, co
                 await compare(store, "a", etcd.client, endpoint)
     with pytest.raises(FailedError, match="must not be restored"):
         await fetch(store, "a", tmp_path / "again.db")
-
-
-def etcd_ctl(etcd: Lab, *words: str) -> None:
-    tls = [f"--{option}={etcd.tls / 'server' / file}" for option, file in _TLS]
-    command = [str(etcd_program(etcd.version, "etcdctl")), *tls, f"--endpoints={etcd.members['m0'].client_url}"]
-    subprocess.run([*command, *words], check=True, capture_output=True)
-
-
-_TLS = (("cacert", "ca.crt"), ("cert", "tls.crt"), ("key", "tls.key"))

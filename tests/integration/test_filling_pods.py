@@ -87,12 +87,7 @@ async def ready(command: list[str], path: str) -> None:
 
 async def closed(opened: Lab, name: str) -> None:
     """Whoever asks needs a user, and an alarm says that the members' data differs."""
-    tls, program = opened.tls / "server", str(etcd_program(opened.version, "etcdctl"))
-    certificate = [f"--cacert={tls / 'ca.crt'}", f"--cert={tls / 'tls.crt'}", f"--key={tls / 'tls.key'}"]
-    for words in (["user", "add", "root", "--no-password"], ["user", "grant-role", "root", "root"], ["auth", "enable"]):
-        await run(
-            [program, f"--endpoints={opened.members[name].client_url}", *certificate, *words], opened.folder / "log"
-        )
+    await opened.enable_auth()
     alarm = rpc.AlarmRequest(action=rpc.AlarmRequest.ACTIVATE, memberID=0, alarm=rpc.CORRUPT)
     await opened.client._call(opened.endpoint(name), "Maintenance", "Alarm", alarm, rpc.AlarmResponse, 5.0)
 

@@ -1,7 +1,7 @@
 """What the log makes of a member besides its member list: the cluster version, the alarms, and the space of its keys.
 
 Like the list, it follows from the committed entries alone. Entries: `version <major.minor>`, `alarm <kind> <member>`,
-`disarm <kind> <member>`, `fill <bytes>`, and `compact`, after which none of that is in use.
+`disarm <kind> <member>`, `auth enable`, `auth disable`, `fill <bytes>`, and `compact`, which frees those bytes.
 """
 
 from dataclasses import dataclass, replace
@@ -22,6 +22,7 @@ class Applied:
     alarms: frozenset[Alarm] = frozenset()
     in_use: int = 0
     told: int = 0
+    auth_enabled: bool = False
 
     def after(self, entry: str) -> "Applied":
         """The same once this entry is committed."""
@@ -37,6 +38,8 @@ class Applied:
                 return replace(now, alarms=now.alarms | {_alarm(words)})
             case "disarm":
                 return replace(now, alarms=now.alarms - {_alarm(words)})
+            case "auth":
+                return replace(now, auth_enabled=words == ["enable"])
             case "fill":
                 return replace(now, in_use=int(words[0]), told=int(words[0]))
         return now

@@ -12,6 +12,7 @@ from typing import Protocol, TypeVar
 
 from etcd_operator.etcd.errors import EtcdError, error_from
 from etcd_operator.etcd.model import Alarm, Endpoint, KeyHash, Member, MemberList, MemberReport
+from model.auth import require_root
 from model.etcd import Etcd, Process
 from model.membership import Change, Roster, is_change, member_id
 
@@ -63,7 +64,7 @@ class ModelClient:
 
     async def hash_kv(self, endpoint: Endpoint, revision: int = 0, **_: float) -> KeyHash:
         self._gate.check()
-        data = self._reach(endpoint).data
+        data = self._reach_as_root(endpoint).data
         if revision > data.revision:
             raise EtcdError("other", "required revision is a future revision")
         puts = [entry for _, entry in data.log[: revision - data.raised] if entry.startswith("put ")]
@@ -72,7 +73,7 @@ class ModelClient:
 
     async def count(self, endpoint: Endpoint, *, revision: int = 0, **_: float) -> tuple[int, int]:
         self._gate.check()
-        data = self._reach(endpoint).data
+        data = self._reach_as_root(endpoint).data
         puts = [entry for _, entry in data.log[: revision - data.raised] if entry.startswith("put ")]
         return len(puts), data.revision
 
@@ -114,7 +115,7 @@ class ModelClient:
     # --- what etcd does ----------------------------------------------------------------------------------------------
 
     def _add(self, endpoint: Endpoint, peer_urls: tuple[str, ...], *, learner: bool) -> tuple[Member, MemberList]:
-        process = self._reach(endpoint)
+        process = self._reach_as_root(endpoint)
         known = process.data.roster
         bigger = (len(known.voters) + 1) // 2 + 1
         if len(known.voters) > 1:
@@ -135,7 +136,7 @@ class ModelClient:
         return process.data.roster.members[added], process.data.member_list
 
     def _remove(self, endpoint: Endpoint, removed: int) -> MemberList:
-        process = self._reach(endpoint)
+        process = self._reach_as_root(endpoint)
         known, connected = process.data.roster, self._connected(process)
         if removed not in known.learners:
             left = Roster({each: known.members[each] for each in known.voters - {removed}})
@@ -151,7 +152,7 @@ class ModelClient:
         return process.data.member_list
 
     def _promote(self, endpoint: Endpoint, promoted: int) -> MemberList:
-        process = self._reach(endpoint)
+        process = self._reach_as_root(endpoint)
         leader = self._leader(process)
         roster = leader.data.roster
         if promoted not in roster.members:
@@ -166,7 +167,7 @@ class ModelClient:
         return process.data.member_list
 
     def _move(self, endpoint: Endpoint, target: int) -> None:
-        process = self._reach(endpoint)
+        process = self._reach_as_root(endpoint)
         if self._etcd.leader_of(process) is not process:
             raise EtcdError("not_leader", "not leader")
         if target not in process.data.roster.voters:
@@ -179,11 +180,11 @@ class ModelClient:
 
     def _log(self, endpoint: Endpoint, entry: str) -> None:
         """Commit an entry that changes no member."""
-        if not self._etcd.append(self._leader(self._reach(endpoint)), entry):
+        if not self._etcd.append(self._leader(self._reach_as_root(endpoint)), entry):
             raise EtcdError("timeout", "no answer in time")
 
     def _defragment(self, endpoint: Endpoint) -> None:
-        data = self._reach(endpoint).data
+        data = self._reach_as_root(endpoint).data
         data.size = data.applied.in_use
 
     def _reach(self, endpoint: Endpoint) -> Process:
@@ -191,6 +192,11 @@ class ModelClient:
         process = self._etcd.reach(endpoint)
         if process.data.is_learner:
             raise EtcdError("is_learner", "rpc not supported for learner")
+        return process
+
+    def _reach_as_root(self, endpoint: Endpoint) -> Process:
+        process = self._reach(endpoint)
+        require_root(process.data.applied, endpoint)
         return process
 
     def _leader(self, process: Process) -> Process:

@@ -19,6 +19,7 @@ from etcd_operator.etcd.errors import EtcdError
 from etcd_operator.etcd.model import Answer, Endpoint, MemberList, MemberReport
 from etcd_operator.etcd.options import minor_number
 from model.applied import Applied
+from model.auth import require_certificate
 from model.membership import Change, History, Roster, cluster_id, member_id
 from model.tls import is_trusted
 from model.versions import V2, refusal_to_join, refusal_to_start, speaks_v2
@@ -468,6 +469,7 @@ class Etcd:
             raise EtcdError("tls", "the TLS handshake failed")
         if process.data.member_id in process.data.roster.removed:
             raise EtcdError("unavailable", "the connection broke")  # it ends within a second
+        require_certificate(process.data.applied, endpoint)
         return process
 
     def answer(self, endpoint: Endpoint, now: datetime) -> Answer:

@@ -11,6 +11,7 @@ from typing import Any
 
 from etcd_operator.cluster.records import timestamp
 from etcd_operator.resources.names import Manifest
+from model.applied import Applied
 from model.etcd import Data, Etcd, Volume
 from model.membership import History, Roster, cluster_id, member_id
 
@@ -21,6 +22,7 @@ class Backup:
 
     entries: tuple[str, ...]
     revision: int
+    auth_enabled: bool = False
 
 
 @dataclass
@@ -68,7 +70,7 @@ def fill(pod: Manifest, volume: Volume, etcd: Etcd, backups: Backups, clock: Cal
             return
         source.commit_all()
         puts = tuple(entry for _, entry in source.log[: source.commit] if entry.startswith("put "))
-        backup = Backup(puts, source.revision)
+        backup = Backup(puts, source.revision, source.applied.auth_enabled)
     path = flags["data-dir"].removesuffix("/data").removesuffix(".filling")
     assert all(each.data is not volume.directories.get(path) for each in etcd.processes.values()), "it is in use"
     volume.directories[path] = _restored(flags, backup, etcd)
@@ -92,6 +94,7 @@ def _restored(flags: dict[str, str], backup: Backup, etcd: Etcd) -> Data:
         cluster_id=of,
         member_id=member_id(flags["initial-advertise-peer-urls"], token),
         roster=roster,
+        applied=Applied(auth_enabled=backup.auth_enabled),
         term=1,
         log=log,
         commit=len(log),

@@ -132,7 +132,9 @@ class World:
         """Somebody saves what is committed now."""
         leader = next(iter(self.etcd.leaders.values()))
         entries = [entry for _, entry in leader.data.log[: leader.data.commit] if entry.startswith("put ")]
-        self.kubernetes.backups.kept[name] = Backup(tuple(entries), leader.data.revision)
+        self.kubernetes.backups.kept[name] = Backup(
+            tuple(entries), leader.data.revision, leader.data.applied.auth_enabled
+        )
 
     def tell_backup(self, name: str, **status: object) -> None:
         """The EtcdBackup of a name has just this status; it is made where there is none."""

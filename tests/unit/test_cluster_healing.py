@@ -103,7 +103,7 @@ def test_a_container_beside_etcd_that_is_not_ready_is_no_proof_against_the_membe
 
 def test_a_member_that_is_being_defragmented_is_not_replaced_for_its_silence() -> None:
     assert isinstance(the_step(counted(ill(observation()))), RemoveMember)
-    busy = replace(observation(), defragmented=frozenset({"a-1"}))
+    busy = replace(observation(), defragmented={"a-1": None})
     assert count(counted(ill(busy))) is None
     assert planned(counted(ill(busy))).steps == ()
     assert count(counted(ill(busy, place=AWAY))), "its node is to blame"

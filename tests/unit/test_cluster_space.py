@@ -40,7 +40,7 @@ def told(seen: Observation) -> str:
 
 def test_members_give_back_what_is_not_in_use_one_by_one_and_the_leader_last() -> None:
     seen = sized((2, 1), (2, 1), (2, 1))
-    assert "give back the space of what was deleted" in told(seen)
+    assert "after the operator has defragmented the members" in told(seen)
     step = the_step(seen)
     assert isinstance(step, Defragment)
     assert (step.member, step.through) == ("a-1", "a-1")
@@ -65,11 +65,11 @@ def test_no_alarm_is_taken_back_while_the_members_data_differs() -> None:
 
 
 def test_a_member_that_was_defragmented_in_vain_is_let_alone() -> None:
-    seen = replace(sized((1, 1), (2, 1), (2, 1)), defragmented=frozenset({"a-1"}))
+    seen = replace(sized((1, 1), (2, 1), (2, 1)), defragmented={"a-1": None})
     step = the_step(seen)
     assert isinstance(step, Defragment)
     assert step.member == "a-2"
-    seen = replace(sized((1, 1), (2, 1), (1, 1)), defragmented=frozenset({"a-1", "a-2"}))
+    seen = replace(sized((1, 1), (2, 1), (1, 1)), defragmented={"a-1": None, "a-2": None})
     assert planned(seen).steps == ()
     assert "defragmenting a-1 gave nothing back" in told(seen)
     assert "raise spec.storage.size" in told(seen)

@@ -82,6 +82,8 @@ CONNECTING = "failed to connect to all addresses; last error: "
         ),
         ("RESOURCE_EXHAUSTED", "etcdserver: mvcc: database space exceeded", "no_space", "the space quota is used up"),
         ("UNAUTHENTICATED", "etcdserver: invalid auth token", "auth", "etcd refused this user"),
+        ("FAILED_PRECONDITION", "etcdserver: user name not found", "auth", "etcd refused this user: user name not"),
+        ("UNKNOWN", "auth: user not found", "auth", "etcd refused this user: auth: user not found"),
         (
             "INVALID_ARGUMENT",
             "etcdserver: too many operations in txn request",

@@ -7,6 +7,7 @@ names, and lets `root` do all. Nobody else trusts its authority, which goes with
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
+from etcd_operator.etcd.model import ROOT_USER
 from etcd_operator.pki import issue, new_authority
 
 #: Longer than a pod that fills a volume, or tries a backup, can take.
@@ -19,7 +20,7 @@ def write_identity(folder: Path) -> None:
     authority = new_authority("loopback", now, LIFETIME)
     leaf = issue(
         authority,
-        common_name="root",
+        common_name=ROOT_USER,
         now=now,
         lifetime=LIFETIME,
         ip_addresses=["127.0.0.1"],

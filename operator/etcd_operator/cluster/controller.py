@@ -5,6 +5,7 @@ before anything is changed. Losing them costs a read.
 """
 
 import asyncio
+from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 from textwrap import shorten
@@ -17,16 +18,26 @@ from etcd_operator.cluster.act import Accepted, Hands, NameTakenError, act
 from etcd_operator.cluster.client_farewell import Farewell
 from etcd_operator.cluster.client_observe import ClientObserver
 from etcd_operator.cluster.draining import Proxies
+from etcd_operator.cluster.etcd_problem import explain_etcd_error
+from etcd_operator.cluster.etcd_requests import RecentRequests
 from etcd_operator.cluster.judged import Judged
 from etcd_operator.cluster.members import Quorum
 from etcd_operator.cluster.object_observe import Picture
 from etcd_operator.cluster.observation import ResizeRefusal
 from etcd_operator.cluster.observe import Observer
 from etcd_operator.cluster.plan import decide
-from etcd_operator.cluster.rejections import STATUS_WRITE, FailedWrites, Write, summarize, write_of
+from etcd_operator.cluster.rejections import (
+    ETCD_TRANSIENT_SECONDS,
+    STATUS_WRITE,
+    TRANSIENT_SECONDS,
+    FailedWrites,
+    Write,
+    summarize,
+    write_of,
+)
 from etcd_operator.cluster.restore_observe import awaited_backup
 from etcd_operator.cluster.status import has_changed, status
-from etcd_operator.cluster.steps import Defragment, DisarmAlarm, EtcdStep, Outcome, Plan, Step
+from etcd_operator.cluster.steps import Outcome, Plan, Step
 from etcd_operator.cluster.story import Tale, tales_of_status, tales_of_steps
 from etcd_operator.cluster.template_check import TemplateCheck
 from etcd_operator.cluster.trouble import Trouble, is_running
@@ -58,17 +69,13 @@ REPEATED = 5.0
 #: Seconds for which what Kubernetes said is good enough to ask only etcd, while something is amiss: at first, and
 #: when nothing has happened for long.
 PICTURE_IN_TROUBLE = (2.0, 30.0)
-#: Seconds until etcd is asked again for a change of its members that it refused: it asks for patience for 5 s after
-#: voters have connected.
-REFUSED = 0.5
-#: Seconds until a member that was told to defragment is told so again: it answers nobody meanwhile, and where there is
-#: no room for that on its volume, each try fills it up.
-DEFRAGMENTED = 600.0
 #: Of the time for which nothing has happened, the part to wait until the next look: 0.1 s after a second, RESTING
 #: after most of a minute. A cluster that stays broken costs hardly more than one that rests.
 PATIENCE = 0.1
 #: A webhook can reject a write with a message of any length.
 MAX_CAUSE_CHARACTERS = 800
+
+WriteError = NameTakenError | PKIError | KubeError | EtcdError
 
 #: Told the cluster's key and its conditions' states after every round, or `None` when it is gone; for metrics.
 ConditionObserver = Callable[[Key, Mapping[str, str] | None], None]
@@ -113,10 +120,7 @@ class EtcdClusterController:
         self._failed_writes: dict[Key, FailedWrites] = {}
         self._last_steps: dict[Key, tuple[Step, ...]] = {}
         self._accepted: dict[Key, Accepted] = {}
-        #: What etcd answered to a change that it refused, and until when it is not asked again.
-        self._refusals: dict[Key, tuple[float, str]] = {}
-        #: When members were told to defragment their databases, while etcd refuses writes for their size.
-        self._defragmented: dict[Key, dict[str, float]] = {}
+        self._etcd_requests: defaultdict[Key, RecentRequests] = defaultdict(RecentRequests)
         #: What the API server answered to claims that were to grow, by the claim's UID.
         self._resizes: dict[Key, dict[str, ResizeRefusal]] = {}
         #: Since when nothing has happened to a cluster: no watch event, no step, no change of status.
@@ -150,6 +154,8 @@ class EtcdClusterController:
 
     async def _carry_out(self, key: Key, picture: Picture, judged: Judged, decided: Plan) -> Result:
         structlog.contextvars.bind_contextvars(step=decided.rule)
+        confirmed = self._etcd_requests[key].pop_confirmed(judged.membership)
+        self._tell_done(key, picture, judged, Plan(), confirmed)
         if decided.steps:
             log.info("cluster.acting", reasons=list(dict.fromkeys(step.reason for step in decided.steps)))
             hands = self._hands(key, picture, judged)
@@ -158,8 +164,8 @@ class EtcdClusterController:
                 await act(hands, picture.cluster, picture.raw, decided.steps, self._accepted.setdefault(key, {}))
             except Fenced:
                 raise
-            except EtcdError as error:
-                return self._refused_by_etcd(key, picture, judged, decided, error)
+            except EtcdError:
+                return await self._continue_after_etcd_error(key, picture, judged, decided, hands, started_at)
             except Conflict as error:
                 log.info("cluster.conflict", error=str(error))  # somebody was faster: look again
                 return self._look_again(key, after=SOON)
@@ -186,8 +192,7 @@ class EtcdClusterController:
         self, key: Key, picture: Picture, state: Judged, attempted: Plan, hands: Hands
     ) -> Result:
         """Report the rejection. Other work continues from a new observation, as some steps may have taken effect."""
-        failed = [step for step, _ in hands.failures]
-        self._tell_done(key, picture, state, attempted, tuple(step for step in attempted.steps if step not in failed))
+        self._tell_done(key, picture, state, attempted, _succeeded(attempted, hands))
         await self._write_status(key, picture, state, self._outcome(key, self._plan(key, state)))
         self._at_rest.discard(key)
         return self._look_again(key)
@@ -200,21 +205,17 @@ class EtcdClusterController:
             error = next((error for failed, error in hands.failures if failed is step), None)
             if error is None:
                 self._failed_writes[key].forget(write)
-            elif isinstance(error, NameTakenError | PKIError | KubeError):
+            elif isinstance(error, WriteError):
                 rejected |= self._record_failure(key, picture, write, error, started_at)
         return rejected
 
-    def _record_failure(
-        self, key: Key, picture: Picture, write: Write, error: NameTakenError | PKIError | KubeError, started_at: float
-    ) -> bool:
+    def _record_failure(self, key: Key, picture: Picture, write: Write, error: WriteError, started_at: float) -> bool:
         """Record a failed write, and return whether it counts as a rejection."""
         failed_writes = self._failed_writes[key]
         is_new = write not in failed_writes.rejections(started_at)
-        trouble = _as_trouble(write, error)
-        transient = isinstance(error, NotFound | Conflict | Fenced) or (
-            isinstance(error, KubeError) and error.retryable
-        )
-        if not failed_writes.record(write, trouble, transient=transient, started_at=started_at, now=monotonic()):
+        trouble = _as_trouble(picture, write, error)
+        grace = _grace_seconds(error)
+        if not failed_writes.record(write, trouble, grace_seconds=grace, started_at=started_at, now=monotonic()):
             return False
         log.warning("cluster.write_rejected", action=write.action, error=str(error))
         if is_new:
@@ -229,8 +230,10 @@ class EtcdClusterController:
             failed_writes = FailedWrites(metadata.uid, metadata.generation)
             self._failed_writes[key] = failed_writes
         decision = decide(state, failed_writes.rejections(monotonic()))
-        for write in decision.obsolete:
-            failed_writes.forget(write)
+        # While requests to etcd are paused, the rules do not propose them even if they are still needed.
+        if not state.seen.refusal:
+            for write in decision.obsolete:
+                failed_writes.forget(write)
         return decision.plan
 
     def _outcome(self, key: Key, decided: Plan) -> Outcome:
@@ -245,13 +248,17 @@ class EtcdClusterController:
         cluster_id, proxies = judged.blueprint.cluster_id, Proxies.of(judged)
         return Hands(self._kube, self._etcd, endpoints, cluster_id, resizes, refusals, proxies)
 
-    def _refused_by_etcd(self, key: Key, picture: Picture, judged: Judged, decided: Plan, error: EtcdError) -> Result:
-        """Another look first: it may have been done all the same, and etcd's reasons for "not now" pass."""
+    async def _continue_after_etcd_error(
+        self, key: Key, picture: Picture, state: Judged, attempted: Plan, hands: Hands, started_at: float
+    ) -> Result:
+        """Report a lasting refusal. After any other error, observe again: the request may have taken effect."""
+        error = next(error for _, error in hands.failures if isinstance(error, EtcdError))
         log.info("cluster.etcd_refused", kind=error.kind, error=error.message, detail=error.detail)
-        # The next look may find it done, and then nobody would tell it; as what was done beside it.
-        done = tuple(step for step in decided.steps if error.uncertain or not isinstance(step, EtcdStep))
-        self._tell_done(key, picture, judged, decided, done)
-        self._refusals[key] = (monotonic() + REFUSED, error.message)
+        self._etcd_requests[key].record_failures(hands.failures, monotonic())
+        if self._record_attempt(key, picture, attempted, hands, started_at):
+            return await self._continue_after_rejection(key, picture, state, attempted, hands)
+        self._tell_done(key, picture, state, attempted, _succeeded(attempted, hands))
+        self._etcd_requests[key].pause(error, monotonic())
         return self._look_again(key)
 
     def _look_again(self, key: Key, *, after: float = 0.0) -> Result:
@@ -260,11 +267,7 @@ class EtcdClusterController:
         return Result(requeue_after=after)
 
     def _tell_done(self, key: Key, picture: Picture, judged: Judged, decided: Plan, done: tuple[Step, ...]) -> None:
-        for step in done:
-            if isinstance(step, Defragment):
-                self._defragmented.setdefault(key, {})[step.member] = monotonic()
-            elif isinstance(step, DisarmAlarm):  # all have room: what comes next is another story
-                self._defragmented.pop(key, None)
+        self._etcd_requests[key].record_success(done, monotonic())
         self._tell(picture, tales_of_steps(replace(decided, steps=done), published=judged.published))
 
     async def _follow_up(self, key: Key, picture: Picture, hands: Hands, judged: Judged, decided: Plan) -> bool:
@@ -277,8 +280,7 @@ class EtcdClusterController:
                 raise
             except (NameTakenError, KubeError, EtcdError) as error:
                 log.info("cluster.not_followed_up", error=str(error))
-                if isinstance(error, EtcdError) and error.uncertain:
-                    self._tell(picture, followed)  # the next look may find it done, and then nobody would tell it
+                self._etcd_requests[key].record_failures(hands.failures, monotonic())
                 return False
             self._tell(picture, followed)
         return True
@@ -286,16 +288,14 @@ class EtcdClusterController:
     async def _judge(
         self, key: Key, picture: Picture, answers: Mapping[str, Answer] | None = None, *, anew: bool = True
     ) -> tuple[Judged, Plan]:
-        until, refusal = self._refusals.get(key, (0.0, ""))
-        refusal = refusal if monotonic() < until else ""
+        started_at = monotonic()
         seen, elsewhere = await asyncio.gather(
             self._observer.observation(picture, answers, anew=anew),
             self._clients.elsewhere(picture.cluster, picture.objects.secrets, anew=anew),
         )
         accepted, resizes = self._accepted.get(key, {}), dict(self._resizes.get(key, {}))
-        seen = replace(seen, elsewhere=elsewhere, accepted=accepted, refusal=refusal, resizes=resizes)
-        lately = {name for name, at in self._defragmented.get(key, {}).items() if monotonic() - at < DEFRAGMENTED}
-        seen = replace(seen, defragmented=frozenset(lately))
+        seen = replace(seen, elsewhere=elsewhere, accepted=accepted, resizes=resizes)
+        seen = self._etcd_requests[key].add_to(seen, started_at)
         judged = Judged.of(seen)
         if refused := await self._templates.refusals(judged):
             judged = Judged.of(replace(seen, refused_pods=refused))
@@ -349,9 +349,8 @@ class EtcdClusterController:
         self._last_steps.pop(key, None)
         self._accepted.pop(key, None)
         self._quiet_since.pop(key, None)
-        self._refusals.pop(key, None)
         self._resizes.pop(key, None)
-        self._defragmented.pop(key, None)
+        self._etcd_requests.pop(key, None)
         self._going.pop(key, None)
         self._at_rest.discard(key)
         self._told(key, None)
@@ -428,9 +427,27 @@ def _uid(manifest: Manifest) -> str:
     return str(manifest["metadata"]["uid"])
 
 
-def _as_trouble(write: Write, error: NameTakenError | PKIError | KubeError) -> Trouble:
+def _succeeded(attempted: Plan, hands: Hands) -> tuple[Step, ...]:
+    failed = [step for step, _ in hands.failures]
+    return tuple(step for step in attempted.steps if step not in failed)
+
+
+def _grace_seconds(error: WriteError) -> float:
+    """Return how long an error must persist before it counts as a rejection."""
+    match error:
+        case EtcdError() if error.kind != "auth":
+            return ETCD_TRANSIENT_SECONDS
+        case NotFound() | Conflict() | Fenced() | KubeError(retryable=True):
+            return TRANSIENT_SECONDS
+        case _:
+            return 0.0
+
+
+def _as_trouble(picture: Picture, write: Write, error: WriteError) -> Trouble:
     """Describe a failed write for conditions and events."""
     match error:
+        case EtcdError():
+            return explain_etcd_error(picture.cluster, write.action, error)
         case NameTakenError():
             return Trouble(reason="NameTaken", message=str(error))
         case PKIError():

@@ -10,6 +10,7 @@ from etcd_operator.cluster.available_condition import START, is_starting
 from etcd_operator.cluster.certificates import authority, lost_authorities
 from etcd_operator.cluster.corruption_rules import corruption
 from etcd_operator.cluster.deleted_claims import data_at_risk
+from etcd_operator.cluster.etcd_problem import etcd_refusal
 from etcd_operator.cluster.judged import Judged
 from etcd_operator.cluster.members import SeenMember
 from etcd_operator.cluster.membership_rules import wanted_members
@@ -30,7 +31,21 @@ from etcd_operator.resources.status import Told
 
 
 def degraded(judged: Judged, outcome: Outcome) -> Told:
-    """Whether something needs attention although, or because, clients may be served."""
+    """Whether something needs attention although, or because, clients may be served.
+
+    A refusal by etcd comes first, because it keeps the operator from repairing the other problems.
+    """
+    other = _degraded(judged, outcome)
+    refusal = etcd_refusal(judged, outcome)
+    if refusal is None:
+        return other
+    message = refusal.message
+    if other.status == "True" and message not in other.message:
+        message = f"{message} Current state: {other.message}"
+    return Told("Degraded", "True", refusal.reason, message)
+
+
+def _degraded(judged: Judged, outcome: Outcome) -> Told:
     if not judged.blueprint.bootstrapped:
         trouble = outcome.rejection or first_trouble(judged) or founding_problem(judged)
         if trouble:

@@ -2,15 +2,19 @@
 
 Pure but for the clock that is handed in. It is kept in memory only; where the authority is lost or has
 expired, the certificate that applications use, or the members' own, has to serve.
+
+The certificate names the user `root`, so it also works after someone enables authentication or restores a backup that
+has it enabled. etcd enables authentication only if that user has the role `root`, and then refuses to delete either
+(AuthEnable, UserDelete, UserRevokeRole and RoleDelete in server/auth/store.go).
 """
 
 from datetime import datetime, timedelta
 
 from etcd_operator.cluster.authority import has_expired, held
 from etcd_operator.cluster.observation import Named
-from etcd_operator.etcd.model import TLSIdentity
+from etcd_operator.etcd.model import ROOT_USER, TLSIdentity
 from etcd_operator.pki import Authority, issue
-from etcd_operator.resources.names import MANAGER, Names
+from etcd_operator.resources.names import Names
 from etcd_operator.resources.secrets import content
 
 #: How long a certificate of the operator's own is used before it makes a new one.
@@ -40,7 +44,7 @@ class Identities:
         if identity is None or made_at is None or now - made_at > LIFETIME / 2:
             # Members whose clocks are far behind take it as well, and as it never leaves memory that costs nothing.
             since, lifetime = now - LIFETIME / 2, 1.5 * LIFETIME
-            leaf = issue(authority, common_name=MANAGER, now=since, lifetime=lifetime, server=False, client=True)
+            leaf = issue(authority, common_name=ROOT_USER, now=since, lifetime=lifetime, server=False, client=True)
             identity = TLSIdentity(ca=trusted, cert=leaf.cert_pem, key=leaf.key_pem)
             self._made = {of: made for of, made in self._made.items() if now - made[0] < LIFETIME}
             self._made[key] = (now, identity)

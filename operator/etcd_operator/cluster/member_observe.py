@@ -88,7 +88,7 @@ class MemberObserver:
         """The hashes of the members' keys, while etcd's corruption alarm is raised; asked once for each such alarm.
 
         Nobody writes meanwhile. Hashing all keys may take longer than a look, and is not repeated before something
-        changed.
+        changed. Raises `EtcdError` if etcd denies access; the next call then asks again.
         """
         key = (picture.names.namespace, picture.names.name)
         reports = {name: each.status for name, each in answers.items() if each.status and not each.status.is_learner}
@@ -106,6 +106,8 @@ class MemberObserver:
             self._compared[key] = (asked, asyncio.create_task(compare(self._etcd, endpoints, revision)))
         task = self._compared[key][1]
         await asyncio.wait({task}, timeout=1.0)
+        if task.done() and task.exception():
+            del self._compared[key]
         return task.result() if task.done() else None
 
 

@@ -10,6 +10,7 @@ from datetime import datetime
 from enum import Enum
 
 from etcd_operator.api import EtcdCluster, RestoreRequest
+from etcd_operator.etcd.errors import EtcdError
 from etcd_operator.etcd.model import Answer, Handshake, KeyHash
 from etcd_operator.resources.names import DIGEST, Manifest, Names
 from etcd_operator.resources.proxy import Login
@@ -176,6 +177,8 @@ class Observation:
     listed_servers: frozenset[str] | None = None
     #: By member, at one revision: asked only while etcd's corruption alarm is raised; `None` while they are computed.
     hashes: Mapping[str, KeyHash] | None = field(default_factory=dict)
+    #: etcd's error if it denied access to the hashes for `hashes` or `restored_keys`.
+    hash_denial: EtcdError | None = None
     remembered: Named = field(default_factory=dict)
     #: Objects that the API server keeps otherwise than they were applied, by kind and name: the digest of what was
     #: wanted, and the state that came of it. Applying them again would change nothing.
@@ -183,7 +186,8 @@ class Observation:
     #: What etcd answered to a change of its members a moment ago, in words; empty when it may be asked again.
     refusal: str = ""
     #: Members that were told to defragment their databases a while ago: those that did not shrink are let alone.
-    defragmented: frozenset[str] = frozenset()
+    #: The value is the error with which the request ended, if any.
+    defragmented: Mapping[str, EtcdError | None] = field(default_factory=dict)
     #: What the API server answered to volume claims that were to grow and did not, by the claim's UID.
     resizes: Mapping[str, ResizeRefusal] = field(default_factory=dict)
     #: What the API server says against the pods that the user's spec describes, by the spec's revision, before any is

@@ -7,6 +7,7 @@ import asyncio
 import secrets
 import uuid
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from datetime import UTC, datetime
 from time import monotonic
 
@@ -20,6 +21,7 @@ from etcd_operator.cluster.records import annotations
 from etcd_operator.cluster.restore_observe import RestoreObserver, concerns_restore
 from etcd_operator.cluster.trouble import unschedulable
 from etcd_operator.etcd.client import EtcdClient
+from etcd_operator.etcd.errors import EtcdError
 from etcd_operator.etcd.model import Answer, Endpoint
 from etcd_operator.kube import Kube
 from etcd_operator.kube.agent_image import AgentImage
@@ -77,7 +79,7 @@ class Observer:
             self._listed_servers(picture, anew=anew),
         )
         backup, no_backup = await self._restores.backup(picture.cluster)
-        return Observation(
+        observed = Observation(
             at=now,
             server_time=self._kube.server_time,
             cluster=picture.cluster,
@@ -88,7 +90,6 @@ class Observer:
             api_servers_behind=behind,
             complaints=picture.complaints,
             places=places,
-            hashes=await self._members.hashes(picture, told),
             remembered=picture.remembered,
             provided=picture.provided,
             nodes=nodes,
@@ -97,12 +98,21 @@ class Observer:
             agent_image=await self._images.name() if _needs_agent(picture) else "",
             backup=backup,
             no_backup=no_backup,
-            restored_keys=await self._restores.restored_keys(
-                picture.cluster, picture.objects, told, lambda: self.endpoints(picture)
-            ),
             fresh_incarnation=uuid.uuid4().hex[:10],
             fresh_login=Login(f"stats-{secrets.token_hex(4)}", secrets.token_urlsafe(18)),
         )
+        return await self._with_hashes(picture, observed)
+
+    async def _with_hashes(self, picture: Picture, observed: Observation) -> Observation:
+        """Add the hashes that a corruption alarm or a restore needs, or etcd's refusal to compute them."""
+        try:
+            hashes = await self._members.hashes(picture, observed.answers)
+            restored_keys = await self._restores.restored_keys(
+                picture.cluster, picture.objects, observed.answers, lambda: self.endpoints(picture)
+            )
+        except EtcdError as error:
+            return replace(observed, hashes=None, hash_denial=error)
+        return replace(observed, hashes=hashes, restored_keys=restored_keys)
 
     async def _look_up(self, picture: Picture, *, anew: bool) -> Mapping[str, Place]:
         """Where the members that are not well could run.

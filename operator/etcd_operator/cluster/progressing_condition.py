@@ -4,6 +4,7 @@ Pure.
 """
 
 from etcd_operator.cluster.clients import client_problems
+from etcd_operator.cluster.etcd_problem import denied_read
 from etcd_operator.cluster.growth_rules import growth_problem, growth_under_way, in_lower
 from etcd_operator.cluster.judged import Judged
 from etcd_operator.cluster.membership_rules import change_of_membership
@@ -100,6 +101,8 @@ def _recovering(judged: Judged, outcome: Outcome) -> Told | None:
 
 def _blocked(judged: Judged, outcome: Outcome) -> Told | None:
     """Kubernetes or etcd refuses something, and waiting alone will not help."""
+    if denied := denied_read(judged):
+        return Told("Progressing", "False", denied.reason, denied.message)
     trouble = first_trouble(judged)
     if trouble is None or change_of_membership(judged):
         return None

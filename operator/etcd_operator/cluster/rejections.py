@@ -1,11 +1,11 @@
-"""Writes that the API server rejected, and when to retry them.
+"""Writes that the API server or etcd rejected, and when to retry them.
 
 Pure. The controller keeps rejections in memory only. After a restart it attempts each write again.
 """
 
 from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import NamedTuple
+from typing import NamedTuple, assert_never
 
 from etcd_operator.cluster import steps
 from etcd_operator.cluster.trouble import Trouble
@@ -15,6 +15,8 @@ FIRST_RETRY_SECONDS = 2.0
 MAX_RETRY_SECONDS = 30.0
 #: How long a possibly transient error, such as a 500, must persist before it counts as a rejection.
 TRANSIENT_SECONDS = 5.0
+#: The same for etcd, which routinely refuses membership changes for 5 s after any voter connects.
+ETCD_TRANSIENT_SECONDS = 30.0
 #: A write that fails slowly, such as one to a webhook that times out, waits this many times its own duration.
 SLOW_FAILURE_FACTOR = 4
 
@@ -57,15 +59,15 @@ class FailedWrites:
         self.spec_version = (uid, generation)
         self._failures: dict[Write, _Failure] = {}
 
-    def record(self, write: Write, trouble: Trouble, *, transient: bool, started_at: float, now: float) -> bool:
-        """Record a failed attempt, and return whether it counts as a rejection."""
+    def record(self, write: Write, trouble: Trouble, *, grace_seconds: float, started_at: float, now: float) -> bool:
+        """Record a failed attempt, and return whether it is a rejection: a failure that lasted `grace_seconds`."""
         previous = self._failures.get(write)
         if previous and not previous.backoff_seconds and started_at - previous.retry_at > MAX_RETRY_SECONDS:
             previous = None  # An isolated failure long ago says nothing about this one.
         first_attempt_at = previous.first_attempt_at if previous else started_at
         backoff = 0.0
         delay = 0.0
-        if not transient or now - first_attempt_at >= TRANSIENT_SECONDS:
+        if (previous and previous.backoff_seconds) or now - first_attempt_at >= grace_seconds:
             doubled = 2 * previous.backoff_seconds if previous else 0.0
             backoff = min(max(doubled, FIRST_RETRY_SECONDS), MAX_RETRY_SECONDS)
             delay = max(backoff, SLOW_FAILURE_FACTOR * (now - started_at))
@@ -126,4 +128,26 @@ def _action(step: steps.Step) -> str:
         case steps.RecordBootstrap() | steps.SetFinalizers():
             return "update the EtcdCluster"
         case _:
-            return f"send {type(step).__name__} for {step.member} to etcd"
+            return _etcd_action(step)
+
+
+def _etcd_action(step: steps.EtcdStep) -> str:
+    match step:
+        case steps.AddMember():
+            return f"add member {step.member}"
+        case steps.RemoveMember():
+            return f"remove member {step.member}"
+        case steps.PromoteMember():
+            return f"promote learner {step.member}"
+        case steps.MoveLeader():
+            return f"transfer leadership from {step.through}"
+        case steps.DisarmAlarm():
+            return f"disarm the {step.alarm.kind} alarm"
+        case steps.Defragment():
+            return f"defragment member {step.member}"
+        case steps.CommitDatabase():
+            return "measure the free space in the database"
+        case steps.FillLog():
+            return "trigger the Raft snapshot that the upgrade needs"
+        case _:
+            assert_never(step)

@@ -248,6 +248,8 @@ def fill_log(judged: Judged) -> Plan | None:
     report = leader.answer.status if leader and leader.answer else None
     if leader is None or report is None or not judged.membership.confirmed or report.raft_applied_index >= index:
         return None
+    if judged.seen.refusal:
+        return None
     entries = index - report.raft_applied_index
     reason = f"etcd saves a snapshot after every {SNAPSHOT_COUNT} entries"
     return Plan(steps=(FillLog(member=leader.name, entries=entries, through=leader.name, reason=reason),))

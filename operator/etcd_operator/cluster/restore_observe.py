@@ -56,7 +56,10 @@ class RestoreObserver:
         answers: Mapping[str, Answer],
         endpoints: Callable[[], Mapping[str, Endpoint]],
     ) -> RestoredKeys | None:
-        """What members that were just restored have; `None` while they are not all there, or hash their keys."""
+        """What members that were just restored have; `None` while they are not all there, or hash their keys.
+
+        Raises `EtcdError` if etcd denies access.
+        """
         key = (cluster.metadata.namespace, cluster.metadata.name)
         records = (annotations(each).get(RESTORED, "") for each in objects.config_maps.values())
         checked = any('"state":"Starting"' in record for record in records)
@@ -82,8 +85,7 @@ class RestoreObserver:
     async def _count(self, endpoints: Mapping[str, Endpoint], hashes: Mapping[str, KeyHash]) -> int | None:
         """How many keys there were when the etcd began: a restore marks that revision as compacted, so it is known.
 
-        Once clients have compacted further, or asked for a password, nobody can tell any more. Raises `EtcdError` where
-        no member answers just now.
+        Once clients have compacted further, the count is unknown. Raises `EtcdError` if no member answers.
         """
         failed: EtcdError | None = None
         for name, told in hashes.items():
@@ -91,6 +93,6 @@ class RestoreObserver:
                 return (await self._etcd.count(endpoints[name], revision=told.compact_revision))[0]
             except EtcdError as error:
                 failed = error
-        if failed is not None and failed.kind not in ("compacted", "auth"):
+        if failed is not None and failed.kind != "compacted":
             raise failed
         return None

@@ -7,6 +7,7 @@ from datetime import datetime, timedelta
 
 from etcd_operator.api import RestoreProgress
 from etcd_operator.api.etcdcluster_restore import RestoreState
+from etcd_operator.cluster.etcd_problem import denied_read
 from etcd_operator.cluster.judged import Judged
 from etcd_operator.cluster.members import Quorum
 from etcd_operator.cluster.relay import relay_trouble
@@ -157,6 +158,8 @@ def _starting(judged: Judged, restored: Restored) -> str:
     members = judged.membership
     if held_up := stuck(judged):
         return held_up
+    if denied := denied_read(judged):
+        return f"The restored data is not verified yet. {denied.message}"
     if members.quorum is Quorum.HEALTHY and members.ailing and not _is_young(judged):
         awaited = "; ".join(f"{member.name}: {member.why}" for member in members.ailing)
         return f"the restored data is served, and is checked once all members are well ({awaited})"

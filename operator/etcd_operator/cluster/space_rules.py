@@ -62,16 +62,31 @@ def no_space(judged: Judged) -> str:
         return ""
     refuses = f"etcd refuses writes as its database has reached {_quota(judged)} (alarm NOSPACE)"
     if all(_has_room(judged, report.db_size_in_use) for _, report in _databases(judged)):
+        if failure := _defragmentation_failure(judged):
+            return f"{refuses}. {failure}"
         if stay := _defragmented_in_vain(judged):
             return (
                 f"{refuses}; defragmenting {' and '.join(stay)} gave nothing back: that takes room for the database a "
                 "second time on the volume, so raise spec.storage.size, or else spec.options.quotaBackendBytes"
             )
-        return f"{refuses}; the members give back the space of what was deleted, then writes go on"
+        return f"{refuses}; writes resume after the operator has defragmented the members and disarmed the alarm"
     return (
         f"{refuses}: raise spec.options.quotaBackendBytes, or delete keys and compact the history; "
         "writes go on by themselves once there is room"
     )
+
+
+def _defragmentation_failure(state: Judged) -> str:
+    """Describe a recent defragmentation that failed and left its member too large. Empty if there is none."""
+    for member in _defragmented_in_vain(state):
+        error = state.seen.defragmented[member]
+        if error is None:
+            continue
+        remedy = f"Check the logs of pod {member}."
+        if "no space left on device" in error.detail:
+            remedy = "The volume must hold a second copy of the database, so raise spec.storage.size."
+        return f"Cannot defragment member {member}: {error.original_message}. {remedy}"
+    return ""
 
 
 def _defragmented_in_vain(judged: Judged) -> list[str]:

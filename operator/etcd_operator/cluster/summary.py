@@ -5,6 +5,7 @@ Pure.
 
 from etcd_operator.cluster.available_condition import is_losing_quorum, is_starting, leaving, missing_access
 from etcd_operator.cluster.deleted_claims import irreplaceable
+from etcd_operator.cluster.etcd_problem import denied_read, etcd_refusal
 from etcd_operator.cluster.growth_rules import in_lower
 from etcd_operator.cluster.judged import Judged
 from etcd_operator.cluster.members import Quorum
@@ -25,6 +26,8 @@ def summary(judged: Judged, outcome: Outcome) -> str:
         return _shortened(told.message if told.status == "False" else outcome.plan.waiting or "Creating")
     if judged.blueprint.recovery is not None and is_rebuilding(judged):
         return _shortened(f"Rebuilding from {judged.blueprint.recovery.member}")
+    if members.quorum is Quorum.UNKNOWN and denied_read(judged):
+        return "Unknown: etcd denies the operator access"
     if is_switching(judged):
         return _shortened(f"Restoring: {stuck(judged) or 'the members start again'}")
     down = ", ".join(member.name for member in members.ailing)
@@ -48,6 +51,8 @@ def summary(judged: Judged, outcome: Outcome) -> str:
         return f"{' and '.join(missing)} missing" if judged.published else "Giving clients access"
     if seen.cluster.spec.paused:
         return "Available; paused"
+    if refusal := etcd_refusal(judged, outcome):
+        return _shortened(f"Available; {in_lower(refusal.message)}")
     if told.reason in ("ChangingMembers", RESTARTING, "GrowingVolumes", "RotatingAuthority", "Restoring"):
         return _shortened(f"Available; {in_lower(told.message)}")
     if down:

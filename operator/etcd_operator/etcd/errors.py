@@ -54,6 +54,8 @@ SENTENCES: tuple[tuple[str, Kind], ...] = (
     ("permission denied", "auth"),
     ("invalid auth token", "auth"),
     ("user name is empty", "auth"),
+    ("user name not found", "auth"),
+    ("user not found", "auth"),  # the auth store's own wording, which some calls pass on unchanged
     ("authentication failed", "auth"),
     ("leader changed", "leader_changed"),
     ("server stopped", "unavailable"),
@@ -117,6 +119,11 @@ class EtcdError(Exception):
         self.detail = detail
 
     @property
+    def original_message(self) -> str:
+        """etcd's own text if etcd answered, otherwise `message`. gRPC's texts contain addresses that change."""
+        return self.detail if self.answered and self.detail else self.message
+
+    @property
     def answered(self) -> bool:
         """Whether etcd itself said so: the member lives and was reached."""
         return self.kind not in ("timeout", "refused", "unreachable", "tls", "unavailable", "other")
@@ -140,6 +147,8 @@ def error_from(code: str, detail: str) -> EtcdError:
         words = "no answer in time"
     elif kind == "tls":
         words = _tls_words(detail)
+    elif kind == "auth" and detail:
+        words = f"{words}: {detail.removeprefix('etcdserver: ')}"
     elif words is None:
         words = f"etcd answered: {detail.removeprefix('etcdserver: ')}" if detail else f"the call failed ({code})"
     return EtcdError(kind, words, detail=detail)

@@ -11,6 +11,9 @@ from enum import StrEnum
 
 from etcd_operator.etcd.errors import EtcdError
 
+#: etcd's administrator. With authentication enabled, etcd takes the user from a client certificate's common name.
+ROOT_USER = "root"
+
 
 def hex_id(number: int) -> str:
     """A cluster or member ID as etcdctl prints it: lower-case hex without leading zeros."""

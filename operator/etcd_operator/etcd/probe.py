@@ -74,13 +74,19 @@ async def ask(
 
 
 async def compare(client: EtcdClient, endpoints: Mapping[str, Endpoint], revision: int) -> dict[str, KeyHash]:
-    """The hash of every member's keys at one revision, by name; without those that gave none in time."""
+    """The hash of every member's keys at one revision, by name; without those that gave none in time.
+
+    Raises:
+        EtcdError: A member denied access. Waiting does not help in that case.
+    """
     told = await asyncio.gather(
         *(client.hash_kv(endpoint, revision, timeout=COMPARED_WITHIN) for endpoint in endpoints.values()),
         return_exceptions=True,
     )
     for each in told:
         if isinstance(each, BaseException) and not isinstance(each, EtcdError):
+            raise each
+        if isinstance(each, EtcdError) and each.kind == "auth":
             raise each
     return {name: each for name, each in zip(endpoints, told, strict=True) if isinstance(each, KeyHash)}
 

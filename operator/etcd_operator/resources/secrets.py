@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from types import MappingProxyType
 from typing import Literal
 
+from etcd_operator.etcd.model import ROOT_USER
 from etcd_operator.etcd.options import minor_number
 from etcd_operator.resources.blueprint import Blueprint, owned_metadata
 from etcd_operator.resources.names import (
@@ -92,7 +93,7 @@ def server_leaf(blueprint: Blueprint) -> LeafRequest:
 def client_leaf(blueprint: Blueprint) -> LeafRequest:
     """What applications present. Its common name is fit to be etcd's all-powerful user, as that is what it is."""
     return LeafRequest(
-        secret=blueprint.names.client_access, side="client", common_name="root", dns_names=("root",), server=False
+        secret=blueprint.names.client_access, side="client", common_name=ROOT_USER, dns_names=("root",), server=False
     )
 
 
