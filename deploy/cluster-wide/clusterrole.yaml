@@ -47,6 +47,7 @@ rules:
   verbs: [update]
 # create: only the pod that rebuilds an etcd from one member, which a person asks for (spec.recovery), those that fill
 # volumes from a backup (EtcdRestore, spec.bootstrap), and the one that deletes old data (spec.healing.keepOldData).
+# The dry run of a member's new pod also requires create.
 - apiGroups: [""]
   resources: [pods]
   verbs: [get, list, watch, create, patch, delete]
@@ -68,6 +69,10 @@ rules:
 - apiGroups: [networking.k8s.io]
   resources: [networkpolicies]
   verbs: [get, list, watch, create, patch, delete]
+# To check that the replacement of a member's pod or volume fits into the quota.
+- apiGroups: [""]
+  resources: [resourcequotas]
+  verbs: [list]
 # Its own to tell, other components' to learn why a pod or a volume does not come up.
 - apiGroups: [""]
   resources: [events]

@@ -55,6 +55,8 @@ class Controllers:
         self.etcd = etcd
         self.nodes = Nodes()
         self.backups = Backups()
+        #: Whether the API server admits a pod of the StatefulSet controller.
+        self.admits: Callable[[Manifest], bool] = lambda pod: True
         self._clock = clock
         for name in MACHINES:
             store.create({"kind": "Node", "metadata": {"name": name, "labels": {HOSTNAME: name}}})
@@ -153,7 +155,8 @@ class Controllers:
             "ownerReferences": [_controller(owner)],
         }
         manifest = {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": of_template["spec"]}
-        self.store.create({**manifest, "status": {"phase": "Pending"}})
+        if self.admits(manifest):
+            self.store.create({**manifest, "status": {"phase": "Pending"}})
 
     def _bind(self, pod: Manifest) -> None:
         pod["status"] = pod.get("status") or {"phase": "Pending"}

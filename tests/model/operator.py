@@ -87,7 +87,10 @@ class StoreKube:
         self.reads += 1
         return [cast(Manifest, _copy(manifest)) for manifest in self._store.all(resource.kind, labels)]
 
-    async def create(self, manifest: Manifest) -> Manifest:
+    async def create(self, manifest: Manifest, *, dry_run: bool = False) -> Manifest:
+        if dry_run:
+            self._admit(f"create {manifest['kind']}")
+            return manifest
         return self.write(f"create {manifest['kind']}", lambda: self._store.create_new(manifest))
 
     async def apply(self, manifest: Manifest, *, dry_run: bool = False) -> Manifest:
@@ -114,7 +117,11 @@ class StoreKube:
         uid: str,
         propagation: Propagation = "Background",
         grace: int | None = None,
+        dry_run: bool = False,
     ) -> bool:
+        if dry_run:
+            self._admit(f"delete {resource.kind}")
+            return True
         return self.write(
             f"delete {resource.kind}",
             lambda: self._store.delete(resource.kind, name, uid, propagation, grace=grace),
@@ -124,8 +131,7 @@ class StoreKube:
         """Let a write through, or meet its fault; `failure` makes the error that a failed one ends with."""
         self.check()
         self.writes.append(what)
-        if what in self.denied:
-            raise self.denied[what].with_traceback(None)
+        self._admit(what)
         fault = self.faults.pop(len(self.writes), None)
         if fault == "crash before":
             self._dead = True
@@ -141,6 +147,11 @@ class StoreKube:
         if fault == "between":
             self._meanwhile()
         return result
+
+    def _admit(self, what: str) -> None:
+        self.check()
+        if what in self.denied:
+            raise self.denied[what].with_traceback(None)
 
     def check(self) -> None:
         if self._dead:

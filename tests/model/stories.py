@@ -32,6 +32,17 @@ def go_on_until(world: World, arrived: Callable[[], bool]) -> None:
     raise AssertionError("never got there")
 
 
+def run(world: World, seconds: int, until: Callable[[], bool] = lambda: False) -> list[str]:
+    """Reconcile once a second, and return all attempted writes."""
+    writes: list[str] = []
+    for _ in range(seconds):
+        if until():
+            break
+        writes += world.round()
+        world.tick()
+    return writes
+
+
 def die_at(world: World, nth: int, fault: Fault) -> bool:
     """Let the operator's nth write from now on meet its fault; `False` when all was done with fewer writes."""
     left = nth

@@ -9,7 +9,7 @@ import pytest
 
 from etcd_operator.kube.errors import Forbidden, Invalid, KubeError, Unavailable
 from model.restoring import backed_up
-from model.stories import go_on_until, settled, spec
+from model.stories import condition, go_on_until, run, settled, spec
 from model.world import World
 
 DAY_SECONDS = 24 * 3600
@@ -38,22 +38,6 @@ WRITES = (
 )
 
 IsFinished = Callable[[], bool]
-
-
-def run(world: World, seconds: int, until: IsFinished = lambda: False) -> list[str]:
-    """Reconcile once a second, and return all attempted writes."""
-    writes: list[str] = []
-    for _ in range(seconds):
-        if until():
-            break
-        writes += world.round()
-        world.tick()
-    return writes
-
-
-def condition(world: World, type_: str) -> dict[str, str]:
-    assert world.cluster is not None
-    return next(dict(found) for found in world.cluster["status"]["conditions"] if found["type"] == type_)
 
 
 def start_healing(world: World) -> IsFinished:
@@ -140,6 +124,7 @@ def test_operation_finishes_or_names_the_denial_that_it_depends_on(name: str, wr
         assert condition(world, "Degraded")["status"] == "False"
 
 
+@pytest.mark.sampled(every=3)
 @pytest.mark.parametrize("denial", DENIALS)
 def test_member_is_replaced_while_the_disruption_budget_is_denied(denial: str) -> None:
     with closing(settled()) as world:

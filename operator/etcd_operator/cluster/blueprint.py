@@ -17,6 +17,7 @@ from etcd_operator.cluster.roster import (
     recorded_recovery,
     recorded_restore,
     recorded_restored,
+    recorded_reverted_rollout,
     seats,
 )
 from etcd_operator.cluster.settled import problems, revision_of, settled_json, target_spec
@@ -99,6 +100,9 @@ def _on_the_way(seen: Observation, plan: Blueprint) -> Blueprint:
     if settled_json(wanted) == settled_json(plan.spec) and restart == plan.restart:
         return plan
     target = revision_of(settled_json(wanted), restart)
+    reverted = recorded_reverted_rollout(seen)
+    if reverted is not None and reverted.revision == target:
+        return replace(plan, target_revision="", reverted=reverted)
     accepted = any(plan.revision_of(member) == target for member in plan.members)
     if problems(wanted) or (not accepted and upgrade_problem(seen, plan.spec, wanted)):
         return replace(plan, target_revision="")
@@ -128,6 +132,12 @@ def _on_the_way(seen: Observation, plan: Blueprint) -> Blueprint:
         return _never_begun(plan, target)
     plan = replace(plan, revisions={**plan.revisions, target: wanted}, target_revision=target)
     return _joining_as_wanted(seen, plan) if plan.in_memory else plan
+
+
+def requested_revision(observed: Observation, desired: Blueprint) -> str:
+    """Return the revision of the user's current spec and restart annotation."""
+    spec = target_spec(observed.cluster.spec, desired.spec)
+    return revision_of(settled_json(spec), _restart(observed) or desired.restart)
 
 
 def _never_begun(plan: Blueprint, refused: str) -> Blueprint:

@@ -6,6 +6,7 @@ Pure. etcd reads its certificate at every handshake, but its authorities only wh
 from collections.abc import Iterable
 from datetime import UTC, datetime, timedelta
 
+from etcd_operator.cluster.admission import pod_checks, with_checks
 from etcd_operator.cluster.authority import has_expired, trusts_only, trusts_strangers
 from etcd_operator.cluster.certificates import access_due, authority, due
 from etcd_operator.cluster.deleted_claims import deleted_claim
@@ -91,7 +92,7 @@ def restart_members_of_a_lost_authority(judged: Judged) -> Plan | None:
     if plan.bootstrapped and not proved and not _trusts_an_expired_one(judged):
         return None
     steps = _restarts_for_trust(judged, members.members)
-    return Plan(steps=steps) if steps else None
+    return _checked_restarts(judged, steps) if steps else None
 
 
 def _trusts_an_expired_one(judged: Judged) -> bool:
@@ -119,7 +120,14 @@ def restart_next_member_that_refuses_the_operator(judged: Judged) -> Plan | None
     steps = _restarts_for_trust(judged, _refusing(judged))[:1]
     others = [member.pod for member in members if [member.name] != [step.name for step in steps]]
     ready = all(pod and is_ready(pod) and not is_terminating(pod) for pod in others)
-    return Plan(steps=steps) if steps and ready else None
+    return _checked_restarts(judged, steps) if steps and ready else None
+
+
+def _checked_restarts(state: Judged, steps: tuple[Delete, ...]) -> Plan:
+    """Check admission first, because these members may still serve existing connections."""
+    names = {step.name for step in steps}
+    members = [member for member in state.membership.members if member.name in names]
+    return with_checks(state, Plan(steps=steps), (check for member in members for check in pod_checks(state, member)))
 
 
 def _refusing(judged: Judged) -> list[SeenMember]:

@@ -18,6 +18,7 @@ from etcd_operator.cluster.act import Accepted, Hands, NameTakenError, act
 from etcd_operator.cluster.client_farewell import Farewell
 from etcd_operator.cluster.client_observe import ClientObserver
 from etcd_operator.cluster.draining import Proxies
+from etcd_operator.cluster.dry_run import run_check
 from etcd_operator.cluster.etcd_problem import explain_etcd_error
 from etcd_operator.cluster.etcd_requests import RecentRequests
 from etcd_operator.cluster.judged import Judged
@@ -36,11 +37,12 @@ from etcd_operator.cluster.rejections import (
     write_of,
 )
 from etcd_operator.cluster.restore_observe import awaited_backup
+from etcd_operator.cluster.revert_rules import POD_CREATION_TIMEOUT_SECONDS, awaited_pods
 from etcd_operator.cluster.status import has_changed, status
 from etcd_operator.cluster.steps import Outcome, Plan, Step
 from etcd_operator.cluster.story import Tale, tales_of_status, tales_of_steps
 from etcd_operator.cluster.template_check import TemplateCheck
-from etcd_operator.cluster.trouble import Trouble, is_running
+from etcd_operator.cluster.trouble import MAX_CAUSE_CHARACTERS, Trouble, is_running
 from etcd_operator.etcd.client import EtcdClient
 from etcd_operator.etcd.errors import EtcdError
 from etcd_operator.etcd.model import Answer
@@ -72,8 +74,6 @@ PICTURE_IN_TROUBLE = (2.0, 30.0)
 #: Of the time for which nothing has happened, the part to wait until the next look: 0.1 s after a second, RESTING
 #: after most of a minute. A cluster that stays broken costs hardly more than one that rests.
 PATIENCE = 0.1
-#: A webhook can reject a write with a message of any length.
-MAX_CAUSE_CHARACTERS = 800
 
 WriteError = NameTakenError | PKIError | KubeError | EtcdError
 
@@ -118,6 +118,8 @@ class EtcdClusterController:
         self._awaited: dict[Key, Key] = {}
         self._at_rest: set[Key] = set()
         self._failed_writes: dict[Key, FailedWrites] = {}
+        #: Since when each member has been waiting for a pod from a new template.
+        self._pods_awaited_since: dict[Key, dict[str, float]] = {}
         self._last_steps: dict[Key, tuple[Step, ...]] = {}
         self._accepted: dict[Key, Accepted] = {}
         self._etcd_requests: defaultdict[Key, RecentRequests] = defaultdict(RecentRequests)
@@ -150,7 +152,26 @@ class EtcdClusterController:
             # Kubernetes may have changed meanwhile; what the members just said has not: to ask a silent one again would
             # only tell of it later.
             judged, decided = await self._judge(key, picture, _still_true(judged.seen.answers, kept, picture))
+        if not await self._passes_checks(key, picture, judged, decided):
+            return await self._report_rejection(key, picture, judged)
         return await self._carry_out(key, picture, judged, decided)
+
+    async def _passes_checks(self, key: Key, picture: Picture, state: Judged, decided: Plan) -> bool:
+        """Run the plan's admission checks. Raises KubeError for a failure that may be transient."""
+        for check in decided.checks:
+            write = write_of(decided.rule, check)
+            started_at = monotonic()
+            try:
+                await run_check(self._kube, check)
+            except Fenced:
+                raise
+            except KubeError as error:
+                if self._record_failure(key, picture, write, error, started_at):
+                    return False
+                await self._write_status(key, picture, state, self._outcome(key, decided))
+                raise
+            self._failed_writes[key].forget(write)
+        return True
 
     async def _carry_out(self, key: Key, picture: Picture, judged: Judged, decided: Plan) -> Result:
         structlog.contextvars.bind_contextvars(step=decided.rule)
@@ -193,6 +214,9 @@ class EtcdClusterController:
     ) -> Result:
         """Report the rejection. Other work continues from a new observation, as some steps may have taken effect."""
         self._tell_done(key, picture, state, attempted, _succeeded(attempted, hands))
+        return await self._report_rejection(key, picture, state)
+
+    async def _report_rejection(self, key: Key, picture: Picture, state: Judged) -> Result:
         await self._write_status(key, picture, state, self._outcome(key, self._plan(key, state)))
         self._at_rest.discard(key)
         return self._look_again(key)
@@ -299,7 +323,16 @@ class EtcdClusterController:
         judged = Judged.of(seen)
         if refused := await self._templates.refusals(judged):
             judged = Judged.of(replace(seen, refused_pods=refused))
+        judged = self._with_overdue_pods(key, judged)
         return judged, self._plan(key, judged)
+
+    def _with_overdue_pods(self, key: Key, state: Judged) -> Judged:
+        now = monotonic()
+        previous = self._pods_awaited_since.get(key, {})
+        awaited = {name: previous.get(name, now) for name in awaited_pods(state)}
+        self._pods_awaited_since[key] = awaited
+        overdue = frozenset(name for name, since in awaited.items() if now - since >= POD_CREATION_TIMEOUT_SECONDS)
+        return replace(state, seen=replace(state.seen, overdue_pods=overdue))
 
     async def _look(self, key: Key) -> Picture | None:
         _, before = self._pictures.get(key, (0.0, None))
@@ -346,6 +379,7 @@ class EtcdClusterController:
         self._templates.forget(key.namespace, key.name)
         self._pictures.pop(key, None)
         self._failed_writes.pop(key, None)
+        self._pods_awaited_since.pop(key, None)
         self._last_steps.pop(key, None)
         self._accepted.pop(key, None)
         self._quiet_since.pop(key, None)

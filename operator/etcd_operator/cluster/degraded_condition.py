@@ -21,6 +21,7 @@ from etcd_operator.cluster.proxies import proxy_problem
 from etcd_operator.cluster.records import is_terminating
 from etcd_operator.cluster.restart_rules import is_restarting
 from etcd_operator.cluster.restore_status import founding_problem, is_switching, stuck
+from etcd_operator.cluster.revert_rules import reverted_rollout
 from etcd_operator.cluster.rotation_rules import expiry
 from etcd_operator.cluster.space_rules import nearly_full, no_space
 from etcd_operator.cluster.steps import Outcome
@@ -85,6 +86,8 @@ def _degraded(judged: Judged, outcome: Outcome) -> Told:
         return Told("Degraded", "True", "MembersUnhealthy", "; ".join(_ailment(judged, each) for each in ailing))
     if outcome.rejection is not None:
         return Told("Degraded", "True", outcome.rejection.reason, outcome.rejection.message)
+    if reverted := reverted_rollout(judged):
+        return Told("Degraded", "True", reverted.reason, reverted.message)
     voters, size = judged.membership.voter_count, judged.seen.cluster.spec.members
     if voters % 2 == 0 and voters < size and judged.membership.list is not None:
         message = f"{voters} of {size} members vote until the next one has joined or left"

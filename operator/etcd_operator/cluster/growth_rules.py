@@ -8,6 +8,7 @@ is written down on the way: what is to be done shows in the sizes of claims and 
 
 from datetime import timedelta
 
+from etcd_operator.cluster.admission import volume_checks, with_checks
 from etcd_operator.cluster.judged import Judged
 from etcd_operator.cluster.members import SeenMember
 from etcd_operator.cluster.membership_rules import (
@@ -22,10 +23,11 @@ from etcd_operator.cluster.observation import ResizeRefusal
 from etcd_operator.cluster.old_data_rules import keeps_old_data
 from etcd_operator.cluster.records import has_data_of_other_cluster, is_terminating, volume_records
 from etcd_operator.cluster.restart_rules import blocked_by, restart_under_way
-from etcd_operator.cluster.steps import Delete, GrowVolume, Plan, Step
+from etcd_operator.cluster.steps import CheckReplacement, Delete, GrowVolume, Plan, Step
 from etcd_operator.cluster.volume_sizes import granted, is_small, requested, size_of_new_volumes
 from etcd_operator.etcd.model import hex_id
 from etcd_operator.resources.names import Manifest
+from etcd_operator.resources.stateful_set import stateful_set
 
 #: What the API server says of a claim whose StorageClass does not allow it to grow, or that has none
 #: (plugin/pkg/admission/storage/persistentvolume/resize). All its other refusals may pass, such as that of a quota.
@@ -61,7 +63,10 @@ def renew_stateful_set_for_larger_volumes(judged: Judged) -> Plan | None:
     if any(refusal and not _is_final(refusal) for refusal in _refusals(judged).values()):
         return None  # a quota, say: a template that asks for more than it allows would only make matters worse
     reason = f"new volumes are to have {_size(judged)}, and its template cannot be changed; its pods go on running"
-    return Plan(steps=(Delete.of("StatefulSet", live, reason, propagation="Orphan"),))
+    plan = Plan(steps=(Delete.of("StatefulSet", live, reason, propagation="Orphan"),))
+    replacement = stateful_set(judged.blueprint)
+    replacement["spec"]["volumeClaimTemplates"][0]["spec"]["resources"]["requests"]["storage"] = _size(judged)
+    return with_checks(judged, plan, [CheckReplacement(old=live, new=replacement)])
 
 
 def replace_member_on_small_volume(judged: Judged) -> Plan | None:
@@ -72,7 +77,8 @@ def replace_member_on_small_volume(judged: Judged) -> Plan | None:
     if member is None or _why_waits(judged, member):
         return None
     reason = f"its volume is to have {_size(judged)}, and its StorageClass cannot expand it"
-    return removal(judged, member, (), reason)
+    plan = removal(judged, member, (), reason)
+    return with_checks(judged, plan, volume_checks(judged, member)) if plan else None
 
 
 def renew_volumes_of_missing_members(judged: Judged) -> Plan | None:

@@ -9,6 +9,7 @@ that no one had before.
 from collections.abc import Iterable, Sequence
 from datetime import datetime, timedelta
 
+from etcd_operator.cluster.admission import pod_checks, with_checks
 from etcd_operator.cluster.deleted_claims import irreplaceable
 from etcd_operator.cluster.judged import Judged
 from etcd_operator.cluster.members import SeenMember
@@ -62,12 +63,12 @@ def told_through(judged: Judged) -> SeenMember | None:
 
 def replace_member_without_data(judged: Judged) -> Plan | None:
     """Remove a member whose data is proved gone; the next look adds it anew."""
-    for member in judged.membership.members:
+    for member in sorted(judged.membership.members, key=lambda member: member.healthy):
         reason = _data_gone(judged, member)
         if not reason or member.name not in wanted_members(judged) or (member.healthy and _is_incomplete(judged)):
             continue
         if plan := removal(judged, member, (), reason + kept_data(judged, member)):
-            return plan
+            return with_checks(judged, plan, pod_checks(judged, member)) if member.healthy else plan
     return None
 
 

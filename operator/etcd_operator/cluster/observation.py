@@ -193,6 +193,8 @@ class Observation:
     #: What the API server says against the pods that the user's spec describes, by the spec's revision, before any is
     #: made; see `template_check`.
     refused_pods: Mapping[str, str] = field(default_factory=dict)
+    #: The members whose pod has not been created from a new template in time; see `revert_rules`.
+    overdue_pods: frozenset[str] = frozenset()
     #: While an authority is rotated, what members did in a handshake with one for whom the newest authority vouches.
     handshakes: Mapping[tuple[Side, str], Handshake] = field(default_factory=dict)
     #: Bindings whose API servers do not all trust the client authorities of now; read while those are rotated.

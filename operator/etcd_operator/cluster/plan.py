@@ -21,6 +21,7 @@ from etcd_operator.cluster import (
     recovery_rules,
     restart_rules,
     restore_rules,
+    revert_rules,
     rotation_rules,
     scale_down_rules,
     space_rules,
@@ -63,6 +64,7 @@ RULES: tuple[Rule, ...] = (
     object_rules.lower_budget,
     scale_down_rules.remove_members_scaled_away,
     object_rules.keep_objects_right,
+    revert_rules.revert_rejected_rollout,
     object_rules.keep_supporting_objects,
     object_rules.refresh_mounted_files,
     certificate_rules.refresh_certificates,
@@ -127,8 +129,8 @@ def plan(judged: Judged) -> Plan:
 def decide(state: Judged, rejections: Rejections) -> Decision:
     """Return the plan of the first rule that can proceed.
 
-    A rejected write is left out until its retry is due. A rule that has no other step is skipped, together with the
-    rules that depend on it.
+    A rejected write is left out until its retry is due. A rule that has no other step, or whose check has failed, is
+    skipped together with the rules that depend on it.
     """
     blocked = set(blocked_by_status(state)) if STATUS_WRITE in rejections else set()
     blocked.update(blocked_by_preflight(state))
@@ -142,7 +144,9 @@ def decide(state: Judged, rejections: Rejections) -> Decision:
         later = set(RULES[index + 1 :])
         needed.update(write_of(name, step) for step in proposed.steps)
         steps = tuple(step for step in proposed.steps if write_of(name, step) not in postponed)
-        if proposed.steps and not steps:
+        checks = {write_of(name, check) for check in proposed.checks}
+        needed.update(checks)
+        if checks & postponed or (proposed.steps and not steps):
             blocked.update(blocked_by_rule(state, rule, later))
             continue
         if steps:

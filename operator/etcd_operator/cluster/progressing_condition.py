@@ -12,6 +12,7 @@ from etcd_operator.cluster.recovery import is_rebuilding
 from etcd_operator.cluster.recovery_rules import idle_wish, refusal
 from etcd_operator.cluster.restart_rules import RESTARTING, restart_under_way, why
 from etcd_operator.cluster.restore_status import refusal as refused_restore
+from etcd_operator.cluster.revert_rules import reverted_rollout
 from etcd_operator.cluster.rotation_rules import rotation_under_way
 from etcd_operator.cluster.steps import CommitDatabase, Outcome
 from etcd_operator.cluster.story import RESTORING
@@ -35,7 +36,7 @@ def progressing(judged: Judged, outcome: Outcome) -> Told:
 
 def _progressing(judged: Judged, outcome: Outcome) -> Told:
     known = (_paused, _disputed, _invalid, _refused, _failed, _restoring, _recovering, _blocked, _ungrown, _working)
-    for judge in (*known, _pending, _unserved):
+    for judge in (*known, _reverted, _pending, _unserved):
         if told := judge(judged, outcome):
             return told
     return Told("Progressing", "False", "AsSpecified", f"the cluster is as its spec asks{idle_wish(judged)}")
@@ -134,6 +135,11 @@ def _working(judged: Judged, outcome: Outcome) -> Told | None:
     return Told("Progressing", "True", reason, message)
 
 
+def _reverted(state: Judged, outcome: Outcome) -> Told | None:
+    trouble = reverted_rollout(state)
+    return Told("Progressing", "False", trouble.reason, trouble.message) if trouble else None
+
+
 def _pending(judged: Judged, outcome: Outcome) -> Told | None:
     if not judged.pending:
         return None
@@ -158,6 +164,8 @@ def pending_changes(judged: Judged) -> tuple[str, ...]:
     if restart:
         late = "" if restart_under_way(judged) else unraised(judged.seen, judged.blueprint, judged.seen.cluster.spec)
         soon = "the members are restarted for it, one by one"
+        if judged.blueprint.reverted:
+            soon = "the rollout is stopped, because a new pod was not created"
         reason = judged.refused or "; ".join(judged.problems) or late or soon
         told.append(f"{', '.join(restart)}: {reason}")
     return tuple(told)

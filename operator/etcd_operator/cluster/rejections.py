@@ -101,12 +101,12 @@ def summarize(rejections: Rejections) -> Trouble | None:
     return Trouble(reason=troubles[0].reason, message=" ".join(trouble.message for trouble in troubles))
 
 
-def write_of(rule: str, step: steps.Step) -> Write:
+def write_of(rule: str, step: steps.Step | steps.Check) -> Write:
     """Return the identity of the write that a step makes."""
     return Write(rule=rule, action=_action(step), uid=getattr(step, "uid", ""))
 
 
-def _action(step: steps.Step) -> str:
+def _action(step: steps.Step | steps.Check) -> str:
     """Describe a step in words that can follow "Cannot"."""
     match step:
         case steps.Apply() | steps.Deliver():
@@ -123,6 +123,10 @@ def _action(step: steps.Step) -> str:
             return f"patch PersistentVolume {step.volume}"
         case steps.Delete():
             return f"delete {step.kind} {step.name}"
+        case steps.CheckDeletion():
+            return f"delete {step.old['kind']} {step.old['metadata']['name']} (dry run)"
+        case steps.CheckReplacement():
+            return f"replace {step.old['kind']} {step.old['metadata']['name']}, so it is kept"
         case steps.TakeBack():
             return f"delete Secret {'/'.join(step.spot)}"
         case steps.RecordBootstrap() | steps.SetFinalizers():

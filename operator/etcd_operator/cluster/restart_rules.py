@@ -8,6 +8,7 @@ leader last, after it has handed over the lead. A restart that does not come bac
 from dataclasses import replace
 from datetime import datetime, timedelta
 
+from etcd_operator.cluster.admission import pod_checks, with_checks
 from etcd_operator.cluster.authority import Phase, sides_to_restart_for
 from etcd_operator.cluster.blueprint import is_outdated
 from etcd_operator.cluster.deleted_claims import deleted_claim
@@ -63,6 +64,13 @@ def restart_in_order(judged: Judged) -> Plan | None:
     member = next_to_restart(judged)
     if member is None or blocked_by(judged, member):
         return None
+    plan = _next_restart_step(judged, member)
+    if plan is None:
+        return None
+    return with_checks(judged, plan, pod_checks(judged, member, judged.blueprint.target_revision))
+
+
+def _next_restart_step(judged: Judged, member: SeenMember) -> Plan | None:
     plan, members = judged.blueprint, judged.membership
     if plan.in_memory and not plan.seat(member.name).joining:
         return removal(judged, member, (), f"it restarts: {why(judged)}")  # its data goes with its pod

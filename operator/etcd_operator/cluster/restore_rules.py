@@ -18,6 +18,7 @@ from dataclasses import replace
 from datetime import datetime
 
 from etcd_operator.api import RestoreRequest
+from etcd_operator.cluster.admission import pod_checks, with_checks
 from etcd_operator.cluster.helper_pods import has_failed
 from etcd_operator.cluster.judged import Judged
 from etcd_operator.cluster.membership_rules import wanted_members
@@ -302,4 +303,6 @@ def _filled(judged: Judged, restore: Restore, fills: list[Fill]) -> Plan:
         latest=told.latest if told else 0,
         keys=told.keys if told else None,
     )
-    return record(replace(plan, restore=stopping), "all volumes are filled: the members stop")
+    stop = record(replace(plan, restore=stopping), "all volumes are filled: the members stop")
+    checks = (check for member in judged.membership.healthy for check in pod_checks(judged, member))
+    return with_checks(judged, stop, checks)

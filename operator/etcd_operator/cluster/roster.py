@@ -26,8 +26,16 @@ from etcd_operator.cluster.records import (
     recorded_members,
 )
 from etcd_operator.etcd.model import Member, MemberList, hex_id
-from etcd_operator.resources.blueprint import Blueprint, Recovery, Seat
-from etcd_operator.resources.names import RECOVERY, RESTORE, RESTORED, ROSTER, Manifest
+from etcd_operator.resources.blueprint import Blueprint, Recovery, RevertedRollout, Seat
+from etcd_operator.resources.names import (
+    RECOVERY,
+    RESTORE,
+    RESTORED,
+    REVERTED_CAUSE,
+    REVERTED_REVISION,
+    ROSTER,
+    Manifest,
+)
 from etcd_operator.resources.restoration import Restore, Restored
 
 Seats = dict[str, Seat]
@@ -90,6 +98,12 @@ def preserved_records(observed: Observation) -> dict[str, dict[str, str]]:
     if not any(unreadable_keys(records, OPERATION_RECORDS) for records in copies):
         return {}
     return {"ConfigMap": copies[0], "StatefulSet": copies[-1]}
+
+
+def recorded_reverted_rollout(observed: Observation) -> RevertedRollout | None:
+    """Return the rollout that the objects record as reverted."""
+    revision = _on_foundation(observed, REVERTED_REVISION)
+    return RevertedRollout(revision=revision, cause=_on_foundation(observed, REVERTED_CAUSE)) if revision else None
 
 
 def _on_foundation(seen: Observation, key: str) -> str:

@@ -269,6 +269,22 @@ class SetFinalizers:
     reason: str
 
 
+@dataclass(frozen=True, kw_only=True, slots=True)
+class CheckDeletion:
+    """Verify with a dry run that the operator may delete an object."""
+
+    old: Manifest
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class CheckReplacement:
+    """Verify that the API server would admit `new` after the deletion of `old`."""
+
+    old: Manifest
+    new: Manifest
+
+
+Check = CheckDeletion | CheckReplacement
 EtcdStep = AddMember | RemoveMember | PromoteMember | MoveLeader | DisarmAlarm | Defragment | CommitDatabase | FillLog
 VolumeStep = GrowVolume | RetainVolume | SetOwner
 ClientStep = Deliver | TakeBack | SetFinalizers
@@ -284,6 +300,8 @@ class Plan:
 
     steps: tuple[Step, ...] = ()
     then: tuple[tuple[Step, ...], ...] = ()
+    #: All of these must pass before any step starts.
+    checks: tuple[Check, ...] = ()
     rule: str = ""
     waiting: str = ""
 

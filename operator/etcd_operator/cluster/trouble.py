@@ -30,6 +30,8 @@ DISK_FULL = "DiskFull"
 DATA_MISSING = "DataMissing"
 #: The reason where etcd was started before its file was written.
 NO_FILE = "FileMissing"
+#: A webhook can reject a write with a message of any length.
+MAX_CAUSE_CHARACTERS = 800
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

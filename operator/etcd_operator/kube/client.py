@@ -170,14 +170,15 @@ class Kube:
             if one or not token:
                 return
 
-    async def create(self, manifest: Manifest) -> Manifest:
+    async def create(self, manifest: Manifest, *, dry_run: bool = False) -> Manifest:
         """Create an object that must not exist yet; raises `Conflict` (`already_exists`) when it does.
 
-        After `Unavailable` it may exist all the same.
+        After `Unavailable` it may exist all the same. A `dry_run` passes through admission and stores nothing.
         """
         resource = resource_of(manifest)
         path = resource.path(manifest["metadata"].get("namespace"))
-        return await self._send("create", "POST", path, body=manifest, repeatable=False)
+        query = {"dryRun": "All"} if dry_run else None
+        return await self._send("create", "POST", path, query=query, body=manifest, repeatable=False)
 
     async def apply(self, manifest: Manifest, *, force: bool = True, dry_run: bool = False) -> Manifest:
         """Make the object be as the manifest says (server-side apply), creating it where needed.
@@ -256,16 +257,20 @@ class Kube:
         uid: str | None = None,
         propagation: Literal["Foreground", "Background", "Orphan"] | None = None,
         grace: int | None = None,
+        dry_run: bool = False,
     ) -> bool:
         """Delete an object; `False` when it was gone, or when `uid` is given and it is another object by now.
 
         `grace` in seconds. `True` means that deletion has begun: finalizers may keep the object for a while.
+        A `dry_run` passes through admission and deletes nothing.
         """
         options: dict[str, Any] = {"apiVersion": "v1", "kind": "DeleteOptions"}
         if uid is not None:
             options["preconditions"] = {"uid": uid}
         if propagation is not None:
             options["propagationPolicy"] = propagation
+        if dry_run:
+            options["dryRun"] = ["All"]  # The API server ignores the query of a DELETE that has a body.
         if grace is not None:
             options["gracePeriodSeconds"] = grace
         try:

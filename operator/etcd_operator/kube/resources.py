@@ -57,6 +57,7 @@ NODES = _core("Node", "nodes", namespaced=False)
 PODS = _core("Pod", "pods")
 PVCS = _core("PersistentVolumeClaim", "persistentvolumeclaims")
 PVS = _core("PersistentVolume", "persistentvolumes", namespaced=False)
+RESOURCEQUOTAS = _core("ResourceQuota", "resourcequotas")
 SECRETS = _core("Secret", "secrets")
 SERVICES = _core("Service", "services")
 

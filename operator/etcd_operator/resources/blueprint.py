@@ -26,6 +26,8 @@ from etcd_operator.resources.names import (
     RESTART,
     RESTORE,
     RESTORED,
+    REVERTED_CAUSE,
+    REVERTED_REVISION,
     REVISION,
     REVISIONS,
     ROSTER,
@@ -58,6 +60,14 @@ class Seat:
     def replaces(self, pod: Manifest | None) -> bool:
         """Whether this pod ran when the member's file was last changed, so that another is to take its place."""
         return pod is not None and pod["metadata"]["uid"] == self.outdated_pod
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class RevertedRollout:
+    """A rollout that was stopped because a pod was not created. It stays stopped while the user requests `revision`."""
+
+    revision: str
+    cause: str
 
 
 RecoveryState = Literal["Stopping", "Forcing", "Rebuilt"]
@@ -118,6 +128,7 @@ class Blueprint:
     #: The revision that all members are to run: another one than the applied one while they restart in order, none
     #: while the user's spec cannot be run.
     target_revision: str = ""
+    reverted: RevertedRollout | None = None
     #: The restart that was asked for last and is done, see `names.RESTART`.
     restart: str = ""
     #: The older version that ran before, until the members have restarted on this one; see `upgrade.LOG_UNREADABLE`.
@@ -294,6 +305,7 @@ def foundation_annotations(blueprint: Blueprint, kind: Literal["ConfigMap", "Sta
         **({LOG_INDEX: str(blueprint.log_index)} if blueprint.log_index else {}),
         ROSTER: _roster(blueprint),
         **_revisions(blueprint),
+        **_reverted(blueprint.reverted),
         **({RECOVERY: _json(blueprint.recovery)} if blueprint.recovery else {}),
         **({RESTORE: _json(blueprint.restore)} if blueprint.restore else {}),
         **({RESTORED: _json(blueprint.restored)} if blueprint.restored else {}),
@@ -304,6 +316,10 @@ def foundation_annotations(blueprint: Blueprint, kind: Literal["ConfigMap", "Sta
 
 def _json(record: Recovery | Restore | Restored) -> str:
     return json.dumps(asdict(record), separators=(",", ":"), sort_keys=True)
+
+
+def _reverted(rollout: RevertedRollout | None) -> dict[str, str]:
+    return {REVERTED_REVISION: rollout.revision, REVERTED_CAUSE: rollout.cause} if rollout else {}
 
 
 def _revisions(blueprint: Blueprint) -> dict[str, str]:

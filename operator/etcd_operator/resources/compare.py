@@ -112,10 +112,14 @@ def _key_of(item: dict[str, Any], key: str) -> tuple[Any, ...]:
 
 
 def _same_quantity(one: Any, other: Any) -> bool:
-    first, second = _QUANTITY.match(str(one)), _QUANTITY.match(str(other))
-    return bool(first and second and _amount(first) == _amount(second))
+    amount = parse_quantity(one)
+    return amount is not None and amount == parse_quantity(other)
 
 
-def _amount(match: re.Match[str]) -> Decimal:
+def parse_quantity(value: object) -> Decimal | None:
+    """Return the exact amount of a Kubernetes quantity in base units, or None if the value is not a quantity."""
+    match = _QUANTITY.match(str(value))
+    if match is None:
+        return None
     number, unit = Decimal(match[1]), match[2]
     return number * (Decimal(f"1{unit}") if unit[:1] in "eE" and len(unit) > 1 and unit != "Ei" else _SCALE[unit])

@@ -29,6 +29,11 @@ APPLIED_SPEC = f"{GROUP}/applied-spec"
 ROSTER = f"{GROUP}/roster"
 #: On StatefulSet and ConfigMap: the specs, by revision, that members run beside the applied one while they restart.
 REVISIONS = f"{GROUP}/revisions"
+#: On StatefulSet and ConfigMap: the revision whose rollout was stopped because a pod was not created, and the cause.
+REVERTED_REVISION = f"{GROUP}/reverted-revision"
+REVERTED_CAUSE = f"{GROUP}/reverted-cause"
+#: On the EtcdCluster: "true" disables the dry runs before a working member is stopped.
+SKIP_ADMISSION_CHECK = f"{GROUP}/skip-admission-check"
 #: On StatefulSet and ConfigMap: the revision of the applied spec. On pods: the one that they were made from.
 REVISION = f"{GROUP}/revision"
 #: On an EtcdCluster: any new value asks for a restart of all members, in order. On StatefulSet and ConfigMap: the one

@@ -25,6 +25,8 @@ from etcd_operator.resources.spreading import apart
 USER = 65532
 #: Whether an etcd that stands alone can be read: an alarm CORRUPT, which came with its data, is about others.
 READABLE = "/readyz?exclude=data_corruption"
+#: The labels that the StatefulSet controller adds to a pod.
+_CONTROLLER_LABELS = ("statefulset.kubernetes.io/pod-name", "apps.kubernetes.io/pod-index", "controller-revision-hash")
 
 
 def stateful_set(blueprint: Blueprint) -> Manifest:
@@ -49,6 +51,34 @@ def stateful_set(blueprint: Blueprint) -> Manifest:
             "template": merge(_pod_template(blueprint), overlay),
             **({"volumeClaimTemplates": claims} if claims else {}),
         },
+    }
+
+
+def member_pod(desired: Blueprint, old: Manifest) -> Manifest:
+    """Return the pod that the StatefulSet controller would create in place of `old`, for a dry run.
+
+    This follows newStatefulSetPod in Kubernetes (pkg/controller/statefulset).
+    """
+    template = stateful_set(desired)["spec"]["template"]
+    identity = old["metadata"]
+    name = identity["name"]
+    labels = {key: value for key, value in identity.get("labels", {}).items() if key in _CONTROLLER_LABELS}
+    # blockOwnerDeletion would require the permission to update the StatefulSet's finalizers.
+    owners = [{**owner, "blockOwnerDeletion": False} for owner in identity.get("ownerReferences", ())]
+    volumes = template["spec"]["volumes"]
+    if not desired.in_memory:
+        volumes = [{"name": "data", "persistentVolumeClaim": {"claimName": desired.names.claim(name)}}, *volumes]
+    return {
+        "apiVersion": "v1",
+        "kind": "Pod",
+        "metadata": {
+            **template["metadata"],
+            "name": name,
+            "namespace": identity["namespace"],
+            "labels": template["metadata"]["labels"] | labels,
+            "ownerReferences": owners,
+        },
+        "spec": {**template["spec"], "hostname": name, "subdomain": desired.names.peer_service, "volumes": volumes},
     }
 
 
