@@ -72,9 +72,18 @@ async def test_a_dry_run_is_judged_as_a_write_and_changes_nothing(kube: Kube, na
     made["metadata"] |= {"namespace": namespace, "ownerReferences": []}
     await kube.apply(made, dry_run=True)
     assert await kube.get(STATEFULSETS, namespace, "a") is None
-    made["spec"]["template"]["spec"]["containers"][0]["resources"] = {"requests": {"cpu": "2"}, "limits": {"cpu": "1"}}
-    with pytest.raises(Invalid, match="must be less than or equal to cpu limit"):
+    made["spec"]["template"]["spec"]["restartPolicy"] = "Never"
+    with pytest.raises(Invalid, match="restartPolicy: Unsupported value"):
         await kube.apply(made, dry_run=True)
+
+
+async def test_pod_dry_run_rejects_invalid_resources(kube: Kube, namespace: str) -> None:
+    """Kubernetes 1.31 does not validate the containers of a StatefulSet, so only the pod's dry run finds this."""
+    container = {"name": "etcd", "image": "etcd", "resources": {"requests": {"cpu": "2"}, "limits": {"cpu": "1"}}}
+    metadata = {"name": "a", "namespace": namespace}
+    pod = {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": {"containers": [container]}}
+    with pytest.raises(Invalid, match="must be less than or equal to cpu limit"):
+        await kube.create(pod, dry_run=True)
 
 
 async def test_apply_with_a_uid_never_makes_or_changes_another_object(kube: Kube, namespace: str) -> None:
