@@ -220,12 +220,9 @@ def test_names_outside_the_cluster_do_not_exist_and_no_packet_has_a_way_out(lab:
 
 
 def test_an_image_that_is_loaded_is_on_all_nodes(lab: Cluster) -> None:
-    lab.load(artifacts.ensure_etcd_image(versions.ETCD, Progress()))
+    lab.load(artifacts.ensure_haproxy_image(Progress()))
     for node in lab.nodes:
-        assert (
-            versions.etcd_image(versions.ETCD)
-            in lab.exec(node.name, ["ctr", "-n", "k8s.io", "images", "ls", "-q"]).stdout
-        )
+        assert versions.HAPROXY_IMAGE in lab.exec(node.name, ["ctr", "-n", "k8s.io", "images", "ls", "-q"]).stdout
 
 
 def test_a_partitioned_node_runs_on_reaches_nobody_and_comes_back(lab: Cluster) -> None:
