@@ -84,9 +84,10 @@ def state_of(pod: Manifest | None) -> Manifest:
 
 
 @pytest.mark.parametrize("size", ["8Gi", "1Gi"])
-def test_none_is_made_for_a_volume_that_may_hold_data_or_is_small_without_our_label(world: World, size: str) -> None:
+def test_no_early_pod_is_created_for_a_claim_that_has_data_or_is_too_small(world: World, size: str) -> None:
     recorded = {"externaletcd.io/cluster-id": world.recorded} if size == "8Gi" else {}
-    metadata = {"name": "data-a-4", "namespace": "ns", "annotations": recorded}
+    labels = {} if recorded else {"externaletcd.io/cluster": "a"}
+    metadata = {"name": "data-a-4", "namespace": "ns", "annotations": recorded, "labels": labels}
     resources = {"requests": {"storage": size}}
     held = {"accessModes": ["ReadWriteOnce"], "resources": resources}
     world.store.create({"kind": CLAIM, "metadata": metadata, "spec": held, "status": {"phase": "Pending"}})
