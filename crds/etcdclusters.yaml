@@ -2022,6 +2022,15 @@ spec:
                       description: When this state began.
                       type: string
                       format: date-time
+                restoreHistory:
+                  description: |-
+                    Finished restore requests (ID, ID/rollback, ID/abandoned) and former etcd cluster IDs (ID/replaced).
+
+                    The list is also stored on the members' PersistentVolumeClaims. A recreated EtcdRestore that is listed is skipped.
+                  type: array
+                  x-kubernetes-list-type: atomic
+                  items:
+                    type: string
                 conditions:
                   description: 'Available: clients can read and write. Progressing: a change is under way. Degraded:
                     something needs a person.'

@@ -43,7 +43,7 @@ spec:
           description: |-
             One restore of a backup, into an EtcdCluster or as a new one.
 
-            It happens once. Deleted before the members change to the restored data, it is withdrawn and nothing has changed; deleted later, it goes on.
+            It happens once. Deleted before the members change to the restored data, it is withdrawn and nothing has changed; deleted later, it goes on. Recreating it with the same name and backup does not repeat the restore.
           type: object
           properties:
             apiVersion:
@@ -355,7 +355,8 @@ spec:
                 state:
                   description: 'Waiting: nothing has changed yet. Snapshotting: what the etcd has now is backed
                     up. Filling, Stopping, Starting: the backup''s data is laid beside that of now, then all members
-                    change to it. Done, Failed, RolledBack, Withdrawn: it is over.'
+                    change to it. Done, Failed, RolledBack, Withdrawn: it is over. Skipped: this object was recreated
+                    after the restore had finished, and the restore did not run again.'
                   type: string
                   enum:
                     - Waiting
@@ -368,6 +369,7 @@ spec:
                     - RollingBack
                     - RolledBack
                     - Withdrawn
+                    - Skipped
                 summary:
                   description: The state in a few words; the STATUS column of kubectl get.
                   type: string

@@ -3223,6 +3223,15 @@ spec:
                       description: When this state began.
                       type: string
                       format: date-time
+                restoreHistory:
+                  description: |-
+                    Finished restore requests (ID, ID/rollback, ID/abandoned) and former etcd cluster IDs (ID/replaced).
+
+                    The list is also stored on the members' PersistentVolumeClaims. A recreated EtcdRestore that is listed is skipped.
+                  type: array
+                  x-kubernetes-list-type: atomic
+                  items:
+                    type: string
                 conditions:
                   description: 'Available: clients can read and write. Progressing: a change is under way. Degraded:
                     something needs a person.'
@@ -3366,7 +3375,7 @@ spec:
           description: |-
             One restore of a backup, into an EtcdCluster or as a new one.
 
-            It happens once. Deleted before the members change to the restored data, it is withdrawn and nothing has changed; deleted later, it goes on.
+            It happens once. Deleted before the members change to the restored data, it is withdrawn and nothing has changed; deleted later, it goes on. Recreating it with the same name and backup does not repeat the restore.
           type: object
           properties:
             apiVersion:
@@ -3678,7 +3687,8 @@ spec:
                 state:
                   description: 'Waiting: nothing has changed yet. Snapshotting: what the etcd has now is backed
                     up. Filling, Stopping, Starting: the backup''s data is laid beside that of now, then all members
-                    change to it. Done, Failed, RolledBack, Withdrawn: it is over.'
+                    change to it. Done, Failed, RolledBack, Withdrawn: it is over. Skipped: this object was recreated
+                    after the restore had finished, and the restore did not run again.'
                   type: string
                   enum:
                     - Waiting
@@ -3691,6 +3701,7 @@ spec:
                     - RollingBack
                     - RolledBack
                     - Withdrawn
+                    - Skipped
                 summary:
                   description: The state in a few words; the STATUS column of kubectl get.
                   type: string

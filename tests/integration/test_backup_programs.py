@@ -165,7 +165,10 @@ async def test_a_program_that_is_run_again_finds_its_work_done_and_leaves_that_o
     first = (await bench.save("again")).done
     await bench.fill(1)
     assert (await bench.save("again")).done == first
-    other = await bench.save("again", uid="another")
+    assert (await bench.save("again", uid="recreated")).done == first
+    environ = await bench.environ("again", uid="another")
+    environ[TASK_VARIABLE] = json.dumps({**json.loads(environ[TASK_VARIABLE]), "namespace": "another"})
+    other = await run("save", environ, bench.folder / "save.json")
     assert other.code == FINAL
     assert "choose another name" in other.said["error"]
     assert (await bench.fetch("again", bench.folder / "s.db")).done == first

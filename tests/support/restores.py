@@ -11,13 +11,17 @@ from etcd_operator.api import (
     RestoreRequest,
     RestoreSource,
 )
+from etcd_operator.resources.names import MADE_BY
 from etcd_operator.resources.restorable import Obstacle
-from etcd_operator.restore.observation import MADE_BY, Seen, Snapshot
+from etcd_operator.restore.observation import Seen, Snapshot
 
 NOW = datetime(2026, 11, 21, 9, tzinfo=UTC)
 LONG_AGO = "2026-11-20T00:00:00Z"
 LOCATION = BackupLocation.model_validate({"store": {"s3": {"bucket": "etcd"}}, "name": "a-20261121-0830"})
 SOURCE = RestoreSource(location=LOCATION, etcd_version="3.7.3", revision=7, snapshot_bytes=24 * 2**20)
+#: Request IDs of `manifest()`. They are literals because IDs are stored and must not change between releases.
+REQUEST_ID = "back-932f16eb"
+NEW_CLUSTER_REQUEST_ID = "back-34e03593"
 NEW: dict[str, Any] = {"name": "b", "spec": {"members": 1}}
 
 
@@ -38,7 +42,7 @@ def manifest(*, status: dict[str, Any] | None = None, **spec: Any) -> dict[str, 
 def cluster(
     *,
     state: str = "",
-    of: str = "u-back",
+    of: str = REQUEST_ID,
     request: dict[str, Any] | None = None,
     available: str = "True",
     why: str = "R",
@@ -48,7 +52,7 @@ def cluster(
     made_by: str = "",
     members: list[dict[str, Any]] | None = None,
 ) -> EtcdCluster:
-    """An EtcdCluster; state: how far it is with the restore `of` that UID; request: what its annotation asks for."""
+    """An EtcdCluster; state: how far it is with the restore `of` that ID; request: what its annotation asks for."""
     condition = {"type": "Available", "status": available, "reason": why, "message": "m", "lastTransitionTime": since}
     status: dict[str, Any] = {
         "version": version,

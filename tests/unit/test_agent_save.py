@@ -3,6 +3,7 @@
 import asyncio
 import hashlib
 from collections.abc import AsyncGenerator, AsyncIterator
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -158,3 +159,43 @@ async def test_a_store_that_gives_back_something_else_than_it_was_given_has_no_b
         await begin(store, "one")
     assert failed.value.final
     assert await store.get("daily.json") is None
+
+
+ORIGINAL = Task(name="daily", backup="uid-one", namespace="home", cluster="a", cluster_id="one")
+
+
+async def store_with_backup(sources: Sources) -> Bucket:
+    store = Bucket(MemoryStore(), "")
+    sources.may_end["one"].set()
+    await save(ORIGINAL, store, EtcdClient(), Progress())
+    return store
+
+
+@pytest.mark.parametrize(
+    "task",
+    [
+        replace(ORIGINAL, backup="new"),
+        replace(ORIGINAL, backup="new", cluster_id="two", former_cluster_ids=["one"]),
+        replace(ORIGINAL, cluster_id="", lookup_only=True),
+    ],
+)
+async def test_recreated_backup_finds_and_verifies_its_stored_backup(sources: Sources, task: Task) -> None:
+    store = await store_with_backup(sources)
+    assert (await save(task, store, EtcdClient(), Progress()))["backup"] == "uid-one"
+    await store.put("daily.uid-one.db.zst", b"damaged")
+    with pytest.raises(FailedError, match="not what it was given"):
+        await save(task, store, EtcdClient(), Progress())
+
+
+@pytest.mark.parametrize(
+    "change", [{"namespace": "copy"}, {"cluster": "b"}, {"cluster_id": "two"}, {"lookup_only": True}]
+)
+async def test_backup_of_another_owner_is_not_claimed(sources: Sources, change: dict[str, Any]) -> None:
+    store = await store_with_backup(sources)
+    with pytest.raises(FailedError, match="choose another name"):
+        await save(replace(ORIGINAL, backup="new", **change), store, EtcdClient(), Progress())
+
+
+async def test_lookup_does_not_replace_a_missing_backup_with_a_new_snapshot() -> None:
+    with pytest.raises(FailedError, match="the store has no backup daily"):
+        await save(replace(ORIGINAL, lookup_only=True), Bucket(MemoryStore(), ""), EtcdClient(), Progress())

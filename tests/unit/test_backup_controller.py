@@ -6,9 +6,10 @@ from typing import Any, cast
 
 import pytest
 
+from etcd_operator.agent.agreed import TASK_VARIABLE, UID_VARIABLE
 from etcd_operator.backup.controller import EtcdBackupController
 from etcd_operator.kube import EventRecorder, Kube, Manifest
-from etcd_operator.resources.names import STORED_BACKUP
+from etcd_operator.resources.names import BACKUP_ID, STORED_BACKUP
 from etcd_operator.runtime.controller import Key, Result
 from etcd_operator.runtime.settings import Settings
 from support.api import Api
@@ -172,3 +173,55 @@ def test_a_store_that_does_not_answer_holds_a_deletion_until_somebody_gives_up()
     world.put({**backup, "spec": {**backup["spec"], "deletionPolicy": "Retain"}})
     world.look()
     assert ("EtcdBackup", "home", "nightly") not in world.objects
+
+
+def imported(backup_id: str) -> World:
+    world = World(deletionPolicy="Delete")
+    world.objects["EtcdBackup", "home", "nightly"]["metadata"]["annotations"] = {BACKUP_ID: backup_id}
+    world.settle()
+    return world
+
+
+def job_variable(world: World, name: str) -> str:
+    (job,) = [manifest for manifest in world.objects.values() if manifest["kind"] == "Job"]
+    variables = job["spec"]["template"]["spec"]["containers"][0]["env"]
+    return next(str(variable["value"]) for variable in variables if variable["name"] == name)
+
+
+def test_imported_backup_completes_without_its_cluster() -> None:
+    world = imported("home/nightly/original")
+    task = json.loads(job_variable(world, TASK_VARIABLE))
+    assert (task["backup"], task["lookup_only"]) == ("original", True)
+    world.end({"done": {**DONE, "backup": "original"}})
+    world.settle()
+    assert world.status["summary"] == "Complete (existing backup from 2026-12-01 11:59 UTC)"
+    assert world.status["url"].endswith("nightly.original.db.zst")
+
+
+def test_backup_that_recognized_its_data_deletes_that_data() -> None:
+    world = World(deletionPolicy="Delete")
+    world.found()
+    world.settle()
+    world.end({"done": {**DONE, "backup": "original"}})
+    world.settle()
+    world.delete_backup()
+    world.settle()
+    assert job_variable(world, UID_VARIABLE) == "original"
+
+
+@pytest.mark.parametrize("backup_id", ["other/nightly/original", "home/other/original"])
+def test_copy_does_not_delete_the_data_of_the_original(backup_id: str) -> None:
+    world = imported(backup_id)
+    world.delete_backup()
+    world.settle()
+    assert job_variable(world, UID_VARIABLE) == raw_backup()["metadata"]["uid"]
+
+
+def test_unreadable_backup_id_blocks_saving_and_deleting() -> None:
+    world = imported("v2:original")
+    world.found()
+    world.settle()
+    assert (world.status["conditions"][0]["reason"], world.jobs()) == ("UnreadableRecord", [])
+    world.delete_backup()
+    world.settle()
+    assert world.jobs() == []

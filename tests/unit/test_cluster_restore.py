@@ -8,10 +8,11 @@ from typing import Any
 import pytest
 
 from etcd_operator.api import EtcdClusterStatus, RestoreProgress
+from etcd_operator.cluster.judged import Judged
 from etcd_operator.cluster.observation import Nodes, Observation, Place, RestoredKeys
 from etcd_operator.cluster.plan import plan
 from etcd_operator.cluster.records import timestamp
-from etcd_operator.cluster.restore import asked, wish_of
+from etcd_operator.cluster.restore import asked, standing, wish_of
 from etcd_operator.cluster.restore_rules import fill_from_backup
 from etcd_operator.cluster.status import status
 from etcd_operator.cluster.steps import Annotate, Apply, Outcome
@@ -329,9 +330,9 @@ def test_what_failed_before_is_not_told_of_the_next_request() -> None:
 
 def restored(**record: Any) -> Observation:
     """Members that run with restored data."""
-    told: dict[str, Any] = {"id": "one", "state": "Starting", "since": RECORDED, "former": "abc", "done": ("one",)}
+    told: dict[str, Any] = {"id": "one", "state": "Starting", "since": RECORDED, "former": "abc"}
     told |= {"revision": 40, "latest": 40}
-    plan_ = replace(blueprint(), restored=Restored(**{**told, "keys": 7, **record}))
+    plan_ = replace(blueprint(), restored=Restored(**{**told, "keys": 7, **record}), restore_history=frozenset({"one"}))
     seen = _with_record(asking(observation()), plan_)
     for claim in seen.objects.claims:
         seen = annotated(seen, "claims", claim, restores="one")
@@ -430,10 +431,11 @@ def test_what_was_there_before_stays_until_a_restore_is_over(state: str, goes: b
 
 
 def test_volumes_tell_what_was_carried_out_where_nothing_else_is_left() -> None:
-    plan_ = replace(blueprint(), restored=Restored(id="one", state="Done", since=RECORDED, done=("one",)))
+    plan_ = replace(blueprint(), restore_history=frozenset({"one"}))
     assert volume_annotations(plan_, "a-0", "1")[n.RESTORES] == "one"
     seen = annotated(asking(observation()), "claims", "data-a-0", restores="one")
-    assert (planned(seen).rule, progress(seen).state) == ("at_rest", "Done")
+    assert standing(Judged.of(seen)) is None
+    assert (planned(seen).rule, progress(seen).state) == ("record_volumes", "Done")
 
 
 # --- beginning with a backup ------------------------------------------------------------------------------------------

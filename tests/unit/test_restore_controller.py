@@ -8,13 +8,13 @@ from typing import Any, cast
 import pytest
 
 from etcd_operator.agent.agreed import damaged
-from etcd_operator.api import RESTORE_ANNOTATION, SCHEDULE_LABEL
+from etcd_operator.api import RESTORE_ANNOTATION, SCHEDULE_LABEL, EtcdRestore
 from etcd_operator.kube import EventRecorder, Kube, Manifest
 from etcd_operator.restore.controller import EtcdRestoreController
 from etcd_operator.runtime.controller import Key, Result
 from etcd_operator.schedule.controller import EtcdBackupScheduleController
 from support.api import Api
-from support.restores import NEW, manifest
+from support.restores import NEW, REQUEST_ID, manifest
 
 OWN = "externaletcd.io/v1alpha1"
 BACKUP = "a-20261121-0830"
@@ -87,8 +87,9 @@ class World(Api):
         annotations = self.named("EtcdCluster", "a")["metadata"].get("annotations") or {}
         return json.loads(annotations[RESTORE_ANNOTATION]) if RESTORE_ANNOTATION in annotations else None
 
-    def progress(self, state: str, of: str = "u-back", message: str = "") -> None:
+    def progress(self, state: str, of: str = "", message: str = "") -> None:
         """The EtcdCluster tells how far it is."""
+        of = of or EtcdRestore.model_validate(self.named("EtcdRestore", "back")).request_id
         told = {"id": of, "state": state, "message": message or f"it is {state}", "since": self.now}
         self.change("EtcdCluster", "a", {"status": {"restore": told}})
 
@@ -112,7 +113,7 @@ def test_a_restore_from_its_first_look_to_its_end(world: World) -> None:
     world.change("EtcdBackup", world.snapshot(), {"status": COMPLETE})
     world.settle()
     asked = world.request()
-    assert asked["id"] == "u-back"
+    assert asked["id"] == REQUEST_ID
     assert asked["location"]["name"] == BACKUP
     assert (asked["revision"], asked["etcdVersion"], asked["snapshotBytes"]) == (7, "3.7.3", 5)
     for state in ("Filling", "Stopping", "Starting", "Done"):
@@ -178,13 +179,13 @@ def test_of_two_restores_one_waits_and_says_for_whom(world: World) -> None:
     assert world.status("second")["summary"] == "Waiting for EtcdRestore back"
     world.progress("Starting")
     world.settle("second")
-    assert world.request()["id"] == "u-back"
+    assert world.request()["id"] == REQUEST_ID
     world.progress("Done")
     world.settle("second")
-    assert world.request()["id"] == "u-back", "the first one has not told yet that it is done"
+    assert world.request()["id"] == REQUEST_ID, "the first one has not told yet that it is done"
     world.settle()
     world.settle("second")
-    assert world.request()["id"] == "u-second"
+    assert world.request()["id"] == "second-932f16eb"
 
 
 @pytest.mark.parametrize("state", ["", "Filling", "Stopping", "Starting"])
@@ -300,7 +301,7 @@ def test_the_way_back(world: World) -> None:
     world.settle()
     world.change("EtcdRestore", "back", {"spec": {"rollback": True}})
     world.settle()
-    assert world.request() == {"id": "u-back", "rollback": True}
+    assert world.request() == {"id": REQUEST_ID, "rollback": True}
     for state in ("RollingBack", "RolledBack"):
         world.progress(state)
         world.settle()

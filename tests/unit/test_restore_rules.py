@@ -11,7 +11,7 @@ from etcd_operator.restore.observation import Seen, Snapshot, is_over, others_of
 from etcd_operator.restore.rules import Ask, CreateCluster, Follow, TakeSnapshot, Withdraw, move
 from etcd_operator.restore.status import status
 from support.merge_patch import merged
-from support.restores import NEW, NOW, SOURCE, cluster, seen
+from support.restores import NEW, NEW_CLUSTER_REQUEST_ID, NOW, REQUEST_ID, SOURCE, cluster, seen
 
 GOOD = Snapshot(name="back-before-x", state="Good", message="")
 RUNS = Obstacle(reason="BackupRuns", summary="s", message="m")
@@ -34,7 +34,7 @@ def test_a_restore_tells_its_backup_takes_a_snapshot_and_asks() -> None:
     assert step.name.startswith("back-before-")
     step = move(seen(cluster(), snapshot=GOOD))
     assert isinstance(step, Ask)
-    assert (step.request.id, step.request.location, step.request.revision) == ("u-back", SOURCE.location, 7)
+    assert (step.request.id, step.request.location, step.request.revision) == (REQUEST_ID, SOURCE.location, 7)
     assert step.without == ""
 
 
@@ -102,7 +102,7 @@ def test_another_etcd_of_the_name_gets_a_snapshot_of_its_own() -> None:
 @pytest.mark.parametrize("state", ["", "Filling", "Stopping", "Starting", "Done", "Failed"])
 def test_the_way_back_is_asked_for_whatever_the_cluster_is_at(state: str) -> None:
     found = seen(cluster(state=state, request=ASKED), rollback=True)
-    assert move(found) == Ask(RestoreRequest(id="u-back", rollback=True))
+    assert move(found) == Ask(RestoreRequest(id=REQUEST_ID, rollback=True))
     stale = {"state": "Failed", "conditions": [CONDITION]}
     assert move(seen(cluster(state=state, request={"rollback": True}), rollback=True, status=stale)) == Follow()
 
@@ -143,7 +143,7 @@ def test_the_way_back_waits_for_another_restore() -> None:
 
 def test_a_new_cluster_is_created_and_followed() -> None:
     assert move(seen(None, newCluster=NEW)) == CreateCluster(SOURCE)
-    made = cluster(made_by="u-back", state="Starting", of="bootstrap", founded=False)
+    made = cluster(made_by=NEW_CLUSTER_REQUEST_ID, state="Starting", of="bootstrap", founded=False)
     assert move(seen(made, newCluster=NEW)) == Follow()
     assert status(seen(made, newCluster=NEW), Follow()).state == "Starting"
 
@@ -168,12 +168,12 @@ def test_a_version_that_is_none_is_left_for_the_api_server_to_refuse(version: st
 
 def test_a_new_cluster_that_cannot_begin_yet_is_no_restore_that_is_over() -> None:
     """Its EtcdCluster can be corrected, and begins then."""
-    made = cluster(made_by="u-back", state="Failed", of="bootstrap", founded=False)
+    made = cluster(made_by=NEW_CLUSTER_REQUEST_ID, state="Failed", of="bootstrap", founded=False)
     found = seen(made, status={"state": "Filling"}, newCluster=NEW)
     told = status(found, move(found))
     assert (told.state, told.summary, told.conditions[1].status) == ("Filling", "Cannot begin: as told", "True")
     assert "correct that in EtcdCluster b" in told.conditions[1].message
-    kept = cluster(made_by="u-back", state="Failed", of="bootstrap")
+    kept = cluster(made_by=NEW_CLUSTER_REQUEST_ID, state="Failed", of="bootstrap")
     assert status(seen(kept, newCluster=NEW), move(seen(kept, newCluster=NEW))).state == "Failed"
 
 
@@ -182,7 +182,7 @@ def test_a_new_cluster_that_was_restored_once_more_ends_the_restore_that_made_it
     switched: str | None, state: str
 ) -> None:
     """Not before its members have other data: until then the later one may be withdrawn."""
-    made = cluster(made_by="u-back", state="Starting", of="later")
+    made = cluster(made_by=NEW_CLUSTER_REQUEST_ID, state="Starting", of="later")
     assert made.status.restore
     later = made.status.restore.model_copy(update={"cluster_id": switched})
     found = seen(made.model_copy(update={"status": made.status.model_copy(update={"restore": later})}), newCluster=NEW)
@@ -229,9 +229,9 @@ def test_the_time_of_completion_is_the_clusters_and_stays() -> None:
 
 def test_members_that_were_switched_hold_up_nobody_once_their_restore_is_deleted() -> None:
     """Without a quorum they would never end."""
-    assert others_of(cluster(state="Starting", of="other"), "u-back") == ()
-    assert others_of(cluster(state="Starting", of="other", request={}), "u-back") == ("other",)
-    assert others_of(cluster(state="Stopping", of="other"), "u-back") == ("other",)
+    assert others_of(cluster(state="Starting", of="other"), REQUEST_ID) == ()
+    assert others_of(cluster(state="Starting", of="other", request={}), REQUEST_ID) == ("other",)
+    assert others_of(cluster(state="Stopping", of="other"), REQUEST_ID) == ("other",)
 
 
 def changed(there: EtcdCluster, **patch: Any) -> EtcdCluster:
@@ -271,7 +271,9 @@ def test_a_safety_snapshot_that_gets_nowhere_asks_for_a_person(
     assert ("the whole cause; mend that, or set spec.safetySnapshot: false" in told.conditions[1].message) == degraded
 
 
-@pytest.mark.parametrize(("made_by", "backup"), [("u-back", "corrected"), ("another", SOURCE.location.name)])
+@pytest.mark.parametrize(
+    ("made_by", "backup"), [(NEW_CLUSTER_REQUEST_ID, "corrected"), ("another", SOURCE.location.name)]
+)
 def test_a_backup_that_was_corrected_in_the_new_cluster_is_the_one_that_is_told(made_by: str, backup: str) -> None:
     location = {"store": {"s3": {"bucket": "etcd"}}, "name": "corrected"}
     there = changed(cluster(made_by=made_by), spec={"bootstrap": {"from": {"location": location}}})

@@ -7,7 +7,7 @@ from typing import Any, cast
 import pytest
 
 from etcd_operator.kube import EventRecorder, Kube, Manifest
-from etcd_operator.resources.names import STORED_BACKUP, UNTRIED, WITHOUT_QUORUM
+from etcd_operator.resources.names import BACKUP_ID, STORED_BACKUP, UNTRIED, WITHOUT_QUORUM
 from etcd_operator.runtime.controller import Key, Result
 from etcd_operator.schedule.controller import EtcdBackupScheduleController
 from support.api import Api
@@ -331,3 +331,36 @@ def test_a_backup_that_could_not_be_restored_for_a_trial_is_good_pushes_out_none
     assert world.named("EtcdBackupSchedule", "a")["status"]["lastBackup"]["name"] == "a-20261121-0930"
     degraded = world.told("Degraded")
     assert (degraded["reason"], degraded["message"]) == ("BackupUntried", "EtcdBackup a-20261121-0930: no room")
+
+
+def import_backup(world: World, day: int, state: str) -> None:
+    """Recreate the backup of a day in November. Older backups get later creation timestamps."""
+    name = f"a-202611{day}-0900"
+    metadata = {
+        "name": name,
+        "creationTimestamp": f"2026-11-21T08:00:{59 - day}Z",
+        "labels": {"externaletcd.io/schedule": "a"},
+        "annotations": {BACKUP_ID: f"ns/{name}/original"},
+    }
+    spec = {"clusterRef": {"name": "a"}, "store": {"volume": {"claimName": "backups"}}}
+    status = {"state": state, "verified": "Checksum"}
+    world.put({"kind": "EtcdBackup", "metadata": metadata, "spec": spec, "status": status})
+
+
+def test_retention_orders_recreated_backups_by_their_original_time(world: World) -> None:
+    world.change("EtcdBackupSchedule", "a", {"spec": {"retention": {"keepLast": 1}}})
+    for day, state in ((10, "Failed"), (11, "Complete"), (12, "Complete")):
+        import_backup(world, day, state)
+    world.look()
+    assert world.going() == ["1111-0900"]
+    assert world.named("EtcdBackupSchedule", "a")["status"]["lastBackup"]["name"] == "a-20261112-0900"
+
+
+@pytest.mark.parametrize("state", ["Waiting", "Running"])
+def test_recreated_backup_is_not_replaced_or_passed_over_during_its_lookup(world: World, state: str) -> None:
+    world.change("EtcdBackupSchedule", "a", {"spec": {"concurrencyPolicy": "Replace"}})
+    import_backup(world, 11, "Complete")
+    import_backup(world, 12, state)
+    world.look(NOW)
+    assert (world.going(), world.backups()) == ([], ["1111-0900", "1112-0900", "1121-0900"])
+    assert "lastBackup" not in world.named("EtcdBackupSchedule", "a")["status"]

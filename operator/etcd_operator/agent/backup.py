@@ -55,6 +55,7 @@ class BackupManifest:
     stored_sha256: str
     began_at: str
     ended_at: str
+    namespace: str = ""
     hash: KeysHash | None = None
     corrupt: bool = False
     verified: str = "None"

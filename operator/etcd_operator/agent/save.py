@@ -45,6 +45,23 @@ class Task:
     endpoints: Mapping[str, str] = field(default_factory=dict)
     certificate: str = ""
     verify: str = "Checksum"
+    namespace: str = ""
+    #: The etcd cluster IDs that the same EtcdCluster had before it was restored.
+    former_cluster_ids: Sequence[str] = ()
+    #: Find the stored backup with the ID `backup`, and never take a snapshot.
+    lookup_only: bool = False
+
+    def owns(self, manifest: BackupManifest) -> bool:
+        """Return whether this EtcdBackup, or an earlier object that it recreates, wrote the stored backup.
+
+        Names alone prove nothing, because Kubernetes clusters can share a store. The etcd cluster ID alone proves
+        nothing either, because a copy of the volumes in another namespace has the same ID.
+        """
+        if manifest.backup == self.backup:
+            return True
+        if self.lookup_only or (manifest.namespace, manifest.cluster) != (self.namespace, self.cluster):
+            return False
+        return manifest.cluster_id in (self.cluster_id, *self.former_cluster_ids)
 
     @classmethod
     def parse(cls, text: str) -> Self:
@@ -111,7 +128,13 @@ class Upload:
 async def save(task: Task, store: BackupStore, client: EtcdClient, progress: Progress) -> dict[str, Any]:
     """Have the backup in the store; its manifest. Raises `FailedError`."""
     if existing := await stored_manifest(store, task.name):
-        return _what_is_there(task, existing)
+        result = _what_is_there(task, existing)
+        # The earlier object may have reported damage, and its status is lost.
+        if task.verify != "None" and (task.lookup_only or existing.backup != task.backup):
+            await _read_back(store, existing, progress)
+        return result
+    if task.lookup_only:
+        raise FailedError(f"this EtcdBackup was recreated, and the store has no backup {task.name}", final=True)
     progress.phase, began = "Connecting", datetime.now(UTC)
     source = await find_source(client, task.members(), cluster_id=task.cluster_id, with_hash=task.verify == "Restore")
     progress.phase, progress.total = "Saving", source.total
@@ -126,6 +149,7 @@ async def save(task: Task, store: BackupStore, client: EtcdClient, progress: Pro
     manifest = BackupManifest(
         name=task.name,
         backup=task.backup,
+        namespace=task.namespace,
         cluster=task.cluster,
         cluster_id=task.cluster_id,
         began_at=_rfc3339(began),
@@ -155,10 +179,10 @@ async def _publish(task: Task, store: BackupStore, manifest: BackupManifest) -> 
 
 def _what_is_there(task: Task, existing: BackupManifest) -> dict[str, Any]:
     """A run before this one was done, and only could not tell it; or the name is somebody else's."""
-    if existing.backup != task.backup:
+    if not task.owns(existing):
         raise FailedError(
             f"the store has a backup {task.name} already, of {existing.cluster} and {existing.ended_at}, which is left"
-            " as it is: choose another name",
+            " as it is: choose another name. To restore the stored backup, use from.location in an EtcdRestore",
             final=True,
         )
     if existing.failed:

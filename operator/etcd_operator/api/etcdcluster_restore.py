@@ -20,8 +20,8 @@ RESTORE_ANNOTATION = "externaletcd.io/restore"
 class RestoreRequest(ApiModel):
     """What the annotation `externaletcd.io/restore` holds."""
 
-    id: Annotated[str, Field(min_length=1, max_length=63, pattern="^[A-Za-z0-9][A-Za-z0-9-]*$")]
-    """Names the request; what was carried out under this name once is not done again. The UID of the EtcdRestore."""
+    id: Annotated[str, Field(min_length=1, max_length=63, pattern="^[A-Za-z0-9][A-Za-z0-9.-]*$")]
+    """Identifies the request. A request that completed under this ID does not run again."""
     location: BackupLocation | None = None
     """The backup. Not needed for a rollback."""
     rollback: bool = False

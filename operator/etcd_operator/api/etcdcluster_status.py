@@ -104,5 +104,10 @@ class EtcdClusterStatus(ApiModel):
     """The last rebuild from one member's data; absent where there never was one."""
     restore: RestoreProgress | None = None
     """The last restore from a backup; absent where there never was one."""
+    restore_history: Annotated[tuple[str, ...], Field(json_schema_extra=ATOMIC)] | None = None
+    """Finished restore requests (ID, ID/rollback, ID/abandoned) and former etcd cluster IDs (ID/replaced).
+
+    The list is also stored on the members' PersistentVolumeClaims. A recreated EtcdRestore that is listed is skipped.
+    """
     conditions: Annotated[tuple[Condition, ...], Field(json_schema_extra=BY_TYPE)] = ()
     """Available: clients can read and write. Progressing: a change is under way. Degraded: something needs a person."""

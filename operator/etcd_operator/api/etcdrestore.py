@@ -3,6 +3,7 @@
 Pure. The source of `crds/etcdrestores.yaml`; what is written here is what `kubectl explain` prints.
 """
 
+import hashlib
 from typing import Annotated, Any, ClassVar, Literal
 
 from pydantic import Field
@@ -31,7 +32,7 @@ LONGEST_RESTORE_NAME = 42
 SAFETY_SNAPSHOT_LABEL = "externaletcd.io/safety-snapshot-of"
 
 #: States in which a restore is over, whatever becomes of its EtcdCluster.
-RESTORE_OVER = ("Done", "Failed", "RolledBack")
+RESTORE_OVER = ("Done", "Failed", "RolledBack", "Skipped")
 
 _IMMUTABLE = Rule("self == oldSelf", "is immutable: delete this EtcdRestore and create another")
 
@@ -132,12 +133,13 @@ class EtcdRestoreStatus(ApiModel):
             "RollingBack",
             "RolledBack",
             "Withdrawn",
+            "Skipped",
         ]
         | None
     ) = None
     """Waiting: nothing has changed yet. Snapshotting: what the etcd has now is backed up. Filling, Stopping, Starting:
     the backup's data is laid beside that of now, then all members change to it. Done, Failed, RolledBack, Withdrawn:
-    it is over.
+    it is over. Skipped: this object was recreated after the restore had finished, and the restore did not run again.
     """
     summary: str | None = None
     """The state in a few words; the STATUS column of kubectl get."""
@@ -161,7 +163,7 @@ class EtcdRestore(ApiModel):
     """One restore of a backup, into an EtcdCluster or as a new one.
 
     It happens once. Deleted before the members change to the restored data, it is withdrawn and nothing has changed;
-    deleted later, it goes on.
+    deleted later, it goes on. Recreating it with the same name and backup does not repeat the restore.
     """
 
     info: ClassVar[KindInfo] = KindInfo(
@@ -189,3 +191,15 @@ class EtcdRestore(ApiModel):
     """The restore that is wanted."""
     status: EtcdRestoreStatus = Field(default_factory=EtcdRestoreStatus)
     """What became of it."""
+
+    @property
+    def request_id(self) -> str:
+        """Identity of the request. Unlike the UID, it stays the same when the object is recreated.
+
+        The store is not included, because its address and credentials can change in a migration. IDs are stored on
+        volumes, so changing this computation would repeat finished restores.
+        """
+        source = self.spec.from_.backup_ref or self.spec.from_.schedule_ref or self.spec.from_.location
+        cluster = self.spec.cluster_ref or self.spec.new_cluster
+        names = "/".join(reference.name for reference in (cluster, source) if reference)
+        return f"{self.metadata.name}-{hashlib.sha256(names.encode()).hexdigest()[:8]}"

@@ -17,10 +17,12 @@ from etcd_operator.backup.rules import Obstacle
 from etcd_operator.backup.status import Verdict, status, verdict
 from etcd_operator.kube import Conflict, EventRecorder, Forbidden, Invalid, Kube, NotFound
 from etcd_operator.kube.agent_image import AgentImage
+from etcd_operator.kube.annotations import ensure_annotation
 from etcd_operator.kube.finalizers import keep_finalizer
 from etcd_operator.kube.resources import JOBS
-from etcd_operator.resources.backup_job import saving_job
-from etcd_operator.resources.names import STORED_BACKUP
+from etcd_operator.resources.backup_identity import backup_id_annotation, has_unreadable_id, is_recreated
+from etcd_operator.resources.backup_job import lookup_job, saving_job
+from etcd_operator.resources.names import BACKUP_ID, STORED_BACKUP
 from etcd_operator.resources.status import as_json, has_changed, status_manifest
 from etcd_operator.runtime.controller import Key, Result
 from etcd_operator.runtime.settings import Settings
@@ -84,6 +86,9 @@ class EtcdBackupController:
         if seen.job is not None and seen.lost_node:
             # Else it begins anew once the node is back. It stays until its pod is gone, which may be writing still.
             await self._kube.delete(JOBS, key.namespace, seen.job["metadata"]["name"], propagation="Foreground")
+        if told.state in ("Complete", "Failed") and not has_unreadable_id(seen.backup):
+            # The annotation comes first, because a finished backup is not evaluated again.
+            await ensure_annotation(self._kube, seen.raw, BACKUP_ID, backup_id_annotation(seen.backup, seen.backup_id))
         await self._tell(seen, told)
         if told.state in ("Complete", "Failed"):
             return Result()
@@ -91,12 +96,18 @@ class EtcdBackupController:
 
     async def _begin(self, seen: Seen) -> Obstacle | None:
         """Create the Job; what the API server has against it."""
-        assert seen.cluster is not None
+        if is_recreated(seen.backup):
+            job = lookup_job(seen.backup, seen.cluster, image=seen.image)
+            message = "looking for the stored backup of this recreated EtcdBackup"
+        else:
+            assert seen.cluster is not None
+            job = saving_job(seen.backup, seen.cluster, image=seen.image)
+            message = f"saving EtcdCluster {seen.cluster.metadata.name}"
         try:
-            await self._kube.create(saving_job(seen.backup, seen.cluster, image=seen.image))
+            await self._kube.create(job)
         except (Forbidden, Invalid) as error:
             return Obstacle(reason="Refused", summary="Waiting: the API server refused the Job", message=error.message)
-        self._events.emit(seen.raw, "Normal", "Started", f"saving EtcdCluster {seen.cluster.metadata.name}")
+        self._events.emit(seen.raw, "Normal", "Started", message)
         return None
 
     async def _tell(self, seen: Seen, told: Verdict) -> None:

@@ -10,6 +10,7 @@ from datetime import datetime, timedelta
 from typing import Any, Literal
 
 from etcd_operator.api import EtcdBackup, EtcdCluster
+from etcd_operator.resources.backup_identity import stored_backup_id
 from etcd_operator.resources.backup_job import CONTAINER
 from etcd_operator.resources.names import Manifest
 
@@ -101,6 +102,12 @@ class Seen:
     def stored(self) -> dict[str, Any] | None:
         """The manifest of a backup that is whole in the store, whatever becomes of its trial restore."""
         return next((told for pod in reversed(self.pods) if (told := _stored(pod))), None)
+
+    @property
+    def backup_id(self) -> str:
+        """The ID of the stored backup that the Job reported, or else the ID that the object records."""
+        manifest = self.result or self.stored or {}
+        return str(manifest.get("backup") or stored_backup_id(self.backup))
 
     @property
     def refused(self) -> bool:

@@ -52,7 +52,7 @@ class Removal:
         if rules.no_claim(seen):
             await self._let_go(seen)  # what was stored is gone with the volume
             return None
-        if stands := rules.no_image(seen):
+        if stands := rules.unreadable_id(seen) or rules.no_image(seen):
             self._complain(seen, stands.message)
             return LATER
         job = removing_job(seen.backup, image=seen.image)

@@ -7,6 +7,8 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from etcd_operator.backup.observation import Seen
+from etcd_operator.resources.backup_identity import has_unreadable_id, is_recreated
+from etcd_operator.resources.names import BACKUP_ID
 from etcd_operator.resources.store_access import store_access
 
 
@@ -24,7 +26,19 @@ Rule = Callable[[Seen], Obstacle | None]
 
 def obstacle(seen: Seen) -> Obstacle | None:
     """What is in the way of saving."""
-    return next((found for rule in RULES if (found := rule(seen))), None)
+    rules = LOOKUP_RULES if is_recreated(seen.backup) else RULES
+    return next((found for rule in rules if (found := rule(seen))), None)
+
+
+def unreadable_id(observed: Seen) -> Obstacle | None:
+    """Block saving and deleting while it is unknown which stored backup belongs to the object."""
+    if not has_unreadable_id(observed.backup):
+        return None
+    return Obstacle(
+        reason="UnreadableRecord",
+        summary="Waiting: the backup ID cannot be read",
+        message=f"annotation {BACKUP_ID} does not have the form NAMESPACE/NAME/ID; correct or remove it",
+    )
 
 
 def no_image(seen: Seen) -> Obstacle | None:
@@ -95,4 +109,6 @@ def no_claim(seen: Seen) -> Obstacle | None:
     )
 
 
-RULES: tuple[Rule, ...] = (no_image, no_cluster, not_founded, no_secret, no_claim)
+RULES: tuple[Rule, ...] = (unreadable_id, no_image, no_cluster, not_founded, no_secret, no_claim)
+#: A recreated EtcdBackup does not wait for its cluster, which may be waiting to be restored from this backup.
+LOOKUP_RULES: tuple[Rule, ...] = (no_image, no_secret, no_claim)

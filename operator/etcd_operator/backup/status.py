@@ -84,7 +84,7 @@ def status(seen: Seen, told: Verdict) -> EtcdBackupStatus:
         observed_generation=backup.metadata.generation,
         state=told.state,
         summary=told.summary if len(told.summary) <= _WIDEST else f"{told.summary[: _WIDEST - 1]}…",
-        url=place(backup.spec.store, backup.metadata.name, backup.metadata.uid),
+        url=place(backup.spec.store, backup.metadata.name, seen.backup_id),
         conditions=conditions(
             [
                 Told(
@@ -127,12 +127,16 @@ def _complete(seen: Seen, *, untried: str = "") -> Verdict:
     if untried:
         reason, summary = (UNTRIED, "Complete, without a trial restore") if reason == SAVED else (reason, summary)
         doubt += f"; only its trial restore could not be done: {untried}"
+    if seen.backup_id != backup.metadata.uid:
+        taken = f"{facts['started_at']:%Y-%m-%d %H:%M} UTC"
+        summary += f" (existing backup from {taken})"
+        doubt += f". An earlier EtcdBackup with this name took it at {taken}. For a new snapshot, use a different name"
     return Verdict(
         state="Complete",
         reason=reason,
         summary=summary,
         message=f"the data of {facts['member']} at revision {facts['revision']} lies in"
-        f" {place(backup.spec.store, backup.metadata.name, backup.metadata.uid)}; {proof}{doubt}",
+        f" {place(backup.spec.store, backup.metadata.name, seen.backup_id)}; {proof}{doubt}",
     )
 
 

@@ -11,7 +11,14 @@ from etcd_operator.cluster.adoption import adopted_spec, founding_incarnation, l
 from etcd_operator.cluster.authority import sides_to_restart_for, trust_digest
 from etcd_operator.cluster.observation import Observation
 from etcd_operator.cluster.outside import outside_names
-from etcd_operator.cluster.records import Proof, annotations, foundation, is_terminating, volume_records
+from etcd_operator.cluster.records import (
+    Proof,
+    annotations,
+    foundation,
+    is_terminating,
+    recorded_restore_history,
+    volume_records,
+)
 from etcd_operator.cluster.roster import (
     preserved_records,
     recorded_recovery,
@@ -75,6 +82,7 @@ def blueprint(seen: Observation, proven: Proof) -> Blueprint:
         restore=recorded_restore(seen),
         restored=recorded_restored(seen),
         preserved_records=preserved_records(seen),
+        restore_history=recorded_restore_history(seen, proven.cluster_id),
         outside=outside_names(seen),
         operator_namespace=seen.operator_namespace,
         peer_authority=_authority_digest(seen, seen.names.peer_certificate),

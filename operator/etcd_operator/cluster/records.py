@@ -33,12 +33,14 @@ from etcd_operator.resources.names import (
     RECORDED_AT,
     RESTART,
     RESTORED,
+    RESTORES,
     REVISION,
     REVISIONS,
     TLS_MODES,
     Manifest,
     Names,
 )
+from etcd_operator.resources.restore_history import ABANDONED_SUFFIX, split_history
 
 #: The state of a volume whose member is in the member list, as far as the operator knows.
 MEMBER = "member"
@@ -187,6 +189,21 @@ def volume_records(seen: Observation) -> dict[str, VolumeRecord]:
         if record:
             records[record.member] = record
     return records
+
+
+def recorded_restore_history(observed: Observation, cluster_id: str) -> frozenset[str]:
+    """Merge all copies of the restore history of the etcd cluster with this ID.
+
+    The status contributes only abandoned requests, which are recorded there first. It may also list a restore whose
+    record was lost before any member started. That restore did not take effect.
+    """
+    if not cluster_id:
+        return frozenset()
+    history = {entry for entry in observed.cluster.status.restore_history or () if entry.endswith(ABANDONED_SUFFIX)}
+    for manifest in (*foundation_objects(observed), *observed.objects.claims.values()):
+        if annotations(manifest).get(CLUSTER_ID) == cluster_id:
+            history |= split_history(annotations(manifest).get(RESTORES, ""))
+    return frozenset(history)
 
 
 def replaced_ids(seen: Observation) -> frozenset[str]:

@@ -19,6 +19,7 @@ from etcd_operator.cluster.way_back import reading_trouble, sources_of_rollback
 from etcd_operator.resources import names as n
 from etcd_operator.resources.filling_pod import FETCH, FINISH
 from etcd_operator.resources.restoration import BOOTSTRAP, Restore, request_key, version_problem
+from etcd_operator.resources.restore_history import MAX_HISTORY_ENTRIES
 
 #: How long a volume that could not be filled waits for the next try: half of the time for which it has been tried.
 RETRY_AT_LEAST, RETRY_AT_MOST = timedelta(seconds=5), timedelta(minutes=5)
@@ -87,7 +88,7 @@ def malformed(judged: Judged) -> str:
 
 def standing(judged: Judged) -> RestoreRequest | None:
     """The request that something is to be done about; `None` where there is none, or it was carried out."""
-    request, done = asked(judged), carried_out(judged)
+    request, done = asked(judged), judged.blueprint.restore_history
     if request is None:
         return None
     if request_key(request.id, rollback=request.rollback) in done:
@@ -95,16 +96,6 @@ def standing(judged: Judged) -> RestoreRequest | None:
     if request.rollback and request.id not in done:
         return None  # nobody was ever switched to it: what is there is what was there before
     return request
-
-
-def carried_out(judged: Judged) -> tuple[str, ...]:
-    """The requests that were carried out, the newest last; where only volumes are left of an etcd, they tell it."""
-    plan = judged.blueprint
-    if plan.restored is not None or not plan.bootstrapped:
-        return plan.restored.done if plan.restored else ()
-    found = map(annotations, judged.seen.objects.claims.values())
-    told = [each.get(n.RESTORES, "") for each in found if each.get(n.CLUSTER_ID) == plan.cluster_id]
-    return tuple(filter(None, max(told, key=len, default="").split(",")))
 
 
 def began_with(source: BackupSource) -> str:
@@ -121,8 +112,10 @@ def passed_over(judged: Judged) -> bool:
     source = plan.spec.bootstrap.from_
     if source is None or not plan.bootstrapped or plan.restored is not None:
         return False
+    if judged.seen.cluster.metadata.annotations.get(n.MADE_BY) in plan.restore_history:
+        return False  # The same EtcdRestore initialized these volumes. Its schedule may have a newer backup by now.
     stands = told.restore is not None and (told.restore.id, told.restore.state) == (BOOTSTRAP, "Failed")
-    return (stands or told.bootstrap is None) and began_with(source) not in carried_out(judged)
+    return (stands or told.bootstrap is None) and began_with(source) not in plan.restore_history
 
 
 def wish_of(request: RestoreRequest) -> str:
@@ -147,6 +140,8 @@ def objection(judged: Judged, request: RestoreRequest) -> str:
         return _no_way_back(judged, request)
     if request.location is None:
         return "it names no backup"
+    if len(plan.restore_history) >= MAX_HISTORY_ENTRIES:
+        return f"the restore history has reached {MAX_HISTORY_ENTRIES} entries; restore into a new EtcdCluster instead"
     return version_problem(request.etcd_version or "", plan.spec.version)
 
 

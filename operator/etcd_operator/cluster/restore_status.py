@@ -14,7 +14,6 @@ from etcd_operator.cluster.relay import relay_trouble
 from etcd_operator.cluster.restore import (
     asked,
     awaited,
-    carried_out,
     fill_of,
     malformed,
     objection,
@@ -28,6 +27,7 @@ from etcd_operator.cluster.standstill import standing_pods, still_there
 from etcd_operator.cluster.trouble import Trouble
 from etcd_operator.cluster.way_back import sources_of_rollback
 from etcd_operator.resources.restoration import BOOTSTRAP, Restore, Restored, request_key
+from etcd_operator.resources.restore_history import ABANDONED_SUFFIX
 
 #: How long restored members may take to start before it is told that they have no quorum.
 COMES_UP = timedelta(seconds=60)
@@ -99,10 +99,12 @@ def progress(judged: Judged) -> RestoreProgress | None:
     if request is None:
         return _after(judged, restored) if restored else None
     if standing(judged) is None:
-        if request_key(request.id, rollback=request.rollback) in carried_out(judged):
+        if request_key(request.id, rollback=request.rollback) in plan.restore_history:
+            if restored and restored.id == request.id:
+                return _after(judged, restored)
             before = "it was carried out before, and nothing is done again"
             state: RestoreState = "RolledBack" if request.rollback else "Done"
-            return _after(judged, restored) if restored else _told(judged, request.id, state, before)
+            return _told(judged, request.id, state, before)
         return _told(judged, request.id, "RolledBack", "nothing was restored: the members serve what they did before")
     if refused := refusal(judged):
         goes_on = (
@@ -116,6 +118,18 @@ def progress(judged: Judged) -> RestoreProgress | None:
         waits = "spec.paused is true" if judged.seen.cluster.spec.paused else first
         return _told(judged, request.id, "RollingBack" if request.rollback else "Filling", f"waiting: {waits}")
     return _before(judged, plan.restore)
+
+
+def reported_history(state: Judged) -> tuple[str, ...] | None:
+    """Return the restore history for the status, including a request that has just ended without changing data.
+
+    An EtcdRestore withdraws its request when the status reports the end. The same write must therefore record it.
+    """
+    history = set(state.blueprint.restore_history)
+    current = progress(state)
+    if current and current.state in ("Failed", "RolledBack") and current.id not in (BOOTSTRAP, *history):
+        history.add(current.id + ABANDONED_SUFFIX)
+    return tuple(sorted(history)) or None
 
 
 def _before(judged: Judged, restore: Restore) -> RestoreProgress:

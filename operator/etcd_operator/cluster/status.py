@@ -16,7 +16,7 @@ from etcd_operator.cluster.members import SeenMember
 from etcd_operator.cluster.outside import external_member_urls, external_urls
 from etcd_operator.cluster.progressing_condition import pending_changes, progressing
 from etcd_operator.cluster.recovery import named_loss, told_recovery
-from etcd_operator.cluster.restore_status import progress
+from etcd_operator.cluster.restore_status import progress, reported_history
 from etcd_operator.cluster.steps import Outcome
 from etcd_operator.cluster.summary import summary
 from etcd_operator.cluster.switch_rules import is_marked
@@ -55,6 +55,7 @@ def status(judged: Judged, outcome: Outcome) -> EtcdClusterStatus:
         quorum_lost=named_loss(judged, lost=told[0].reason == "QuorumLost"),
         recovery=told_recovery(judged),
         restore=_restore(judged, outcome),
+        restore_history=reported_history(judged),
         conditions=conditions(
             told, seen.cluster.status.conditions, generation=seen.cluster.metadata.generation, at=seen.at
         ),

@@ -11,7 +11,7 @@ from etcd_operator.cluster.members import Quorum
 from etcd_operator.cluster.observation import RestoredKeys
 from etcd_operator.cluster.old_data_rules import put_aside, reserve
 from etcd_operator.cluster.records import MEMBER_REMOVED, annotations, is_terminating, replaced_ids, timestamp
-from etcd_operator.cluster.restore import began_with, carried_out, standing, unreachable, wish_of
+from etcd_operator.cluster.restore import began_with, standing, unreachable, wish_of
 from etcd_operator.cluster.standstill import (
     correct_config_map,
     correct_stateful_set,
@@ -24,9 +24,8 @@ from etcd_operator.cluster.volume_rules import volume_annotations
 from etcd_operator.resources import names as n
 from etcd_operator.resources.blueprint import Blueprint, Seat
 from etcd_operator.resources.restoration import Restore, Restored
+from etcd_operator.resources.restore_history import REPLACED_SUFFIX
 
-#: How many requests are remembered as carried out.
-REMEMBERED = 20
 #: How long nobody may serve because a node does not tell that its pods have ended.
 STANDS_STILL = timedelta(seconds=60)
 #: etcd lets one transaction write so many keys, unless it is told otherwise (max-txn-ops).
@@ -75,8 +74,6 @@ def _switched(judged: Judged, restore: Restore) -> Blueprint:
         member: Seat(incarnation=restore.incarnation, member_id=new.founding_member_id(member), revision=runs)
         for member in restore.members
     }
-    source = plan.spec.bootstrap.from_
-    begun = (began_with(source),) if source and not plan.bootstrapped else ()
     restored = Restored(
         id=restore.id,
         state="Switched",
@@ -90,7 +87,6 @@ def _switched(judged: Judged, restore: Restore) -> Blueprint:
         latest=restore.latest + restore.raised if restore.latest else 0,
         keys=restore.keys,
         problem=restore.problem,
-        done=(*carried_out(judged), restore.key, *begun)[-REMEMBERED:],
     )
     return replace(
         new,
@@ -101,7 +97,21 @@ def _switched(judged: Judged, restore: Restore) -> Blueprint:
         log_index=0,
         restore=None,
         restored=restored,
+        restore_history=plan.restore_history | _new_history_entries(judged, restore),
     )
+
+
+def _new_history_entries(state: Judged, restore: Restore) -> set[str]:
+    """Return the entries that switching to the restored data adds to the restore history."""
+    desired = state.blueprint
+    if desired.bootstrapped:
+        return {restore.key, desired.cluster_id + REPLACED_SUFFIX}
+    entries = {restore.key}
+    if source := desired.spec.bootstrap.from_:
+        entries.add(began_with(source))
+    if creator := state.seen.cluster.metadata.annotations.get(n.MADE_BY):
+        entries.add(creator)
+    return entries
 
 
 def _run_by_all(plan: Blueprint) -> str:

@@ -29,6 +29,7 @@ from etcd_operator.etcd.model import hex_id
 from etcd_operator.resources import names as n
 from etcd_operator.resources.blueprint import Blueprint, owner_reference
 from etcd_operator.resources.compare import is_satisfied
+from etcd_operator.resources.restore_history import format_history
 
 
 def record_volumes(judged: Judged) -> Plan | None:
@@ -81,7 +82,7 @@ def volume_annotations(plan: Blueprint, member: str, member_id: str) -> dict[str
         n.ETCD_VERSION: plan.spec.version,
         # Whose the authorities are is no matter of the data: they are rotated.
         n.TLS_MODES: f"{'Managed' if plan.peer_tls else 'Off'}/{'Managed' if plan.client_tls else 'Off'}",
-        **({n.RESTORES: ",".join(plan.restored.done)} if plan.restored else {}),
+        **({n.RESTORES: format_history(plan.restore_history)} if plan.restore_history else {}),
     }
 
 

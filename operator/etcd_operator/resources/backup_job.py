@@ -9,8 +9,10 @@ from typing import Any
 
 from etcd_operator.agent.agreed import FINAL, PROGRESS_PORT, TASK_VARIABLE, UID_VARIABLE
 from etcd_operator.api import EtcdBackup, EtcdCluster, EtcdClusterSpec
+from etcd_operator.resources.backup_identity import stored_backup_id
 from etcd_operator.resources.names import CLIENT_OF, MANAGED_BY_LABEL, MANAGER, WORKS_FOR, Manifest, Names
 from etcd_operator.resources.pod_security import restricted_container, restricted_pod
+from etcd_operator.resources.restore_history import former_cluster_ids
 from etcd_operator.resources.store_access import AGENT_USER, StoreAccess, store_access
 from etcd_operator.resources.trial_restore import PROGRAMS, add_trial_restore
 
@@ -43,6 +45,8 @@ def saving_job(backup: EtcdBackup, cluster: EtcdCluster, *, image: str) -> Manif
         "backup": backup.metadata.uid,
         "cluster": cluster.metadata.name,
         "cluster_id": cluster.status.cluster_id,
+        "namespace": backup.metadata.namespace,
+        "former_cluster_ids": sorted(former_cluster_ids(cluster.status.restore_history or ())),
         "endpoints": {_member(url): url.partition("://")[2] for url in members},
         "certificate": _CERTIFICATE_PATH if tls else "",
         "verify": backup.spec.verify,
@@ -61,6 +65,23 @@ def saving_job(backup: EtcdBackup, cluster: EtcdCluster, *, image: str) -> Manif
     return job
 
 
+def lookup_job(backup: EtcdBackup, cluster: EtcdCluster | None, *, image: str) -> Manifest:
+    """Build the Job that finds and verifies the stored backup of a recreated EtcdBackup. It does not contact etcd."""
+    task = {
+        "name": backup.metadata.name,
+        "backup": stored_backup_id(backup),
+        "cluster": backup.spec.cluster_ref.name,
+        "cluster_id": "",
+        "verify": backup.spec.verify,
+        "lookup_only": True,
+    }
+    access = store_access(backup.spec.store, backup.metadata.name)
+    job = _job(backup, access, "save", image=image, env={TASK_VARIABLE: json.dumps(task, sort_keys=True)})
+    if cluster is not None:
+        job["spec"]["template"]["spec"] |= placement(cluster.spec)
+    return job
+
+
 def placement(spec: EtcdClusterSpec) -> Manifest:
     """The fields of a pod's spec that let it run where the EtcdCluster's pods may."""
     given = spec.pod_template.spec
@@ -71,7 +92,7 @@ def placement(spec: EtcdClusterSpec) -> Manifest:
 def removing_job(backup: EtcdBackup, *, image: str) -> Manifest:
     """Delete the backup from the store."""
     access = store_access(backup.spec.store, backup.metadata.name)
-    return _job(backup, access, "remove", image=image, env={UID_VARIABLE: backup.metadata.uid})
+    return _job(backup, access, "remove", image=image, env={UID_VARIABLE: stored_backup_id(backup)})
 
 
 def _job(backup: EtcdBackup, access: StoreAccess, purpose: str, *, image: str, env: dict[str, str]) -> Manifest:

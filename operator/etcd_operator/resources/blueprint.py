@@ -26,6 +26,7 @@ from etcd_operator.resources.names import (
     RESTART,
     RESTORE,
     RESTORED,
+    RESTORES,
     REVERTED_CAUSE,
     REVERTED_REVISION,
     REVISION,
@@ -36,6 +37,7 @@ from etcd_operator.resources.names import (
     object_labels,
 )
 from etcd_operator.resources.restoration import Restore, Restored
+from etcd_operator.resources.restore_history import format_history
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -145,6 +147,8 @@ class Blueprint:
     restored: Restored | None = None
     #: By kind of object, annotations that are written back unchanged because one of them cannot be parsed.
     preserved_records: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
+    #: Finished restore requests and former cluster IDs, see `restore_history`.
+    restore_history: frozenset[str] = frozenset()
     #: Names and addresses by which clients come from outside, beside those that the user gave.
     outside: tuple[str, ...] = ()
     #: Where the operator runs; for NetworkPolicies.
@@ -309,6 +313,7 @@ def foundation_annotations(blueprint: Blueprint, kind: Literal["ConfigMap", "Sta
         **({RECOVERY: _json(blueprint.recovery)} if blueprint.recovery else {}),
         **({RESTORE: _json(blueprint.restore)} if blueprint.restore else {}),
         **({RESTORED: _json(blueprint.restored)} if blueprint.restored else {}),
+        **({RESTORES: format_history(blueprint.restore_history)} if blueprint.restore_history else {}),
         **recorded,
         **blueprint.preserved_records.get(kind, {}),
     }

@@ -55,9 +55,14 @@ RESTORED = f"{GROUP}/restored"
 FILLS = f"{GROUP}/fills"
 #: On the pod that passes a backup on to those: the directory that they make.
 RELAYS = f"{GROUP}/relays"
-#: On PersistentVolumeClaims: the requests for restores that were carried out. It outlives all other records, and a
-#: request that still stands must not bring old data back a second time.
+#: On StatefulSet, ConfigMap and PersistentVolumeClaims: the restore history, see `restore_history`.
 RESTORES = f"{GROUP}/restores"
+#: On an EtcdCluster that an EtcdRestore created: the request ID of that EtcdRestore.
+MADE_BY = f"{GROUP}/made-by-restore"
+#: On a finished EtcdRestore: its request ID. Unlike the status, an annotation survives an export and import.
+FINISHED_REQUEST = f"{GROUP}/finished-request"
+#: On a finished EtcdBackup: `NAMESPACE/NAME/ID` of its stored backup, see `backup_identity`.
+BACKUP_ID = f"{GROUP}/backup-id"
 #: On PersistentVolumeClaims: the cluster ID that a restore has put another one in the place of.
 FORMER_ID = f"{GROUP}/former-cluster-id"
 #: On StatefulSet, ConfigMap and PersistentVolumeClaims once bootstrap was recorded: hex, as etcdctl prints it.

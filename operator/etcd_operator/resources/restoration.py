@@ -67,7 +67,7 @@ class Restored:
 
     `former` is the cluster ID of before, empty for an etcd that began so, `version` what it ran, and `revision_before`
     one that it had reached. `kept` tells where its data is, as `member/directory`, the most advanced first once a
-    rollback has compared them. `done` names the requests that were carried out, the newest last.
+    rollback has compared them.
 
     The restored etcd begins at a revision from `revision` to `latest`, and has `keys` keys but for changes between.
     """
@@ -83,7 +83,6 @@ class Restored:
     revision: int = 0
     latest: int = 0
     keys: int | None = None
-    done: tuple[str, ...] = ()
     problem: str = ""
 
 

@@ -4,15 +4,17 @@ I/O with Kubernetes; decides nothing.
 """
 
 import contextlib
+from dataclasses import replace
 
 from etcd_operator.api import RESTORE_ANNOTATION, SAFETY_SNAPSHOT_LABEL, EtcdBackup, RestoreRequest, RestoreSource
 from etcd_operator.kube import Conflict, Kube, Manifest, NotFound
+from etcd_operator.kube.annotations import ensure_annotation
 from etcd_operator.kube.finalizers import keep_finalizer
 from etcd_operator.kube.resources import ETCDCLUSTERS
-from etcd_operator.resources.names import GROUP
+from etcd_operator.resources.names import FINISHED_REQUEST, GROUP, MADE_BY
 from etcd_operator.resources.restorable import as_damaged
 from etcd_operator.resources.status import as_json, status_manifest
-from etcd_operator.restore.observation import MADE_BY, Seen
+from etcd_operator.restore.observation import Seen
 from etcd_operator.restore.rules import TakeSnapshot
 
 #: Holds a restore that is deleted until its EtcdCluster is not asked for it any more.
@@ -28,6 +30,11 @@ class Hands:
     async def keep_finalizer(self, seen: Seen, *, wanted: bool) -> bool:
         """Have our finalizer on the restore just while it can be withdrawn; whether that was a change."""
         return await keep_finalizer(self._kube, seen.raw, FINALIZER, wanted=wanted)
+
+    async def mark_finished(self, observed: Seen) -> Seen:
+        """Record on the EtcdRestore that its request has finished, and return the updated observation."""
+        raw = await ensure_annotation(self._kube, observed.raw, FINISHED_REQUEST, observed.restore.request_id)
+        return replace(observed, raw=raw)
 
     async def ask(self, seen: Seen, request: RestoreRequest) -> None:
         """Ask the EtcdCluster; raises `Conflict` when it changed since it was read, maybe by another's request."""
@@ -95,7 +102,7 @@ def new_cluster(seen: Seen, source: RestoreSource) -> Manifest:
         "metadata": {
             "name": wanted.name,
             "namespace": seen.restore.metadata.namespace,
-            "annotations": {MADE_BY: seen.restore.metadata.uid},
+            "annotations": {MADE_BY: seen.restore.request_id},
         },
         "spec": {**wanted.spec, "bootstrap": {"from": {"location": location}}},
     }

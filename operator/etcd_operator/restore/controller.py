@@ -107,6 +107,8 @@ class EtcdRestoreController:
         """
         if seen.request:
             await self._hands.withdraw(seen)
+        if is_over(seen.restore):
+            seen = await self._hands.mark_finished(seen)
         await self._hands.keep_finalizer(seen, wanted=False)
 
     async def _tell(self, seen: Seen, step: Move) -> bool:

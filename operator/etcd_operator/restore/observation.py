@@ -19,13 +19,13 @@ from etcd_operator.api import (
     RestoreRequest,
     RestoreSource,
 )
-from etcd_operator.resources.names import GROUP, Manifest
+from etcd_operator.resources.names import FINISHED_REQUEST, MADE_BY, Manifest
 from etcd_operator.resources.restorable import Obstacle, failure_of
 
-#: On an EtcdCluster that a restore made: the UID of that EtcdRestore.
-MADE_BY = f"{GROUP}/made-by-restore"
-
-
+#: Condition reason of an EtcdRestore that was recreated after its request had finished.
+ALREADY_FINISHED = "AlreadyFinished"
+#: The same, if it was recreated with `spec.rollback: true`.
+ROLLBACK_SKIPPED = "RollbackSkipped"
 #: The reason of a restore whose rollback its EtcdCluster refused.
 CANNOT_ROLL_BACK = "CannotRollBack"
 #: The reason of a restore whose new EtcdCluster is not founded before a person corrects it.
@@ -65,7 +65,7 @@ class Seen:
     @property
     def id(self) -> str:
         """What the EtcdCluster knows this restore by."""
-        return "bootstrap" if self.restore.spec.new_cluster else self.restore.metadata.uid
+        return "bootstrap" if self.restore.spec.new_cluster else self.restore.request_id
 
     @property
     def cluster_name(self) -> str:
@@ -76,7 +76,7 @@ class Seen:
     @property
     def made_cluster(self) -> bool:
         """Whether the EtcdCluster is there, and was made by this very restore."""
-        return self.cluster is not None and self.cluster.metadata.annotations.get(MADE_BY) == self.restore.metadata.uid
+        return self.cluster is not None and self.cluster.metadata.annotations.get(MADE_BY) == self.restore.request_id
 
     @property
     def request(self) -> RestoreRequest | None:
@@ -140,11 +140,18 @@ def is_over(restore: EtcdRestore) -> bool:
     """Whether its status tells the last that will ever come of it, whatever happens to its EtcdCluster later."""
     if restore.status.state not in RESTORE_OVER:
         return False
+    if any(condition.reason == ROLLBACK_SKIPPED for condition in restore.status.conditions):
+        return True
     generation = restore.metadata.generation
     refused = any(
         each.reason == CANNOT_ROLL_BACK and each.observed_generation == generation for each in restore.status.conditions
     )
     return not restore.spec.rollback or restore.status.state == "RolledBack" or refused
+
+
+def is_marked_finished(restore: EtcdRestore) -> bool:
+    """Return whether the object's annotation records its own request as finished. A renamed copy is a new request."""
+    return restore.metadata.annotations.get(FINISHED_REQUEST) == restore.request_id
 
 
 def request_on(cluster: EtcdCluster | None) -> RestoreRequest | None:
@@ -162,7 +169,7 @@ def others_of(cluster: EtcdCluster, mine: str) -> tuple[str, ...]:
 
 
 def holder(cluster: EtcdCluster, others: tuple[str, ...], names: Mapping[str, str]) -> str:
-    """Whose turn it is, in words; names: of the EtcdRestores that there are, by UID. Empty where it is nobody's.
+    """Whose turn it is, in words; names: of the EtcdRestores that there are, by request ID. Empty where it is nobody's.
 
     An EtcdRestore takes its request away once it has told what became of it: before that, a later one would make it
     forget. What nobody will take away counts until it is carried out.

@@ -18,7 +18,15 @@ from etcd_operator.kube import Kube, Manifest
 from etcd_operator.kube.resources import ETCDBACKUPS, ETCDBACKUPSCHEDULES, ETCDCLUSTERS, ETCDRESTORES
 from etcd_operator.resources.restorable import Obstacle, not_there, source_of
 from etcd_operator.restore.act import FINALIZER
-from etcd_operator.restore.observation import Seen, holder, is_over, nothing_good_yet, others_of, snapshot_of
+from etcd_operator.restore.observation import (
+    Seen,
+    holder,
+    is_marked_finished,
+    is_over,
+    nothing_good_yet,
+    others_of,
+    snapshot_of,
+)
 
 
 class Observer:
@@ -31,7 +39,9 @@ class Observer:
         """The restore with all that it depends on; `None` when it is gone, or over."""
         raw = await self._kube.get(ETCDRESTORES, namespace, name)
         restore = EtcdRestore.model_validate(raw) if raw else None
-        if raw is None or restore is None or (is_over(restore) and FINALIZER not in restore.metadata.finalizers):
+        if raw is None or restore is None:
+            return None
+        if is_over(restore) and is_marked_finished(restore) and FINALIZER not in restore.metadata.finalizers:
             return None
         source = await self._source(restore)
         found = Seen(restore=restore, raw=raw, at=datetime.now(UTC), cluster=None, source=source)
@@ -91,5 +101,6 @@ class Observer:
         others = others_of(seen.cluster, seen.id)
         if not others:
             return ""
-        listed = await self._kube.list(ETCDRESTORES, seen.restore.metadata.namespace, metadata_only=True)
-        return holder(seen.cluster, others, {each["metadata"]["uid"]: each["metadata"]["name"] for each in listed})
+        listed = await self._kube.list(ETCDRESTORES, seen.restore.metadata.namespace)
+        restores = map(EtcdRestore.model_validate, listed)
+        return holder(seen.cluster, others, {restore.request_id: restore.metadata.name for restore in restores})

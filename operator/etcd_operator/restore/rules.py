@@ -13,8 +13,18 @@ from etcd_operator.api import DEFAULT_VERSION, RESTORE_OVER, Condition, EtcdClus
 from etcd_operator.etcd.options import minor
 from etcd_operator.resources.names import NO_SPACE
 from etcd_operator.resources.restorable import Obstacle, request_for
-from etcd_operator.resources.restoration import version_problem
-from etcd_operator.restore.observation import CANNOT_BEGIN, CANNOT_ROLL_BACK, OVERTAKEN, Seen, Snapshot
+from etcd_operator.resources.restoration import request_key, version_problem
+from etcd_operator.resources.restore_history import ABANDONED_SUFFIX
+from etcd_operator.restore.observation import (
+    ALREADY_FINISHED,
+    CANNOT_BEGIN,
+    CANNOT_ROLL_BACK,
+    OVERTAKEN,
+    ROLLBACK_SKIPPED,
+    Seen,
+    Snapshot,
+    is_marked_finished,
+)
 
 #: For so long clients cannot write to an etcd that is down.
 UNAVAILABLE = timedelta(seconds=30)
@@ -64,6 +74,47 @@ def move(seen: Seen) -> Move:
         if found := rule(seen):
             return found
     return Follow()
+
+
+def _skip_finished_request(observed: Seen) -> Move | None:
+    """Skip a request that finished before this object was created."""
+    outcome = _recorded_outcome(observed)
+    if not outcome or _has_started(observed):
+        return None
+    message = (
+        f"Skipped: an EtcdRestore with this name and backup {outcome} earlier. No data was changed. "
+        "To restore again, create an EtcdRestore with a different name."
+    )
+    reason = ALREADY_FINISHED
+    if observed.restore.spec.rollback:
+        reason = ROLLBACK_SKIPPED
+        message += " To request a rollback, recreate this object without spec.rollback, then set spec.rollback to true."
+    return Obstacle(
+        reason=reason, summary=f"Skipped: {outcome} earlier; use a new name to run it again", message=message
+    )
+
+
+def _recorded_outcome(observed: Seen) -> str:
+    """Describe how this request ended, or return an empty string if nothing records its end."""
+    request_id = observed.restore.request_id
+    history = (observed.cluster.status.restore_history if observed.cluster else None) or ()
+    if request_key(request_id, rollback=True) in history:
+        return "was rolled back"
+    if request_id in history:
+        return "ran"
+    if request_id + ABANDONED_SUFFIX in history:
+        return "failed or was canceled"
+    return "finished" if is_marked_finished(observed.restore) else ""
+
+
+def _has_started(observed: Seen) -> bool:
+    """Return whether this object has submitted its request or reported an outcome."""
+    status = observed.restore.status
+    if observed.request or status.completed_at or status.state in RESTORE_OVER:
+        return True
+    if observed.restore.spec.new_cluster:
+        return status.state is not None and observed.cluster is not None and observed.cluster.status.restore is not None
+    return status.state == "RollingBack"
 
 
 def _without_cluster(seen: Seen) -> Move | None:
@@ -279,6 +330,7 @@ def _create(seen: Seen) -> Move | None:
 
 
 _IN_PLACE: tuple[Rule, ...] = (
+    _skip_finished_request,
     _without_cluster,
     _turn_of_another,
     _way_back,
@@ -291,6 +343,7 @@ _IN_PLACE: tuple[Rule, ...] = (
     _ask,
 )
 _NEW: tuple[Rule, ...] = (
+    _skip_finished_request,
     _cluster_of_another,
     _made_and_gone,
     _cannot_begin,

@@ -6,7 +6,14 @@ Pure.
 from etcd_operator.api import RESTORE_OVER, EtcdRestoreStatus, Quantity, RestoreSource
 from etcd_operator.resources.restorable import Obstacle
 from etcd_operator.resources.status import Told, conditions
-from etcd_operator.restore.observation import CANNOT_BEGIN, CANNOT_ROLL_BACK, OVERTAKEN, Seen
+from etcd_operator.restore.observation import (
+    ALREADY_FINISHED,
+    CANNOT_BEGIN,
+    CANNOT_ROLL_BACK,
+    OVERTAKEN,
+    ROLLBACK_SKIPPED,
+    Seen,
+)
 from etcd_operator.restore.rules import Move, TakeSnapshot, snapshotting
 
 #: What the STATUS column says while the EtcdCluster is at work, and afterwards.
@@ -24,6 +31,8 @@ _STATES = {
     "ClusterDeleted": "Failed",
     CANNOT_BEGIN: "Filling",
     OVERTAKEN: "Failed",
+    ALREADY_FINISHED: "Skipped",
+    ROLLBACK_SKIPPED: "Skipped",
 }
 #: Of a reason in the STATUS column, so many characters; the conditions have it whole.
 LONGEST_SUMMARY = 80
@@ -34,13 +43,13 @@ def status(seen: Seen, step: Move) -> EtcdRestoreStatus:
     if isinstance(step, TakeSnapshot):
         step = snapshotting(step.name, "begins")
     before, state = seen.restore.status, _state(seen, step)
-    source = _source(seen)
+    source = None if state == "Skipped" else _source(seen)
     snapshot = before.safety_snapshot
     if seen.snapshot:
         snapshot = seen.snapshot.name if seen.snapshot.state != "Failed" else None
     progress, summary, message = seen.progress, *_words(seen, step, state, snapshot)
     held_up = not step.waits if isinstance(step, Obstacle) else bool(progress and progress.trouble)
-    needs_person = state == "Failed" or (held_up and state != "Withdrawn")
+    needs_person = state == "Failed" or (held_up and state not in ("Withdrawn", "Skipped"))
     reason = step.reason if isinstance(step, Obstacle) else state
     restored = Told(type="Restored", status="True" if state == "Done" else "False", reason=reason, message=message)
     degraded = Told(
@@ -67,6 +76,8 @@ def status(seen: Seen, step: Move) -> EtcdRestoreStatus:
 
 def _source(seen: Seen) -> RestoreSource | None:
     """The backup that was chosen; or the one that a person has put in its place, in the EtcdCluster that was made."""
+    if seen.restore.spec.rollback:
+        return seen.restore.status.source
     chosen = seen.source if isinstance(seen.source, RestoreSource) else seen.restore.status.source
     if chosen is None or seen.cluster is None or not seen.made_cluster:
         return chosen
@@ -91,7 +102,9 @@ def _standing(seen: Seen) -> str:
     before = seen.restore.status
     if before.state in RESTORE_OVER:
         return before.state
-    return "Done" if before.completed_at else "Failed"
+    if before.completed_at:
+        return "Done"
+    return "Failed" if before.source else "Skipped"  # A skipped restore never selects a backup.
 
 
 def _words(seen: Seen, step: Move, state: str, snapshot: str | None) -> tuple[str, str]:

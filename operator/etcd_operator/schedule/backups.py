@@ -9,6 +9,7 @@ from collections.abc import Iterable
 from datetime import UTC, datetime
 
 from etcd_operator.api import RESTORE_OVER, SCHEDULE_LABEL, EtcdBackup, EtcdBackupSchedule, EtcdRestore
+from etcd_operator.resources.backup_identity import is_recreated
 from etcd_operator.resources.names import CORRUPT, GROUP, UNTRIED, WITHOUT_QUORUM, Manifest
 from etcd_operator.schedule.observation import CLOCKS_DIFFER, Made
 from etcd_operator.schedule.runs import Run
@@ -51,6 +52,8 @@ def made_of(raw: Manifest) -> Made:
     found = EtcdBackup.model_validate(raw)
     metadata, status = found.metadata, found.status
     created = metadata.creation_timestamp or datetime.now(UTC)
+    if is_recreated(found):
+        created = status.started_at or _moment(metadata.name) or created
     reasons = {each.reason for each in status.conditions}
     failed = next((each.message for each in status.conditions if each.type == "Failed" and each.status == "True"), "")
     return Made(
@@ -59,6 +62,7 @@ def made_of(raw: Manifest) -> Made:
         version=metadata.resource_version,
         scheduled=_moment(metadata.name) or created,
         created=created,
+        recreated=is_recreated(found),
         running=status.state not in ("Complete", "Failed"),
         waiting=(status.summary or "").removeprefix("Waiting: ") if status.state == "Waiting" else "",
         good=status.state == "Complete" and status.verified not in (None, "None") and CORRUPT not in reasons,

@@ -45,6 +45,8 @@ class Made:
     policy: Literal["Retain", "Delete"] = "Retain"
     finalizers: tuple[str, ...] = ()
     why: str = ""
+    #: The object refers to a backup that was stored earlier. `created` is then the time of that backup.
+    recreated: bool = False
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -82,9 +84,18 @@ class Seen:
         return tuple(found)
 
     @property
+    def last_good(self) -> Made | None:
+        """The backup that a restore by `scheduleRef` uses. It is unknown while a newer one is being looked up."""
+        if not self.good:
+            return None
+        last = self.good[-1]
+        newer = self.backups[self.backups.index(last) + 1 :]
+        return None if any(backup.recreated and backup.running and not backup.going for backup in newer) else last
+
+    @property
     def running(self) -> tuple[Made, ...]:
-        """Those that have not ended."""
-        return tuple(each for each in self.backups if each.running and not each.going)
+        """Unfinished runs. A recreated EtcdBackup is not a run: replacing it would delete a complete backup."""
+        return tuple(each for each in self.backups if each.running and not each.going and not each.recreated)
 
     @property
     def replaced(self) -> tuple[Made, ...]:

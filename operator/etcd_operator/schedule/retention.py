@@ -27,6 +27,8 @@ def expired(backups: tuple[Made, ...], retention: Retention | None, timetable: T
     sure = [each for each in good if each.confirmed]
     furthest = sorted(good, key=lambda each: each.revision)
     kept = {each.name for last in (good, sure, furthest) for each in {each.etcd: each for each in last}.values()}
+    # A failed lookup says nothing about the stored data, which may be the last good backup of an earlier etcd.
+    kept |= {backup.name for backup in backups if backup.recreated and not backup.good}
     return tuple(
         each
         for each, newer, age in reversed(list(_aged(backups, timetable)))

@@ -18,7 +18,7 @@ TREND = timedelta(days=7)
 def status(seen: Seen, timetable: Timetable, waits: Waits | None) -> EtcdBackupScheduleStatus:
     """Everything that was observed of a schedule whose spec can be used."""
     up_to_date = _up_to_date(seen, timetable, waits)
-    last = seen.good[-1] if seen.good else None
+    last = seen.last_good
     return EtcdBackupScheduleStatus(
         observed_generation=seen.schedule.metadata.generation,
         summary=_summary(seen, up_to_date),

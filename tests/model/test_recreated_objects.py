@@ -1,0 +1,231 @@
+"""Recreating objects from an export or from their original manifests does not repeat a one-shot request."""
+
+import asyncio
+import copy
+from collections.abc import Iterator
+from types import SimpleNamespace
+from typing import Any, cast
+
+import pytest
+
+from etcd_operator.kube import EventRecorder, Kube
+from etcd_operator.resources import names as n
+from etcd_operator.restore.controller import EtcdRestoreController
+from etcd_operator.runtime.controller import Key
+from model.operator import StoreKube
+from model.restoring import backed_up, spec
+from model.stories import TLS_OFF
+from model.world import CLAIM, World
+
+OWNED_KINDS = ("Secret", "ConfigMap", "StatefulSet")
+
+
+@pytest.fixture
+def world() -> Iterator[World]:
+    world = backed_up(members=1)
+    yield world
+    world.close()
+
+
+def restore_manifest(name: str, backup: str = "old", **fields: Any) -> n.Manifest:
+    source = {"location": {"store": {"s3": {"bucket": "b"}}, "name": backup}}
+    target = {} if "newCluster" in fields else {"clusterRef": {"name": "a"}}
+    return {
+        "apiVersion": "externaletcd.io/v1alpha1",
+        "kind": "EtcdRestore",
+        "metadata": {"name": name, "namespace": "ns"},
+        "spec": {"from": source, "safetySnapshot": False, **target, **fields},
+    }
+
+
+def reconcile_restores(world: World) -> bool:
+    """Run the EtcdRestore controller until it waits, and return whether it wrote anything."""
+    kube = StoreKube(world.store, lambda: None)
+    events = cast(EventRecorder, SimpleNamespace(emit=lambda *_: None))
+    controller = EtcdRestoreController(kube=cast(Kube, kube), events=events)
+    for restore in world.store.all("EtcdRestore"):
+        for _ in range(4):
+            asyncio.run(controller.reconcile(Key("EtcdRestore", "ns", restore["metadata"]["name"]), changed=True))
+    return bool(kube.writes)
+
+
+def settle(world: World) -> None:
+    reconcile_restores(world)
+    for _ in range(10):
+        world.settle()
+        if not reconcile_restores(world):
+            return
+    raise AssertionError("the restores do not reach a steady state")
+
+
+def create(world: World, *manifests: n.Manifest) -> None:
+    for manifest in manifests:
+        world.store.create(manifest)
+    settle(world)
+
+
+def export(world: World, *kinds: str, keep_owners: bool = False) -> list[n.Manifest]:
+    manifests = [copy.deepcopy(manifest) for kind in kinds for manifest in world.store.all(kind)]
+    for manifest in manifests:
+        manifest.pop("status", None)
+        if not keep_owners:
+            manifest["metadata"].pop("ownerReferences", None)
+    return manifests
+
+
+def delete_restores(world: World) -> None:
+    for restore in world.store.all("EtcdRestore"):
+        world.store.remove(restore)
+
+
+def delete_all_but_volumes(world: World) -> None:
+    delete_restores(world)
+    world.delete("EtcdCluster", "a")
+    world.settle()
+
+
+def states(world: World) -> list[str]:
+    return [restore["status"]["state"] for restore in world.store.all("EtcdRestore")]
+
+
+def message(world: World) -> str:
+    return str(world.store.all("EtcdRestore")[0]["status"]["conditions"][0]["message"])
+
+
+@pytest.mark.parametrize(("kinds", "keep_owners"), [((), False), (OWNED_KINDS, False), (OWNED_KINDS, True)])
+def test_exported_restore_is_skipped(world: World, kinds: tuple[str, ...], keep_owners: bool) -> None:
+    create(world, restore_manifest("one"))
+    assert states(world) == ["Done"]
+    writes = set(world.acknowledged)
+    exported = export(world, "EtcdRestore", *kinds, "EtcdCluster", keep_owners=keep_owners)
+    delete_all_but_volumes(world)
+    create(world, *exported)
+    assert writes <= world.acknowledged
+    assert world.problem_at_rest() is None
+    assert states(world) == ["Skipped"]
+    assert "different name" in message(world)
+
+
+@pytest.mark.parametrize("cluster_first", [True, False])
+def test_original_manifests_of_done_failed_and_rolled_back_restores_are_skipped(
+    world: World, cluster_first: bool
+) -> None:
+    manifests = [restore_manifest("r1"), restore_manifest("r2"), restore_manifest("r3", "missing")]
+    for manifest in manifests:
+        create(world, manifest)
+    world.edit("EtcdRestore", "r2", {"spec": {"rollback": True}})
+    settle(world)
+    assert states(world) == ["Done", "RolledBack", "Failed"]
+    world.back_up("missing")
+    cluster_id = world.recorded
+    delete_all_but_volumes(world)
+    if cluster_first:
+        world.apply(spec(members=1))
+        world.settle()
+    create(world, *manifests)
+    world.apply(spec(members=1))
+    settle(world)
+    assert world.recorded == cluster_id
+    assert states(world) == ["Skipped"] * 3
+
+
+def test_history_survives_the_replacement_of_every_volume(world: World) -> None:
+    create(world, restore_manifest("one"))
+    cluster_id = world.recorded
+    delete_all_but_volumes(world)
+    world.apply(spec(members=3))
+    world.settle()
+    world.lose_claim("a-0")
+    world.settle()
+    delete_all_but_volumes(world)
+    world.apply(spec(members=3))
+    create(world, restore_manifest("one"))
+    assert (world.recorded, states(world)) == (cluster_id, ["Skipped"])
+
+
+def test_old_history_entries_are_not_evicted(world: World) -> None:
+    older = {f"request-{number}" for number in range(100)}
+    world.edit(CLAIM, "data-a-0", {"metadata": {"annotations": {n.RESTORES: ",".join(older)}}})
+    create(world, restore_manifest("one"))
+    assert older < set(world.store.all(CLAIM)[0]["metadata"]["annotations"][n.RESTORES].split(","))
+
+
+def test_skipped_restore_is_rolled_back_only_by_a_later_edit(world: World) -> None:
+    writes = set(world.acknowledged)
+    create(world, restore_manifest("one"))
+    cluster_id = world.recorded
+    for rollback in (True, False):
+        delete_restores(world)
+        create(world, restore_manifest("one", rollback=rollback))
+        assert (world.recorded, states(world)) == (cluster_id, ["Skipped"])
+    world.edit("EtcdRestore", "one", {"spec": {"rollback": True}})
+    settle(world)
+    assert states(world) == ["RolledBack"]
+    assert writes <= world.acknowledged
+
+
+@pytest.mark.parametrize(("name", "backup"), [("two", "old"), ("one", "new")])
+def test_another_name_or_backup_is_a_new_request(world: World, name: str, backup: str) -> None:
+    create(world, restore_manifest("one"))
+    world.back_up("new")
+    cluster_id = world.recorded
+    (exported,) = export(world, "EtcdRestore")
+    exported["metadata"]["name"] = name
+    exported["spec"]["from"]["location"]["name"] = backup
+    delete_restores(world)
+    create(world, exported)
+    assert states(world) == ["Done"]
+    assert world.recorded != cluster_id
+
+
+def test_export_taken_during_a_restore_does_not_repeat_it(world: World) -> None:
+    world.store.create(restore_manifest("one"))
+    reconcile_restores(world)
+    exported = export(world, "EtcdCluster", "EtcdRestore")
+    settle(world)
+    cluster_id = world.recorded
+    delete_all_but_volumes(world)
+    create(world, *exported)
+    assert (world.recorded, states(world)) == (cluster_id, ["Done"])
+
+
+@pytest.mark.parametrize("from_export", [True, False])
+def test_recreated_restore_into_a_new_cluster_keeps_the_volumes(world: World, from_export: bool) -> None:
+    world.apply(spec(members=1, storage={"deletionPolicy": "Delete"}))
+    world.settle()
+    world.delete("EtcdCluster", "a")
+    world.settle()
+    cluster = {"members": 1, "tls": TLS_OFF, "proxy": {"enabled": False}, "storage": {"medium": "Disk"}}
+    original = restore_manifest("one", newCluster={"name": "a", "spec": cluster})
+    create(world, original)
+    assert states(world) == ["Done"]
+    cluster_id = world.recorded
+    manifests = export(world, "EtcdRestore", "EtcdCluster") if from_export else [original]
+    delete_all_but_volumes(world)
+    create(world, *manifests)
+    assert (world.recorded, states(world), world.restore) == (cluster_id, ["Skipped"], {})
+
+
+@pytest.mark.parametrize("kinds", [(), ("Secret",), OWNED_KINDS])
+def test_restart_rotation_and_quorum_recovery_are_not_repeated(kinds: tuple[str, ...]) -> None:
+    world = World()
+    world.apply(
+        spec(members=1, tls={"client": {"rotationGrace": "1s"}}, recovery={"forceFrom": "a-0", "acceptDataLoss": True})
+    )
+    requests = {n.RESTART: "1", n.ROTATE_PEER: "1", n.ROTATE_CLIENT: "1"}
+    world.edit("EtcdCluster", "a", {"metadata": {"annotations": requests}})
+    world.settle()
+    exported = export(world, *kinds, "EtcdCluster")
+    delete_all_but_volumes(world)
+    world.kubernetes.nodes.unplaced.add("a-0")
+    for manifest in exported:
+        world.store.create(manifest)
+    for _ in range(15):
+        world.round()
+        world.tick(10)
+    pods = [pod["metadata"]["uid"] for pod in world.store.all("Pod")]
+    world.settle()
+    assert world.problem_at_rest() is None
+    assert [pod["metadata"]["uid"] for pod in world.store.all("Pod")] == pods
+    assert not world.forced
+    world.close()
