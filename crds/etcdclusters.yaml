@@ -1504,8 +1504,24 @@ spec:
                         writes, or another has them.
                       type: boolean
                       default: false
+                    revisionBump:
+                      description: |-
+                        How far above the highest known revision the data starts after a restore, a rollback or forceFrom.
+
+                        If omitted, the starting revision is derived from the time. It is then below 1e14, and above the revisions of earlier copies that used the default. A custom value must exceed the number of writes that clients may have seen beyond the known revision, including the writes made while a restore is prepared.
+                      type: integer
+                      minimum: 1
+                      maximum: 9007199254740992
+                    skipRevisionBump:
+                      description: |-
+                        Finish forceFrom without the revision bump, which needs free space for two copies of the database.
+
+                        Revisions can then go backwards. Restart all kube-apiservers and other clients that cache or watch keys.
+                      type: boolean
+                      default: false
                   default:
                     acceptDataLoss: false
+                    skipRevisionBump: false
                 bootstrap:
                   description: 'How the etcd begins: empty, unless a backup is named.'
                   type: object
@@ -1785,6 +1801,7 @@ spec:
                   keepOldData: 168h
                 recovery:
                   acceptDataLoss: false
+                  skipRevisionBump: false
                 paused: false
             status:
               description: The etcd that was last observed.
@@ -1966,12 +1983,15 @@ spec:
                       type: string
                       format: date-time
                     state:
-                      description: 'Stopping the old members, making this one the only member, or done: then the
-                        others join anew.'
+                      description: 'Stopping: the old members stop. Forcing: this member becomes the only one. Bumping:
+                        its data is copied with a higher revision. Switched: the copy is recorded on the volumes.
+                        Rebuilt: the member starts and the others join.'
                       type: string
                       enum:
                         - Stopping
                         - Forcing
+                        - Bumping
+                        - Switched
                         - Rebuilt
                     revision:
                       description: 'The revision that the member had; later writes are lost that never reached it.

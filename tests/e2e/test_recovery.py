@@ -69,15 +69,18 @@ def create(etcd: Etcd, **spec: Any) -> dict[str, str]:
 
 
 def check_rebuilt(etcd: Etcd, survivor: str, before: dict[str, str], cluster_id: str) -> None:
-    """That all is as it was, with the data of the survivor, who alone is who it was."""
+    """Check that a new etcd cluster serves the survivor's data at a bumped revision."""
     seen = etcd.wait_settled(timeout=REBUILT)
     status = seen["status"]
     assert (status["recovery"]["forceFrom"], status["recovery"]["state"]) == (survivor, "Rebuilt")
-    assert (status["clusterID"], status["quorum"]) == (cluster_id, f"{len(before)}/{len(before)}")
+    assert status["quorum"] == f"{len(before)}/{len(before)}"
+    assert f"{cluster_id}/replaced" in status["restoreHistory"]
+    report = etcd.ask(survivor, lambda client, endpoint: client.status(endpoint))
+    assert status["recovery"]["revision"] + 10**6 <= report.revision < 10**14
     assert "quorumLost" not in status
     assert etcd.voters() == set(before)
     now = etcd.member_ids()
-    assert {name for name in before if now[name] == before[name]} == {survivor}
+    assert not set(now.values()) & set(before.values())
     for member in before:
         assert etcd.read_from(member, "kept") == "yes"
         assert etcd.read_from(member, "key-19") == "yes"
@@ -134,7 +137,13 @@ def test_the_operator_is_killed_at_every_stage_of_a_rebuild(etcd: Etcd) -> None:
     lose(etcd, "a-1", "a-2")
     etcd.wait_told("QuorumLost", "spec.recovery.forceFrom: a-0", timeout=30)
     ask(etcd, forceFrom="a-0")
-    for stage in ("all members are stopped first", "becomes the only one", "makes a-0 the only", "join anew"):
+    for stage in (
+        "all members are stopped first",
+        "becomes the only one",
+        "makes a-0 the only",
+        "bumping",
+        "join anew",
+    ):
         etcd.wait_event("Rebuilding", stage, timeout=REBUILT)
         kill_operator(etcd.cluster)
     check_rebuilt(etcd, "a-0", before, cluster_id)

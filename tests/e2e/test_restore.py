@@ -54,7 +54,7 @@ def test_a_backup_comes_back_in_place_although_the_operator_dies(etcd: Etcd, s3:
     kill_operator(etcd.cluster)
     done = wait_restore(etcd, "Done")
     assert etcd.read("greeting") == "old"
-    assert done["revision"] > 1_000_000_000
+    assert 10**9 < done["revision"] < 10**14
     assert etcd.status()["clusterID"] == done["clusterID"] != before
     assert what_clients_know(etcd) == around
     etcd.put("greeting", "after")

@@ -6,6 +6,7 @@ import signal
 import sys
 import urllib.request
 from collections.abc import Callable
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -14,19 +15,21 @@ from aetcd import rpc
 from etcd_operator.cluster.way_back import reading_trouble
 from etcd_operator.etcd.errors import EtcdError
 from etcd_operator.etcd.model import hex_id
-from etcd_operator.resources.blueprint import Blueprint
+from etcd_operator.resources.blueprint import Blueprint, Recovery, Seat
 from etcd_operator.resources.filling_pod import Place, rollback_pod
 from etcd_operator.resources.names import Manifest
-from etcd_operator.resources.restoration import RAISE, Restore
+from etcd_operator.resources.recovery_pod import bump_pod
+from etcd_operator.resources.restoration import Restore
 from etcd_operator.resources.stateful_set import READABLE
 from integration.etcd_processes import VERSIONS, Lab, etcd_program, free_ports, lab
 from support.builders import NAMES, blueprint
 
+RAISE = 3_000_000_000_000
 MINE = "a-0"
 VALUE = b"a value to be found"
 
 
-def commands(plan: Blueprint, volume: Path) -> dict[str, list[str]]:
+def commands(plan: Blueprint, volume: Path, operation: str = "rollback") -> dict[str, list[str]]:
     """By container, on this machine: its folders and ports are others."""
     restore = Restore(
         id="one",
@@ -40,6 +43,9 @@ def commands(plan: Blueprint, volume: Path) -> dict[str, list[str]]:
         source="i1",
     )
     pod = rollback_pod(plan, restore, plan.spec.version, Place(member=MINE, node="", image="operator:1", mark=""))
+    if operation == "recovery":
+        recovery = Recovery(loss="", member=MINE, state="Bumping", directory="restored", bump=RAISE)
+        pod = bump_pod(replace(plan, seats={MINE: Seat(incarnation="i1")}), recovery, "operator:1")
     ports = dict(zip(("2379", "2380", "2381"), map(str, free_ports(3)), strict=True))
 
     def here(container: Manifest) -> list[str]:
@@ -104,12 +110,15 @@ async def killed_after_writes(opened: Lab) -> None:
 
 
 @pytest.mark.parametrize("version", VERSIONS)
-async def test_kept_data_comes_back_as_another_etcd_above_all_revisions(tmp_path: Path, version: str) -> None:
+@pytest.mark.parametrize("operation", ["rollback", "recovery"])
+async def test_kept_data_comes_back_as_another_etcd_above_all_revisions(
+    tmp_path: Path, version: str, operation: str
+) -> None:
     plan = blueprint(cluster_id=None, members=1, version=version, incarnation="restored")
     async with lab(tmp_path, version) as opened:
         await killed_after_writes(opened)
         ((name, member),) = opened.members.items()
-        steps, log = commands(plan, member.folder), member.log
+        steps, log = commands(plan, member.folder, operation), member.log
         await run(steps["prepare"], log)
         with log.open("ab") as file:
             before = await asyncio.create_subprocess_exec(*steps["before"], stdout=file, stderr=file)
@@ -138,6 +147,8 @@ async def test_kept_data_comes_back_as_another_etcd_above_all_revisions(tmp_path
         assert (await client.count(endpoint, revision=hashed.compact_revision))[0] == 50
         with pytest.raises(EtcdError, match="compacted"):
             await client.count(endpoint, revision=40)
+        with pytest.raises(EtcdError, match="compacted"):
+            await client.count(endpoint, revision=5000)  # A client may have seen this revision on a lost member.
 
 
 @pytest.mark.parametrize("version", VERSIONS)

@@ -7,7 +7,8 @@ from typing import Any
 
 from etcd_operator.cluster.records import annotations, is_terminating, timestamp
 from etcd_operator.cluster.trouble import is_ready
-from etcd_operator.resources.names import CERTIFICATES_REFRESHED, CLEANS, FILES_REFRESHED, FILLS, Manifest
+from etcd_operator.resources.filling_pod import FINISH
+from etcd_operator.resources.names import CERTIFICATES_REFRESHED, CLEANS, FILES_REFRESHED, Manifest
 from etcd_operator.resources.secrets import content
 from etcd_operator.resources.volume_pod import LOOK
 from model.etcd import Etcd, EtcdExitedError, Process, Volume
@@ -210,7 +211,7 @@ class Controllers:
         if told := annotations(pod).get(CLEANS):
             self.clean(pod, told.split(","))
             return
-        if FILLS in annotations(pod) or pod["spec"]["containers"][0]["name"] == LOOK:
+        if pod["spec"]["containers"][0]["name"] in (FINISH, LOOK):
             self._fill(pod)
             return
         container = self.nodes.containers.get(uid)

@@ -46,7 +46,12 @@ def forgetful(world: World) -> set[str]:
     """What the member that is left has in its log; it was killed before it noted that the last of it is committed."""
     data = world.etcd.processes["a-2"].data
     data.commit -= 1
-    return data.entries
+    return puts(data)
+
+
+def puts(data: Data) -> set[str]:
+    """Return the client writes in a log. Membership changes do not survive the revision bump."""
+    return {entry for entry in data.entries if entry.startswith("put ")}
 
 
 def check_kept(world: World, kept: set[str]) -> None:
@@ -80,7 +85,8 @@ def test_a_rebuild_keeps_what_the_member_has_and_happens_once(lose: Callable[[Wo
     ask(world)
     go_on_until(world, lambda: bool(world.forced))
     world.settle()
-    assert world.recorded == before
+    assert world.recorded != before
+    assert all(10**9 < process.data.revision < 10**14 for process in world.etcd.processes.values())
     check_kept(world, kept)
     assert len(set(world.forced)) == 1
     times = len(world.forced)
@@ -104,7 +110,8 @@ def test_the_operator_may_die_at_any_write_of_a_rebuild(fault: Fault, nth: int) 
     ask(world)
     stumble(world, fault, nth, rounds=60)
     world.settle()
-    assert (world.recorded, len(set(world.forced))) == (before, 1)
+    assert world.recorded != before
+    assert len(set(world.forced)) == 1
     check_kept(world, kept)
     world.close()
 
@@ -121,7 +128,7 @@ def test_old_members_that_come_back_in_the_middle_never_form_the_old_quorum(faul
     world.kubernetes.nodes.unplaced.clear()
     stumble(world, fault, 1, rounds=10)
     world.settle()
-    assert world.recorded == before
+    assert (world.recorded != before) == bool(world.forced)
     check_kept(world, kept)
     world.close()
 
@@ -196,13 +203,13 @@ def test_what_a_rebuild_keeps_aside_outlives_larger_volumes_for_as_long_as_asked
     go_on_until(world, lambda: bool(world.forced))
     world.kubernetes.nodes.unplaced.clear()
     world.settle()
-    assert kept(world) == [1, 2, 2]
+    assert kept(world) == [2, 2, 2]
     world.store.expandable = False
     world.apply(asked())
     for _ in range(60):
         world.round()
         world.tick(2)
-    assert kept(world) == [1, 2, 2]
+    assert kept(world) == [2, 2, 2]
     assert world.told("VolumesNotGrown")
     world.apply(asked(healing={"keepOldData": "0s"}))
     world.settle()
@@ -228,8 +235,8 @@ def two_left_of_five() -> tuple[World, Data, set[str]]:
     assert world.write()
     behind.lagging = False
     ahead.data.commit = behind.data.commit
-    kept = ahead.data.entries
-    assert kept > behind.data.entries
+    kept = puts(ahead.data)
+    assert kept > puts(behind.data)
     for member in ("a-0", "a-1", "a-2"):
         world.lose_claim(member)
     go_on_until(world, lambda: "quorumLost" in (world.cluster or {})["status"])
@@ -304,4 +311,48 @@ def test_a_machine_that_dies_while_a_log_is_read_is_named() -> None:
     world.delete("Pod", "a-4-recovery")
     world.round()
     assert f"on node {node}; if that is off for good, delete the Node" in progress(world)
+    world.close()
+
+
+def test_clients_cannot_write_before_the_revision_is_bumped() -> None:
+    world = lost(lose_volumes)
+    revision = world.etcd.processes["a-2"].data.revision
+    world.apply(spec(forceFrom="a-2", acceptDataLoss=True, revisionBump=5000))
+    go_on_until(world, lambda: "Forcing" in world.recovery())
+    go_on_until(world, world.write)
+    assert revision + 5000 < world.etcd.processes["a-2"].data.revision < revision + 5010
+    world.close()
+
+
+def test_failing_revision_bump_is_reported_and_can_be_skipped() -> None:
+    world = lost(lose_volumes)
+    cluster_id = world.recorded
+    kept = forgetful(world)
+    world.kubernetes.backups.spoiled.append(world.etcd.processes["a-2"].data)
+    ask(world)
+    go_on_until(world, lambda: "skipRevisionBump" in progress(world))
+    world.apply(spec(forceFrom="a-2", acceptDataLoss=True, skipRevisionBump=True))
+    world.settle()
+    assert world.recorded == cluster_id
+    check_kept(world, kept)
+    world.close()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("rounds", range(7))
+@pytest.mark.parametrize(("kind", "name"), [("ConfigMap", "a-config"), ("EtcdCluster", "a")])
+def test_data_survives_losing_objects_during_the_switch(kind: str, name: str, rounds: int) -> None:
+    world = lost(lose_nodes)
+    kept = forgetful(world)
+    ask(world)
+    go_on_until(world, lambda: "Switched" in world.recovery())
+    for _ in range(rounds):
+        world.round({1: "crash after"})
+        world.tick()
+    world.delete(kind, name)
+    for _ in range(10):
+        world.tick()
+    ask(world)
+    world.settle()
+    check_kept(world, kept)
     world.close()

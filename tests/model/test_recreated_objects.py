@@ -12,9 +12,10 @@ from etcd_operator.kube import EventRecorder, Kube
 from etcd_operator.resources import names as n
 from etcd_operator.restore.controller import EtcdRestoreController
 from etcd_operator.runtime.controller import Key
+from model import test_recovery_scenarios as recovery
 from model.operator import StoreKube
 from model.restoring import backed_up, spec
-from model.stories import TLS_OFF
+from model.stories import TLS_OFF, go_on_until
 from model.world import CLAIM, World
 
 OWNED_KINDS = ("Secret", "ConfigMap", "StatefulSet")
@@ -92,6 +93,7 @@ def message(world: World) -> str:
     return str(world.store.all("EtcdRestore")[0]["status"]["conditions"][0]["message"])
 
 
+@pytest.mark.sampled(every=3)
 @pytest.mark.parametrize(("kinds", "keep_owners"), [((), False), (OWNED_KINDS, False), (OWNED_KINDS, True)])
 def test_exported_restore_is_skipped(world: World, kinds: tuple[str, ...], keep_owners: bool) -> None:
     create(world, restore_manifest("one"))
@@ -106,6 +108,7 @@ def test_exported_restore_is_skipped(world: World, kinds: tuple[str, ...], keep_
     assert "different name" in message(world)
 
 
+@pytest.mark.sampled(every=3)
 @pytest.mark.parametrize("cluster_first", [True, False])
 def test_original_manifests_of_done_failed_and_rolled_back_restores_are_skipped(
     world: World, cluster_first: bool
@@ -129,6 +132,7 @@ def test_original_manifests_of_done_failed_and_rolled_back_restores_are_skipped(
     assert states(world) == ["Skipped"] * 3
 
 
+@pytest.mark.slow
 def test_history_survives_the_replacement_of_every_volume(world: World) -> None:
     create(world, restore_manifest("one"))
     cluster_id = world.recorded
@@ -164,6 +168,7 @@ def test_skipped_restore_is_rolled_back_only_by_a_later_edit(world: World) -> No
     assert writes <= world.acknowledged
 
 
+@pytest.mark.sampled(every=3)
 @pytest.mark.parametrize(("name", "backup"), [("two", "old"), ("one", "new")])
 def test_another_name_or_backup_is_a_new_request(world: World, name: str, backup: str) -> None:
     create(world, restore_manifest("one"))
@@ -206,6 +211,7 @@ def test_recreated_restore_into_a_new_cluster_keeps_the_volumes(world: World, fr
     assert (world.recorded, states(world), world.restore) == (cluster_id, ["Skipped"], {})
 
 
+@pytest.mark.sampled(every=3)
 @pytest.mark.parametrize("kinds", [(), ("Secret",), OWNED_KINDS])
 def test_restart_rotation_and_quorum_recovery_are_not_repeated(kinds: tuple[str, ...]) -> None:
     world = World()
@@ -228,4 +234,21 @@ def test_restart_rotation_and_quorum_recovery_are_not_repeated(kinds: tuple[str,
     assert world.problem_at_rest() is None
     assert [pod["metadata"]["uid"] for pod in world.store.all("Pod")] == pods
     assert not world.forced
+    world.close()
+
+
+@pytest.mark.sampled(every=3)
+@pytest.mark.parametrize("stage", ["Forcing", "", "Bumping"])
+def test_export_from_before_the_end_of_a_quorum_recovery_keeps_newer_writes(stage: str) -> None:
+    world = recovery.lost(recovery.lose_nodes)
+    recovery.ask(world)
+    go_on_until(world, lambda: stage in world.recovery())
+    exported = export(world, *OWNED_KINDS, "EtcdCluster")
+    go_on_until(world, lambda: "Rebuilt" in world.recovery())
+    world.settle()
+    before = (world.recorded, len(world.forced))
+    delete_all_but_volumes(world)
+    create(world, *exported)
+    assert world.problem_at_rest() is None
+    assert (world.recorded, len(world.forced)) == before
     world.close()

@@ -39,7 +39,7 @@ def test_the_operator_may_die_at_any_write_of_a_restore_and_of_its_rollback(faul
     stumble(world, fault, nth, rounds=25)
     world.settle()
     check_at(world, "RolledBack", has=late)
-    assert min(process.data.revision for process in world.etcd.processes.values()) > highest + 900_000_000
+    assert min(process.data.revision for process in world.etcd.processes.values()) > highest + 900_000
     world.close()
 
 
@@ -50,7 +50,7 @@ def test_the_same_old_backup_can_be_restored_again_and_lies_above_all_again() ->
         world.ask_restore(name, "old")
         world.settle()
         check_at(world, "Done", has=saved(world))
-        assert world.restore["revision"] >= highest + 1_000_000_000
+        assert world.restore["revision"] >= highest + 1_000_000
     world.close()
 
 
@@ -369,4 +369,18 @@ def test_volumes_that_go_with_their_members_stay_while_a_restore_can_be_rolled_b
     world.settle()
     assert [claim["metadata"]["name"] for claim in world.store.all("PersistentVolumeClaim")] == ["data-a-0"]
     assert directories(world) == [1]
+    world.close()
+
+
+@pytest.mark.parametrize("bump", [None, 5_000_000])
+def test_backup_of_a_restored_cluster_does_not_double_the_revision(bump: int | None) -> None:
+    world = backed_up(members=1, recovery={"revisionBump": bump})
+    world.ask_restore("one", "old")
+    world.settle()
+    first = world.restore["revision"]
+    assert bump is None or bump < first < bump + 100
+    world.back_up("new")
+    world.ask_restore("two", "new")
+    world.settle()
+    assert first < world.restore["revision"] < first + 6_000_000
     world.close()

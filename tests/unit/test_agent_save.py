@@ -10,7 +10,9 @@ from typing import Any
 import pytest
 from obstore.store import LocalStore, MemoryStore
 
+from etcd_operator.agent import fill
 from etcd_operator.agent import save as saving
+from etcd_operator.agent.agreed import NAME_VARIABLE
 from etcd_operator.agent.fetch import fetch
 from etcd_operator.agent.outcome import FailedError
 from etcd_operator.agent.progress import Progress
@@ -199,3 +201,14 @@ async def test_backup_of_another_owner_is_not_claimed(sources: Sources, change: 
 async def test_lookup_does_not_replace_a_missing_backup_with_a_new_snapshot() -> None:
     with pytest.raises(FailedError, match="the store has no backup daily"):
         await save(replace(ORIGINAL, lookup_only=True), Bucket(MemoryStore(), ""), EtcdClient(), Progress())
+
+
+@pytest.mark.parametrize(("max_revision", "downloaded"), [(6, False), (7, True)])
+async def test_backup_above_the_expected_revision_is_reported_without_a_download(
+    sources: Sources, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, max_revision: int, downloaded: bool
+) -> None:
+    store = await store_with_backup(sources)
+    monkeypatch.setattr(fill, "open_source", lambda _: store)
+    monkeypatch.setenv(NAME_VARIABLE, "daily")
+    assert (await fill.bring(tmp_path, "restored", max_revision))["revision"] == 7
+    assert (tmp_path / "restored.filling/snapshot.db").exists() == downloaded

@@ -393,7 +393,7 @@ def test_what_keeps_that_pod_from_starting_is_told() -> None:
 
 def test_when_it_answers_that_is_written_down_and_the_file_goes() -> None:
     step = the_step(with_object(marked(under_way("Forcing")), "other_pods", one_off(ready=True)))
-    assert record_of(step.manifest)["state"] == "Rebuilt"
+    assert record_of(step.manifest)["state"] == "Bumping"
     assert set(step.manifest["data"]) == {"a-2.yaml"}
 
 

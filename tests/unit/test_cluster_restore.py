@@ -23,7 +23,8 @@ from etcd_operator.resources.blueprint import Blueprint
 from etcd_operator.resources.compare import sealed
 from etcd_operator.resources.config_map import config_map
 from etcd_operator.resources.restorable import not_there
-from etcd_operator.resources.restoration import RAISE, Restore, Restored, raised_at_founding, raised_by
+from etcd_operator.resources.restoration import Restore, Restored
+from etcd_operator.resources.revision_bump import revision_bump
 from etcd_operator.resources.stateful_set import stateful_set
 from support.builders import (
     NAMES,
@@ -143,7 +144,7 @@ def test_the_pods_make_each_member_of_the_restored_etcd_with_a_revision_above_al
     assert "--name=a-1" in command
     assert "--initial-cluster-token=a-fresh" in command
     assert "--mark-compacted" in command
-    assert f"--bump-revision={raised_by(50, None)}" in command
+    assert f"--bump-revision={revision_bump(source=0, highest=50, now=NOW, configured=None)}" in command
     assert pod["spec"]["nodeName"] == "node-a-1"
 
 
@@ -406,14 +407,14 @@ def test_kept_data_that_is_gone_cannot_be_rolled_back_to() -> None:
     assert "the data of before is gone" in progress(seen).message
 
 
-def test_raised_revisions_lie_above_all_that_was_seen_or_may_have_been() -> None:
-    assert 40 + raised_by(900, 40) == 900 + RAISE
-    assert 900 + raised_by(50, 900) == 900 + RAISE
-    assert raised_by(900, None) == 900 + RAISE
-    later = NOW + timedelta(days=1)
-    assert raised_at_founding(40, later) - raised_at_founding(40, NOW) == 24 * 3600 * 10**6
-    high = 40 + raised_at_founding(40, later)  # another generation of the same etcd does not begin twice as high
-    assert high + raised_at_founding(high, NOW) == high + RAISE
+def test_restore_starts_over_when_the_cluster_catches_up_with_its_revision() -> None:
+    seen = filling()
+    before = judged(seen).blueprint.restore
+    assert before is not None
+    seen = replace(seen, answers={name: answer(blueprint(), name, revision=before.raised) for name in seen.answers})
+    after = judged(applied(seen)).blueprint.restore
+    assert after is not None
+    assert after.raised == before.raised + 1_000_000
 
 
 def test_keys_are_not_counted_once_clients_have_compacted_what_the_backup_had() -> None:

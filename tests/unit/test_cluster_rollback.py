@@ -9,7 +9,7 @@ import pytest
 from etcd_operator.cluster.observation import Observation
 from etcd_operator.cluster.steps import Annotate, Apply
 from etcd_operator.resources import names as n
-from etcd_operator.resources.restoration import raised_by
+from etcd_operator.resources.revision_bump import revision_bump
 from support.builders import RECORDED, annotated, live, with_object
 from support.plans import planned
 from unit.test_cluster_restore import applied, asking, progress, restored
@@ -98,4 +98,7 @@ def test_a_rollback_fills_one_volume_from_the_kept_data_above_all_revisions() ->
     assert "--client-cert-auth" in containers["before"]["command"]
     assert containers["before"]["image"].endswith(":v3.7.2")
     assert containers["before"]["startupProbe"]["httpGet"]["path"] == "/readyz?exclude=data_corruption"
-    assert f"--bump-revision={raised_by(50, 30)}" in containers["restore"]["command"]
+    assert (
+        f"--bump-revision={revision_bump(source=30, highest=50, now=seen.at, configured=None)}"
+        in containers["restore"]["command"]
+    )

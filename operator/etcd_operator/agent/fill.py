@@ -14,6 +14,7 @@ import os
 import shutil
 import sys
 from collections.abc import Sequence
+from dataclasses import asdict
 from pathlib import Path
 from typing import Any
 
@@ -66,12 +67,18 @@ def prepare_copy(volume: Path, name: str, source: str) -> None:
     commit_all(volume / source)
 
 
-async def bring(volume: Path, name: str) -> dict[str, Any]:
-    """Bring the snapshot to the volume; what its manifest says. Raises `FailedError`."""
+async def bring(volume: Path, name: str, max_revision: int | None) -> dict[str, Any]:
+    """Bring the snapshot to the volume; what its manifest says. Raises `FailedError`.
+
+    A backup above `max_revision` is not downloaded. The operator recomputes the revision bump from the returned
+    manifest and replaces the pod.
+    """
     folder = prepare(volume, name)
     store, backup = open_source(os.environ), os.environ[NAME_VARIABLE]
     manifest = await stored_manifest(store, backup)
     if manifest is not None:
+        if max_revision is not None and manifest.revision > max_revision:
+            return asdict(manifest)
         check_room(volume, manifest.snapshot_bytes)
     return await fetch(store, backup, folder / "snapshot.db")
 
@@ -107,13 +114,14 @@ def main(arguments: Sequence[str]) -> int:
     parser.add_argument("volume", type=Path)
     parser.add_argument("name")
     parser.add_argument("--source", default="", help="the directory whose data is copied")
+    parser.add_argument("--max-revision", type=int, help="do not download a backup with a higher revision")
     parser.add_argument("--result", type=Path, default=TERMINATION_LOG)
     told = parser.parse_args(arguments)
 
     async def work() -> dict[str, Any]:
         match told.command:
             case "fetch":
-                return await bring(told.volume, told.name)
+                return await bring(told.volume, told.name, told.max_revision)
             case "prepare" if told.source:
                 prepare_copy(told.volume, told.name, told.source)
             case "prepare":

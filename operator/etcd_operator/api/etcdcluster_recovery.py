@@ -11,7 +11,7 @@ from etcd_operator.api.base import ATOMIC, ApiModel, Rule, Time
 
 
 class RecoverySpec(ApiModel):
-    """How to go on after the quorum was lost for good. It is never needed where enough members can come back."""
+    """Settings for quorum recovery and for restores."""
 
     force_from: (
         Annotated[
@@ -34,6 +34,18 @@ class RecoverySpec(ApiModel):
     """
     accept_data_loss: bool = False
     """Rebuild from just that member, also where one that cannot be asked may have newer writes, or another has them."""
+    revision_bump: Annotated[int, Field(ge=1, le=2**53)] | None = None
+    """How far above the highest known revision the data starts after a restore, a rollback or forceFrom.
+
+    If omitted, the starting revision is derived from the time. It is then below 1e14, and above the revisions of
+    earlier copies that used the default. A custom value must exceed the number of writes that clients may have seen
+    beyond the known revision, including the writes made while a restore is prepared.
+    """
+    skip_revision_bump: bool = False
+    """Finish forceFrom without the revision bump, which needs free space for two copies of the database.
+
+    Revisions can then go backwards. Restart all kube-apiservers and other clients that cache or watch keys.
+    """
 
 
 class QuorumLost(ApiModel):
@@ -54,7 +66,9 @@ class RecoveryStatus(ApiModel):
     """The member that it is rebuilt from; of several that are left the one whose log goes furthest."""
     loss: Time
     """The loss that it is for, by its status.quorumLost.since; spec.recovery.forceFrom is used up for it."""
-    state: Literal["Stopping", "Forcing", "Rebuilt"]
-    """Stopping the old members, making this one the only member, or done: then the others join anew."""
+    state: Literal["Stopping", "Forcing", "Bumping", "Switched", "Rebuilt"]
+    """Stopping: the old members stop. Forcing: this member becomes the only one. Bumping: its data is copied with a
+    higher revision. Switched: the copy is recorded on the volumes. Rebuilt: the member starts and the others join.
+    """
     revision: int | None = None
     """The revision that the member had; later writes are lost that never reached it. Absent: it was not known."""

@@ -4,7 +4,6 @@ Pure. The proof that bootstrap succeeded stands in the status, on the StatefulSe
 volume, so that losing any of them cannot cause a second bootstrap.
 """
 
-import json
 from collections.abc import Iterable
 from dataclasses import dataclass
 from datetime import datetime
@@ -32,7 +31,6 @@ from etcd_operator.resources.names import (
     MOST_MEMBERS,
     RECORDED_AT,
     RESTART,
-    RESTORED,
     RESTORES,
     REVISION,
     REVISIONS,
@@ -40,7 +38,7 @@ from etcd_operator.resources.names import (
     Manifest,
     Names,
 )
-from etcd_operator.resources.restore_history import ABANDONED_SUFFIX, split_history
+from etcd_operator.resources.restore_history import ABANDONED_SUFFIX, former_cluster_ids, split_history
 
 #: The state of a volume whose member is in the member list, as far as the operator knows.
 MEMBER = "member"
@@ -148,7 +146,17 @@ def foundation(seen: Observation) -> Foundation | None:
 
 def _own(seen: Observation, named: Named, name: str) -> Manifest | None:
     manifest = named.get(name)
-    return None if is_leftover(seen, manifest) else manifest
+    return None if is_leftover(seen, manifest) or _is_superseded(seen, manifest) else manifest
+
+
+def _is_superseded(observed: Observation, manifest: Manifest | None) -> bool:
+    """Return whether an object predates a restore or recovery that the volumes record, as an old export does.
+
+    Its records would start the old data again, or resume an operation that has already finished.
+    """
+    cluster_id = annotations(manifest).get(CLUSTER_ID)
+    histories = (split_history(annotations(claim).get(RESTORES, "")) for claim in observed.objects.claims.values())
+    return any(cluster_id in former_cluster_ids(history) for history in histories)
 
 
 def has_data_of_other_cluster(claim: Manifest, cluster_id: str) -> bool:
@@ -209,15 +217,10 @@ def recorded_restore_history(observed: Observation, cluster_id: str) -> frozense
 def replaced_ids(seen: Observation) -> frozenset[str]:
     """The cluster IDs that restores have put others in the place of: a record that still has one is only late."""
     on_claims = (annotations(claim).get(FORMER_ID, "") for claim in seen.objects.claims.values())
-    told = (annotations(manifest).get(RESTORED) for manifest in foundation_objects(seen))
-    return frozenset({*on_claims, *(_former(text) for text in told if text)} - {""})
-
-
-def _former(restored: str) -> str:
-    try:
-        return str(json.loads(restored).get("former", ""))
-    except (ValueError, AttributeError):
-        return ""
+    replaced = set(on_claims) - {""}
+    for manifest in (*foundation_objects(seen), *seen.objects.claims.values()):
+        replaced |= former_cluster_ids(split_history(annotations(manifest).get(RESTORES, "")))
+    return frozenset(replaced)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

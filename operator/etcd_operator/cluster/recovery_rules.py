@@ -1,13 +1,14 @@
 """Rebuilding the etcd from one member's data, after the quorum was lost for good and a person asked for it.
 
-Pure. Three states, each written on ConfigMap and StatefulSet before anything is done that belongs to it:
+Pure. Five states, each written on ConfigMap and StatefulSet before anything is done that belongs to it:
 
 Stopping: the StatefulSet runs nobody any more. Until every pod that could be an old member is gone from the API server,
 nothing is changed: old voters could still form the old quorum, under the same cluster ID. Where several members are
 left, their logs are compared then. All this can be taken back.
 Forcing: the roster has the one member, the other volumes are marked as removed members', and a pod beside the
 StatefulSet makes the member the only one. That pod is ready when it answers a linearizable read all alone.
-Rebuilt: that pod is taken away, then the StatefulSet runs again: the one member with its fuse, and the others as new
+Bumping, Switched: the data is copied with a higher revision, see `recovery_bump`.
+Rebuilt: the StatefulSet runs again: the one member with its fuse, and the others as new
 members in new directories, as in any growth.
 
 Nothing here is done unless the status named the loss first and the request came after that.
@@ -31,6 +32,7 @@ from etcd_operator.cluster.recovery import (
     standing_loss,
     survivors,
 )
+from etcd_operator.cluster.recovery_bump import begin_bump, bump_revision, complete_switch
 from etcd_operator.cluster.recovery_logs import compare_logs, is_comparing, reads_log
 from etcd_operator.cluster.standstill import (
     correct_config_map,
@@ -53,10 +55,14 @@ def recover(judged: Judged) -> Plan | None:
     recovery = judged.blueprint.recovery
     if recovery is None or not recovery.active:
         return _take_away_pods(judged) or _begin(judged)
+    if recovery.state == "Switched":
+        return _take_away_pods(judged) or complete_switch(judged, recovery)
     if (again := _begin_from_another(judged, recovery)) is not None:
         return again
     if recovery.state == "Stopping":
         return _stop(judged, recovery)
+    if recovery.state == "Bumping":
+        return bump_revision(judged, recovery)
     return _force(judged, recovery)
 
 
@@ -114,7 +120,7 @@ def _begin_from_another(judged: Judged, recovery: Recovery) -> Plan | None:
     asked = judged.seen.cluster.spec.recovery.force_from
     if not asked or _is_done(judged, recovery) or _no_other(judged, recovery, asked):
         return None
-    alone = recovery.alone or recovery.state == "Forcing"
+    alone = recovery.alone or recovery.state != "Stopping"
     other = replace(recovery, member=asked, state="Stopping", revision=0, alone=alone, rivals=(), asked="")
     reason = (
         f"rebuilding the etcd from {asked} instead of {recovery.member}, as {FIELD} asks now: {cost(judged, asked)}"
@@ -190,8 +196,7 @@ def _force(judged: Judged, recovery: Recovery) -> Plan:
         return Plan(steps=_deletions(judged, [pod]), waiting=f"{_stage(recovery)}: {going(pod)}")
     if not is_ready(pod):
         return Plan(waiting=f"{_stage(recovery)}: {_trouble(judged, pod) or f'{mine} starts'}")
-    rebuilt = replace(plan, recovery=replace(recovery, state="Rebuilt"))
-    return record(rebuilt, f"{recovery.member} is the only member now; the others join anew")
+    return begin_bump(judged, recovery)
 
 
 def _take_away_pods(judged: Judged) -> Plan | None:

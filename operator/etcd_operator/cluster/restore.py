@@ -20,6 +20,7 @@ from etcd_operator.resources import names as n
 from etcd_operator.resources.filling_pod import FETCH, FINISH
 from etcd_operator.resources.restoration import BOOTSTRAP, Restore, request_key, version_problem
 from etcd_operator.resources.restore_history import MAX_HISTORY_ENTRIES
+from etcd_operator.resources.revision_bump import revision_bump
 
 #: How long a volume that could not be filled waits for the next try: half of the time for which it has been tried.
 RETRY_AT_LEAST, RETRY_AT_MOST = timedelta(seconds=5), timedelta(minutes=5)
@@ -162,7 +163,19 @@ def highest_revision(judged: Judged) -> int:
     """The highest revision that this etcd is known to have had."""
     restored = judged.blueprint.restored
     told = [m.answer.status.revision for m in judged.membership.members if m.answer and m.answer.status]
+    if (recovery := judged.blueprint.recovery) and not recovery.active:
+        told.append(recovery.revision + recovery.bump)
     return max([*told, restored.revision if restored else 0, restored.revision_before if restored else 0], default=0)
+
+
+def bump_for(state: Judged, source_revision: int) -> int:
+    """Return the revision bump for data at `source_revision` that replaces the cluster's data now."""
+    return revision_bump(
+        source=source_revision,
+        highest=highest_revision(state),
+        now=state.seen.at,
+        configured=state.seen.cluster.spec.recovery.revision_bump,
+    )
 
 
 def fills_mark(restore: Restore, claim: n.Manifest) -> str:

@@ -31,6 +31,7 @@ from etcd_operator.cluster.restore import (
     Facts,
     Fill,
     awaited,
+    bump_for,
     fill_of,
     fills_mark,
     highest_revision,
@@ -47,7 +48,8 @@ from etcd_operator.cluster.way_back import UNKNOWN, by_last_entry, goes_on_faili
 from etcd_operator.resources import names as n
 from etcd_operator.resources.compare import sealed
 from etcd_operator.resources.filling_pod import Place, filling_pod, looking_pod, rollback_pod
-from etcd_operator.resources.restoration import Restore, raised_at_founding, raised_by, version_problem
+from etcd_operator.resources.restoration import Restore, version_problem
+from etcd_operator.resources.revision_bump import MIN_GAP_REVISIONS
 
 
 def take_away_fillers(judged: Judged) -> Plan | None:
@@ -134,6 +136,7 @@ def _begin(judged: Judged, request: RestoreRequest) -> Plan | None:
     if not members or not judged.seen.agent_image:
         missing = "the operator's own image is not known" if members else "no volume is there that could be filled"
         return Plan(waiting=f"Restoring: {missing}")
+    revision = plan.restored.revision_before if plan.restored and request.rollback else request.revision or 0
     begun = Restore(
         id=request.id,
         wish=wish_of(request),
@@ -142,7 +145,8 @@ def _begin(judged: Judged, request: RestoreRequest) -> Plan | None:
         rollback=request.rollback,
         incarnation=judged.seen.fresh_incarnation,
         members=members,
-        raised=_raised(judged, request),
+        raised=bump_for(judged, revision),
+        assumed_revision=revision,
     )
     if request.rollback and plan.restore and plan.restore.spoiled:
         begun = replace(begun, spoiled=plan.restore.spoiled, problem=plan.restore.problem)
@@ -151,12 +155,21 @@ def _begin(judged: Judged, request: RestoreRequest) -> Plan | None:
     return record(replace(plan, restore=begun), reason)
 
 
-def _raised(judged: Judged, request: RestoreRequest) -> int:
-    plan, revision = judged.blueprint, request.revision
-    if not plan.bootstrapped:
-        return raised_at_founding(revision, judged.seen.at)
-    before = plan.restored.revision_before if plan.restored and request.rollback else revision
-    return raised_by(max(highest_revision(judged), revision or 0), before)
+def _correct_bump(state: Judged, restore: Restore, fills: list[Fill]) -> Plan | None:
+    """Stage the data again if the revision bump turns out to be too large or too small."""
+    revision = max((fill.facts.revision for fill in fills if fill.facts), default=restore.assumed_revision)
+    uses_default = state.seen.cluster.spec.recovery.revision_bump is None
+    gap = revision + restore.raised - highest_revision(state)
+    if revision > restore.max_source_revision:
+        reason = f"the backup is at revision {revision}"
+    elif gap <= (MIN_GAP_REVISIONS // 2 if uses_default else 0):
+        reason = "the cluster's revision has advanced too far since the restore began"
+    else:
+        return None
+    corrected = replace(
+        restore, incarnation=state.seen.fresh_incarnation, raised=bump_for(state, revision), assumed_revision=revision
+    )
+    return record(replace(state.blueprint, restore=corrected), f"recomputing the revision bump: {reason}")
 
 
 def _can_be_filled(judged: Judged, request: RestoreRequest) -> tuple[str, ...]:
@@ -197,6 +210,8 @@ def _fill(judged: Judged, restore: Restore, request: RestoreRequest) -> Plan:
     """Reserve the directory on each volume, then have it made there; go on when all are filled from the same backup."""
     fills = [fill_of(judged, restore, member) for member in restore.members]
     misfit = _misfit(judged, request, fills)
+    if not misfit and (correction := _correct_bump(judged, restore, fills)):
+        return correction
     if problem := next((fill.trouble for fill in fills if fill.final), "") or misfit:
         if restore.rollback:
             return _from_another(judged, restore, problem)

@@ -127,7 +127,7 @@ def _bootstrap(judged: Judged) -> Bootstrap | None:
     plan = judged.blueprint
     if not plan.bootstrapped:
         return None
-    if plan.restored is not None and plan.restored.state == "Switched" and not is_marked(judged):
+    if plan.is_switched and not is_marked(judged):
         return judged.seen.cluster.status.bootstrap  # volumes tell it first: of what is lost later, they are the last
     at = datetime.fromisoformat(plan.recorded_at) if plan.recorded_at else None
     return Bootstrap(cluster_id=plan.cluster_id, incarnation=plan.incarnation, recorded_at=at)

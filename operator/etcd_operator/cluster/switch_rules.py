@@ -125,24 +125,35 @@ def _run_by_all(plan: Blueprint) -> str:
 
 
 def _agree(judged: Judged, restored: Restored) -> Plan:
-    """Make all records tell the same etcd before anybody runs: whichever is lost then, the rest is right."""
-    plan = judged.blueprint
-    files = correct_config_map(judged, "it has the files of the restored etcd")
-    if steps := (*files, *correct_stateful_set(judged, "it is to run the restored etcd")):
-        return Plan(steps=steps)
-    if awaited := still_there(judged, standing_pods(judged)):
-        return Plan(waiting=f"Restoring: {awaited}")
-    if steps := _marks(judged, also_new=True):
-        return Plan(steps=steps)
-    told = judged.seen.cluster.status.bootstrap
-    if told is None or told.cluster_id != plan.cluster_id:
-        return Plan(waiting="Restoring: the members are about to start")  # the status is written after each look
+    """Start the restored members once all records have the new cluster ID."""
+    if pending := record_new_cluster_id(judged, "Restoring"):
+        return pending
     starting = replace(restored, state="Starting", since=timestamp(judged.seen.at))
-    return record(replace(plan, restored=starting), "the members start with the restored data")
+    return record(replace(judged.blueprint, restored=starting), "the members start with the restored data")
+
+
+def record_new_cluster_id(state: Judged, operation: str) -> Plan | None:
+    """Write a new cluster ID to every record before a member starts, so that any one record can be lost later.
+
+    Returns `None` when all records agree. `operation` is the prefix of progress messages.
+    """
+    files = correct_config_map(state, "it has the files of the restored etcd")
+    if steps := (*files, *correct_stateful_set(state, "it is to run the restored etcd")):
+        return Plan(steps=steps)
+    if awaited := still_there(state, standing_pods(state)):
+        return Plan(waiting=f"{operation}: {awaited}")
+    if steps := _marks(state, also_new=True):
+        return Plan(steps=steps)
+    reported = state.seen.cluster.status.bootstrap
+    if reported is None or reported.cluster_id != state.blueprint.cluster_id:
+        return Plan(waiting=f"{operation}: the members are about to start")  # Every reconcile writes the status.
+    return None
 
 
 def mark_volumes(judged: Judged) -> Plan | None:
     """Finish what a restore left half marked, where ConfigMap and StatefulSet were lost in the middle of it."""
+    if judged.blueprint.is_switched:
+        return None  # `record_new_cluster_id` updates the StatefulSet before the volumes.
     steps = _marks(judged, also_new=False) if replaced_ids(judged.seen) else ()
     return Plan(steps=steps) if steps else None
 
@@ -175,7 +186,9 @@ def _marks(judged: Judged, *, also_new: bool) -> tuple[Step, ...]:
             continue
         reason = f"it is a volume of etcd cluster {plan.cluster_id} now; what was on it is kept aside"
         steps.append(Annotate.of("PersistentVolumeClaim", claim, reason, annotations=wanted))
-    return tuple(steps)
+    # Members come first. If only a removed member's volume had the new cluster ID, no volume could be adopted.
+    of_members = [step for step in steps if plan.names.member_of_claim(step.name) in plan.members]
+    return tuple(of_members or steps)
 
 
 def _with_attempt(plan: Blueprint, member: str, found: dict[str, str]) -> dict[str, str]:

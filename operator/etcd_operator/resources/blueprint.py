@@ -72,7 +72,7 @@ class RevertedRollout:
     cause: str
 
 
-RecoveryState = Literal["Stopping", "Forcing", "Rebuilt"]
+RecoveryState = Literal["Stopping", "Forcing", "Bumping", "Switched", "Rebuilt"]
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -96,6 +96,9 @@ class Recovery:
     alone: bool = False
     rivals: tuple[str, ...] = ()
     asked: str = ""
+    #: From Bumping on: the directory that receives a copy of the member's data, and the copy's revision bump.
+    directory: str = ""
+    bump: int = 0
 
     @property
     def active(self) -> bool:
@@ -177,6 +180,11 @@ class Blueprint:
         """Whether nobody is to run, as the data is being switched."""
         stopping = self.restore is not None and self.restore.state == "Stopping"
         return stopping or (self.restored is not None and self.restored.state == "Switched")
+
+    @property
+    def is_switched(self) -> bool:
+        """Whether a restore or recovery has assigned a new cluster ID, and no member has started with it yet."""
+        return any(record is not None and record.state == "Switched" for record in (self.restored, self.recovery))
 
     @property
     def in_memory(self) -> bool:

@@ -45,7 +45,9 @@ class Place:
 
 def filling_pod(blueprint: Blueprint, restore: Restore, access: StoreAccess, place: Place) -> Manifest:
     """Fill the volume of a member from a backup."""
-    fetch = _program(blueprint, place, FETCH, "fetch", restore.incarnation)
+    fetch = _program(
+        blueprint, place, FETCH, "fetch", restore.incarnation, f"--max-revision={restore.max_source_revision}"
+    )
     fetch = {**fetch, "env": list(access.env), "volumeMounts": [*fetch["volumeMounts"], *access.mounts]}
     pod = _filling(blueprint, restore, place, [fetch])
     spec = {**pod["spec"], "volumes": [*pod["spec"]["volumes"], *access.volumes]}

@@ -12,8 +12,10 @@ from dataclasses import replace
 
 from etcd_operator.resources.blueprint import Blueprint, Recovery, owned_metadata
 from etcd_operator.resources.config_map import RECOVERY_FILE
+from etcd_operator.resources.filling_pod import Place, rollback_pod
 from etcd_operator.resources.names import CONFIG_LOOKUP_PATH, RECOVERY, Manifest, helper_labels
 from etcd_operator.resources.overlay import merge
+from etcd_operator.resources.restoration import Restore
 from etcd_operator.resources.stateful_set import READABLE, stateful_set
 from etcd_operator.resources.volume_pod import log_reader, operators_program, volume_pod
 
@@ -41,6 +43,27 @@ def recovery_pod(blueprint: Blueprint, recovery: Recovery, image: str) -> Manife
         "metadata": {**metadata, "labels": helper_labels(names.name, "recovery")},
         "spec": {**spec, "restartPolicy": "OnFailure", "containers": [etcd], "volumes": [*spec["volumes"], volume]},
     }
+
+
+def bump_pod(desired: Blueprint, recovery: Recovery, image: str) -> Manifest:
+    """Build the pod that copies the member's data to a new directory with a higher revision, as a rollback does."""
+    member = recovery.member
+    spec_revision = desired.revision_of(member)
+    copy = Restore(
+        id="",
+        wish="",
+        state="Filling",
+        since=recovery.loss,
+        source=desired.seat(member).incarnation,
+        incarnation=recovery.directory,
+        members=(member,),
+        raised=recovery.bump,
+    )
+    version = desired.as_of(spec_revision).spec.version
+    place = Place(member=member, node="", image=image, mark="")
+    pod = rollback_pod(replace(desired, template_revision=spec_revision), copy, version, place)
+    metadata = owned_metadata(desired, desired.names.recovery_pod(member), {RECOVERY: recovery.directory})
+    return {**pod, "metadata": {**metadata, "labels": helper_labels(desired.names.name, "recovery")}}
 
 
 def log_pod(blueprint: Blueprint, recovery: Recovery, member: str, image: str) -> Manifest:

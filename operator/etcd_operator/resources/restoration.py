@@ -4,14 +4,11 @@ Pure. Both stand on ConfigMap and StatefulSet, so that the operator may die betw
 """
 
 from dataclasses import dataclass
-from datetime import datetime
 from typing import Literal
 
 from etcd_operator.etcd.options import minor_number
+from etcd_operator.resources.revision_bump import MIN_GAP_REVISIONS
 
-#: At least so far above every revision that clients have ever seen does restored data begin: a kube-apiserver, and all
-#: that watch through it, take what has a higher revision for newer.
-RAISE = 1_000_000_000
 #: The name of the request that `spec.bootstrap.from` is.
 BOOTSTRAP = "bootstrap"
 
@@ -41,6 +38,8 @@ class Restore:
     incarnation: str = ""
     members: tuple[str, ...] = ()
     raised: int = 0
+    #: The revision of the source data from which `raised` was computed. 0 if it was unknown.
+    assumed_revision: int = 0
     source: str = ""
     spoiled: tuple[str, ...] = ()
     filled: tuple[str, ...] = ()
@@ -51,6 +50,11 @@ class Restore:
     keys: int | None = None
     problem: str = ""
     misfit: bool = False
+
+    @property
+    def max_source_revision(self) -> int:
+        """The highest backup revision that `raised` suits. Without a limit, each restore would double the revision."""
+        return self.assumed_revision + MIN_GAP_REVISIONS
 
     @property
     def key(self) -> str:
@@ -89,24 +93,6 @@ class Restored:
 def request_key(request: str, *, rollback: bool) -> str:
     """What tells a restore and its rollback apart."""
     return f"{request}/rollback" if rollback else request
-
-
-def raised_by(highest: int, revision: int | None) -> int:
-    """By how much a snapshot's revision is raised: to lie above the highest that was ever seen, as far as asked.
-
-    highest: the highest revision that this etcd is known to have had. revision: the snapshot's, `None` where it is not
-    known: then the sum is higher than it need be.
-    """
-    return max(highest - (revision or 0), 0) + RAISE
-
-
-def raised_at_founding(revision: int | None, at: datetime) -> int:
-    """The same for an etcd that begins with the snapshot: to lie above the microseconds since 1970.
-
-    Of one that began with the same snapshot before, and was deleted, nobody knows how far it came, but it was not by a
-    write in each of them. 2**53, above which JSON is not read exactly everywhere, is reached in the year 2255.
-    """
-    return max(int(at.timestamp() * 1_000_000) - (revision or 0), RAISE)
 
 
 def version_problem(backup: str, runs: str) -> str:

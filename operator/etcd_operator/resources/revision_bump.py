@@ -1,0 +1,34 @@
+"""How far the revision advances in a restore, a rollback or a quorum recovery.
+
+Clients treat a higher revision as newer, so the data must start above every revision that they have seen. The last
+revision of a deleted cluster or a lost member is unknown. By default, the data therefore starts at a value derived from
+the time, which grows faster than etcd can sustain writes.
+"""
+
+from datetime import UTC, datetime
+
+#: With these values, revisions stay below 1e14 until 2088. lua-cjson, which APISIX uses, encodes only 14 digits.
+CLOCK_EPOCH = datetime(2025, 1, 1, tzinfo=UTC)
+CLOCK_REVISIONS_PER_SECOND = 50_000
+#: The smallest default distance from the highest known revision. It equals 20 seconds on the clock.
+MIN_GAP_REVISIONS = 1_000_000
+#: The default distance for data that is far ahead of the clock, as in etcd's disaster recovery guide.
+FALLBACK_GAP_REVISIONS = 1_000_000_000
+
+
+def revision_bump(*, source: int, highest: int, now: datetime, configured: int | None) -> int:
+    """Return the value for `etcdutl snapshot restore --bump-revision`.
+
+    Args:
+        source: Revision of the data to restore, or a lower bound for it.
+        highest: Highest revision that the cluster is known to have reached.
+        now: Current time.
+        configured: Value of `spec.recovery.revisionBump`.
+    """
+    highest = max(highest, source)
+    if configured is not None:
+        return highest + configured - source
+    clock = int((now - CLOCK_EPOCH).total_seconds() * CLOCK_REVISIONS_PER_SECOND)
+    if highest > clock + 10 * MIN_GAP_REVISIONS:
+        return highest + FALLBACK_GAP_REVISIONS - source
+    return max(clock, highest + MIN_GAP_REVISIONS) - source
