@@ -8,6 +8,7 @@ from typing import Any, cast
 
 import pytest
 
+from etcd_operator.cluster.records import annotations
 from etcd_operator.kube import EventRecorder, Kube
 from etcd_operator.resources import names as n
 from etcd_operator.restore.controller import EtcdRestoreController
@@ -252,3 +253,16 @@ def test_export_from_before_the_end_of_a_quorum_recovery_keeps_newer_writes(stag
     assert world.problem_at_rest() is None
     assert (world.recorded, len(world.forced)) == before
     world.close()
+
+
+@pytest.mark.parametrize(("kind", "name"), [(CLAIM, "data-a-0"), ("ConfigMap", "a-config")])
+def test_unreadable_history_is_preserved_and_blocks_restores(world: World, kind: str, name: str) -> None:
+    world.edit(kind, name, {"metadata": {"annotations": {n.RESTORES: "one/unknown"}}})
+    world.settle()
+    create(world, restore_manifest("one"))
+    assert states(world) == ["Waiting"]
+    assert n.RESTORES in message(world)
+    assert annotations(world.store.get(kind, name))[n.RESTORES] == "one/unknown"
+    world.edit(kind, name, {"metadata": {"annotations": {n.RESTORES: None}}})
+    settle(world)
+    assert states(world) == ["Done"]

@@ -221,7 +221,7 @@ def test_unreadable_backup_id_blocks_saving_and_deleting() -> None:
     world = imported("v2:original")
     world.found()
     world.settle()
-    assert (world.status["conditions"][0]["reason"], world.jobs()) == ("UnreadableRecord", [])
+    assert (world.status["conditions"][0]["reason"], world.jobs()) == ("RecordUnreadable", [])
     world.delete_backup()
     world.settle()
     assert world.jobs() == []

@@ -368,3 +368,24 @@ def test_a_new_cluster_that_is_refused_can_be_corrected(world: World) -> None:
     world.refuses.clear()
     world.settle()
     assert ("EtcdCluster", "ns", "b") in world.objects
+
+
+@pytest.mark.parametrize("reason", ["RecordUnreadable", "CopiedData"])
+@pytest.mark.parametrize("rollback", [False, True])
+def test_restore_reports_a_blocked_cluster_and_resumes(world: World, reason: str, rollback: bool) -> None:
+    world.change("EtcdRestore", "back", {"spec": {"safetySnapshot": False}})
+    if rollback:
+        world.settle()
+        world.progress("Done")
+        world.settle()
+        world.change("EtcdRestore", "back", {"spec": {"rollback": True}})
+    (available,) = world.named("EtcdCluster", "a")["status"]["conditions"]
+    blocked = {**available, "type": "Degraded", "reason": reason, "message": "the cause"}
+    world.change("EtcdCluster", "a", {"status": {"conditions": [available, blocked]}})
+    world.settle()
+    degraded = world.status()["conditions"][1]
+    assert (degraded["status"], degraded["message"], world.request()) == ("True", "the cause", None)
+    world.change("EtcdCluster", "a", {"status": {"conditions": [available]}})
+    world.settle()
+    assert world.request()["rollback"] is rollback
+    assert world.status()["conditions"][1]["status"] == "False"

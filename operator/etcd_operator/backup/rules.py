@@ -8,7 +8,7 @@ from dataclasses import dataclass
 
 from etcd_operator.backup.observation import Seen
 from etcd_operator.resources.backup_identity import has_unreadable_id, is_recreated
-from etcd_operator.resources.names import BACKUP_ID
+from etcd_operator.resources.names import BACKUP_ID, RECORD_UNREADABLE
 from etcd_operator.resources.store_access import store_access
 
 
@@ -35,7 +35,7 @@ def unreadable_id(observed: Seen) -> Obstacle | None:
     if not has_unreadable_id(observed.backup):
         return None
     return Obstacle(
-        reason="UnreadableRecord",
+        reason=RECORD_UNREADABLE,
         summary="Waiting: the backup ID cannot be read",
         message=f"annotation {BACKUP_ID} does not have the form NAMESPACE/NAME/ID; correct or remove it",
     )

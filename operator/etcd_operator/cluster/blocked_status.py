@@ -34,7 +34,7 @@ def blocked_fields(state: Judged, status: EtcdClusterStatus) -> EtcdClusterStatu
         return status
     frozen: list[str] = []
     if state.is_blocked(Scope.DATA_OPERATIONS):
-        frozen += ["restore", "recovery"]
+        frozen += ["restore", "restore_history", "recovery"]
     if state.is_blocked(Scope.EVERYTHING):
         frozen += ["bootstrap", "cluster_id", "endpoints", "quorum_lost"]
     update = {name: getattr(state.seen.cluster.status, name) for name in frozen}

@@ -15,7 +15,14 @@ from etcd_operator.cluster.observation import Named
 from etcd_operator.cluster.ownership import is_copy
 from etcd_operator.cluster.preflight import Scope
 from etcd_operator.cluster.proxies import leads_to_proxy
-from etcd_operator.cluster.records import annotations, is_leftover, is_terminating, timestamp, volume_records
+from etcd_operator.cluster.records import (
+    annotations,
+    is_leftover,
+    is_superseded,
+    is_terminating,
+    timestamp,
+    volume_records,
+)
 from etcd_operator.cluster.steps import Annotate, Apply, Delete, Plan, Step
 from etcd_operator.resources import names as n
 from etcd_operator.resources.compare import differences, is_satisfied, sealed
@@ -84,6 +91,21 @@ def wait_for_leftovers(judged: Judged) -> Plan | None:
     going = [name for name, claim in judged.seen.objects.claims.items() if is_terminating(claim)]
     if going and not judged.founded:
         return Plan(waiting=f"Waiting for PersistentVolumeClaim {going[0]}, which was deleted, to be gone")
+    return None
+
+
+def delete_superseded_objects(state: Judged) -> Plan | None:
+    """Delete a StatefulSet or ConfigMap from before the last restore or recovery. The volumes' records replace them.
+
+    Applying over them is not enough. Server-side apply would keep the annotations that the importing tool owns, and
+    the pods would keep serving the old data.
+    """
+    objects = state.seen.objects
+    names = state.seen.names
+    for manifest in (objects.stateful_sets.get(names.stateful_set), objects.config_maps.get(names.config_map)):
+        if manifest is not None and is_superseded(state.seen, manifest):
+            reason = "it is older than the last restore or quorum recovery on the volumes"
+            return Plan(steps=(Delete.of(manifest["kind"], manifest, reason, propagation="Foreground"),))
     return None
 
 

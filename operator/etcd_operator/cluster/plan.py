@@ -42,6 +42,7 @@ RULES: tuple[Rule, ...] = (
     object_rules.wait_when_paused,
     object_rules.wait_for_leftovers,
     object_rules.refuse_disputed_records,
+    object_rules.delete_superseded_objects,
     object_rules.put_labels_back,
     switch_rules.switch_data,
     switch_rules.mark_volumes,

@@ -15,6 +15,7 @@ from etcd_operator.api import EtcdClusterSpec
 from etcd_operator.resources import names as n
 from etcd_operator.resources.blueprint import Recovery, Seat
 from etcd_operator.resources.restoration import Restore, Restored
+from etcd_operator.resources.restore_history import validate_history
 
 #: Parses one annotation, and raises ValueError if it cannot.
 Parser = Callable[[str], object]
@@ -122,6 +123,7 @@ OPERATION_RECORDS: Mapping[str, Parser] = {
     n.RECOVERY: parse_recovery,
     n.RESTORE: parse_restore,
     n.RESTORED: parse_restored,
+    n.RESTORES: validate_history,
 }
 #: On a PersistentVolumeClaim: the data on its volume.
 VOLUME_RECORDS: Mapping[str, Parser] = {
@@ -132,6 +134,7 @@ VOLUME_RECORDS: Mapping[str, Parser] = {
     n.ETCD_VERSION: _matching(r"[0-9]{1,4}\.[0-9]{1,4}\.[0-9]{1,4}(-.+)?"),
     n.TLS_MODES: _matching("(Managed|Off)/(Managed|Off)"),
     n.OLD_DATA: parse_old_data,
+    n.RESTORES: validate_history,
 }
 
 

@@ -146,10 +146,10 @@ def foundation(seen: Observation) -> Foundation | None:
 
 def _own(seen: Observation, named: Named, name: str) -> Manifest | None:
     manifest = named.get(name)
-    return None if is_leftover(seen, manifest) or _is_superseded(seen, manifest) else manifest
+    return None if is_leftover(seen, manifest) or is_superseded(seen, manifest) else manifest
 
 
-def _is_superseded(observed: Observation, manifest: Manifest | None) -> bool:
+def is_superseded(observed: Observation, manifest: Manifest | None) -> bool:
     """Return whether an object predates a restore or recovery that the volumes record, as an old export does.
 
     Its records would start the old data again, or resume an operation that has already finished.

@@ -20,8 +20,8 @@ _ENTRY = re.compile(r"[A-Za-z0-9][A-Za-z0-9.-]{0,62}(/(rollback|abandoned|replac
 
 
 def split_history(text: str) -> frozenset[str]:
-    """Return all entries of an annotation, including those that this release does not understand."""
-    return frozenset(text.split(",")) - {""}
+    """Return the valid entries of an annotation. Invalid ones must not spread to the other copies of the history."""
+    return frozenset(filter(_ENTRY.fullmatch, text.split(",")))
 
 
 def format_history(history: Iterable[str]) -> str:
@@ -35,7 +35,7 @@ def validate_history(text: str) -> None:
     Raises:
         ValueError: An entry has an unknown format.
     """
-    for entry in sorted(split_history(text)):
+    for entry in text.split(","):
         if not _ENTRY.fullmatch(entry):
             raise ValueError(f"unknown restore history entry {entry[:80]!r}")
 

@@ -11,7 +11,7 @@ from datetime import timedelta
 
 from etcd_operator.api import DEFAULT_VERSION, RESTORE_OVER, Condition, EtcdCluster, RestoreRequest, RestoreSource
 from etcd_operator.etcd.options import minor
-from etcd_operator.resources.names import NO_SPACE
+from etcd_operator.resources.names import COPIED_DATA, NO_SPACE, RECORD_UNREADABLE
 from etcd_operator.resources.restorable import Obstacle, request_for
 from etcd_operator.resources.restoration import request_key, version_problem
 from etcd_operator.resources.restore_history import ABANDONED_SUFFIX
@@ -123,6 +123,17 @@ def _without_cluster(seen: Seen) -> Move | None:
     name = seen.cluster_name
     message = f"there is no EtcdCluster {name} in this namespace; create it, or have spec.newCluster create one"
     return Obstacle(reason="ClusterNotFound", summary=f"No EtcdCluster {name}", message=message)
+
+
+def _cluster_blocked(observed: Seen) -> Move | None:
+    """Wait while the cluster cannot use its records. Its restore status and history may be outdated then."""
+    if observed.request and observed.request.rollback != observed.restore.spec.rollback:
+        return None  # A canceled request must be withdrawn before the cluster resumes.
+    for condition in observed.cluster.status.conditions if observed.cluster else ():
+        if condition.reason in (RECORD_UNREADABLE, COPIED_DATA):
+            summary = f"EtcdCluster {observed.cluster_name} is blocked: {condition.reason}"
+            return Obstacle(reason=condition.reason, summary=summary, message=condition.message)
+    return None
 
 
 def _turn_of_another(seen: Seen) -> Move | None:
@@ -332,6 +343,7 @@ def _create(seen: Seen) -> Move | None:
 _IN_PLACE: tuple[Rule, ...] = (
     _skip_finished_request,
     _without_cluster,
+    _cluster_blocked,
     _turn_of_another,
     _way_back,
     _under_way,
@@ -346,6 +358,7 @@ _NEW: tuple[Rule, ...] = (
     _skip_finished_request,
     _cluster_of_another,
     _made_and_gone,
+    _cluster_blocked,
     _cannot_begin,
     _overtaken,
     _under_way,

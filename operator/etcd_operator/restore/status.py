@@ -4,6 +4,7 @@ Pure.
 """
 
 from etcd_operator.api import RESTORE_OVER, EtcdRestoreStatus, Quantity, RestoreSource
+from etcd_operator.resources.names import COPIED_DATA, RECORD_UNREADABLE
 from etcd_operator.resources.restorable import Obstacle
 from etcd_operator.resources.status import Told, conditions
 from etcd_operator.restore.observation import (
@@ -89,6 +90,8 @@ def _source(seen: Seen) -> RestoreSource | None:
 
 def _state(seen: Seen, step: Move) -> str:
     if isinstance(step, Obstacle):
+        if step.reason in (RECORD_UNREADABLE, COPIED_DATA):
+            return seen.restore.status.state or "Waiting"
         return _standing(seen) if step.reason == CANNOT_ROLL_BACK else _STATES.get(step.reason, "Waiting")
     return seen.progress.state if seen.progress else "Waiting"
 
