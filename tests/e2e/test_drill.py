@@ -15,6 +15,7 @@ from devtools.s3_server import S3Server
 from e2e.hosted import CONTROLLERS, NAME, Binding, Hosted
 from e2e.support import Etcd, Manifest
 from e2e.test_backup import backup, in_bucket, secrets, wait_state
+from e2e.test_recovery import REBUILT, lose
 
 pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore:Unverified HTTPS request")]
 
@@ -162,3 +163,19 @@ def test_a_namespace_that_was_deleted_by_mistake_comes_back(
         ask(hosted, "POST", DEPLOYMENTS, **deployment("after"))
         wait_for_controllers(hosted, "after")
         assert starts(hosted) == before, "an API server had to be restarted"
+
+
+@pytest.mark.parametrize("endpoints", ["Proxy"])
+def test_api_servers_reload_their_caches_after_a_quorum_recovery(hosted: Hosted, etcd: Etcd, endpoints: str) -> None:
+    with informed(hosted) as informer:
+        informer.wait(lambda names: len(names) >= 20, timeout=30)
+        lose(etcd, "a-0", "a-1")
+        etcd.wait_told("QuorumLost", "spec.recovery.forceFrom: a-2", timeout=60)
+        lists = informer.lists
+        etcd.patch({"spec": {"recovery": {"forceFrom": "a-2", "acceptDataLoss": True}}})
+        etcd.wait_settled(timeout=REBUILT)
+        Binding(cluster=etcd.cluster, namespace=etcd.namespace).wait_reason("Bound", "all 2 instances", timeout=120)
+        created = ask(hosted, "POST", CONFIG_MAPS, metadata={"name": "after"})
+        assert 10**9 < int(created["metadata"]["resourceVersion"]) < 10**14
+        informer.wait(lambda names: {"order-19", "after"} <= names, timeout=60)
+        assert informer.lists > lists

@@ -151,3 +151,42 @@ def test_a_backup_on_a_volume_of_one_node_comes_back_to_members_on_all(etcd: Etc
     assert etcd.read("greeting") == "old"
     for plural in ("pods", "networkpolicies"):
         etcd.cluster.wait_until_gone(plural, etcd.namespace, name="a-restore-relay", timeout=30)
+
+
+def test_recreated_objects_do_not_repeat_a_restore(etcd: Etcd, s3: S3Server) -> None:
+    def kubectl(*arguments: str) -> str:
+        return etcd.cluster.kubectl("-n", etcd.namespace, *arguments)
+
+    def check_skipped() -> None:
+        wait_told(etcd, "back", "Skipped")
+        assert wait_state(etcd, "old", "Complete", timeout=90)["url"] == url
+        etcd.wait_settled()
+        assert etcd.read_from("a-0", "greeting") == "newest"
+
+    kinds = "etcdrestores,etcdbackups,etcdclusters"
+    saved(etcd, s3)
+    url = wait_state(etcd, "old", "Complete")["url"]
+    back = {"clusterRef": {"name": "a"}, "from": {"location": {"store": store_of(etcd, s3), "name": "old"}}}
+    restore(etcd, "back", **back)
+    snapshot = wait_told(etcd, "back", "Done")["safetySnapshot"]
+    etcd.put("greeting", "newest")
+
+    exported = json.loads(kubectl("get", kinds, "-o", "json"))["items"]
+    for manifest in exported:
+        del manifest["status"], manifest["metadata"]["uid"], manifest["metadata"]["resourceVersion"]
+    kubectl("delete", kinds, "--all")
+    etcd.cluster.wait_until_gone("pods", etcd.namespace, labels=etcd.labels)
+    etcd.cluster.apply(*exported)
+    check_skipped()
+    wait_state(etcd, snapshot, "Complete", timeout=90)
+
+    kubectl("delete", kinds, "--all")
+    etcd.cluster.wait_until_gone("pods", etcd.namespace, labels=etcd.labels)
+    restore(etcd, "back", **back)
+    backup(etcd, "old", store_of(etcd, s3))
+    etcd.apply(members=3)
+    check_skipped()
+
+    restore(etcd, "again", clusterRef={"name": "a"}, safetySnapshot=False, **{"from": {"backupRef": {"name": "old"}}})
+    wait_told(etcd, "again", "Done")
+    assert etcd.read_from("a-0", "greeting") == "old"
