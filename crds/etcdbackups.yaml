@@ -281,7 +281,10 @@ spec:
                       rule: self == oldSelf
                   default: Checksum
                 deletionPolicy:
-                  description: What becomes of the stored backup when this EtcdBackup is deleted.
+                  description: |-
+                    What becomes of the stored backup when this EtcdBackup is deleted.
+
+                    A recreated EtcdBackup keeps the stored backup unless annotation externaletcd.io/owns-stored-backup is its UID.
                   type: string
                   enum:
                     - Retain

@@ -617,7 +617,10 @@ spec:
                       rule: self == oldSelf
                   default: Checksum
                 deletionPolicy:
-                  description: What becomes of the stored backup when this EtcdBackup is deleted.
+                  description: |-
+                    What becomes of the stored backup when this EtcdBackup is deleted.
+
+                    A recreated EtcdBackup keeps the stored backup unless annotation externaletcd.io/owns-stored-backup is its UID.
                   type: string
                   enum:
                     - Retain
@@ -2694,7 +2697,7 @@ spec:
                       description: |-
                         The member from whose data the etcd is rebuilt, once, for the loss that status.quorumLost names.
 
-                        Writes that were acknowledged and that no member that is left has got are lost for good; the condition Available tells the revision beforehand. All members are stopped, this one becomes the only one, or another one that is left and whose log goes further, and the others join anew with empty directories; what was in their old ones stays beside. It counts when it is set after the loss was named: to use it again for another loss, take it out and set it again.
+                        Writes that were acknowledged and that no member that is left has got are lost for good; the condition Available tells the revision beforehand. All members are stopped, this one becomes the only one, or another one that is left and whose log goes further, and the others rejoin with empty directories; what was in their old ones stays beside. It counts when it is set after the loss was named: to use it again for another loss, take it out and set it again.
                       type: string
                       maxLength: 63
                       x-kubernetes-validations:

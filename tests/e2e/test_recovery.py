@@ -142,7 +142,7 @@ def test_the_operator_is_killed_at_every_stage_of_a_rebuild(etcd: Etcd) -> None:
         "becomes the only one",
         "makes a-0 the only",
         "bumping",
-        "join anew",
+        "added as new members",
     ):
         etcd.wait_event("Rebuilding", stage, timeout=REBUILT)
         kill_operator(etcd.cluster)

@@ -266,3 +266,88 @@ def test_unreadable_history_is_preserved_and_blocks_restores(world: World, kind:
     world.edit(kind, name, {"metadata": {"annotations": {n.RESTORES: None}}})
     settle(world)
     assert states(world) == ["Done"]
+
+
+def test_unreadable_history_on_retained_volumes_does_not_repeat_a_restore(world: World) -> None:
+    create(world, restore_manifest("one"))
+    cluster_id = world.recorded
+    delete_all_but_volumes(world)
+    world.edit(CLAIM, "data-a-0", {"metadata": {"annotations": {n.RESTORES: '["one"]'}}})
+    world.apply(spec(members=1))
+    world.store.create(restore_manifest("one"))
+    for _ in range(10):
+        world.round()
+        reconcile_restores(world)
+        world.tick()
+    assert annotations(world.store.get(CLAIM, "data-a-0"))[n.CLUSTER_ID] == cluster_id
+    assert n.RESTORES in message(world)
+
+
+def test_blocked_rollback_reports_the_unreadable_record_and_continues(world: World) -> None:
+    create(world, restore_manifest("one"))
+    valid = annotations(world.store.get("ConfigMap", "a-config"))[n.RESTORED]
+    world.edit("ConfigMap", "a-config", {"metadata": {"annotations": {n.RESTORED: "{x"}}})
+    world.edit("EtcdRestore", "one", {"spec": {"rollback": True}})
+    settle(world)
+    assert n.RESTORED in message(world)
+    world.edit("ConfigMap", "a-config", {"metadata": {"annotations": {n.RESTORED: valid}}})
+    settle(world)
+    assert states(world) == ["RolledBack"]
+
+
+@pytest.mark.sampled(every=3)
+@pytest.mark.parametrize("kinds", [(), OWNED_KINDS])
+@pytest.mark.parametrize("canceled", [True, False])
+def test_old_export_does_not_resume_an_abandoned_restore(world: World, kinds: tuple[str, ...], canceled: bool) -> None:
+    world.store.create(restore_manifest("one", "old" if canceled else "missing"))
+    reconcile_restores(world)
+    go_on_until(world, lambda: n.RESTORE in annotations(world.store.get("ConfigMap", "a-config")))
+    exported = export(world, *kinds, "EtcdCluster", "EtcdRestore")
+    world.edit("EtcdRestore", "one", {"spec": {"rollback": canceled}})
+    settle(world)
+    world.back_up("missing")
+    cluster_id = world.recorded
+    delete_all_but_volumes(world)
+    create(world, *exported)
+    assert (world.recorded, states(world)) == (cluster_id, ["Failed"])
+    assert "different name" in message(world)
+    assert world.problem_at_rest() is None
+
+
+def test_old_export_has_its_pods_restarted_on_the_restored_data(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+    exported = export(world, *OWNED_KINDS, "Service", "EtcdCluster")
+    create(world, restore_manifest("one"))
+    cluster_id = world.recorded
+    delete_all_but_volumes(world)
+    for manifest in exported:
+        world.store.create(manifest)
+    writes = set(world.acknowledged)
+    with monkeypatch.context() as patch:
+        patch.setattr(world, "check", lambda: None)  # The old data runs until the operator sees the import.
+        for _ in range(5):
+            world.tick()
+        assert world.etcd.processes
+        go_on_until(world, lambda: not world.etcd.processes)
+    world.acknowledged.intersection_update(writes)  # Writes to the old data are lost, which is a documented limit.
+    world.settle()
+    assert (world.recorded, world.problem_at_rest()) == (cluster_id, None)
+
+
+@pytest.mark.parametrize("replacements", [1, pytest.param(2, marks=pytest.mark.slow)])
+def test_old_export_starts_the_members_that_replaced_its_own(replacements: int) -> None:
+    world = backed_up()
+    for _ in range(replacements):
+        exported = export(world, *OWNED_KINDS, "Service", "EtcdCluster")
+        for member in ("a-0", "a-1"):
+            world.lose_claim(member)
+            world.settle()
+    voters = set(world.roster.voters)
+    delete_all_but_volumes(world)
+    for manifest in exported:
+        world.store.create(manifest)
+    for _ in range(5):
+        world.tick()
+    world.settle()
+    assert world.problem_at_rest() is None
+    assert set(world.roster.voters) == voters
+    world.close()

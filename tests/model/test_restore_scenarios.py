@@ -384,3 +384,11 @@ def test_backup_of_a_restored_cluster_does_not_double_the_revision(bump: int | N
     world.settle()
     assert first < world.restore["revision"] < first + 6_000_000
     world.close()
+
+
+def test_restore_finishes_when_clients_overtake_a_small_bump() -> None:
+    world = backed_up(members=1, recovery={"revisionBump": 2})
+    world.ask_restore("one", "old")
+    go_on_until(world, "Done")
+    assert 1_000_000 < world.restore["revision"] < 10_000_000
+    world.close()

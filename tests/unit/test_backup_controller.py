@@ -9,7 +9,7 @@ import pytest
 from etcd_operator.agent.agreed import TASK_VARIABLE, UID_VARIABLE
 from etcd_operator.backup.controller import EtcdBackupController
 from etcd_operator.kube import EventRecorder, Kube, Manifest
-from etcd_operator.resources.names import BACKUP_ID, STORED_BACKUP
+from etcd_operator.resources.names import BACKUP_ID, OWNS_STORED_BACKUP, STORED_BACKUP
 from etcd_operator.runtime.controller import Key, Result
 from etcd_operator.runtime.settings import Settings
 from support.api import Api
@@ -198,12 +198,27 @@ def test_imported_backup_completes_without_its_cluster() -> None:
     assert world.status["url"].endswith("nightly.original.db.zst")
 
 
-def test_backup_that_recognized_its_data_deletes_that_data() -> None:
+@pytest.mark.parametrize("consent", [{}, {OWNS_STORED_BACKUP: "uid-before-the-export"}])
+def test_recreated_backup_keeps_the_stored_data(consent: dict[str, str]) -> None:
+    world = imported("home/nightly/original")
+    world.end({"done": {**DONE, "backup": "original"}})
+    world.settle()
+    world.objects["EtcdBackup", "home", "nightly"]["metadata"]["annotations"].update(consent)
+    world.delete_backup()
+    world.settle()
+    assert "remove" not in world.jobs()
+    assert ("EtcdBackup", "home", "nightly") not in world.objects
+    assert world.events[-1].startswith("StoredBackupKept")
+
+
+def test_recreated_backup_deletes_the_stored_data_with_consent() -> None:
     world = World(deletionPolicy="Delete")
     world.found()
     world.settle()
     world.end({"done": {**DONE, "backup": "original"}})
     world.settle()
+    metadata = world.objects["EtcdBackup", "home", "nightly"]["metadata"]
+    metadata["annotations"][OWNS_STORED_BACKUP] = metadata["uid"]
     world.delete_backup()
     world.settle()
     assert job_variable(world, UID_VARIABLE) == "original"

@@ -43,7 +43,10 @@ class EtcdBackupSpec(ApiModel):
     saved. That takes room for the data twice on the node's disk.
     """
     deletion_policy: Literal["Retain", "Delete"] = "Retain"
-    """What becomes of the stored backup when this EtcdBackup is deleted."""
+    """What becomes of the stored backup when this EtcdBackup is deleted.
+
+    A recreated EtcdBackup keeps the stored backup unless annotation externaletcd.io/owns-stored-backup is its UID.
+    """
 
 
 class EtcdBackupStatus(ApiModel):

@@ -11,8 +11,9 @@ from etcd_operator.backup.observe import Observer
 from etcd_operator.kube import EventRecorder, Forbidden, Kube, Manifest
 from etcd_operator.kube.finalizers import keep_finalizer
 from etcd_operator.kube.resources import JOBS
+from etcd_operator.resources.backup_identity import owns_stored_backup
 from etcd_operator.resources.backup_job import removing_job
-from etcd_operator.resources.names import STORED_BACKUP
+from etcd_operator.resources.names import OWNS_STORED_BACKUP, STORED_BACKUP
 
 #: Seconds until the next look: while a Job runs or ends, and when something is in the way.
 SOON, LATER = 2.0, 30.0
@@ -34,6 +35,15 @@ class Removal:
         if STORED_BACKUP not in seen.backup.metadata.finalizers:
             return None
         if seen.backup.spec.deletion_policy == "Retain" or seen.job_state == "Complete":
+            await self._let_go(seen)
+            return None
+        if not owns_stored_backup(seen.backup):
+            message = (
+                "The stored backup is kept, because this EtcdBackup was recreated and the original may still use it. "
+                "Delete it from the store if it is not needed. To let a recreated EtcdBackup delete its data, "
+                f"set annotation {OWNS_STORED_BACKUP} to its UID before you delete it."
+            )
+            self._events.emit(seen.raw, "Warning", "StoredBackupKept", message)
             await self._let_go(seen)
             return None
         saving = await self._observer.job(seen, "save")

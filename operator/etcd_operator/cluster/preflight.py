@@ -117,9 +117,12 @@ def _incomplete_volume_records(claims: Iterable[n.Manifest]) -> Iterator[Blocker
         if not recorded.get(n.CLUSTER_ID) or recorded.get(n.MEMBER_STATE) == MEMBER_REMOVED:
             continue
         if missing := [key for key in (n.MEMBER_STATE, n.INCARNATION) if not recorded.get(key)]:
+            value = (
+                '"member"' if missing[0] == n.MEMBER_STATE else "the name of the current data directory on the volume"
+            )
             message = (
                 f"{_describe(claim)} has data of etcd cluster {recorded[n.CLUSTER_ID]}, but annotation {missing[0]} "
-                "is missing. The members are not started. Add the annotation again."
+                f"is missing. The members are not started. Set the annotation to {value}."
             )
             yield Blocker(reason=n.RECORD_UNREADABLE, message=message, scope=Scope.EVERYTHING)
 

@@ -110,7 +110,7 @@ def _switched(state: Judged, recovery: Recovery) -> Blueprint:
 
 
 def _finish(desired: Blueprint, recovery: Recovery) -> Plan:
-    reason = f"{recovery.member} is the only member now; the others join anew"
+    reason = f"{recovery.member} is the only member now; the others will be added as new members"
     if not recovery.bump:
         reason += ". The revision was not bumped: restart all kube-apiservers that use this cluster"
     return record(replace(desired, recovery=replace(recovery, state="Rebuilt")), reason)

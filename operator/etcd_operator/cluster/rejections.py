@@ -126,7 +126,7 @@ def _action(step: steps.Step | steps.Check) -> str:
         case steps.CheckDeletion():
             return f"delete {step.old['kind']} {step.old['metadata']['name']} (dry run)"
         case steps.CheckReplacement():
-            return f"replace {step.old['kind']} {step.old['metadata']['name']}, so it is kept"
+            return f"replace {step.old['kind']} {step.old['metadata']['name']} (a dry run was rejected)"
         case steps.TakeBack():
             return f"delete Secret {'/'.join(step.spot)}"
         case steps.RecordBootstrap() | steps.SetFinalizers():

@@ -19,11 +19,12 @@ from etcd_operator.cluster.way_back import reading_trouble, sources_of_rollback
 from etcd_operator.resources import names as n
 from etcd_operator.resources.filling_pod import FETCH, FINISH
 from etcd_operator.resources.restoration import BOOTSTRAP, Restore, request_key, version_problem
-from etcd_operator.resources.restore_history import MAX_HISTORY_ENTRIES
+from etcd_operator.resources.restore_history import ABANDONED_SUFFIX, MAX_HISTORY_ENTRIES
 from etcd_operator.resources.revision_bump import revision_bump
 
 #: How long a volume that could not be filled waits for the next try: half of the time for which it has been tried.
 RETRY_AT_LEAST, RETRY_AT_MOST = timedelta(seconds=5), timedelta(minutes=5)
+ABANDONED_MESSAGE = "this restore failed or was canceled earlier; to try again, use a different name"
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -96,7 +97,15 @@ def standing(judged: Judged) -> RestoreRequest | None:
         return None
     if request.rollback and request.id not in done:
         return None  # nobody was ever switched to it: what is there is what was there before
+    restore = judged.blueprint.restore
+    if is_abandoned(judged, request) and restore is not None and restore.state != "Failed":
+        return None  # An imported record must not resume. After its removal, `objection` rejects the request.
     return request
+
+
+def is_abandoned(state: Judged, request: RestoreRequest) -> bool:
+    """Return whether this restore failed or was canceled earlier. An old export can still contain its request."""
+    return not request.rollback and request.id + ABANDONED_SUFFIX in state.blueprint.restore_history
 
 
 def began_with(source: BackupSource) -> str:
@@ -143,7 +152,9 @@ def objection(judged: Judged, request: RestoreRequest) -> str:
         return "it names no backup"
     if len(plan.restore_history) >= MAX_HISTORY_ENTRIES:
         return f"the restore history has reached {MAX_HISTORY_ENTRIES} entries; restore into a new EtcdCluster instead"
-    return version_problem(request.etcd_version or "", plan.spec.version)
+    if problem := version_problem(request.etcd_version or "", plan.spec.version):
+        return problem
+    return ABANDONED_MESSAGE if is_abandoned(judged, request) else ""
 
 
 def _no_way_back(judged: Judged, request: RestoreRequest) -> str:

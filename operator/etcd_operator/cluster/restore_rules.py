@@ -49,7 +49,7 @@ from etcd_operator.resources import names as n
 from etcd_operator.resources.compare import sealed
 from etcd_operator.resources.filling_pod import Place, filling_pod, looking_pod, rollback_pod
 from etcd_operator.resources.restoration import Restore, version_problem
-from etcd_operator.resources.revision_bump import MIN_GAP_REVISIONS
+from etcd_operator.resources.revision_bump import CLOCK_REVISIONS_PER_SECOND, MIN_GAP_REVISIONS
 
 
 def take_away_fillers(judged: Judged) -> Plan | None:
@@ -160,15 +160,20 @@ def _correct_bump(state: Judged, restore: Restore, fills: list[Fill]) -> Plan | 
     revision = max((fill.facts.revision for fill in fills if fill.facts), default=restore.assumed_revision)
     uses_default = state.seen.cluster.spec.recovery.revision_bump is None
     gap = revision + restore.raised - highest_revision(state)
+    bump = bump_for(state, revision)
     if revision > restore.max_source_revision:
         reason = f"the backup is at revision {revision}"
     elif gap <= (MIN_GAP_REVISIONS // 2 if uses_default else 0):
         reason = "the cluster's revision has advanced too far since the restore began"
+        if not uses_default:
+            # Clients would overtake the same distance again. This margin grows with every attempt.
+            elapsed_seconds = (state.seen.at - datetime.fromisoformat(restore.since)).total_seconds()
+            margin = max(MIN_GAP_REVISIONS, int(elapsed_seconds * CLOCK_REVISIONS_PER_SECOND))
+            bump += margin
+            reason += f". spec.recovery.revisionBump is too small, so {margin} is added to it"
     else:
         return None
-    corrected = replace(
-        restore, incarnation=state.seen.fresh_incarnation, raised=bump_for(state, revision), assumed_revision=revision
-    )
+    corrected = replace(restore, incarnation=state.seen.fresh_incarnation, raised=bump, assumed_revision=revision)
     return record(replace(state.blueprint, restore=corrected), f"recomputing the revision bump: {reason}")
 
 

@@ -12,9 +12,11 @@ from etcd_operator.cluster.judged import Judged
 from etcd_operator.cluster.members import Quorum
 from etcd_operator.cluster.relay import relay_trouble
 from etcd_operator.cluster.restore import (
+    ABANDONED_MESSAGE,
     asked,
     awaited,
     fill_of,
+    is_abandoned,
     malformed,
     objection,
     passed_over,
@@ -105,6 +107,8 @@ def progress(judged: Judged) -> RestoreProgress | None:
             before = "it was carried out before, and nothing is done again"
             state: RestoreState = "RolledBack" if request.rollback else "Done"
             return _told(judged, request.id, state, before)
+        if is_abandoned(judged, request):
+            return _told(judged, request.id, "Failed", ABANDONED_MESSAGE)
         return _told(judged, request.id, "RolledBack", "nothing was restored: the members serve what they did before")
     if refused := refusal(judged):
         goes_on = (

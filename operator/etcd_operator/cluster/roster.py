@@ -13,6 +13,7 @@ from etcd_operator.cluster.observation import Observation
 from etcd_operator.cluster.record_validation import (
     OPERATION_RECORDS,
     parse_members,
+    parse_old_data,
     parse_recovery,
     parse_restore,
     parse_restored,
@@ -25,9 +26,11 @@ from etcd_operator.cluster.records import (
     foundation_on,
     recorded_members,
 )
+from etcd_operator.cluster.trouble import DATA_MISSING, pod_trouble
 from etcd_operator.etcd.model import Member, MemberList, hex_id
 from etcd_operator.resources.blueprint import Blueprint, Recovery, RevertedRollout, Seat
 from etcd_operator.resources.names import (
+    OLD_DATA,
     RECOVERY,
     RESTORE,
     RESTORED,
@@ -146,10 +149,35 @@ def _seats(seen: Observation, base: Blueprint, volumes: Mapping[str, VolumeRecor
             for name, member in named.items()
         }
     if recorded:
-        return recorded
+        return {
+            name: _updated_from_volume(seen, seat, volumes.get(name), named.get(name))
+            for name, seat in recorded.items()
+        }
     # The founders only where nothing else is known: one that was removed since must not start on its old data again.
     members = {*named, *recorded_members(base.names, volumes.values(), base.cluster_id)} or {*base.members}
     return {name: _recorded_on(volumes.get(name)) or Seat(incarnation=base.incarnation) for name in members}
+
+
+def _updated_from_volume(observed: Observation, seat: Seat, volume: VolumeRecord | None, listed: Member | None) -> Seat:
+    """Return the member on the volume if it has replaced the recorded one, as after the import of an old export.
+
+    During a replacement, the volume's record is the older one, so a difference alone proves nothing. The returned
+    member is never joining. It therefore cannot start on an empty directory (invariant 2).
+    """
+    # Only a member that was added after bootstrap uses its ID as the name of its directory.
+    if volume is None or volume.member_id == seat.member_id or volume.incarnation != volume.member_id:
+        return seat
+    is_initial_member = seat.incarnation != seat.member_id
+    claim = observed.objects.claims[observed.names.claim(volume.member)]
+    is_retired = seat.incarnation in parse_old_data(annotations(claim).get(OLD_DATA, ""))
+    # A member list without a quorum can be outdated. It counts only if the recorded member has no data.
+    pod = observed.objects.pods.get(volume.member)
+    trouble = pod_trouble(pod, observed.complaints, observed.at) if pod else None
+    has_no_data = not seat.joining and trouble is not None and trouble.reason == DATA_MISSING
+    is_volume_listed = listed is not None and hex_id(listed.id) == volume.member_id
+    if is_initial_member or is_retired or (has_no_data and is_volume_listed):
+        return replace(seat, incarnation=volume.incarnation, member_id=volume.member_id, joining=False)
+    return seat
 
 
 def _name(base: Blueprint, member: Member) -> str:

@@ -8,7 +8,7 @@ namespace or name therefore cannot claim or delete the original's data.
 import re
 
 from etcd_operator.api import EtcdBackup
-from etcd_operator.resources.names import BACKUP_ID
+from etcd_operator.resources.names import BACKUP_ID, OWNS_STORED_BACKUP
 
 
 def backup_id_annotation(backup: EtcdBackup, backup_id: str) -> str:
@@ -29,6 +29,15 @@ def stored_backup_id(backup: EtcdBackup) -> str:
     if has_unreadable_id(backup) or value != backup_id_annotation(backup, backup_id):
         return backup.metadata.uid
     return backup_id
+
+
+def owns_stored_backup(backup: EtcdBackup) -> bool:
+    """Return whether `deletionPolicy: Delete` applies to the stored backup.
+
+    The original of a recreated object may still exist in another Kubernetes cluster. The user's consent names the UID,
+    so that it does not carry over to the next import.
+    """
+    return not is_recreated(backup) or backup.metadata.annotations.get(OWNS_STORED_BACKUP) == backup.metadata.uid
 
 
 def is_recreated(backup: EtcdBackup) -> bool:

@@ -63,6 +63,8 @@ MADE_BY = f"{GROUP}/made-by-restore"
 FINISHED_REQUEST = f"{GROUP}/finished-request"
 #: On a finished EtcdBackup: `NAMESPACE/NAME/ID` of its stored backup, see `backup_identity`.
 BACKUP_ID = f"{GROUP}/backup-id"
+#: On a recreated EtcdBackup: its own UID, set by the user to allow the deletion of the stored backup.
+OWNS_STORED_BACKUP = f"{GROUP}/owns-stored-backup"
 #: On PersistentVolumeClaims: the cluster ID that a restore has put another one in the place of.
 FORMER_ID = f"{GROUP}/former-cluster-id"
 #: On StatefulSet, ConfigMap and PersistentVolumeClaims once bootstrap was recorded: hex, as etcdctl prints it.
