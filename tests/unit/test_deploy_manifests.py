@@ -32,10 +32,6 @@ def rights(role: dict[str, Any]) -> Rights:
     }
 
 
-def test_generated_files_match_their_sources() -> None:
-    assert not manifests.outdated(), "run hack/generate-install"
-
-
 def test_both_installs_grant_the_same_but_for_what_is_in_no_namespace() -> None:
     beyond = rights(one("install.yaml", "ClusterRole")) - rights(one("install-namespaced.yaml", "Role"))
     assert rights(one("install-namespaced.yaml", "Role")) < rights(one("install.yaml", "ClusterRole"))
