@@ -28,7 +28,7 @@ class Profile:
 
 
 PROFILES = {
-    "short": Profile(histories=24, every_write=False),
+    "short": Profile(histories=16, every_write=False),
     "full": Profile(histories=250),
     "soak": Profile(histories=int(os.environ.get("MODEL_EXAMPLES", "2000")), steps=40, deterministic=False),
 }

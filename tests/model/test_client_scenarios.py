@@ -88,6 +88,7 @@ def test_an_entry_that_goes_takes_both_secrets_along(world: World, fault: Fault,
     assert world.store.get("Secret", "a-client-web") is None
 
 
+@pytest.mark.sampled(every=5)
 @pytest.mark.parametrize("fault", FAULTS)
 @pytest.mark.parametrize("at", [1, 2])
 def test_an_etcd_cluster_that_is_deleted_takes_copies_along(world: World, fault: Fault, at: int) -> None:

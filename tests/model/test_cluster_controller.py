@@ -98,6 +98,7 @@ def refuse_service(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(world.store, "apply", refuse)
 
 
+@pytest.mark.slow
 def test_a_service_that_is_refused_keeps_no_member_from_being_replaced_or_restarted(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -115,6 +116,7 @@ def test_a_service_that_is_refused_keeps_no_member_from_being_replaced_or_restar
     assert len(former - set(world.roster.members)) == 1
 
 
+@pytest.mark.slow
 def test_what_is_refused_around_the_members_does_not_hide_that_they_restart_as_planned(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:

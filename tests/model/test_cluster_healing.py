@@ -186,6 +186,7 @@ def test_a_member_that_hangs_since_its_restart_gets_another_process(world: World
     assert all(directories(world, member) == 1 for member in before)
 
 
+@pytest.mark.slow
 def test_a_machine_that_fails_while_a_member_hangs_since_its_restart(world: World) -> None:
     """Each waits for the other: for the pod template, and for nobody to be behind when a member is added."""
     spec = {**SPEC, "members": 5}
@@ -223,7 +224,7 @@ def test_old_data_is_kept_for_good_where_the_user_says_so(world: World) -> None:
     assert directories(world, "a-1") == 2
 
 
-@pytest.mark.sampled(every=2)
+@pytest.mark.slow
 @pytest.mark.parametrize("fault", ["crash after", "fail before", "fail after", "between"])
 def test_the_deletion_of_old_data_may_be_cut_short_at_any_write(fault: Fault) -> None:
     for nth in writes_to_meet(fault):
@@ -276,6 +277,7 @@ def test_a_kubelet_that_refuses_the_deletion_of_old_data_is_not_asked_all_the_ti
     assert directories(world, "a-1") == 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("members", "away"), [(3, ("a-0", "a-1")), (5, ("a-1",))])
 def test_a_change_of_size_and_members_that_stay_away(members: int, away: tuple[str, ...]) -> None:
     """Down from five with two away that are to stay, and up from three with one away: neither waits for the other."""

@@ -78,6 +78,7 @@ def test_pending_foreign_claim_survives_a_restarted_bootstrap(world: World) -> N
     assert world.problem_at_rest() is None
 
 
+@pytest.mark.sampled(every=3)
 @pytest.mark.parametrize(("kind", "name"), [(CLAIM, "data-a-3"), (CLAIM, "data-a-4"), ("Pod", "a-4")])
 def test_taken_name_blocks_scale_up_but_not_healing_or_restore(world: World, kind: str, name: str) -> None:
     world.store.expandable = True

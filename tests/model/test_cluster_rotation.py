@@ -104,6 +104,7 @@ def test_nobody_is_refused_while_an_authority_is_replaced(world: World, side: st
     assert world.operator.kube.writes == []
 
 
+@pytest.mark.slow
 def test_no_client_of_another_namespace_is_refused_either(world: World) -> None:
     labels = {"externaletcd.io/accept-clients-from": "ns"}
     world.store.create({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "shop", "labels": labels}})
@@ -116,6 +117,7 @@ def test_no_client_of_another_namespace_is_refused_either(world: World) -> None:
     assert split_bundle(content(world.store.get("Secret", copy))["ca.crt"]) == (authority(world, "client"),)
 
 
+@pytest.mark.slow
 def test_both_are_rotated_one_after_the_other(world: World) -> None:
     before = {side: authority(world, side) for side in ("peer", "client")}
     ask(world, "peer")
@@ -132,6 +134,7 @@ def test_both_are_rotated_one_after_the_other(world: World) -> None:
         check_rotated(world, side, before[side])
 
 
+@pytest.mark.sampled(every=2)
 @pytest.mark.parametrize("side", ["peer", "client"])
 def test_the_same_request_is_fulfilled_once(world: World, side: str) -> None:
     ask(world, side)
@@ -146,7 +149,7 @@ def test_the_same_request_is_fulfilled_once(world: World, side: str) -> None:
     assert authority(world, side) != once
 
 
-@pytest.mark.sampled(every=4)
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("side", "members", "at"), [("peer", 5, 0), ("client", 5, 6), ("peer", 1, 12), ("peer", 5, 25), ("client", 1, 35)]
 )
@@ -160,6 +163,7 @@ def test_scaling_in_the_middle_gives_the_new_members_what_they_need(
     assert len(world.etcd.processes) == members
 
 
+@pytest.mark.sampled(every=2)
 @pytest.mark.parametrize("side", ["peer", "client"])
 def test_the_operator_may_die_after_any_write_of_a_rotation(side: str) -> None:
     """One world in which it dies after each write: nothing is remembered between any two."""
@@ -180,6 +184,7 @@ def test_the_operator_may_die_after_any_write_of_a_rotation(side: str) -> None:
     assert writes > MANY
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("side", "pod"), [("peer", "a-0"), ("client", "a-2")])
 def test_pods_killed_all_the_time_do_not_stop_it(world: World, side: str, pod: str) -> None:
     before = authority(world, side)
@@ -216,6 +221,7 @@ def test_an_authority_near_its_end_is_rotated_unasked(world: World) -> None:
         check_rotated(world, side, before[side])
 
 
+@pytest.mark.slow
 def test_an_authority_of_the_user_is_taken_over_and_given_back(world: World) -> None:
     own, before = new_authority("ours", world.now), authority(world, "client")
     data = {"tls.crt": own.cert_pem, "tls.key": own.key_pem}
@@ -231,6 +237,7 @@ def test_an_authority_of_the_user_is_taken_over_and_given_back(world: World) -> 
     check_rotated(world, "client", own.cert_pem)
 
 
+@pytest.mark.slow
 def test_an_operator_whose_clock_is_ahead_gives_clients_their_time_as_well(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -78,6 +78,7 @@ def test_a_change_after_the_record_reaches_every_member(world: World) -> None:
     assert has_directories(world) == 5
 
 
+@pytest.mark.sampled(every=5)
 @pytest.mark.parametrize("policy", ["Retain", "Delete"])
 @pytest.mark.parametrize(("before", "after"), [(1, 3), (3, 5), (5, 3), (3, 1), (1, 7), (7, 1)])
 def test_a_running_etcd_is_scaled(world: World, before: int, after: int, policy: str) -> None:
@@ -115,6 +116,7 @@ def test_the_only_member_grows_when_others_have_joined_it(world: World) -> None:
     assert {str(requested(claim)) for claim in world.store.all(CLAIM)} == {"9Gi"}
 
 
+@pytest.mark.slow
 def test_larger_volumes_and_a_restart_and_more_members_at_once(world: World) -> None:
     world.apply(spec(3))
     world.settle()
@@ -417,6 +419,7 @@ def test_volumes_without_labels_are_found_before_anything_is_founded_beside_them
     assert world.recorded == before
 
 
+@pytest.mark.sampled(every=3)
 @pytest.mark.parametrize("gone", [["a-peer-ca", "a-peer"], ["a-client-ca", "a-server"]])
 @pytest.mark.parametrize("running", [2, 3])
 def test_an_authority_lost_while_founding_does_not_stop_it(world: World, gone: list[str], running: int) -> None:

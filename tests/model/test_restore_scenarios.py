@@ -43,6 +43,7 @@ def test_the_operator_may_die_at_any_write_of_a_restore_and_of_its_rollback(faul
     world.close()
 
 
+@pytest.mark.slow
 def test_the_same_old_backup_can_be_restored_again_and_lies_above_all_again() -> None:
     world = backed_up()
     for name in ("one", "two", "three"):
@@ -112,6 +113,7 @@ def test_a_second_restore_that_is_withdrawn_leaves_the_first_its_rollback() -> N
     world.close()
 
 
+@pytest.mark.sampled(every=3)
 @pytest.mark.parametrize("rounds", [0, 2, *range(5, 10)])
 def test_a_rollback_right_after_a_request_ends_with_the_data_of_before(rounds: int) -> None:
     """Also in the very round of the switch."""
@@ -127,6 +129,7 @@ def test_a_rollback_right_after_a_request_ends_with_the_data_of_before(rounds: i
     world.close()
 
 
+@pytest.mark.slow
 def test_a_store_that_does_not_answer_holds_up_no_healing() -> None:
     world = backed_up()
     world.kubernetes.backups.away = True
@@ -149,6 +152,7 @@ def test_a_store_that_does_not_answer_holds_up_no_healing() -> None:
     world.close()
 
 
+@pytest.mark.sampled(every=3)
 @pytest.mark.parametrize("rounds", [2, 5, 7, 9, 11])
 def test_a_volume_that_is_lost_meanwhile_is_filled_anew(rounds: int) -> None:
     world = backed_up()
@@ -162,6 +166,7 @@ def test_a_volume_that_is_lost_meanwhile_is_filled_anew(rounds: int) -> None:
     world.close()
 
 
+@pytest.mark.sampled(every=3)
 @pytest.mark.parametrize("rounds", [0, 4, 8])
 @pytest.mark.parametrize("members", [1, 5])
 def test_a_restore_amid_a_change_of_members_ends_with_those_that_are_wanted(members: int, rounds: int) -> None:

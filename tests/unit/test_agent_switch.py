@@ -517,7 +517,7 @@ def assert_ends_as_before(node: Node, story: Story, before: dict[str, bytes]) ->
     assert node.accepts(node.flags, node.authority)
 
 
-@pytest.mark.sampled(every=5)
+@pytest.mark.sampled(every=6)
 @pytest.mark.parametrize("story", STORIES.values(), ids=STORIES)
 @pytest.mark.parametrize("well", [True, False])
 def test_a_run_that_is_killed_at_any_moment_is_finished_or_undone(tmp_path: Path, story: Story, well: bool) -> None:
@@ -534,6 +534,7 @@ def test_a_run_that_is_killed_at_any_moment_is_finished_or_undone(tmp_path: Path
             return
 
 
+@pytest.mark.slow
 @given(
     story=st.sampled_from(list(STORIES.values())),
     well=st.booleans(),

@@ -7,6 +7,7 @@ import json
 import os
 import re
 import subprocess
+import sys
 from pathlib import Path
 from typing import Any, cast
 
@@ -153,6 +154,7 @@ def test_a_balancer_that_never_ran_is_an_ailment() -> None:
     assert balancer.ailments(balancer.Balancer(cluster=HA), set()) == ["ha-balancer does not run"]
 
 
+@pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")
 def test_a_process_counts_as_long_as_it_is_the_one_that_was_recorded(tmp_path: Path) -> None:
     record = tmp_path / "process.json"
     assert processes.running(record, "it") is None
@@ -170,6 +172,7 @@ def test_a_process_counts_as_long_as_it_is_the_one_that_was_recorded(tmp_path: P
         sleeper.wait()
 
 
+@pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")
 def test_processes_are_found_by_their_root_folder(tmp_path: Path) -> None:
     assert os.getpid() in processes.rooted_in(Path("/"))
     assert processes.rooted_in(tmp_path) == []
@@ -341,6 +344,7 @@ def test_what_is_asked_for_reaches_the_cluster(certs: Path, monkeypatch: pytest.
         return cluster.Cluster(state=HA)
 
     monkeypatch.setattr(cluster.Cluster, "up", up)
+    monkeypatch.setattr("localcluster.prerequisites.problems", list)
     outside = ["--etcd-servers", ",".join(SERVERS), "--etcd-certs", str(certs)]
     for words in ([], ["--nodes", "4", "--control-planes", "3"], outside):
         assert CliRunner().invoke(cli.app, ["up", "--name", "ha", *words]).exit_code == 0

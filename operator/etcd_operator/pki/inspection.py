@@ -77,6 +77,7 @@ def inspect(cert_pem: bytes) -> CertInfo:
     )
 
 
+@lru_cache(maxsize=1024)
 def signed_by(leaf_pem: bytes, authority_pem: bytes) -> bool:
     """Whether any certificate of the authority's bundle signed the leaf: the signature itself is verified."""
     leaf = load_certificate(leaf_pem)
