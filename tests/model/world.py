@@ -160,12 +160,14 @@ class World:
         return dict(((self.cluster or {}).get("status") or {}).get("restore") or {})
 
     def delete(self, kind: str, name: str, propagation: Propagation = "Background") -> None:
-        self.store.delete(kind, name, propagation=propagation)
+        """Delete an object as a user. Foreign objects are exempt, because `check` requires them to stay unchanged."""
+        if (kind, name) not in self.store.foreign:
+            self.store.delete(kind, name, propagation=propagation)
         self.check()
 
     def edit(self, kind: str, name: str, patch: Manifest) -> None:
         """A stray hand changes an object, when there is one."""
-        if (live := self.store.get(kind, name)) is not None:
+        if (live := self.store.get(kind, name)) is not None and (kind, name) not in self.store.foreign:
             if kind == CLAIM:
                 self._stripped.add(live["metadata"]["uid"])
             self.store.patch(kind, name, patch)
@@ -204,6 +206,8 @@ class World:
 
     def lose_claim(self, pod: str, *, with_pod: bool = True) -> None:
         """A stray hand deletes the claim of a member, and its pod with it; the volume goes when the pod has gone."""
+        if (CLAIM, f"data-{pod}") in self.store.foreign:
+            return
         if (claim := self.store.get(CLAIM, f"data-{pod}")) is not None:
             volume = self.kubernetes.volume_of(pod) or Volume()
             self._astray.add(claim["metadata"]["uid"])
