@@ -146,10 +146,11 @@ def execute(node: NodeName, context: typer.Context) -> None:
     os.execvp(argv[0], argv)
 
 
-@app.command(context_settings=PASS_ON)
+# Parsing stops at the first argument, so that the `--` of `kubectl exec` reaches kubectl.
+@app.command(context_settings={**PASS_ON, "allow_interspersed_args": False})
 def kubectl(
     context: typer.Context,
-    name: Annotated[str, typer.Option("--on", help="The cluster's name; all else is kubectl's.")] = "dev",
+    name: Annotated[str, typer.Option("--on", help="The cluster's name. Must precede kubectl's arguments.")] = "dev",
 ) -> None:
     """Run kubectl on a cluster: hack/cluster kubectl get pods -A."""
     argv = Cluster.find(name).kubectl.argv(*context.args)
