@@ -14,9 +14,12 @@ def request_memory(etcd: Etcd, amount: str) -> None:
 def test_rollout_respects_the_memory_quota(etcd: Etcd) -> None:
     spec = {"hard": {"requests.memory": "100Mi"}}
     quota = {"apiVersion": "v1", "kind": "ResourceQuota", "metadata": {"name": "memory"}, "spec": spec}
-    etcd.cluster.apply(quota, namespace=etcd.namespace)
     etcd.create(members=1, proxy={"enabled": False})
-    etcd.put("kept", "yes")
+    etcd.put("kept", "yes")  # This starts the client pod, which the quota would reject.
+    etcd.cluster.apply(quota, namespace=etcd.namespace)
+    etcd.cluster.kubectl(
+        "wait", "-n", etcd.namespace, "resourcequota/memory", r"--for=jsonpath={.status.used.requests\.memory}"
+    )
     original = etcd.pods()["a-0"]["metadata"]["uid"]
 
     request_memory(etcd, "200Mi")
