@@ -2,23 +2,23 @@
 
 from pathlib import Path
 
-#: A test file belongs to every area that lists a word of its file name.
+#: A test file belongs to every area that lists a word of its file name or of its directory's name.
 KEYWORDS = {
-    "api": ("crd", "api_etcdcluster", "api_units", "kinds", "bad_input", "spec", "deploy"),
+    "api": ("api", "bad_input", "spec", "deploy"),
     "auth": ("auth",),
     "backup": ("backup", "backups", "schedule", "snapshot", "save", "stream"),
-    "binding": ("binding", "kubeadm", "apiserver", "api_server", "api_servers", "switch", "manifest", "readiness"),
-    "healing": ("healing", "corruption", "partition", "old_data", "space", "full"),
+    "binding": ("binding", "bindings", "kubeadm", "apiserver", "api_server"),
+    "healing": ("healing", "corruption", "partition", "quota"),
     "linearizability": ("linearizability", "storm"),
-    "membership": ("membership", "members", "scale", "bootstrap", "create", "adoption", "fuse"),
-    "proxy": ("proxy", "draining"),
-    "recovery": ("recovery", "forced", "commit"),
-    "restore": ("restore", "restorable", "rollback", "relay", "fill", "filling", "drill"),
-    "runtime": ("runtime", "kube"),
-    "storage": ("storage", "growth", "claims", "memory"),
-    "tls": ("tls", "pki", "certificates", "rotation", "expiry", "provided", "handshake"),
-    "tooling": ("localcluster", "devtools", "demo", "e2e"),
-    "upgrade": ("upgrade", "restart", "way_back"),
+    "membership": ("membership", "members", "member", "scale", "bootstrap", "create", "adoption"),
+    "proxy": ("proxy",),
+    "recovery": ("recovery", "commit"),
+    "restore": ("restore", "restorable", "relay", "stage", "drill", "revision_bump"),
+    "runtime": ("runtime", "kube", "main"),
+    "storage": ("storage", "claims", "memory", "ownership"),
+    "tls": ("tls", "pki", "certificate", "certificates", "ca", "handshake"),
+    "tooling": ("localcluster", "hack", "demo", "e2e_framework"),
+    "upgrade": ("upgrade", "downgrade", "restart", "rollout", "admission"),
 }
 #: The area of all other files, so that the areas together cover the whole suite.
 DEFAULT_AREA = "core"
@@ -27,6 +27,6 @@ AREAS = tuple(sorted([*KEYWORDS, DEFAULT_AREA]))
 
 def areas_of(test_file: Path) -> list[str]:
     """Return the areas of a test file. There is always at least one."""
-    name = f"_{test_file.stem}_"
+    name = f"_{test_file.parent.name}_{test_file.stem}_"
     areas = [area for area, keywords in KEYWORDS.items() if any(f"_{keyword}_" in name for keyword in keywords)]
     return areas or [DEFAULT_AREA]

@@ -5,8 +5,8 @@ import threading
 from dataclasses import dataclass, field
 
 from devtools import kube
-from etcd_operator.etcd.model import Endpoint, TLSIdentity
-from etcd_operator.resources.names import CLUSTER_LABEL
+from etcd_operator.core.etcd.model import Endpoint, TLSIdentity
+from etcd_operator.core.kube.names import CLUSTER_LABEL
 
 
 @dataclass(kw_only=True, slots=True)

@@ -14,7 +14,7 @@ import yaml
 from devtools import kube, manifests
 from devtools.project import DEPLOY, OPERATOR, ROOT
 from etcd_operator.api import GROUP
-from localcluster import artifacts
+from localcluster.build import artifacts
 from localcluster.cluster import Cluster as LocalCluster
 from localcluster.errors import ClusterError
 from localcluster.progress import Progress

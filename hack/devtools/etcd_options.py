@@ -15,7 +15,7 @@ from pathlib import Path
 
 #: The newest patch of every supported minor version.
 VERSIONS = ("3.5.35", "3.6.16", "3.7.3")
-OUTPUT = Path(__file__).parents[2] / "operator/etcd_operator/etcd/options.json"
+OUTPUT = Path(__file__).parents[2] / "operator/etcd_operator/core/etcd/options.json"
 
 FIELD = re.compile(r'^\s+\w+\s+(\S+)\s+`json:"([a-z0-9][a-z0-9-]*)(?:,omitempty)?"`', re.MULTILINE)
 GATE = re.compile(r'^\t(\w+)\s+featuregate\.Feature = "(\w+)"', re.MULTILINE)

@@ -66,7 +66,7 @@ def path_of(plural: str, namespace: str | None, name: str | None = None) -> str:
 class Cluster:
     """One Kubernetes cluster, through its kubeconfig.
 
-    patience: by how much every time limit is stretched now (`devtools.patience`).
+    patience: by how much every time limit is stretched now (`devtools.timeouts`).
     """
 
     def __init__(self, kubeconfig: Path, *, patience: Callable[[], float] = lambda: 1.0) -> None:

@@ -13,7 +13,7 @@ from typing import Any
 import yaml
 
 from devtools.project import CRDS, DEPLOY, ROOT
-from localcluster.artifacts import ensure_kubectl
+from localcluster.build.artifacts import ensure_kubectl
 from localcluster.progress import Progress
 
 Manifest = dict[str, Any]

@@ -10,8 +10,8 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
-from etcd_operator.pki import Authority, issue, new_authority
-from localcluster.artifacts import ensure_s3_server
+from etcd_operator.core.pki import Authority, issue, new_authority
+from localcluster.build.artifacts import ensure_s3_server
 from localcluster.progress import Progress
 
 #: The bucket that tests use unless they are about buckets.

@@ -12,9 +12,9 @@ from typing import Self
 
 from devtools import kube
 from devtools.endpoints import Endpoints
-from etcd_operator.etcd.client import EtcdClient
-from etcd_operator.etcd.errors import EtcdError
-from etcd_operator.etcd.model import Endpoint
+from etcd_operator.clients.etcd.client import EtcdClient
+from etcd_operator.core.etcd.errors import EtcdError
+from etcd_operator.core.etcd.model import Endpoint
 
 #: Seconds until an answer is given up.
 DEADLINE = 1.0

@@ -12,7 +12,6 @@ from typing import Annotated
 import typer
 
 from localcluster import (
-    artifacts,
     balancer,
     cluster,
     diagnose,
@@ -25,6 +24,7 @@ from localcluster import (
     versions,
 )
 from localcluster import node as machines
+from localcluster.build import artifacts
 from localcluster.cluster import Cluster
 from localcluster.errors import ClusterError
 from localcluster.progress import Progress

@@ -16,7 +16,6 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from localcluster import (
-    artifacts,
     balancer,
     cgroups,
     dns_probe,
@@ -32,6 +31,7 @@ from localcluster import (
 from localcluster import node as machines
 from localcluster.addons import addons
 from localcluster.addresses import DNS_SERVICE
+from localcluster.build import artifacts
 from localcluster.diagnose import culprit, log_of
 from localcluster.errors import ClusterError
 from localcluster.external_etcd import ExternalEtcd

@@ -10,8 +10,8 @@ import tarfile
 import tempfile
 from pathlib import Path
 
-from localcluster import images
-from localcluster.cache import entry
+from localcluster.build import images
+from localcluster.build.cache import entry
 from localcluster.progress import Progress
 from localcluster.shell import run
 

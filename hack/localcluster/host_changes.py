@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import shlex
 
-from localcluster import debian
-from localcluster.cache import cache_dir
+from localcluster.build import debian
+from localcluster.build.cache import cache_dir
 
 
 def describe(name: str) -> str:

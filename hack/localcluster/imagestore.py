@@ -19,7 +19,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
-from localcluster import artifacts
+from localcluster.build import artifacts
 from localcluster.errors import ClusterError
 from localcluster.node import Node, command
 from localcluster.progress import Progress

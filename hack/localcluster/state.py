@@ -15,8 +15,9 @@ from contextlib import contextmanager
 from dataclasses import asdict, dataclass, fields, replace
 from pathlib import Path
 
-from localcluster import artifacts, records, versions
+from localcluster import records, versions
 from localcluster.addresses import MAX_CLUSTERS, MAX_NODES
+from localcluster.build import artifacts
 from localcluster.errors import ClusterError
 
 #: Node names are the cluster's name and a number, and have to be host names.

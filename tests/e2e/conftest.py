@@ -12,16 +12,16 @@ from pathlib import Path
 
 import pytest
 
-from devtools import environment, kube, layers
-from devtools.patience import Patience
+from devtools import environment, kube, runner
 from devtools.s3_server import BUCKET, S3Server
-from e2e.evidence import OperatorLogs
-from e2e.hosted import Hosted
-from e2e.support import Etcd, fresh_namespace
-from e2e.turns import turn
-from e2e.volumes import Volumes
-from localcluster import artifacts
+from devtools.timeouts import Patience
+from e2e.framework.cluster import Etcd, fresh_namespace
+from e2e.framework.diagnostics import OperatorLogs
+from e2e.framework.exclusive import turn
+from e2e.framework.hosted import Hosted
+from e2e.framework.volumes import Volumes
 from localcluster.addresses import HOST
+from localcluster.build import artifacts
 from localcluster.cluster import Cluster as LocalCluster
 from localcluster.progress import Progress
 
@@ -73,7 +73,7 @@ def its_turn(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFa
 @pytest.fixture(scope="session")
 def local() -> LocalCluster:
     """The local cluster: nodes that can be stopped and partitioned."""
-    name = layers.e2e_cluster(os.environ.get("PYTEST_XDIST_WORKER"))
+    name = runner.e2e_cluster(os.environ.get("PYTEST_XDIST_WORKER"))
     return environment.local_cluster(name, environment.NODES, Progress())
 
 

@@ -23,7 +23,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from integration.etcd_processes import free_ports
 from localcluster import versions
-from localcluster.artifacts import ensure_api_server, ensure_etcd_programs
+from localcluster.build.artifacts import ensure_api_server, ensure_etcd_programs
 from localcluster.progress import Progress
 
 #: Seconds until the API server must answer; it takes three to five on two cores.

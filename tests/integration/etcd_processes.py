@@ -18,11 +18,11 @@ from typing import Any
 
 import pytest
 
-from etcd_operator.etcd.client import EtcdClient
-from etcd_operator.etcd.config import Options, member_file
-from etcd_operator.etcd.model import Answer, Endpoint, MemberList, TLSIdentity
-from etcd_operator.etcd.probe import ask
-from etcd_operator.pki import Authority, issue, new_authority
+from etcd_operator.clients.etcd.client import EtcdClient
+from etcd_operator.clients.etcd.probe import ask
+from etcd_operator.core.etcd.config import Options, member_file
+from etcd_operator.core.etcd.model import Answer, Endpoint, MemberList, TLSIdentity
+from etcd_operator.core.pki import Authority, issue, new_authority
 
 NEWEST = "3.7.3"
 #: Test parameters. The older versions are slow because each needs its own source build.
@@ -35,7 +35,7 @@ def etcd_program(version: str, name: str = "etcd") -> Path:
     """The program of that version, built where it is missing; `EXTERNAL_ETCD_PROGRAMS/<version>` takes precedence."""
     if given := os.environ.get("EXTERNAL_ETCD_PROGRAMS"):
         return Path(given, version, name)
-    from localcluster.artifacts import ensure_etcd_programs  # only here: given programs need no builder
+    from localcluster.build.artifacts import ensure_etcd_programs
     from localcluster.progress import Progress
 
     return ensure_etcd_programs(version, Progress()) / name

@@ -5,7 +5,7 @@ import subprocess
 from pathlib import Path
 from typing import Any
 
-from localcluster.artifacts import ensure_kubectl
+from localcluster.build.artifacts import ensure_kubectl
 from localcluster.progress import Progress
 
 Done = subprocess.CompletedProcess[str]

@@ -10,10 +10,10 @@ from typing import Any
 import aiohttp
 import pytest
 
-from etcd_operator.kube import EventRecorder, Kube
-from etcd_operator.kube.resources import CONFIGMAPS, ETCDCLUSTERS
+from etcd_operator.clients.kube import EventRecorder, Kube
+from etcd_operator.clients.kube.resources import CONFIGMAPS, ETCDCLUSTERS
+from etcd_operator.main import Operator
 from etcd_operator.runtime.controller import Controller, Key, Result
-from etcd_operator.runtime.main import Operator
 from etcd_operator.runtime.metrics import Metrics
 from etcd_operator.runtime.settings import Settings
 from integration.support import until

@@ -8,7 +8,7 @@ from uuid import uuid4
 
 import yaml
 
-from etcd_operator.kube import Connection, Kube, Resource
+from etcd_operator.clients.kube import Connection, Kube, Resource
 
 CRD_FOLDER = Path(__file__).parents[2] / "crds"
 RBAC = "rbac.authorization.k8s.io"

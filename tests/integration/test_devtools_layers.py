@@ -9,10 +9,10 @@ from unittest import mock
 
 import pytest
 
-from devtools import environment, layers
+from devtools import environment, runner
 from devtools.areas import areas_of
-from devtools.layers import Tally
 from devtools.project import ROOT
+from devtools.runner import Tally
 from localcluster import prerequisites
 
 SAMPLED_TEST = """
@@ -28,33 +28,33 @@ JUNIT = '<testsuites><testsuite tests="9" failures="2" errors="1" skipped="3"/><
 def test_counts_are_those_of_the_junit_report_and_broken_setups_have_failed(tmp_path: Path) -> None:
     report = tmp_path / "junit.xml"
     report.write_text(JUNIT)
-    assert layers.read_junit(report) == Tally(passed=3, failed=3, skipped=3)
+    assert runner.read_junit(report) == Tally(passed=3, failed=3, skipped=3)
 
 
 def test_a_run_without_a_report_has_failed(tmp_path: Path) -> None:
-    assert layers.read_junit(tmp_path / "none.xml") == Tally(failed=1)
+    assert runner.read_junit(tmp_path / "none.xml") == Tally(failed=1)
 
 
 def test_arguments_after_the_dashes_go_to_pytest() -> None:
-    options = layers.parse(["unit", "--", "-k", "quorum", "--", "x"])
+    options = runner.parse(["unit", "--", "-k", "quorum", "--", "x"])
     assert (options.layers, options.arguments) == (["unit"], ["-k", "quorum", "--", "x"])
 
 
 def test_a_failing_check_counts_as_one_and_the_others_still_run() -> None:
     good, bad = [sys.executable, "-c", ""], [sys.executable, "-c", "exit(3)"]
-    assert layers.run_checks(bad, good, good) == Tally(passed=2, failed=1)
+    assert runner.run_checks(bad, good, good) == Tally(passed=2, failed=1)
 
 
 @pytest.fixture
 def project(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Iterator[Path]:
     """Return the `tests` directory of an empty project that has the real pytest configuration."""
-    for layer in layers.TEST_LAYERS:
+    for layer in runner.TEST_LAYERS:
         (tmp_path / "tests" / layer).mkdir(parents=True)
-        monkeypatch.setitem(layers.PARALLEL, layer, [])
+        monkeypatch.setitem(runner.PARALLEL, layer, [])
     for name in ("pyproject.toml", "tests/conftest.py"):
         shutil.copy(ROOT / name, tmp_path / name)
     (tmp_path / "hack").symlink_to(ROOT / "hack")
-    monkeypatch.setattr(layers, "ROOT", tmp_path)
+    monkeypatch.setattr(runner, "ROOT", tmp_path)
     with mock.patch.dict(os.environ):
         yield tmp_path / "tests"
 
@@ -63,7 +63,7 @@ def project(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Iterator[Path]:
 def test_tier_and_areas_select_tests(project: Path, argv: list[str], count: int) -> None:
     (project / "unit/test_pki.py").write_text(SAMPLED_TEST)
     (project / "unit/test_other.py").write_text(SAMPLED_TEST)
-    assert layers.count_tests("unit", layers.parse(argv)) == count
+    assert runner.count_tests("unit", runner.parse(argv)) == count
 
 
 @pytest.mark.parametrize(
@@ -79,21 +79,21 @@ def test_run_stops_at_first_failed_layer_and_ends_with_summary(
 ) -> None:
     (project / "unit/test_a.py").write_text(SAMPLED_TEST + "def test_failure(): assert False")
     (project / "model/test_b.py").write_text(SAMPLED_TEST)
-    assert layers.main(["model", "unit"]) == 1
+    assert runner.main(["model", "unit"]) == 1
     assert capsys.readouterr().out.splitlines()[-1] == "2 passed, 1 failed, 0 skipped"
 
 
 def test_empty_layer_fails(project: Path) -> None:
-    assert layers.run_layer("model", layers.parse([])) == Tally(failed=1)
+    assert runner.run_layer("model", runner.parse([])) == Tally(failed=1)
 
 
 def test_selection_without_tests_fails(project: Path) -> None:
-    assert layers.main(["model", "tls"]) == 1
+    assert runner.main(["model", "tls"]) == 1
 
 
 def test_collection_error_is_not_mistaken_for_an_empty_selection(project: Path) -> None:
     (project / "unit/test_pki.py").write_text("import missing_module")
-    assert layers.run_layer("unit", layers.parse(["tls"])) == Tally(failed=1)
+    assert runner.run_layer("unit", runner.parse(["tls"])) == Tally(failed=1)
 
 
 @pytest.mark.parametrize(
@@ -104,7 +104,7 @@ def test_unavailable_layer_is_skipped_unless_required(
 ) -> None:
     (project / "e2e/test_a.py").write_text(SAMPLED_TEST)
     monkeypatch.setattr(prerequisites, "problems", lambda: ["Root is required."])
-    assert layers.run_layer("e2e", layers.parse(argv)) == expected
+    assert runner.run_layer("e2e", runner.parse(argv)) == expected
     assert "The e2e tests did NOT run. Root is required." in capsys.readouterr().out
 
 
@@ -121,7 +121,7 @@ def cluster_commands(monkeypatch: pytest.MonkeyPatch) -> list[str]:
 
     monkeypatch.delenv("E2E_CLUSTER", raising=False)
     monkeypatch.setattr(environment, "begin_images", lambda progress: None)
-    monkeypatch.setattr(layers, "run", run)
+    monkeypatch.setattr(runner, "run", run)
     return commands
 
 
@@ -137,36 +137,36 @@ def test_clusters_are_removed_after_an_interrupt_unless_kept(
     cluster_commands: list[str], argv: list[str], expected: list[str]
 ) -> None:
     with pytest.raises(KeyboardInterrupt):
-        layers.run_e2e(layers.parse(argv))
+        runner.run_e2e(runner.parse(argv))
     assert cluster_commands == expected
 
 
 def test_cluster_named_by_the_user_is_kept(cluster_commands: list[str], monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("E2E_CLUSTER", "dev")
     with pytest.raises(KeyboardInterrupt):
-        layers.run_e2e(layers.parse(["--", "-x"]))
+        runner.run_e2e(runner.parse(["--", "-x"]))
     assert cluster_commands == ["up dev"]
 
 
 @pytest.mark.usefixtures("cluster_commands")
 def test_e2e_fails_if_a_cluster_does_not_start(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(layers, "run", lambda argv: 1 if argv[0] == "hack/cluster" else pytest.fail("pytest started"))
-    assert layers.run_e2e(layers.parse([])) == Tally(failed=1)
+    monkeypatch.setattr(runner, "run", lambda argv: 1 if argv[0] == "hack/cluster" else pytest.fail("pytest started"))
+    assert runner.run_e2e(runner.parse([])) == Tally(failed=1)
 
 
 def test_only_the_full_tier_uses_the_full_simulator_profile(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv("MODEL_PROFILE", raising=False)
-    assert layers.parse(["all"]).variables == {"MODEL_PROFILE": "full"}
-    assert layers.parse([]).variables == {}
+    assert runner.parse(["all"]).variables == {"MODEL_PROFILE": "full"}
+    assert runner.parse([]).variables == {}
 
 
 def test_soak_passes_duration_and_seed_to_the_tests(project: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(layers, "run_layer", lambda layer, options: Tally(passed=int(layer == "e2e")))
-    assert layers.main(["soak", "--minutes", "8.5", "--seed", "a1"]) == 0
+    monkeypatch.setattr(runner, "run_layer", lambda layer, options: Tally(passed=int(layer == "e2e")))
+    assert runner.main(["soak", "--minutes", "8.5", "--seed", "a1"]) == 0
     assert (os.environ["STORM_MINUTES"], os.environ["STORM_SEED"]) == ("8.5", "a1")
 
 
-@pytest.mark.parametrize("argv", [["soak", "e2e"], ["restor"], ["--", "tests/unit/test_pki.py"]])
+@pytest.mark.parametrize("argv", [["soak", "e2e"], ["restor"], ["--", "tests/unit/core/test_pki.py"]])
 def test_invalid_selection_is_rejected(argv: list[str]) -> None:
     with pytest.raises(SystemExit):
-        layers.parse(argv)
+        runner.parse(argv)

@@ -8,7 +8,7 @@ from random import Random
 
 import pytest
 
-from etcd_operator.etcd.errors import EtcdError, Kind
+from etcd_operator.core.etcd.errors import EtcdError, Kind
 from linearizability import checker
 from linearizability.checker import NoHistory, Verdict
 from linearizability.history import Operation, Recorder, outcome_of

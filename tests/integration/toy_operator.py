@@ -11,12 +11,12 @@ import sys
 import time
 from collections.abc import Iterable, Sequence
 
-from etcd_operator.kube import EventRecorder, Kube
-from etcd_operator.kube.resources import CONFIGMAPS, ETCDCLUSTERS
-from etcd_operator.resources.names import CLUSTER_LABEL, MANAGED_BY_LABEL, MANAGER
+from etcd_operator.clients.kube import EventRecorder, Kube
+from etcd_operator.clients.kube.resources import CONFIGMAPS, ETCDCLUSTERS
+from etcd_operator.core.kube.names import CLUSTER_LABEL, MANAGED_BY_LABEL, MANAGER
+from etcd_operator.main import serve
 from etcd_operator.runtime import logs
 from etcd_operator.runtime.controller import Controller, Key, Result
-from etcd_operator.runtime.main import serve
 from etcd_operator.runtime.metrics import Metrics
 from etcd_operator.runtime.settings import Settings
 

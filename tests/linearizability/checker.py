@@ -6,10 +6,10 @@ import subprocess
 from dataclasses import dataclass
 from pathlib import Path
 
-from localcluster import gobuild
-from localcluster.cache import digest, entry
+from localcluster.build import gobuild
+from localcluster.build.cache import digest, entry
+from localcluster.build.toolchain import ensure_go, go_version
 from localcluster.progress import Progress
-from localcluster.toolchain import ensure_go, go_version
 
 MODULE = Path(__file__).parent
 PORCUPINE = {"github.com/anishathalye/porcupine": "1.3.1"}

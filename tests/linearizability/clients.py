@@ -17,9 +17,9 @@ from typing import Any, Self
 
 from aetcd import rpc
 
-from etcd_operator.etcd.client import EtcdClient
-from etcd_operator.etcd.errors import EtcdError
-from etcd_operator.etcd.model import Endpoint
+from etcd_operator.clients.etcd.client import EtcdClient
+from etcd_operator.core.etcd.errors import EtcdError
+from etcd_operator.core.etcd.model import Endpoint
 from linearizability.history import Kind, Operation, Recorder, outcome_of
 
 #: Seconds until an answer is given up.

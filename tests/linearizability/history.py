@@ -7,7 +7,7 @@ from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from typing import Literal, Self, TextIO
 
-from etcd_operator.etcd.errors import EtcdError
+from etcd_operator.core.etcd.errors import EtcdError
 
 Kind = Literal["put", "get", "cas"]
 #: done: it took effect, or was answered; differs: a compare-and-swap found another value; unknown: it may take effect

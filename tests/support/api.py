@@ -3,8 +3,8 @@
 import copy
 from typing import Any
 
-from etcd_operator.kube import Conflict, Invalid, Manifest, NotFound
-from etcd_operator.kube.resources import Resource, resource_of
+from etcd_operator.clients.kube import Conflict, Invalid, Manifest, NotFound
+from etcd_operator.clients.kube.resources import Resource, resource_of
 from support.merge_patch import merged
 
 Address = tuple[str, str, str]

@@ -4,8 +4,8 @@ from datetime import UTC, datetime
 from typing import Any
 
 from etcd_operator.api import EtcdBackup, EtcdCluster
-from etcd_operator.backup.observation import Seen
-from etcd_operator.resources.backup_job import CONTAINER
+from etcd_operator.controllers.backup.resources import CONTAINER
+from etcd_operator.controllers.backup.state import Seen
 
 NOW = datetime(2026, 12, 1, 12, tzinfo=UTC)
 S3 = {"s3": {"bucket": "etcd", "prefix": "tenant-a/", "credentialsRef": {"name": "s3"}}}

@@ -13,34 +13,34 @@ from functools import lru_cache
 from typing import Any
 
 from etcd_operator.api import EtcdCluster, EtcdClusterSpec
-from etcd_operator.cluster.judged import Judged
-from etcd_operator.cluster.observation import Complaint, Named, Objects, Observation
-from etcd_operator.cluster.settled import revision_of, settled_json
-from etcd_operator.etcd.errors import EtcdError, Kind
-from etcd_operator.etcd.model import Answer, Member, MemberList, MemberReport
-from etcd_operator.pki import Authority, Leaf, issue, new_authority
-from etcd_operator.resources import names as n
-from etcd_operator.resources.blueprint import Blueprint, Seat
-from etcd_operator.resources.compare import sealed
-from etcd_operator.resources.config_map import config_map
-from etcd_operator.resources.names import Manifest, Names
-from etcd_operator.resources.network_policies import members_policy
-from etcd_operator.resources.pod_disruption_budget import pod_disruption_budget
-from etcd_operator.resources.proxy import Login
-from etcd_operator.resources.secrets import (
+from etcd_operator.controllers.cluster.resources.config_map import config_map
+from etcd_operator.controllers.cluster.resources.desired import Blueprint, Seat
+from etcd_operator.controllers.cluster.resources.network_policies import members_policy
+from etcd_operator.controllers.cluster.resources.pod_disruption_budget import pod_disruption_budget
+from etcd_operator.controllers.cluster.resources.proxy import Login
+from etcd_operator.controllers.cluster.resources.secrets import (
     LeafRequest,
     Side,
     authority_name,
     client_endpoints,
     client_leaf,
-    content,
     peer_leaf,
     secret,
     server_leaf,
     wanted_authorities,
 )
-from etcd_operator.resources.services import client_service, peer_service
-from etcd_operator.resources.stateful_set import stateful_set
+from etcd_operator.controllers.cluster.resources.services import client_service, peer_service
+from etcd_operator.controllers.cluster.resources.stateful_set import stateful_set
+from etcd_operator.controllers.cluster.state.cluster import Judged
+from etcd_operator.controllers.cluster.state.desired.revision import revision_of, settled_json
+from etcd_operator.controllers.cluster.state.observation import Complaint, Named, Objects, Observation
+from etcd_operator.core.etcd.errors import EtcdError, Kind
+from etcd_operator.core.etcd.model import Answer, Member, MemberList, MemberReport
+from etcd_operator.core.kube import names as n
+from etcd_operator.core.kube.compare import sealed
+from etcd_operator.core.kube.names import Manifest, Names
+from etcd_operator.core.kube.views import content
+from etcd_operator.core.pki import Authority, Leaf, issue, new_authority
 
 NOW = datetime(2026, 11, 21, 12, 0, 0, tzinfo=UTC)
 #: When everything was made, and when its bootstrap was recorded.

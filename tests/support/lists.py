@@ -2,8 +2,8 @@
 
 from dataclasses import replace
 
-from etcd_operator.cluster.observation import Observation
-from etcd_operator.etcd.model import Member, MemberList
+from etcd_operator.controllers.cluster.state.observation import Observation
+from etcd_operator.core.etcd.model import Member, MemberList
 from support.builders import NAMES, blueprint
 
 #: The member IDs of those that were added, less their ordinals.

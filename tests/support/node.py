@@ -8,12 +8,11 @@ from typing import Any
 
 import yaml
 
-from etcd_operator.agent import manifest
-from etcd_operator.agent.manifest import Probe
-from etcd_operator.agent.node_files import Disk, NodeFiles
-from etcd_operator.agent.plan import MANIFEST, PKI_FOLDER, SAVED_FOLDER, Plan
-from etcd_operator.agent.readiness import Watch
-from etcd_operator.binding import arguments
+from etcd_operator.agent.apiserver.node_files import Disk, NodeFiles
+from etcd_operator.agent.apiserver.readiness import Watch
+from etcd_operator.core.apiserver import arguments, static_pod
+from etcd_operator.core.apiserver.static_pod import Probe
+from etcd_operator.core.apiserver.task import MANIFEST, PKI_FOLDER, SAVED_FOLDER, Plan
 
 OLD_SERVERS, NEW_SERVERS = "https://127.0.0.1:2379", "https://new:2379"
 OLD_FLAGS = {
@@ -94,7 +93,7 @@ Accepts = Callable[[Mapping[str, str], bytes | None], bool]
 
 
 #: There are few manifests, and thousands of moments at which one is looked at.
-read_manifest = functools.cache(manifest.read)
+read_manifest = functools.cache(static_pod.read)
 
 
 class Killed(BaseException):

@@ -2,9 +2,9 @@
 
 from typing import Any
 
-from etcd_operator.cluster.observation import Observation
-from etcd_operator.cluster.plan import plan
-from etcd_operator.cluster.steps import Apply, Plan
+from etcd_operator.controllers.cluster.plan.common.steps import Apply, Plan
+from etcd_operator.controllers.cluster.plan.phases import plan
+from etcd_operator.controllers.cluster.state.observation import Observation
 from support.builders import judged, live, with_object
 
 

@@ -2,19 +2,19 @@
 
 from typing import Any
 
-from etcd_operator.cluster.judged import Judged
-from etcd_operator.cluster.observation import Observation
-from etcd_operator.resources.compare import sealed
-from etcd_operator.resources.names import Manifest, helper_labels
-from etcd_operator.resources.network_policies import members_policy, proxy_policy
-from etcd_operator.resources.proxy import (
+from etcd_operator.controllers.cluster.resources.network_policies import members_policy, proxy_policy
+from etcd_operator.controllers.cluster.resources.proxy import (
     members_service,
     proxy_config_map,
     proxy_deployment,
     proxy_disruption_budget,
     proxy_secret,
 )
-from etcd_operator.resources.services import client_service
+from etcd_operator.controllers.cluster.resources.services import client_service
+from etcd_operator.controllers.cluster.state.cluster import Judged
+from etcd_operator.controllers.cluster.state.observation import Observation
+from etcd_operator.core.kube.compare import sealed
+from etcd_operator.core.kube.names import Manifest, helper_labels
 from support.builders import EARLIER, LOGIN, live, observation, with_object
 
 PLACES = {

@@ -11,9 +11,9 @@ from etcd_operator.api import (
     RestoreRequest,
     RestoreSource,
 )
-from etcd_operator.resources.names import MADE_BY
-from etcd_operator.resources.restorable import Obstacle
-from etcd_operator.restore.observation import Seen, Snapshot
+from etcd_operator.controllers.restore.state import Seen, Snapshot
+from etcd_operator.core.backup.restorable import Obstacle
+from etcd_operator.core.kube.names import MADE_BY
 
 NOW = datetime(2026, 11, 21, 9, tzinfo=UTC)
 LONG_AGO = "2026-11-20T00:00:00Z"

@@ -4,7 +4,7 @@ from datetime import UTC, datetime, timedelta
 from typing import Any
 
 from etcd_operator.api import EtcdBackupSchedule
-from etcd_operator.schedule.observation import Made, Seen
+from etcd_operator.controllers.schedule.state.observation import Made, Seen
 
 #: A schedule of every half hour that was made at half past eight and is looked at a minute after nine.
 BORN = datetime(2026, 11, 21, 8, 30, tzinfo=UTC)

@@ -3,7 +3,9 @@
 Pure: no I/O, and no import of any other package of the operator.
 """
 
-from etcd_operator.api.apiserverbinding import (
+from etcd_operator.api.backup import EtcdBackup, EtcdBackupSpec, EtcdBackupStatus, Verification
+from etcd_operator.api.base import API_VERSION, GROUP, VERSION, Condition, LocalObjectReference, ObjectMeta, Time
+from etcd_operator.api.binding import (
     ApiServerBinding,
     ApiServerBindingSpec,
     BindingTarget,
@@ -12,18 +14,23 @@ from etcd_operator.api.apiserverbinding import (
     ManualTarget,
     WorkloadTarget,
 )
-from etcd_operator.api.apiserverbinding_status import ApiServerBindingStatus, InstanceStatus
-from etcd_operator.api.base import API_VERSION, GROUP, VERSION, Condition, LocalObjectReference, ObjectMeta, Time
-from etcd_operator.api.etcdbackup import EtcdBackup, EtcdBackupSpec, EtcdBackupStatus, Verification
-from etcd_operator.api.etcdbackupschedule import (
-    SCHEDULE_LABEL,
-    BackupSummary,
-    EtcdBackupSchedule,
-    EtcdBackupScheduleSpec,
-    EtcdBackupScheduleStatus,
-    Retention,
+from etcd_operator.api.binding_status import ApiServerBindingStatus, InstanceStatus
+from etcd_operator.api.cluster.access import AccessSpec, IPBlock, LabelRequirement, LabelSelector, NetworkPolicyPeer
+from etcd_operator.api.cluster.clients import ClientAccess
+from etcd_operator.api.cluster.healing import HealingSpec
+from etcd_operator.api.cluster.options import AutoCompaction, EtcdOptions
+from etcd_operator.api.cluster.owned_options import OWNED_OPTIONS
+from etcd_operator.api.cluster.proxy import ProxyService, ProxySpec, ProxyTimeouts
+from etcd_operator.api.cluster.recovery import QuorumLost, RecoverySpec, RecoveryStatus
+from etcd_operator.api.cluster.resources import ResourceRequirements
+from etcd_operator.api.cluster.restore import (
+    RESTORE_ANNOTATION,
+    BackupSource,
+    BootstrapSpec,
+    RestoreProgress,
+    RestoreRequest,
 )
-from etcd_operator.api.etcdcluster import (
+from etcd_operator.api.cluster.spec import (
     DEFAULT_VERSION,
     LONGEST_NAME,
     SUPPORTED_MINORS,
@@ -34,23 +41,9 @@ from etcd_operator.api.etcdcluster import (
     PodTemplateMetadata,
     StorageSpec,
 )
-from etcd_operator.api.etcdcluster_access import AccessSpec, IPBlock, LabelRequirement, LabelSelector, NetworkPolicyPeer
-from etcd_operator.api.etcdcluster_clients import ClientAccess
-from etcd_operator.api.etcdcluster_healing import HealingSpec
-from etcd_operator.api.etcdcluster_options import AutoCompaction, EtcdOptions
-from etcd_operator.api.etcdcluster_proxy import ProxyService, ProxySpec, ProxyTimeouts
-from etcd_operator.api.etcdcluster_recovery import QuorumLost, RecoverySpec, RecoveryStatus
-from etcd_operator.api.etcdcluster_resources import ResourceRequirements
-from etcd_operator.api.etcdcluster_restore import (
-    RESTORE_ANNOTATION,
-    BackupSource,
-    BootstrapSpec,
-    RestoreProgress,
-    RestoreRequest,
-)
-from etcd_operator.api.etcdcluster_status import Bootstrap, Endpoints, EtcdClusterStatus, MemberStatus
-from etcd_operator.api.etcdcluster_tls import ClientTLS, PeerTLS, TLSSpec
-from etcd_operator.api.etcdrestore import (
+from etcd_operator.api.cluster.status import Bootstrap, Endpoints, EtcdClusterStatus, MemberStatus
+from etcd_operator.api.cluster.tls import ClientTLS, PeerTLS, TLSSpec
+from etcd_operator.api.restore import (
     RESTORE_OVER,
     SAFETY_SNAPSHOT_LABEL,
     EtcdRestore,
@@ -60,7 +53,14 @@ from etcd_operator.api.etcdrestore import (
     RestoreFrom,
     RestoreSource,
 )
-from etcd_operator.api.owned_options import OWNED_OPTIONS
+from etcd_operator.api.schedule import (
+    SCHEDULE_LABEL,
+    BackupSummary,
+    EtcdBackupSchedule,
+    EtcdBackupScheduleSpec,
+    EtcdBackupScheduleStatus,
+    Retention,
+)
 from etcd_operator.api.store import AzureStore, BackupLocation, GCSStore, S3Store, Store, VolumeStore
 from etcd_operator.api.units import Duration, Quantity
 

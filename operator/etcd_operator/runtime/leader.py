@@ -19,11 +19,11 @@ from typing import Any
 
 import structlog
 
-from etcd_operator.kube.client import Kube
-from etcd_operator.kube.errors import Conflict, KubeError, NotFound
-from etcd_operator.kube.resources import LEASES
-from etcd_operator.resources.names import Manifest
-from etcd_operator.runtime.silence import Silence
+from etcd_operator.clients.kube.client import Kube
+from etcd_operator.clients.kube.errors import Conflict, KubeError, NotFound
+from etcd_operator.clients.kube.resources import LEASES
+from etcd_operator.core.kube.names import Manifest
+from etcd_operator.runtime.watchdog import Silence
 
 #: Parts of the lease duration: between renewals; for one request of a renewal, so that one that hangs leaves time
 #: for another; until the holder gives up; until it may not write.

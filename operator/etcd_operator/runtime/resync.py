@@ -12,11 +12,11 @@ from time import monotonic
 
 import structlog
 
-from etcd_operator.kube.client import Kube
-from etcd_operator.kube.errors import Forbidden, KubeError
-from etcd_operator.kube.resources import OWN_KINDS
+from etcd_operator.clients.kube.client import Kube
+from etcd_operator.clients.kube.errors import Forbidden, KubeError
+from etcd_operator.clients.kube.resources import OWN_KINDS
 from etcd_operator.runtime.controller import Key
-from etcd_operator.runtime.reconciler import Reconciler
+from etcd_operator.runtime.dispatcher import Reconciler
 
 #: Seconds without another request until the round begins, as one list comes seldom alone; and the longest wait.
 SETTLE = 0.5

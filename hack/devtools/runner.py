@@ -1,0 +1,309 @@
+"""`hack/test`: run the project's checks layer by layer, and stop at the first layer that fails.
+
+The last line is always `N passed, N failed, N skipped`. It counts tests, plus one for each lint or type check.
+"""
+
+import argparse
+import os
+import platform
+import subprocess
+import sys
+import tempfile
+import time
+import xml.etree.ElementTree as ElementTree
+from collections.abc import Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+from devtools import environment
+from devtools.areas import AREAS
+from devtools.project import ROOT
+from localcluster import prerequisites
+from localcluster.progress import Progress
+
+STATIC_CHECKS = {
+    "lint": (["ruff", "check"], ["ruff", "format", "--check"], ["lint-imports"], ["hack/generate", "--check"]),
+    "types": (["mypy", "--strict", "operator", "hack", "tests"],),
+}
+#: Each is a directory of `tests`.
+TEST_LAYERS = ("unit", "model", "integration", "e2e")
+LAYERS = (*STATIC_CHECKS, *TEST_LAYERS)
+
+#: Each e2e worker has its own local cluster. A third worker is no faster on two cores.
+E2E_WORKERS = 2
+E2E_CLUSTER = "test"
+#: pytest-xdist options. `loadfile` keeps the tests of a file together, because they share servers or clusters.
+PARALLEL = {
+    "unit": ["--numprocesses=auto", "--maxprocesses=8", "--dist=worksteal"],
+    "model": ["--numprocesses=auto", "--maxprocesses=8", "--dist=worksteal"],
+    "integration": ["--numprocesses=2", "--dist=loadfile"],
+    "e2e": [f"--numprocesses={E2E_WORKERS}", "--dist=loadfile", "--no-loadscope-reorder"],
+}
+PYTEST = (sys.executable, "-m", "pytest")
+#: pytest's exit code when it selects no test.
+NO_TESTS_COLLECTED = 5
+
+EXAMPLES = """examples:
+  hack/test                       the default tier
+  hack/test all                   also the slow tests and every crash point
+  hack/test all restore           one area, in all layers
+  hack/test all model tls         one area in one layer
+  hack/test unit -- -k quorum -x  pass arguments to pytest, which then runs in one process
+  hack/test soak --minutes 60     check linearizability under random faults
+"""
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Options:
+    """What the command line selects.
+
+    Attributes:
+        layers: Layers in the order in which they run.
+        markers: Expression for `pytest -m`.
+        filtered: Whether areas or pytest arguments narrow the selection, which can leave a layer empty.
+        arguments: Additional pytest arguments.
+        variables: Environment variables for the tests.
+        keep: Whether the local clusters stay up after the run.
+        may_skip: Whether a layer that this host cannot run is skipped. Otherwise it fails.
+    """
+
+    layers: Sequence[str]
+    markers: str
+    filtered: bool
+    arguments: Sequence[str]
+    variables: dict[str, str]
+    keep: bool
+    may_skip: bool
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Tally:
+    """How many checks had which end."""
+
+    passed: int = 0
+    failed: int = 0
+    skipped: int = 0
+
+    def __add__(self, other: "Tally") -> "Tally":
+        return Tally(
+            passed=self.passed + other.passed,
+            failed=self.failed + other.failed,
+            skipped=self.skipped + other.skipped,
+        )
+
+    def __str__(self) -> str:
+        return f"{self.passed} passed, {self.failed} failed, {self.skipped} skipped"
+
+
+def read_junit(path: Path) -> Tally:
+    """What a pytest run counted, from its JUnit XML; a setup that broke counts as failed.
+
+    A run that ended before it wrote the file (a broken conftest, an interrupt) is one failure.
+    """
+    if not path.exists() or not path.stat().st_size:
+        return Tally(failed=1)
+    tally = Tally()
+    for suite in ElementTree.parse(path).getroot().iter("testsuite"):
+        count = {key: int(suite.get(key, "0")) for key in ("tests", "failures", "errors", "skipped")}
+        bad = count["failures"] + count["errors"]
+        good = max(count["tests"] - bad - count["skipped"], 0)
+        tally += Tally(passed=good, failed=bad, skipped=count["skipped"])
+    return tally
+
+
+def run(argv: Sequence[str]) -> int:
+    """Run a program from the checkout's root with this Python's environment; returns its exit code."""
+    sys.stdout.flush()
+    return subprocess.run(argv, cwd=ROOT, check=False).returncode
+
+
+def run_checks(*commands: Sequence[str]) -> Tally:
+    """Run commands that pass or fail as a whole, all of them, as their findings are fixed together."""
+    tally = Tally()
+    for command in commands:
+        print("$", " ".join(command), flush=True)
+        tally += Tally(failed=1) if run(command) else Tally(passed=1)
+    return tally
+
+
+def names_test_files(arguments: Sequence[str]) -> bool:
+    """Return whether the pytest arguments include a test path."""
+    return any(argument.startswith("tests/") for argument in arguments)
+
+
+def pytest_command(layer: str, options: Options) -> list[str]:
+    """Return the pytest command that selects the layer's tests."""
+    paths = [] if names_test_files(options.arguments) else [f"tests/{layer}"]
+    return [*PYTEST, "-m", options.markers, *paths, *options.arguments]
+
+
+def count_tests(layer: str, options: Options) -> int | None:
+    """Return the number of selected tests in the layer, or None if pytest cannot collect them."""
+    command = [*pytest_command(layer, options), "--collect-only", "--verbosity=-1", "--no-summary"]
+    result = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
+    if result.returncode not in (0, NO_TESTS_COLLECTED):
+        return None
+    return sum("::" in line for line in result.stdout.splitlines())
+
+
+def run_pytest(layer: str, options: Options) -> Tally:
+    """Run the layer's tests, in parallel unless the user passed pytest arguments."""
+    command = pytest_command(layer, options)
+    if not options.arguments:
+        command += [*PARALLEL[layer], "--durations=10"]
+    with tempfile.TemporaryDirectory() as directory:
+        report = Path(directory) / "junit.xml"
+        code = run([*command, f"--junit-xml={report}"])
+        tally = read_junit(report)
+    if code and not tally.failed:
+        # pytest found no tests, was interrupted, or rejected its arguments.
+        print(f"hack/test: pytest ended with exit code {code}", file=sys.stderr, flush=True)
+        return tally + Tally(failed=1)
+    return tally
+
+
+def e2e_cluster(worker: str | None) -> str:
+    """Return the name of a pytest-xdist worker's local cluster. `worker` is None without pytest-xdist."""
+    name = os.environ.get("E2E_CLUSTER", E2E_CLUSTER)
+    return f"{name}-{worker}" if worker else name
+
+
+def run_e2e(options: Options) -> Tally:
+    """Start the local clusters, run the e2e tests, and remove the clusters unless the user keeps or named them."""
+    workers = [None] if options.arguments else [f"gw{index}" for index in range(E2E_WORKERS)]
+    clusters = [e2e_cluster(worker) for worker in workers]
+    try:
+        environment.begin_images(Progress())
+        # The fixtures could start the clusters, but pytest would hide the progress of downloads and builds.
+        for name in clusters:
+            if run(["hack/cluster", "up", "--name", name, "--nodes", str(environment.NODES)]):
+                return Tally(failed=1)
+        return run_pytest("e2e", options)
+    finally:
+        if not options.keep and "E2E_CLUSTER" not in os.environ:
+            for name in clusters:
+                run(["hack/cluster", "down", "--name", name])
+
+
+def unmet_prerequisites(layer: str) -> list[str]:
+    """Return the reasons why this host cannot run the layer."""
+    if layer == "e2e":
+        return prerequisites.problems()
+    if layer == "integration" and (platform.system(), platform.machine()) != ("Linux", "x86_64"):
+        return ["The kube-apiserver for the integration tests requires Linux on x86_64."]
+    return []
+
+
+def run_layer(layer: str, options: Options) -> Tally:
+    """Run one layer, or report why it cannot run."""
+    if layer in STATIC_CHECKS:
+        return run_checks(*STATIC_CHECKS[layer])
+    if options.filtered and count_tests(layer, options) == 0:
+        print("No test in this layer matches the selection.")
+        return Tally()
+    if problems := unmet_prerequisites(layer):
+        print(f"The {layer} tests did NOT run.", *problems)
+        if options.may_skip:
+            return Tally(skipped=count_tests(layer, options) or 1)
+        return Tally(failed=1)
+    return run_e2e(options) if layer == "e2e" else run_pytest(layer, options)
+
+
+def run_layers(options: Options) -> Tally:
+    """Run the layers until one fails. A run in which nothing passed is a failure."""
+    total = Tally()
+    for layer in options.layers:
+        print(f"--- {layer}", flush=True)
+        started = time.monotonic()
+        tally = run_layer(layer, options)
+        print(f"--- {layer}: {tally}, {time.monotonic() - started:.0f} s", flush=True)
+        total += tally
+        if tally.failed:
+            return total
+    if not total.passed:
+        print("hack/test: no test ran. To include slow tests, use `hack/test all`.", file=sys.stderr)
+        return total + Tally(failed=1)
+    return total
+
+
+def build_parser() -> argparse.ArgumentParser:
+    """Return the parser for the arguments before `--`."""
+    parser = argparse.ArgumentParser(
+        prog="hack/test",
+        description="Run the project's checks layer by layer, and stop at the first layer that fails.",
+        epilog=EXAMPLES,
+        formatter_class=argparse.RawDescriptionHelpFormatter,
+    )
+    selectors = f"all; soak; a layer ({', '.join(LAYERS)}); or an area ({', '.join(AREAS)})"
+    parser.add_argument("selectors", nargs="*", metavar="SELECTOR", help=selectors)
+    parser.add_argument("--keep", action="store_true", help="keep the local clusters of the e2e tests running")
+    parser.add_argument("--no-skip", action="store_true", help="fail if this host cannot run a layer")
+    parser.add_argument("--minutes", type=float, default=60, help="duration of soak (default: %(default)g)")
+    parser.add_argument("--seed", help="repeat the faults of an earlier soak (default: random)")
+    return parser
+
+
+def marker_expression(areas: Sequence[str], *, include_slow: bool) -> str:
+    """Return the `pytest -m` expression for the areas. Without areas, it selects every area."""
+    terms = [] if include_slow else ["not slow"]
+    if areas:
+        terms.append(f"({' or '.join(areas)})")
+    return " and ".join(terms)
+
+
+def parse(argv: Sequence[str]) -> Options:
+    """Parse the command line. Everything after `--` goes to pytest. Raises SystemExit for invalid arguments."""
+    separator = argv.index("--") if "--" in argv else len(argv)
+    arguments = list(argv[separator + 1 :])
+    parser = build_parser()
+    flags = parser.parse_intermixed_args(argv[:separator])
+    selectors = set(flags.selectors)
+    if unknown := selectors - {"all", "soak", *LAYERS, *AREAS}:
+        parser.error(f"unknown layer or area: {', '.join(sorted(unknown))}. See --help.")
+
+    variables = {}
+    if "all" in selectors:
+        variables["MODEL_PROFILE"] = os.environ.get("MODEL_PROFILE", "full")
+    if "soak" in selectors:
+        if len(selectors) > 1:
+            parser.error("soak cannot be combined with other selectors")
+        selectors = {"all", "e2e"}
+        arguments = ["tests/e2e/faults/test_storm.py", "-s", *arguments]
+        variables["STORM_MINUTES"] = str(flags.minutes)
+        if flags.seed:
+            variables["STORM_SEED"] = flags.seed
+
+    layers = [layer for layer in LAYERS if layer in selectors]
+    if names_test_files(arguments) and len(layers) != 1:
+        parser.error(
+            "a test path requires exactly one layer, for example: hack/test unit -- tests/unit/core/test_pki.py"
+        )
+    areas = [area for area in AREAS if area in selectors]
+    filtered = bool(areas or arguments)
+    return Options(
+        layers=layers or (TEST_LAYERS if filtered else LAYERS),
+        markers=marker_expression(areas, include_slow="all" in selectors),
+        filtered=filtered,
+        arguments=arguments,
+        variables=variables,
+        keep=flags.keep,
+        may_skip=not layers and not flags.no_skip,
+    )
+
+
+def main(argv: Sequence[str]) -> int:
+    """Run the selected checks. Return 0 if none failed."""
+    options = parse(argv)
+    os.environ.update(options.variables)
+    try:
+        total = run_layers(options)
+    except KeyboardInterrupt:
+        total = Tally(failed=1)
+        print("hack/test: interrupted", file=sys.stderr, flush=True)
+    sys.stderr.flush()
+    print(total, flush=True)
+    return 1 if total.failed else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[1:]))

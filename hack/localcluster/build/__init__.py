@@ -1,0 +1,1 @@
+"""Downloads, builds and caches the programs and images of the local cluster."""

@@ -1,0 +1,80 @@
+"""The source of each program: conda-forge, Debian, or a Go build if no suitable package exists."""
+
+from __future__ import annotations
+
+import shutil
+from pathlib import Path
+
+from localcluster import versions
+from localcluster.build import conda, debian, gobuild
+from localcluster.build.cache import digest, entry, log_file, run
+from localcluster.progress import Progress
+
+CONTAINERD_PROGRAMS = ("containerd", "containerd-shim-runc-v2", "ctr")
+
+
+def kubectl(version: str, progress: Progress) -> Path:
+    """Return the kubectl of a packaged Kubernetes version."""
+    return conda.ensure_prefix({"kubernetes-client": version}, progress) / "bin" / "kubectl"
+
+
+def kubernetes(version: str, progress: Progress) -> Path:
+    """Return a directory with kubeadm, kubelet, kube-proxy and the control plane of a packaged version."""
+    return conda.ensure_prefix({"kubernetes-server": version, "kubernetes-node": version}, progress) / "bin"
+
+
+def api_server(version: str, progress: Progress) -> Path:
+    """Return the kube-apiserver of a packaged version or of `versions.NEWEST_KUBERNETES`."""
+    if version == versions.NEWEST_KUBERNETES:
+        return gobuild.extra_programs("kube-apiserver", progress) / "kube-apiserver"
+    return kubernetes(version, progress) / "kube-apiserver"
+
+
+def etcd(version: str, progress: Progress) -> Path:
+    """Return a directory with etcd, etcdctl and etcdutl."""
+    return gobuild.extra_programs(f"etcd-{version}", progress)
+
+
+def coredns(progress: Progress) -> Path:
+    """Return the statically linked CoreDNS binary."""
+    return conda.ensure_prefix({"coredns": versions.COREDNS}, progress) / "bin" / "coredns"
+
+
+def containerd(progress: Progress) -> Path:
+    """Return a directory with `CONTAINERD_PROGRAMS`.
+
+    The package is only extracted. Installing it would start a service and conflict with Docker's containerd.
+    """
+
+    def extract(target: Path) -> None:
+        debian.ensure_packages(debian.IMAGE_PACKAGES, progress)
+        with progress.step("Downloading containerd from Debian", estimate=10):
+            archive = target / "containerd.tar"
+            debian.root_file_system(archive, ["containerd"], variant="extract", suite=versions.CONTAINERD_SUITE)
+            members = [f"./usr/bin/{name}" for name in CONTAINERD_PROGRAMS]
+            run(["tar", "-x", "-f", archive, "-C", target, *members], log=log_file("containerd"))
+            archive.unlink()
+
+    return entry("containerd", versions.CONTAINERD_SUITE, extract) / "usr" / "bin"
+
+
+def node(kubernetes_version: str, progress: Progress) -> Path:
+    """Return the directory that a node mounts at `conda.RUNTIME_PREFIX` and has on its PATH."""
+    server = kubernetes(kubernetes_version, progress)
+    runc = conda.ensure_prefix({"runc": versions.RUNC}, progress)
+    binaries = [
+        server / "kubeadm",
+        server / "kubelet",
+        kubectl(kubernetes_version, progress),
+        runc / "bin" / "runc",
+        *sorted(containerd(progress).iterdir()),
+        *sorted(etcd(versions.ETCD, progress).iterdir()),
+    ]
+
+    def collect(target: Path) -> None:
+        # Symbolic links would break if the cache is below /var or /tmp, which a node replaces with its own.
+        for binary in binaries:
+            (target / binary.name).hardlink_to(binary)
+        shutil.copytree(runc / "lib", target / "lib", symlinks=True)
+
+    return entry("node-programs", digest(*map(str, binaries)), collect)

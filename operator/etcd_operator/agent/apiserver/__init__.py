@@ -1,0 +1,1 @@
+"""Changes the etcd settings of the kube-apiserver on a kubeadm node."""

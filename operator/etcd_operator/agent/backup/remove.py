@@ -1,0 +1,32 @@
+"""Delete a backup from its store: `python3 -m etcd_operator.agent.backup.remove`.
+
+Only one that was made for the EtcdBackup that is deleted: another one of the name may lie there. The manifest goes
+first, as nothing is a backup without one.
+"""
+
+import os
+from typing import Any
+
+from etcd_operator.agent.common.outcome import leave, run
+from etcd_operator.agent.store.backends import BackupStore, open_store
+from etcd_operator.agent.store.reading import stored_manifest
+from etcd_operator.core.backup.metadata import manifest_name
+from etcd_operator.core.helper.protocol import NAME_VARIABLE, UID_VARIABLE, data_name
+
+
+async def remove(store: BackupStore, name: str, *, backup: str) -> dict[str, Any]:
+    """Have nothing left of that EtcdBackup's; whether there was something. Raises `FailedError`."""
+    manifest = await stored_manifest(store, name)
+    ours = manifest is None or manifest.backup == backup
+    if manifest is not None and ours:
+        await store.delete(manifest_name(name))
+    await store.delete(data_name(name, backup))
+    return {"deleted": ours}
+
+
+async def _main() -> dict[str, Any]:
+    return await remove(open_store(os.environ), os.environ[NAME_VARIABLE], backup=os.environ[UID_VARIABLE])
+
+
+if __name__ == "__main__":
+    leave(run(_main))

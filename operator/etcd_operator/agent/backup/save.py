@@ -1,0 +1,228 @@
+"""Make a backup: `python3 -m etcd_operator.agent.backup.save`.
+
+What to do comes by the environment: the store (see `resources.store_access`) and the task, as JSON. Nothing is written
+to a disk on the way, and memory does not grow with the data. Safe to run again at any time: a backup that is whole is
+left as it is, anything less is begun anew.
+"""
+
+import argparse
+import asyncio
+import contextlib
+import json
+import os
+import sys
+from collections.abc import AsyncGenerator, Mapping, Sequence
+from dataclasses import asdict, dataclass, field
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Any, Self
+
+from etcd_operator.agent.backup.source import SILENCE, Source, find_source
+from etcd_operator.agent.common.outcome import TERMINATION_LOG, FailedError, leave, run
+from etcd_operator.agent.common.progress import Progress
+from etcd_operator.agent.store.backends import BackupStore, open_store
+from etcd_operator.agent.store.reading import snapshot_of, stored_manifest
+from etcd_operator.agent.store.stream import DamagedError, Packer
+from etcd_operator.clients.etcd.client import EtcdClient
+from etcd_operator.core.backup.metadata import BackupManifest, manifest_name
+from etcd_operator.core.etcd.errors import EtcdError
+from etcd_operator.core.etcd.model import Endpoint, TLSIdentity
+from etcd_operator.core.helper.protocol import TASK_VARIABLE, data_name
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Task:
+    """Which etcd is to be saved, and for whom.
+
+    backup: UID of the EtcdBackup. endpoints: `host:port` by the member's name. certificate: the folder with the client
+    certificate, empty where there is no TLS. verify: None, Checksum or Restore.
+    """
+
+    name: str
+    backup: str
+    cluster: str
+    cluster_id: str
+    endpoints: Mapping[str, str] = field(default_factory=dict)
+    certificate: str = ""
+    verify: str = "Checksum"
+    namespace: str = ""
+    #: The etcd cluster IDs that the same EtcdCluster had before it was restored.
+    former_cluster_ids: Sequence[str] = ()
+    #: Find the stored backup with the ID `backup`, and never take a snapshot.
+    lookup_only: bool = False
+
+    def owns(self, manifest: BackupManifest) -> bool:
+        """Return whether this EtcdBackup, or an earlier object that it recreates, wrote the stored backup.
+
+        Names alone prove nothing, because Kubernetes clusters can share a store. The etcd cluster ID alone proves
+        nothing either, because a copy of the volumes in another namespace has the same ID.
+        """
+        if manifest.backup == self.backup:
+            return True
+        if self.lookup_only or (manifest.namespace, manifest.cluster) != (self.namespace, self.cluster):
+            return False
+        return manifest.cluster_id in (self.cluster_id, *self.former_cluster_ids)
+
+    @classmethod
+    def parse(cls, text: str) -> Self:
+        return cls(**json.loads(text))
+
+    def members(self) -> dict[str, Endpoint]:
+        """Where to ask whom."""
+        tls = identity(Path(self.certificate)) if self.certificate else None
+        return {name: Endpoint(address=address, tls=tls) for name, address in self.endpoints.items()}
+
+
+def identity(folder: Path) -> TLSIdentity:
+    """The certificate in a folder, as a Secret is mounted."""
+    ca, cert, key = ((folder / name).read_bytes() for name in ("ca.crt", "tls.crt", "tls.key"))
+    return TLSIdentity(ca=ca, cert=cert, key=key)
+
+
+class Upload:
+    """A snapshot on its way into the store; why it ended is kept, as the store's library tells it in its own words."""
+
+    def __init__(self, source: Source, progress: Progress) -> None:
+        self._source = source
+        self._progress = progress
+        self._packer = Packer()
+        self.failure: Exception | None = None
+        self.sha256 = ""
+
+    async def packed(self) -> AsyncGenerator[bytes, None]:
+        """What is to be stored."""
+        try:
+            async with contextlib.aclosing(self._pieces()) as pieces:
+                async for block in pieces:
+                    packed = await asyncio.to_thread(self._packer.pack, block)
+                    self._progress.done, self._progress.stored = self._packer.snapshot.size, self._packer.size
+                    if packed:
+                        yield packed
+            last, self.sha256 = self._packer.finish()
+            yield last
+        except (EtcdError, DamagedError, TimeoutError) as error:
+            self.failure = error
+            raise
+
+    async def _pieces(self) -> AsyncGenerator[bytes, None]:
+        """The source's pieces; raises TimeoutError when it falls silent."""
+        async with contextlib.aclosing(self._source.pieces) as pieces:
+            yield self._source.first
+            while True:
+                async with asyncio.timeout(SILENCE):
+                    got = await anext(pieces, None)
+                if got is None:
+                    return
+                yield got[0]
+
+    def facts(self) -> dict[str, Any]:
+        """Of the manifest."""
+        return {
+            "snapshot_bytes": self._packer.snapshot.size,
+            "snapshot_sha256": self.sha256,
+            "stored_bytes": self._packer.size,
+            "stored_sha256": self._packer.stored_sha256,
+        }
+
+
+async def save(task: Task, store: BackupStore, client: EtcdClient, progress: Progress) -> dict[str, Any]:
+    """Have the backup in the store; its manifest. Raises `FailedError`."""
+    if existing := await stored_manifest(store, task.name):
+        result = _what_is_there(task, existing)
+        # The earlier object may have reported damage, and its status is lost.
+        if task.verify != "None" and (task.lookup_only or existing.backup != task.backup):
+            await _read_back(store, existing, progress)
+        return result
+    if task.lookup_only:
+        raise FailedError(f"this EtcdBackup was recreated, and the store has no backup {task.name}", final=True)
+    progress.phase, began = "Connecting", datetime.now(UTC)
+    source = await find_source(client, task.members(), cluster_id=task.cluster_id, with_hash=task.verify == "Restore")
+    progress.phase, progress.total = "Saving", source.total
+    upload = Upload(source, progress)
+    try:
+        async with contextlib.aclosing(upload.packed()) as packed:
+            await store.write(data_name(task.name, task.backup), packed)
+    except Exception as error:
+        if upload.failure is not None:
+            raise FailedError(f"{source.member}: {_words(upload.failure)}") from error
+        raise
+    manifest = BackupManifest(
+        name=task.name,
+        backup=task.backup,
+        namespace=task.namespace,
+        cluster=task.cluster,
+        cluster_id=task.cluster_id,
+        began_at=_rfc3339(began),
+        ended_at=_rfc3339(datetime.now(UTC)),
+        verified="None" if task.verify == "None" else "Checksum",
+        **source.facts(),
+        **upload.facts(),
+    )
+    if task.verify != "None":
+        await _read_back(store, manifest, progress)
+    return await _publish(task, store, manifest)
+
+
+async def _publish(task: Task, store: BackupStore, manifest: BackupManifest) -> dict[str, Any]:
+    """Write the manifest, which makes it a backup, unless somebody else's has got the name meanwhile."""
+    content = manifest.to_json().encode()
+    if await store.create(manifest_name(task.name), content):
+        return asdict(manifest)
+    existing = await stored_manifest(store, task.name)
+    if existing is not None and existing.backup != task.backup:
+        await store.delete(data_name(task.name, task.backup))
+        return _what_is_there(task, existing)
+    # A pod of this very EtcdBackup that was believed dead: the data that lies there now is that of this run.
+    await store.put(manifest_name(task.name), content)
+    return asdict(manifest)
+
+
+def _what_is_there(task: Task, existing: BackupManifest) -> dict[str, Any]:
+    """A run before this one was done, and only could not tell it; or the name is somebody else's."""
+    if not task.owns(existing):
+        raise FailedError(
+            f"the store has a backup {task.name} already, of {existing.cluster} and {existing.ended_at}, which is left"
+            " as it is: choose another name. To restore the stored backup, use from.location in an EtcdRestore",
+            final=True,
+        )
+    if existing.failed:
+        raise FailedError(existing.failed, final=True)
+    return asdict(existing)
+
+
+async def _read_back(store: BackupStore, manifest: BackupManifest, progress: Progress) -> None:
+    """Compare what lies in the store with what was sent there. Raises `FailedError`."""
+    progress.phase, progress.done, progress.total = "Verifying", 0, manifest.snapshot_bytes
+    try:
+        async with contextlib.aclosing(snapshot_of(store, manifest, progress)) as pieces:
+            async for _ in pieces:
+                pass
+    except DamagedError as error:
+        raise FailedError(f"what the store gives back is not what it was given: {error}", final=True) from error
+
+
+def _words(error: Exception) -> str:
+    if isinstance(error, TimeoutError):
+        return f"etcd sent nothing for {SILENCE:.0f} s"
+    return str(error)
+
+
+def _rfc3339(moment: datetime) -> str:
+    return moment.strftime("%Y-%m-%dT%H:%M:%SZ")
+
+
+async def _main() -> dict[str, Any]:
+    progress = Progress()
+    async with EtcdClient() as client, await progress.serve():
+        return await save(Task.parse(os.environ[TASK_VARIABLE]), open_store(os.environ), client, progress)
+
+
+def main(arguments: Sequence[str]) -> int:
+    """Run the program; 0 when the backup is there."""
+    parser = argparse.ArgumentParser(prog="etcd_operator.agent.backup.save", description=__doc__)
+    parser.add_argument("--result", type=Path, default=TERMINATION_LOG)
+    return run(_main, told_to=parser.parse_args(arguments).result)
+
+
+if __name__ == "__main__":
+    leave(main(sys.argv[1:]))

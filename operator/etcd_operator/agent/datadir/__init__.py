@@ -1,0 +1,1 @@
+"""Inspects, prepares and deletes etcd data directories."""

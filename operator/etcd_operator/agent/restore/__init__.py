@@ -1,0 +1,1 @@
+"""Downloads a backup and stages it on a member's volume."""

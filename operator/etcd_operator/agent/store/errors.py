@@ -1,0 +1,84 @@
+"""What went wrong with a store, in words for people.
+
+Judged from the codes that S3, Google and Azure answer with, which the library keeps in its texts, and from the
+operating system's numbers.
+"""
+
+import errno
+import re
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+from obstore.exceptions import BaseError
+
+from etcd_operator.agent.common.outcome import FailedError
+
+#: What a server's code, or the library, says: the first that occurs in the text wins. Codes that are not here are told
+#: with the server's own message.
+_SENTENCES: tuple[tuple[str, str], ...] = (
+    ("<Code>NoSuchBucket<", "the bucket does not exist"),
+    ("<Code>ContainerNotFound<", "the container does not exist"),
+    ("<Code>InvalidAccessKeyId<", "the access key is not known there (InvalidAccessKeyId): correct AWS_ACCESS_KEY_ID"),
+    (
+        "<Code>SignatureDoesNotMatch<",
+        "the secret key is wrong (SignatureDoesNotMatch): correct AWS_SECRET_ACCESS_KEY",
+    ),
+    ("<Code>InvalidToken<", "the session token is wrong (InvalidToken): correct AWS_SESSION_TOKEN"),
+    (
+        "<Code>ExpiredToken<",
+        "the credentials have expired (ExpiredToken): renew AWS_SESSION_TOKEN and the keys that belong to it",
+    ),
+    ("<Code>AccessDenied<", "the credentials do not allow it (AccessDenied): give them that right at the store"),
+    ("Server failed to authenticate", "Azure does not accept the credentials: correct them, or the account's name"),
+    ("169.254.169.254", "no credentials: the store names none, and the pod has no identity at the cloud"),
+    ("metadata.google.internal", "no credentials: the store names none, and the pod has no identity at the cloud"),
+    ("UnknownIssuer", "the server's certificate is signed by nobody who is trusted: name its authority"),
+    ("NotValidForName", "the server's certificate does not carry its name"),
+    ("InvalidCertificate", "the server's certificate is not valid"),
+    ("dns error", "the server's name is not known"),
+    ("Connection refused", "connection refused: nothing listens there"),
+    ("TimedOut", "the store gave no answer in time"),
+)
+#: Of a message the first line: Azure goes on with the request's ID and time.
+_CODE, _MESSAGE = re.compile(r"<Code>(\w+)</Code>"), re.compile(r"<Message>([^<\n]*)")
+#: Codes that say that there is no such object; other things can be missing as well.
+_NO_OBJECT = ("NoSuchKey", "BlobNotFound", "")
+_LONGEST = 300
+
+
+class StoreError(FailedError):
+    """A store did not do as asked. missing: there is no such object."""
+
+    def __init__(self, message: str, *, final: bool = False, missing: bool = False) -> None:
+        super().__init__(message, final=final)
+        self.missing = missing
+
+
+@contextmanager
+def plain_error(path: str) -> Iterator[None]:
+    """What the library, or the file system, raises within, as a `StoreError` about that object."""
+    try:
+        yield
+    except (BaseError, OSError) as error:
+        code = _CODE.search(str(error))
+        missing = isinstance(error, FileNotFoundError) and (code[1] if code else "") in _NO_OBJECT
+        words = f"there is no {path}" if missing else _words(error, path)
+        raise StoreError(words, missing=missing) from error
+
+
+def _words(error: Exception, path: str) -> str:
+    """What is about the whole store names no object."""
+    if isinstance(error, OSError) and error.errno is not None:
+        full = error.errno in (errno.ENOSPC, errno.EDQUOT)
+        return "the volume is full" if full else f"{path}: {error.strerror or error}"
+    text = str(error)
+    if known := next((words for part, words in _SENTENCES if part in text), ""):
+        return known
+    if (code := _CODE.search(text)) and (message := _MESSAGE.search(text)):
+        return f"{path}: {message[1].rstrip('.')} ({code[1]})"[:_LONGEST]
+    return f"{path}: {gist(error)}"[:_LONGEST]
+
+
+def gist(error: Exception) -> str:
+    """What the library says, in one line, without the dump of its structures that follows."""
+    return re.sub(r"\s+", " ", str(error).strip().split("\n\n")[0])

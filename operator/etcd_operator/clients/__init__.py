@@ -1,0 +1,1 @@
+"""Clients for the Kubernetes and etcd APIs."""

@@ -1,0 +1,1 @@
+"""The etcd client and the queries that are built on it."""

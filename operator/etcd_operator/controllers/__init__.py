@@ -1,0 +1,1 @@
+"""One controller for each custom resource. Controllers do not import each other."""

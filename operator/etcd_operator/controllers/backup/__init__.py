@@ -1,0 +1,1 @@
+"""Reconciles EtcdBackups. Jobs do the work."""

@@ -1,0 +1,114 @@
+"""Why an EtcdBackup cannot begin yet: one small function for each reason, the first that speaks wins.
+
+Pure. All of them pass by themselves once somebody has done what the message says.
+"""
+
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from etcd_operator.controllers.backup.state import Seen
+from etcd_operator.core.backup.identity import has_unreadable_id, is_recreated
+from etcd_operator.core.backup.store_access import store_access
+from etcd_operator.core.kube.names import BACKUP_ID, RECORD_UNREADABLE
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Obstacle:
+    """Why nothing is done now: one word, a few words, a sentence."""
+
+    reason: str
+    summary: str
+    message: str
+
+
+Rule = Callable[[Seen], Obstacle | None]
+
+
+def obstacle(seen: Seen) -> Obstacle | None:
+    """What is in the way of saving."""
+    rules = LOOKUP_RULES if is_recreated(seen.backup) else RULES
+    return next((found for rule in rules if (found := rule(seen))), None)
+
+
+def unreadable_id(observed: Seen) -> Obstacle | None:
+    """Block saving and deleting while it is unknown which stored backup belongs to the object."""
+    if not has_unreadable_id(observed.backup):
+        return None
+    return Obstacle(
+        reason=RECORD_UNREADABLE,
+        summary="Waiting: the backup ID cannot be read",
+        message=f"annotation {BACKUP_ID} does not have the form NAMESPACE/NAME/ID; correct or remove it",
+    )
+
+
+def no_image(seen: Seen) -> Obstacle | None:
+    """Without an image there is no Job."""
+    if seen.image:
+        return None
+    return Obstacle(
+        reason="ImageUnknown",
+        summary="Waiting: the operator does not know its image",
+        message="the operator does not know its own image, which the backup runs from: set AGENT_IMAGE on it",
+    )
+
+
+def no_cluster(seen: Seen) -> Obstacle | None:
+    """The EtcdCluster may come later, when both are applied together."""
+    if seen.cluster is not None:
+        return None
+    name = seen.backup.spec.cluster_ref.name
+    return Obstacle(
+        reason="ClusterNotFound",
+        summary=f"Waiting: no EtcdCluster {name}",
+        message=f"there is no EtcdCluster {name} in this namespace; the backup begins when there is one",
+    )
+
+
+def not_founded(seen: Seen) -> Obstacle | None:
+    """There is nothing to be saved, or nobody knows yet where."""
+    assert seen.cluster is not None
+    status = seen.cluster.status
+    if status.bootstrap and status.cluster_id and status.endpoints and status.endpoints.members:
+        return None
+    name = seen.cluster.metadata.name
+    return Obstacle(
+        reason="ClusterNotReady",
+        summary=f"Waiting: {name} is not founded yet",
+        message=f"EtcdCluster {name} has no data yet; the backup begins once it is founded",
+    )
+
+
+def no_secret(seen: Seen) -> Obstacle | None:
+    """A pod would wait for it as well, but with words that fewer people understand."""
+    for name, needed in store_access(seen.backup.spec.store, seen.backup.metadata.name).secrets.items():
+        keys = seen.secrets.get(name)
+        if keys is None:
+            return Obstacle(
+                reason="SecretNotFound",
+                summary=f"Waiting: no Secret {name}",
+                message=f"there is no Secret {name} in this namespace, which spec.store names",
+            )
+        if missing := [key for key in needed if key not in keys]:
+            return Obstacle(
+                reason="SecretIncomplete",
+                summary=f"Waiting: Secret {name} lacks {missing[0]}",
+                message=f"Secret {name}, which spec.store names, has no {' and no '.join(missing)}",
+            )
+    return None
+
+
+def no_claim(seen: Seen) -> Obstacle | None:
+    """Of a store on a volume."""
+    volume = seen.backup.spec.store.volume
+    if volume is None or seen.claim:
+        return None
+    return Obstacle(
+        reason="ClaimNotFound",
+        summary=f"Waiting: no PersistentVolumeClaim {volume.claim_name}",
+        message=f"there is no PersistentVolumeClaim {volume.claim_name} in this namespace, which spec.store names",
+    )
+
+
+RULES: tuple[Rule, ...] = (unreadable_id, no_image, no_cluster, not_founded, no_secret, no_claim)
+#: A recreated EtcdBackup does not wait for its cluster, which may be waiting to be restored from this backup.
+LOOKUP_RULES: tuple[Rule, ...] = (no_image, no_secret, no_claim)

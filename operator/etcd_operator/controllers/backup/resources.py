@@ -1,0 +1,221 @@
+"""The Jobs of an EtcdBackup: one that saves it, one that deletes it from its store.
+
+Pure. They run the operator's own image; what they do is told by `etcd_operator.agent.backup.save` and `.remove`. Kubernetes
+starts a pod again that was evicted or that failed, but for a failure that another try would only meet again.
+
+What a backup's pod has beside the program that saves it, where `spec.verify` is Restore: an etcd of its own.
+
+Pure. One after the other in one pod: the backup is saved, fetched back from the store, restored by the etcd's own
+`etcdutl` into an empty directory, served on the loopback, and compared there. All of it goes with the pod.
+"""
+
+import json
+from typing import Any
+
+from etcd_operator.api import EtcdBackup, EtcdCluster
+from etcd_operator.core.backup.identity import stored_backup_id
+from etcd_operator.core.backup.restore_history import former_cluster_ids
+from etcd_operator.core.backup.store_access import AGENT_USER, StoreAccess, store_access
+from etcd_operator.core.helper.pod import loopback_tls, placement
+from etcd_operator.core.helper.protocol import FINAL, PROGRESS_PORT, TASK_VARIABLE, UID_VARIABLE
+from etcd_operator.core.kube.names import CLIENT_OF, MANAGED_BY_LABEL, MANAGER, WORKS_FOR, Manifest, Names
+from etcd_operator.core.kube.pod_security import restricted_container, restricted_pod
+
+CONTAINER = "backup"
+#: How often a failed pod is followed by another one; Kubernetes waits 10 s at first, twice as long each time.
+TRIES_AGAIN = 5
+#: Seconds after which a Job is given up, whatever it waits for.
+LONGEST = 6 * 3600
+#: Seconds for which an ended Job stays, for its log; the EtcdBackup's status has all that counts.
+KEPT = 3600
+
+_CERTIFICATE_PATH = "/etcd-client"
+
+COMPARING = "compare"
+#: The containers that run the operator's image beside the one that saves, by the program that each runs.
+PROGRAMS = ("fetch", COMPARING)
+
+_FOLDER = "/trial"
+_MOUNT = {"name": "trial", "mountPath": _FOLDER}
+_VOLUME = {"name": "trial", "emptyDir": {}}
+_PEER = "http://localhost:2380"
+_CLIENT = "https://127.0.0.1:2379"
+
+
+def job_name(backup: EtcdBackup, purpose: str) -> str:
+    """Of this very EtcdBackup, and no later one of its name; pods bear it as a label, so it is short."""
+    return f"{backup.metadata.name[:40].rstrip('.-')}-{backup.metadata.uid[:8]}-{purpose}"
+
+
+def saving_job(backup: EtcdBackup, cluster: EtcdCluster, *, image: str) -> Manifest:
+    """Save the EtcdCluster's data in the store."""
+    access = store_access(backup.spec.store, backup.metadata.name)
+    names = Names(name=cluster.metadata.name, namespace=cluster.metadata.namespace, domain="")
+    members = cluster.status.endpoints.members if cluster.status.endpoints else ()
+    tls = any(url.startswith("https://") for url in members)
+    task = {
+        "name": backup.metadata.name,
+        "backup": backup.metadata.uid,
+        "cluster": cluster.metadata.name,
+        "cluster_id": cluster.status.cluster_id,
+        "namespace": backup.metadata.namespace,
+        "former_cluster_ids": sorted(former_cluster_ids(cluster.status.restore_history or ())),
+        "endpoints": {_member(url): url.partition("://")[2] for url in members},
+        "certificate": _CERTIFICATE_PATH if tls else "",
+        "verify": backup.spec.verify,
+    }
+    job = _job(backup, access, "save", image=image, env={TASK_VARIABLE: json.dumps(task, sort_keys=True)})
+    pod = job["spec"]["template"]
+    pod["metadata"]["labels"][CLIENT_OF] = cluster.metadata.name
+    if tls:
+        mount = {"name": "etcd-client", "mountPath": _CERTIFICATE_PATH, "readOnly": True}
+        pod["spec"]["containers"][0]["volumeMounts"].append(mount)
+        pod["spec"]["volumes"].append({"name": "etcd-client", "secret": {"secretName": names.client_access}})
+    pod["spec"] |= placement(cluster.spec)
+    if backup.spec.verify == "Restore":
+        add_trial_restore(pod["spec"], cluster)
+        job["spec"]["podFailurePolicy"]["rules"] = _failure_rules(CONTAINER, *PROGRAMS)
+    return job
+
+
+def lookup_job(backup: EtcdBackup, cluster: EtcdCluster | None, *, image: str) -> Manifest:
+    """Build the Job that finds and verifies the stored backup of a recreated EtcdBackup. It does not contact etcd."""
+    task = {
+        "name": backup.metadata.name,
+        "backup": stored_backup_id(backup),
+        "cluster": backup.spec.cluster_ref.name,
+        "cluster_id": "",
+        "verify": backup.spec.verify,
+        "lookup_only": True,
+    }
+    access = store_access(backup.spec.store, backup.metadata.name)
+    job = _job(backup, access, "save", image=image, env={TASK_VARIABLE: json.dumps(task, sort_keys=True)})
+    if cluster is not None:
+        job["spec"]["template"]["spec"] |= placement(cluster.spec)
+    return job
+
+
+def removing_job(backup: EtcdBackup, *, image: str) -> Manifest:
+    """Delete the backup from the store."""
+    access = store_access(backup.spec.store, backup.metadata.name)
+    return _job(backup, access, "remove", image=image, env={UID_VARIABLE: stored_backup_id(backup)})
+
+
+def _job(backup: EtcdBackup, access: StoreAccess, purpose: str, *, image: str, env: dict[str, str]) -> Manifest:
+    metadata = backup.metadata
+    labels = {"app.kubernetes.io/name": f"etcd-backup-{purpose}", MANAGED_BY_LABEL: MANAGER}
+    annotations = {WORKS_FOR: f"{backup.kind}/{metadata.name}"}
+    owner = {"apiVersion": backup.api_version, "kind": backup.kind, "name": metadata.name, "uid": metadata.uid}
+    return {
+        "apiVersion": "batch/v1",
+        "kind": "Job",
+        "metadata": {
+            "name": job_name(backup, purpose),
+            "namespace": metadata.namespace,
+            "labels": labels,
+            "annotations": annotations,
+            "ownerReferences": [{**owner, "controller": True}],
+        },
+        "spec": {
+            "backoffLimit": TRIES_AGAIN,
+            "activeDeadlineSeconds": LONGEST,
+            "ttlSecondsAfterFinished": KEPT,
+            "podReplacementPolicy": "Failed",  # never two that write one object
+            "podFailurePolicy": {"rules": _failure_rules(CONTAINER)},
+            "template": {
+                "metadata": {"labels": {**labels, **access.labels}, "annotations": dict(annotations)},
+                "spec": _pod(access, purpose, image=image, env=env),
+            },
+        },
+    }
+
+
+def _failure_rules(*containers: str) -> list[Manifest]:
+    """A pod that Kubernetes took away does not count as a try."""
+    return [
+        *(
+            {"action": "FailJob", "onExitCodes": {"containerName": each, "operator": "In", "values": [FINAL]}}
+            for each in containers
+        ),
+        {"action": "Ignore", "onPodConditions": [{"type": "DisruptionTarget", "status": "True"}]},
+    ]
+
+
+def _pod(access: StoreAccess, purpose: str, *, image: str, env: dict[str, str]) -> Manifest:
+    container: dict[str, Any] = {
+        "name": CONTAINER,
+        "image": image,
+        "imagePullPolicy": "IfNotPresent",
+        "command": ["python3", "-m", f"etcd_operator.agent.backup.{purpose}"],
+        "env": [*access.env, *({"name": name, "value": value} for name, value in env.items())],
+        "ports": [{"name": "progress", "containerPort": PROGRESS_PORT}],
+        # Little, so that members on a busy node come first: who has asked for more gets more of the processor.
+        "resources": {"requests": {"cpu": "10m", "memory": "96Mi"}, "limits": {"memory": "256Mi"}},
+        "securityContext": restricted_container(),
+        "terminationMessagePolicy": "FallbackToLogsOnError",
+        "volumeMounts": list(access.mounts),
+    }
+    return {
+        "restartPolicy": "Never",
+        "terminationGracePeriodSeconds": 10,
+        "automountServiceAccountToken": False,
+        "enableServiceLinks": False,
+        **({"serviceAccountName": access.service_account} if access.service_account else {}),
+        "securityContext": restricted_pod(AGENT_USER),
+        "containers": [container],
+        "volumes": list(access.volumes),
+    }
+
+
+def _member(url: str) -> str:
+    """Its name, by which its address begins."""
+    return url.partition("://")[2].partition(".")[0]
+
+
+def add_trial_restore(pod: Manifest, cluster: EtcdCluster) -> None:
+    """Have the pod, whose only container saves the backup, go on with all that proves it."""
+    (saving,) = pod["containers"]
+    fetching = {
+        **saving,
+        "name": "fetch",
+        "command": [*_program("restore.fetch"), f"{_FOLDER}/snapshot.db"],
+        "ports": [],
+    }
+    fetching["volumeMounts"] = [*saving["volumeMounts"], _MOUNT]
+    comparing = {**fetching, "name": COMPARING, "command": [*_program("backup.compare"), f"{_FOLDER}/tls"]}
+    restore = ["/usr/local/bin/etcdutl", "snapshot", "restore", f"{_FOLDER}/snapshot.db", f"--data-dir={_FOLDER}/data"]
+    restore += [f"--initial-cluster=default={_PEER}", f"--initial-advertise-peer-urls={_PEER}"]
+    serve = ["/usr/local/bin/etcd", f"--data-dir={_FOLDER}/data", "--unsafe-no-fsync", "--log-level=warn"]
+    serve += [
+        f"--listen-client-urls={_CLIENT}",
+        f"--advertise-client-urls={_CLIENT}",
+        "--listen-peer-urls=http://127.0.0.1:2380",
+        *loopback_tls(f"{_FOLDER}/tls"),
+    ]
+    serve += [f"--initial-cluster=default={_PEER}", f"--initial-advertise-peer-urls={_PEER}"]
+    pod["initContainers"] = [
+        saving,
+        fetching,
+        _etcd(cluster, "restore", restore),
+        {**_etcd(cluster, "etcd", serve), "restartPolicy": "Always"},  # a sidecar: it runs while the rest does
+    ]
+    pod["containers"] = [comparing]
+    pod["volumes"] = [*pod["volumes"], _VOLUME]
+
+
+def _program(name: str) -> list[str]:
+    return ["python3", "-m", f"etcd_operator.agent.{name}"]
+
+
+def _etcd(cluster: EtcdCluster, name: str, command: list[str]) -> Manifest:
+    image = cluster.spec.image
+    return {
+        "name": name,
+        "image": f"{image.repository}:v{cluster.status.version or cluster.spec.version}",
+        "imagePullPolicy": image.pull_policy,
+        "command": command,
+        "resources": dict(cluster.spec.resources),
+        "securityContext": restricted_container(),
+        "terminationMessagePolicy": "FallbackToLogsOnError",
+        "volumeMounts": [_MOUNT],
+    }

@@ -1,0 +1,1 @@
+"""Reads a binding, its cluster and its API servers."""

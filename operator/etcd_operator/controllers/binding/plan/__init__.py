@@ -1,0 +1,1 @@
+"""Decides the next change to the API servers."""

@@ -1,0 +1,22 @@
+"""Whether a binding has all that it asks for, so that nothing but its own objects needs to be looked at.
+
+Pure. Who runs with a prefix, or wired a workload, keeps it: another binding can change nothing about that.
+"""
+
+from etcd_operator.controllers.binding.plan import kubeadm, rules
+from etcd_operator.controllers.binding.plan.kubeadm_config import configured
+from etcd_operator.controllers.binding.state import client_config
+from etcd_operator.controllers.binding.state.observation import Seen
+
+
+def rests(seen: Seen) -> bool:
+    """Whether nothing is to be written for it, nor anything in its way."""
+    wanted = client_config.wiring(seen)
+    if seen.binding.metadata.deletion_timestamp or wanted is None or rules.obstacle(seen, wanted) is not None:
+        return False
+    if seen.binding.status.arguments != wanted.arguments:
+        return False
+    if seen.control_plane is not None:
+        known = seen.control_plane.configuration or {}
+        return kubeadm.move(seen, wanted) is None and configured(known, wanted, seen.identity) is None
+    return seen.workload is None or client_config.wiring_patch(seen, wanted) is None

@@ -1,0 +1,1 @@
+"""The observed and desired etcd configuration of the API servers."""

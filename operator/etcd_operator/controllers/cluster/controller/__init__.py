@@ -1,0 +1,1 @@
+"""Runs one reconcile, and finalizes deleted clusters."""

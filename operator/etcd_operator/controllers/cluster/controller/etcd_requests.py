@@ -1,0 +1,98 @@
+"""What the controller remembers about its recent requests to one etcd cluster.
+
+Pure: callers pass the time in monotonic seconds. Failures that last are tracked with all other writes in `rejections`.
+"""
+
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import assert_never
+
+from etcd_operator.controllers.cluster.plan.common.steps import (
+    AddMember,
+    CommitDatabase,
+    Defragment,
+    DisarmAlarm,
+    EtcdStep,
+    FillLog,
+    MoveLeader,
+    PromoteMember,
+    RemoveMember,
+    Step,
+)
+from etcd_operator.controllers.cluster.state.members import Membership
+from etcd_operator.controllers.cluster.state.observation import Observation
+from etcd_operator.core.etcd.errors import EtcdError
+
+#: Pause in all requests after a failure that may be transient. Rules that do not need etcd run in the meantime.
+PAUSE_SECONDS = 0.5
+#: Delay before a member is defragmented again. Each attempt blocks the member and can fill its volume.
+DEFRAGMENT_RETRY_SECONDS = 600.0
+
+
+class RecentRequests:
+    """Paces requests, and finds out whether a request without a clear response took effect."""
+
+    def __init__(self) -> None:
+        self._paused_until = 0.0
+        self._pause_reason = ""
+        self._unconfirmed: list[EtcdStep] = []
+        #: By member, the time of the last defragmentation and its error.
+        self._defragmentations: dict[str, tuple[float, EtcdError | None]] = {}
+
+    def add_to(self, observed: Observation, now: float) -> Observation:
+        """Return the observation with the results of recent requests."""
+        defragmented = {
+            member: error
+            for member, (attempted_at, error) in self._defragmentations.items()
+            if now - attempted_at < DEFRAGMENT_RETRY_SECONDS
+        }
+        refusal = self._pause_reason if now < self._paused_until else ""
+        return replace(observed, refusal=refusal, defragmented=defragmented)
+
+    def pause(self, error: EtcdError, now: float) -> None:
+        """Hold back all requests for PAUSE_SECONDS."""
+        self._paused_until = now + PAUSE_SECONDS
+        self._pause_reason = error.message
+
+    def record_failures(self, failures: Sequence[tuple[Step, BaseException]], now: float) -> None:
+        """Remember the failed requests that etcd may have executed anyway."""
+        for step, error in failures:
+            if isinstance(step, EtcdStep) and isinstance(error, EtcdError) and error.uncertain:
+                self._unconfirmed.append(step)
+                if isinstance(step, Defragment):
+                    self._defragmentations[step.member] = (now, error)
+
+    def record_success(self, steps: Sequence[Step], now: float) -> None:
+        """Record steps that were executed."""
+        for step in steps:
+            if isinstance(step, Defragment):
+                self._defragmentations[step.member] = (now, None)
+            elif isinstance(step, DisarmAlarm):
+                self._defragmentations.clear()
+
+    def pop_confirmed(self, membership: Membership) -> tuple[EtcdStep, ...]:
+        """Return, once, the requests with an unknown outcome whose effect a quorum now confirms."""
+        if not membership.confirmed:
+            return ()
+        confirmed = tuple(step for step in self._unconfirmed if _took_effect(step, membership))
+        self._unconfirmed = []
+        return confirmed
+
+
+def _took_effect(step: EtcdStep, membership: Membership) -> bool:
+    listed = membership.list.members if membership.list else ()
+    match step:
+        case AddMember():
+            return any(step.peer_url in member.peer_urls for member in listed)
+        case RemoveMember():
+            return all(member.id != step.member_id for member in listed)
+        case PromoteMember():
+            return any(member.id == step.member_id and not member.is_learner for member in listed)
+        case MoveLeader():
+            return membership.leader is not None and membership.leader.name == step.member
+        case DisarmAlarm():
+            return step.alarm not in membership.alarms
+        case Defragment() | CommitDatabase() | FillLog():
+            return False  # One observation cannot prove these.
+        case _:
+            assert_never(step)

@@ -1,0 +1,494 @@
+"""One reconcile of one EtcdCluster: observe, plan, act, status.
+
+Holds nothing that matters: the pictures kept between rounds spare reads while a cluster rests and are re-read
+before anything is changed. Losing them costs a read.
+"""
+
+import asyncio
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import replace
+from textwrap import shorten
+from time import monotonic
+
+import structlog
+from pydantic import ValidationError
+
+from etcd_operator.clients.etcd.client import EtcdClient
+from etcd_operator.clients.kube import Conflict, EventRecorder, Forbidden, Kube, KubeError, NotFound
+from etcd_operator.clients.kube.agent_image import AgentImage
+from etcd_operator.clients.kube.domain import cluster_domain
+from etcd_operator.clients.kube.errors import Fenced
+from etcd_operator.clients.kube.resources import ETCDCLUSTERS
+from etcd_operator.controllers.cluster.controller.etcd_requests import RecentRequests
+from etcd_operator.controllers.cluster.controller.finalizer import Farewell
+from etcd_operator.controllers.cluster.execute.admission import run_check
+from etcd_operator.controllers.cluster.execute.executor import Accepted, Hands, NameTakenError, act
+from etcd_operator.controllers.cluster.execute.proxy_drain import Proxies
+from etcd_operator.controllers.cluster.observe.clients import ClientObserver
+from etcd_operator.controllers.cluster.observe.objects import Picture
+from etcd_operator.controllers.cluster.observe.observer import Observer
+from etcd_operator.controllers.cluster.observe.restore import awaited_backup
+from etcd_operator.controllers.cluster.observe.template_check import TemplateCheck
+from etcd_operator.controllers.cluster.plan.common.rejections import (
+    ETCD_TRANSIENT_SECONDS,
+    STATUS_WRITE,
+    TRANSIENT_SECONDS,
+    FailedWrites,
+    Write,
+    summarize,
+    write_of,
+)
+from etcd_operator.controllers.cluster.plan.common.steps import Outcome, Plan, Step
+from etcd_operator.controllers.cluster.plan.phases import decide
+from etcd_operator.controllers.cluster.plan.revert import POD_CREATION_TIMEOUT_SECONDS, awaited_pods
+from etcd_operator.controllers.cluster.state.cluster import Judged
+from etcd_operator.controllers.cluster.state.diagnosis import MAX_CAUSE_CHARACTERS, Trouble, is_running
+from etcd_operator.controllers.cluster.state.members import Quorum
+from etcd_operator.controllers.cluster.state.observation import ResizeRefusal
+from etcd_operator.controllers.cluster.status.etcd_errors import explain_etcd_error
+from etcd_operator.controllers.cluster.status.events import Tale, tales_of_status, tales_of_steps
+from etcd_operator.controllers.cluster.status.report import has_changed, status
+from etcd_operator.core.etcd.errors import EtcdError
+from etcd_operator.core.etcd.model import Answer
+from etcd_operator.core.kube.conditions import as_json, status_manifest
+from etcd_operator.core.kube.names import RECORD_UNREADABLE, Manifest
+from etcd_operator.core.pki import PKIError
+from etcd_operator.runtime.controller import Key, Result
+from etcd_operator.runtime.settings import Settings
+
+log = structlog.get_logger(__name__)
+
+#: Seconds until etcd is asked again while its processes run and it is about to be ready.
+SOON = 0.1
+#: Seconds between two looks at a cluster that something keeps from being well, beside the watch events.
+AILING = 1.0
+#: Seconds between two looks at a resting cluster, and by how much each further cluster stretches them: a few clusters
+#: are watched closely, a thousand cost no more than a call a minute each (design: at rest).
+RESTING, RESTING_PER_CLUSTER = 4.0, 0.06
+#: Seconds until the very same steps are taken once more: they did not have the effect that they should have had.
+REPEATED = 5.0
+#: Seconds for which what Kubernetes said is good enough to ask only etcd, while something is amiss: at first, and
+#: when nothing has happened for long.
+PICTURE_IN_TROUBLE = (2.0, 30.0)
+#: Of the time for which nothing has happened, the part to wait until the next look: 0.1 s after a second, RESTING
+#: after most of a minute. A cluster that stays broken costs hardly more than one that rests.
+PATIENCE = 0.1
+
+WriteError = NameTakenError | PKIError | KubeError | EtcdError
+
+#: Told the cluster's key and its conditions' states after every round, or `None` when it is gone; for metrics.
+ConditionObserver = Callable[[Key, Mapping[str, str] | None], None]
+
+
+class EtcdClusterController:
+    """Brings EtcdClusters to what their specs ask for."""
+
+    kind = "EtcdCluster"
+
+    def __init__(
+        self,
+        *,
+        kube: Kube,
+        events: EventRecorder,
+        settings: Settings,
+        on_etcd_call: Callable[[str, str], None],
+        on_conditions: ConditionObserver,
+    ) -> None:
+        self._kube = kube
+        self._events = events
+        domain = settings.cluster_domain or cluster_domain()
+        self._etcd = EtcdClient(count=on_etcd_call)
+        image, own = settings.agent_image, settings.pod_name
+        images = AgentImage(kube, given=image, namespace=settings.pod_namespace, pod=own)
+        self._observer = Observer(
+            kube=kube,
+            etcd=self._etcd,
+            domain=domain,
+            served=settings.watch_namespaces,
+            images=images,
+            namespace=settings.pod_namespace,
+        )
+        self._clients = ClientObserver(kube, namespaces=settings.watch_namespaces)
+        self._farewell = Farewell(kube, events, self._clients)
+        self._templates = TemplateCheck(kube)
+        self._told = on_conditions
+        self._pictures: dict[Key, tuple[float, Picture]] = {}
+        #: The EtcdBackup that each etcd which has not begun yet is to begin with.
+        self._awaited: dict[Key, Key] = {}
+        self._at_rest: set[Key] = set()
+        self._failed_writes: dict[Key, FailedWrites] = {}
+        #: Since when each member has been waiting for a pod from a new template.
+        self._pods_awaited_since: dict[Key, dict[str, float]] = {}
+        self._last_steps: dict[Key, tuple[Step, ...]] = {}
+        self._accepted: dict[Key, Accepted] = {}
+        self._etcd_requests: defaultdict[Key, RecentRequests] = defaultdict(RecentRequests)
+        #: What the API server answered to claims that were to grow, by the claim's UID.
+        self._resizes: dict[Key, dict[str, ResizeRefusal]] = {}
+        #: Since when nothing has happened to a cluster: no watch event, no step, no change of status.
+        self._quiet_since: dict[Key, float] = {}
+        #: The UIDs of EtcdClusters that go with their namespaces, in which nothing can be made any more.
+        self._going: dict[Key, str] = {}
+
+    def followers(self, key: Key) -> Iterable[Key]:
+        """The EtcdClusters that are to begin with an EtcdBackup."""
+        return [cluster for cluster, backup in self._awaited.items() if backup == key]
+
+    async def reconcile(self, key: Key, *, changed: bool) -> Result:
+        """Reconcile once. Raises KubeError for a failure that may be transient; rejections go into the status."""
+        if changed:
+            self._quiet_since.pop(key, None)
+        kept = None if changed else self._kept(key)
+        picture = kept or await self._look(key)
+        if picture is None:
+            return await self._see_off(key)
+        if self._going.get(key) == picture.cluster.metadata.uid:
+            return Result()
+        judged, decided = await self._judge(key, picture, anew=kept is None)
+        if kept and (decided.steps or self._differs(picture, judged, self._outcome(key, decided))):
+            picture = await self._look(key)
+            if picture is None:
+                return await self._see_off(key)
+            # Kubernetes may have changed meanwhile; what the members just said has not: to ask a silent one again would
+            # only tell of it later.
+            judged, decided = await self._judge(key, picture, _still_true(judged.seen.answers, kept, picture))
+        if not await self._passes_checks(key, picture, judged, decided):
+            return await self._report_rejection(key, picture, judged)
+        return await self._carry_out(key, picture, judged, decided)
+
+    async def _passes_checks(self, key: Key, picture: Picture, state: Judged, decided: Plan) -> bool:
+        """Run the plan's admission checks. Raises KubeError for a failure that may be transient."""
+        for check in decided.checks:
+            write = write_of(decided.rule, check)
+            started_at = monotonic()
+            try:
+                await run_check(self._kube, check)
+            except Fenced:
+                raise
+            except KubeError as error:
+                if self._record_failure(key, picture, write, error, started_at):
+                    return False
+                await self._write_status(key, picture, state, self._outcome(key, decided))
+                raise
+            self._failed_writes[key].forget(write)
+        return True
+
+    async def _carry_out(self, key: Key, picture: Picture, judged: Judged, decided: Plan) -> Result:
+        structlog.contextvars.bind_contextvars(step=decided.rule)
+        confirmed = self._etcd_requests[key].pop_confirmed(judged.membership)
+        self._tell_done(key, picture, judged, Plan(), confirmed)
+        if decided.steps:
+            log.info("cluster.acting", reasons=list(dict.fromkeys(step.reason for step in decided.steps)))
+            hands = self._hands(key, picture, judged)
+            started_at = monotonic()
+            try:
+                await act(hands, picture.cluster, picture.raw, decided.steps, self._accepted.setdefault(key, {}))
+            except Fenced:
+                raise
+            except EtcdError:
+                return await self._continue_after_etcd_error(key, picture, judged, decided, hands, started_at)
+            except Conflict as error:
+                log.info("cluster.conflict", error=str(error))  # somebody was faster: look again
+                return self._look_again(key, after=SOON)
+            except (NameTakenError, PKIError, KubeError) as error:
+                if isinstance(error, Forbidden) and error.namespace_terminating:
+                    # The EtcdCluster goes with its namespace; what was taken away before it is not to be put back.
+                    log.info("cluster.namespace_terminating")
+                    self._going[key] = picture.cluster.metadata.uid
+                    return Result()
+                if not self._record_attempt(key, picture, decided, hands, started_at):
+                    await self._write_status(key, picture, judged, self._outcome(key, decided))
+                    raise
+                return await self._continue_after_rejection(key, picture, judged, decided, hands)
+            else:
+                self._record_attempt(key, picture, decided, hands, started_at)
+                done = tuple(step for step in decided.steps if getattr(step, "spot", None) not in hands.refusals)
+                self._tell_done(key, picture, judged, decided, done)
+                if not await self._follow_up(key, picture, hands, judged, decided):
+                    return self._look_again(key)
+        await self._write_status(key, picture, judged, self._outcome(key, decided))
+        return self._next_look(key, judged, decided)
+
+    async def _continue_after_rejection(
+        self, key: Key, picture: Picture, state: Judged, attempted: Plan, hands: Hands
+    ) -> Result:
+        """Report the rejection. Other work continues from a new observation, as some steps may have taken effect."""
+        self._tell_done(key, picture, state, attempted, _succeeded(attempted, hands))
+        return await self._report_rejection(key, picture, state)
+
+    async def _report_rejection(self, key: Key, picture: Picture, state: Judged) -> Result:
+        await self._write_status(key, picture, state, self._outcome(key, self._plan(key, state)))
+        self._at_rest.discard(key)
+        return self._look_again(key)
+
+    def _record_attempt(self, key: Key, picture: Picture, attempted: Plan, hands: Hands, started_at: float) -> bool:
+        """Record the result of each step, and return whether any write was rejected."""
+        rejected = False
+        for step in attempted.steps:
+            write = write_of(attempted.rule, step)
+            error = next((error for failed, error in hands.failures if failed is step), None)
+            if error is None:
+                self._failed_writes[key].forget(write)
+            elif isinstance(error, WriteError):
+                rejected |= self._record_failure(key, picture, write, error, started_at)
+        return rejected
+
+    def _record_failure(self, key: Key, picture: Picture, write: Write, error: WriteError, started_at: float) -> bool:
+        """Record a failed write, and return whether it counts as a rejection."""
+        failed_writes = self._failed_writes[key]
+        is_new = write not in failed_writes.rejections(started_at)
+        trouble = _as_trouble(picture, write, error)
+        grace = _grace_seconds(error)
+        if not failed_writes.record(write, trouble, grace_seconds=grace, started_at=started_at, now=monotonic()):
+            return False
+        log.warning("cluster.write_rejected", action=write.action, error=str(error))
+        if is_new:
+            self._events.emit(picture.raw, "Warning", trouble.reason, trouble.message)
+        return True
+
+    def _plan(self, key: Key, state: Judged) -> Plan:
+        """Plan around the rejected writes. A change of the spec may fix them, so it ends their backoff."""
+        metadata = state.seen.cluster.metadata
+        failed_writes = self._failed_writes.get(key)
+        if failed_writes is None or failed_writes.spec_version != (metadata.uid, metadata.generation):
+            failed_writes = FailedWrites(metadata.uid, metadata.generation)
+            self._failed_writes[key] = failed_writes
+        decision = decide(state, failed_writes.rejections(monotonic()))
+        # While requests to etcd are paused, the rules do not propose them even if they are still needed.
+        if not state.seen.refusal:
+            for write in decision.obsolete:
+                failed_writes.forget(write)
+        return decision.plan
+
+    def _outcome(self, key: Key, decided: Plan) -> Outcome:
+        trouble = summarize(self._failed_writes[key].rejections(monotonic()))
+        if decided.steps or decided.waiting:
+            return Outcome(plan=decided, around=trouble)
+        return Outcome(plan=decided, error=trouble)
+
+    def _hands(self, key: Key, picture: Picture, judged: Judged) -> Hands:
+        resizes, refusals = self._resizes.setdefault(key, {}), self._clients.refusals(key.namespace, key.name)
+        endpoints = self._observer.endpoints(picture)
+        cluster_id, proxies = judged.blueprint.cluster_id, Proxies.of(judged)
+        return Hands(self._kube, self._etcd, endpoints, cluster_id, resizes, refusals, proxies)
+
+    async def _continue_after_etcd_error(
+        self, key: Key, picture: Picture, state: Judged, attempted: Plan, hands: Hands, started_at: float
+    ) -> Result:
+        """Report a lasting refusal. After any other error, observe again: the request may have taken effect."""
+        error = next(error for _, error in hands.failures if isinstance(error, EtcdError))
+        log.info("cluster.etcd_refused", kind=error.kind, error=error.message, detail=error.detail)
+        self._etcd_requests[key].record_failures(hands.failures, monotonic())
+        if self._record_attempt(key, picture, attempted, hands, started_at):
+            return await self._continue_after_rejection(key, picture, state, attempted, hands)
+        self._tell_done(key, picture, state, attempted, _succeeded(attempted, hands))
+        self._etcd_requests[key].pause(error, monotonic())
+        return self._look_again(key)
+
+    def _look_again(self, key: Key, *, after: float = 0.0) -> Result:
+        """Ask Kubernetes anew, so many seconds later."""
+        self._pictures[key] = (0.0, self._pictures[key][1])
+        return Result(requeue_after=after)
+
+    def _tell_done(self, key: Key, picture: Picture, judged: Judged, decided: Plan, done: tuple[Step, ...]) -> None:
+        self._etcd_requests[key].record_success(done, monotonic())
+        self._tell(picture, tales_of_steps(replace(decided, steps=done), published=judged.published))
+
+    async def _follow_up(self, key: Key, picture: Picture, hands: Hands, judged: Judged, decided: Plan) -> bool:
+        """What follows at once from what was done, and whether it was; if not, the next look asks for the rest."""
+        for steps in decided.then:
+            followed = tales_of_steps(replace(decided, steps=steps), published=judged.published)
+            try:
+                await act(hands, picture.cluster, picture.raw, steps, self._accepted.setdefault(key, {}))
+            except Fenced:
+                raise
+            except (NameTakenError, KubeError, EtcdError) as error:
+                log.info("cluster.not_followed_up", error=str(error))
+                self._etcd_requests[key].record_failures(hands.failures, monotonic())
+                return False
+            self._tell(picture, followed)
+        return True
+
+    async def _judge(
+        self, key: Key, picture: Picture, answers: Mapping[str, Answer] | None = None, *, anew: bool = True
+    ) -> tuple[Judged, Plan]:
+        started_at = monotonic()
+        seen, elsewhere = await asyncio.gather(
+            self._observer.observation(picture, answers, anew=anew),
+            self._clients.elsewhere(picture.cluster, picture.objects.secrets, anew=anew),
+        )
+        accepted, resizes = self._accepted.get(key, {}), dict(self._resizes.get(key, {}))
+        seen = replace(seen, elsewhere=elsewhere, accepted=accepted, resizes=resizes)
+        seen = self._etcd_requests[key].add_to(seen, started_at)
+        judged = Judged.of(seen)
+        if refused := await self._templates.refusals(judged):
+            judged = Judged.of(replace(seen, refused_pods=refused))
+        judged = self._with_overdue_pods(key, judged)
+        return judged, self._plan(key, judged)
+
+    def _with_overdue_pods(self, key: Key, state: Judged) -> Judged:
+        now = monotonic()
+        previous = self._pods_awaited_since.get(key, {})
+        awaited = {name: previous.get(name, now) for name in awaited_pods(state)}
+        self._pods_awaited_since[key] = awaited
+        overdue = frozenset(name for name, since in awaited.items() if now - since >= POD_CREATION_TIMEOUT_SECONDS)
+        return replace(state, seen=replace(state.seen, overdue_pods=overdue))
+
+    async def _look(self, key: Key) -> Picture | None:
+        _, before = self._pictures.get(key, (0.0, None))
+        try:
+            picture = await self._observer.picture(key.namespace, key.name, before)
+        except ValidationError as error:
+            await self._report_unreadable(key, error)
+            raise
+        self._awaited.pop(key, None)
+        if picture is not None:
+            self._pictures[key] = (monotonic(), picture)
+            if backup := awaited_backup(picture.cluster):
+                self._awaited[key] = Key("EtcdBackup", key.namespace, backup)
+        return picture
+
+    async def _report_unreadable(self, key: Key, error: ValidationError) -> None:
+        """Report an EtcdCluster that cannot be parsed. An event is used, because writing the status would erase it."""
+        field = ".".join(str(part) for part in error.errors()[0]["loc"])
+        message = (
+            f"Cannot read {field}. The operator makes no changes to this cluster, and the status is out of date. "
+            "If a newer operator version wrote the field, upgrade the operator."
+        )
+        if raw := await self._kube.get(ETCDCLUSTERS, key.namespace, key.name):
+            self._events.emit(raw, "Warning", RECORD_UNREADABLE, message)
+
+    def _kept(self, key: Key) -> Picture | None:
+        """The last picture, while no watch event has come since and it is fresh enough for the cluster's state."""
+        taken_at, picture = self._pictures.get(key, (0.0, None))
+        stale_after = max(PICTURE_IN_TROUBLE[0], min(PICTURE_IN_TROUBLE[1], self._quiet(key) / 5))
+        fresh = key in self._at_rest or monotonic() - taken_at < stale_after
+        return picture if fresh else None
+
+    async def _see_off(self, key: Key) -> Result:
+        """Of an EtcdCluster that is gone, or going: what it has in other namespaces goes first."""
+        try:
+            gone = await self._farewell.said(key.namespace, key.name)
+        except Conflict as error:
+            log.info("cluster.conflict", error=str(error))
+            return Result(requeue_after=SOON)
+        return self._forget(key) if gone else Result(requeue_after=AILING)
+
+    def _forget(self, key: Key) -> Result:
+        self._clients.forget(key.namespace, key.name)
+        self._templates.forget(key.namespace, key.name)
+        self._pictures.pop(key, None)
+        self._failed_writes.pop(key, None)
+        self._pods_awaited_since.pop(key, None)
+        self._last_steps.pop(key, None)
+        self._accepted.pop(key, None)
+        self._quiet_since.pop(key, None)
+        self._resizes.pop(key, None)
+        self._etcd_requests.pop(key, None)
+        self._going.pop(key, None)
+        self._at_rest.discard(key)
+        self._told(key, None)
+        return Result()
+
+    def _next_look(self, key: Key, judged: Judged, decided: Plan) -> Result:
+        rests = not decided.steps and not decided.waiting and judged.blueprint.bootstrapped
+        rests = rests and not self._failed_writes[key].rejections(monotonic())
+        (self._at_rest.add if rests else self._at_rest.discard)(key)
+        repeated = bool(decided.steps) and decided.steps == self._last_steps.get(key)
+        self._last_steps[key] = decided.steps
+        if decided.steps:
+            self._quiet_since.pop(key, None)
+            return self._look_again(key, after=REPEATED if repeated else 0.0)
+        if rests or judged.seen.cluster.spec.paused:
+            return Result(requeue_after=max(RESTING, RESTING_PER_CLUSTER * len(self._pictures)))
+        running = [member for member in judged.membership.members if member.pod and is_running(member.pod)]
+        about_to = any(not member.healthy for member in running) or not judged.blueprint.bootstrapped
+        about_to |= bool(judged.membership.learners) or decided.rule == "wait_for_membership"
+        base = SOON if running and about_to else AILING
+        return Result(requeue_after=min(RESTING, max(base, PATIENCE * self._quiet(key))))
+
+    def _quiet(self, key: Key) -> float:
+        """Seconds since anything happened to the cluster, as far as the operator saw."""
+        now = monotonic()
+        return now - self._quiet_since.setdefault(key, now)
+
+    def _differs(self, picture: Picture, judged: Judged, outcome: Outcome) -> bool:
+        return has_changed(as_json(status(judged, outcome)), picture.raw.get("status"))
+
+    async def _write_status(self, key: Key, picture: Picture, judged: Judged, outcome: Outcome) -> None:
+        new = status(judged, outcome)
+        self._told(key, {condition.type: condition.status for condition in new.conditions})
+        told = as_json(new)
+        if outcome.plan.rule == "record_bootstrap":
+            return  # the proof was just written; the next round tells the rest
+        started_at = monotonic()
+        rejection = self._failed_writes[key].rejections(started_at).get(STATUS_WRITE)
+        # A rejected update is retried even without a change, because only a success unblocks restores.
+        is_due = rejection.retry_due if rejection else has_changed(told, picture.raw.get("status"))
+        if not is_due:
+            return
+        try:
+            raw = await self._kube.apply_status(status_manifest(picture.raw, told))
+        except NotFound:
+            return
+        except KubeError as error:
+            if isinstance(error, Fenced) or not self._record_failure(key, picture, STATUS_WRITE, error, started_at):
+                raise
+            return
+        self._failed_writes[key].forget(STATUS_WRITE)
+        self._quiet_since.pop(key, None)
+        self._tell(picture, tales_of_status(picture.cluster.status, new))
+        well = judged.membership.quorum is Quorum.HEALTHY or not judged.published
+        (log.info if well else log.warning)("cluster.status", summary=new.summary, quorum=new.quorum)
+        self._pictures[key] = (self._pictures[key][0], picture.with_raw(raw))
+
+    def _tell(self, picture: Picture, tales: list[Tale]) -> None:
+        for tale in tales:
+            self._events.emit(picture.raw, tale.type, tale.reason, tale.message)
+
+
+def _still_true(answers: Mapping[str, Answer], before: Picture, now: Picture) -> dict[str, Answer]:
+    """What members answered whose pods are still the same ones and run."""
+    old, new = before.objects.pods, now.objects.pods
+    return {
+        name: answer
+        for name, answer in answers.items()
+        if name in old and name in new and _uid(old[name]) == _uid(new[name]) and is_running(new[name])
+    }
+
+
+def _uid(manifest: Manifest) -> str:
+    return str(manifest["metadata"]["uid"])
+
+
+def _succeeded(attempted: Plan, hands: Hands) -> tuple[Step, ...]:
+    failed = [step for step, _ in hands.failures]
+    return tuple(step for step in attempted.steps if step not in failed)
+
+
+def _grace_seconds(error: WriteError) -> float:
+    """Return how long an error must persist before it counts as a rejection."""
+    match error:
+        case EtcdError() if error.kind != "auth":
+            return ETCD_TRANSIENT_SECONDS
+        case NotFound() | Conflict() | Fenced() | KubeError(retryable=True):
+            return TRANSIENT_SECONDS
+        case _:
+            return 0.0
+
+
+def _as_trouble(picture: Picture, write: Write, error: WriteError) -> Trouble:
+    """Describe a failed write for conditions and events."""
+    match error:
+        case EtcdError():
+            return explain_etcd_error(picture.cluster, write.action, error)
+        case NameTakenError():
+            return Trouble(reason="NameTaken", message=str(error))
+        case PKIError():
+            return Trouble(reason="AuthorityUnusable", message=f"no certificate can be issued: {error}")
+        case _:
+            cause = shorten(error.message, MAX_CAUSE_CHARACTERS) if error.status else "the API server did not answer"
+            return Trouble(
+                reason="Forbidden" if isinstance(error, Forbidden) else "Refused",
+                message=f"Cannot {write.action}: {cause.rstrip('.')}. Remove the cause; the operator keeps retrying.",
+            )

@@ -1,0 +1,48 @@
+"""Asks the API server whether it would admit a write. Nothing is stored."""
+
+from etcd_operator.clients.kube import Conflict, Forbidden, Kube
+from etcd_operator.clients.kube.resources import PVCS, RESOURCEQUOTAS, resource_of
+from etcd_operator.controllers.cluster.execute.resource_quota import Usage, exceeded_quota, requested_above_quota
+from etcd_operator.controllers.cluster.plan.common.steps import Check, CheckDeletion, CheckReplacement
+
+
+async def run_check(kube: Kube, check: Check) -> None:
+    """Raise KubeError unless the check passes."""
+    if isinstance(check, CheckDeletion):
+        await check_deletion(kube, check)
+    else:
+        await check_replacement(kube, check)
+
+
+async def check_deletion(kube: Kube, check: CheckDeletion) -> None:
+    """Raise KubeError unless the operator may delete the object."""
+    metadata = check.old["metadata"]
+    await kube.delete(
+        resource_of(check.old), metadata["namespace"], metadata["name"], uid=metadata["uid"], dry_run=True
+    )
+
+
+async def check_replacement(kube: Kube, check: CheckReplacement) -> None:
+    """Raise KubeError unless the new object would be admitted after the deletion of the old one."""
+    if check.new["kind"] == PVCS.kind:
+        # The operator has no permission to create PVCs, which a dry run also requires.
+        await _check_quotas(kube, check, {})
+        return
+    try:
+        await kube.create(check.new, dry_run=True)
+    except Conflict as error:
+        # The API server notices that the name is taken only after admission has passed.
+        if not error.already_exists:
+            raise
+    except Forbidden as error:
+        # ResourceQuota is the last admission plugin, so all others have passed. It names only the first full quota.
+        reported = requested_above_quota(error.message)
+        if not reported:
+            raise
+        await _check_quotas(kube, check, reported)
+
+
+async def _check_quotas(kube: Kube, check: CheckReplacement, reported: Usage) -> None:
+    quotas = await kube.list(RESOURCEQUOTAS, check.old["metadata"]["namespace"])
+    if problem := exceeded_quota(quotas, old=check.old, new=check.new, reported=reported):
+        raise Forbidden(status=403, reason="Forbidden", message=problem)

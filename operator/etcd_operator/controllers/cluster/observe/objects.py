@@ -1,0 +1,227 @@
+"""Reading what Kubernetes has of one EtcdCluster, into one `Picture`.
+
+Reads only, and past the watch, so that no step is judged from a stale cache. Labels tell which objects are a cluster's;
+where a stray hand took one off, and missing the object would be taken for a proof, it is looked up by its name.
+"""
+
+import asyncio
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
+from datetime import UTC, datetime
+
+from etcd_operator.api import EtcdCluster
+from etcd_operator.api.base import LocalObjectReference
+from etcd_operator.clients.kube import Kube, Resource
+from etcd_operator.clients.kube.resources import (
+    CONFIGMAPS,
+    DEPLOYMENTS,
+    ETCDCLUSTERS,
+    NETWORKPOLICIES,
+    PDBS,
+    PODS,
+    PVCS,
+    SECRETS,
+    SERVICES,
+    STATEFULSETS,
+)
+from etcd_operator.controllers.cluster.observe.events import complaints
+from etcd_operator.controllers.cluster.observe.nodes import Places
+from etcd_operator.controllers.cluster.resources.secrets import Side
+from etcd_operator.controllers.cluster.state.ca import authority_problem, has_expired, is_successor
+from etcd_operator.controllers.cluster.state.external_addresses import needs_nodes
+from etcd_operator.controllers.cluster.state.observation import Complaint, Named, Node, Objects
+from etcd_operator.controllers.cluster.state.ownership import CLAIM, belongs_to_cluster, derived_names, member_ordinal
+from etcd_operator.controllers.cluster.state.records.cluster import owner_uids
+from etcd_operator.controllers.cluster.state.records.members import seats_on
+from etcd_operator.core.kube.names import CLUSTER_LABEL, MOST_MEMBERS, Manifest, Names
+from etcd_operator.core.kube.views import content
+
+#: The kinds of objects that a cluster consists of.
+_RESOURCES = {
+    resource.kind: resource
+    for resource in (STATEFULSETS, CONFIGMAPS, SERVICES, SECRETS, PDBS, DEPLOYMENTS, NETWORKPOLICIES, PODS, PVCS)
+}
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Picture:
+    """What Kubernetes has of one cluster at one moment; it stays right until a watch event says otherwise."""
+
+    raw: Manifest
+    cluster: EtcdCluster
+    names: Names
+    objects: Objects
+    complaints: tuple[Complaint, ...]
+    remembered: Named
+    provided: Mapping[Side, Manifest]
+    nodes: tuple[Node, ...] | None
+
+    def with_raw(self, raw: Manifest) -> "Picture":
+        """The same picture with the EtcdCluster as it is after its status was written."""
+        return replace(self, raw=raw, cluster=EtcdCluster.model_validate(raw))
+
+
+class ObjectObserver:
+    """Reads the objects of one operator's clusters; `domain` is that of the Kubernetes cluster's names."""
+
+    def __init__(self, kube: Kube, places: Places, *, domain: str) -> None:
+        self._kube = kube
+        self._places = places
+        self._domain = domain
+
+    async def picture(self, namespace: str, name: str, before: Picture | None) -> Picture | None:
+        """Everything that Kubernetes has of the cluster; `None` when there is no such EtcdCluster, or it is going."""
+        raw, objects = await asyncio.gather(
+            self._kube.get(ETCDCLUSTERS, namespace, name), self._objects(namespace, name)
+        )
+        if raw is None or raw["metadata"].get("deletionTimestamp"):
+            return None
+        names = Names(name=name, namespace=namespace, domain=self._domain)
+        cluster = EtcdCluster.model_validate(raw)
+        objects = await self._with_unlabelled(cluster, names, objects)
+        objects = await self._with_own_pods(raw, names, objects)
+        return Picture(
+            raw=raw,
+            cluster=cluster,
+            names=names,
+            objects=objects,
+            complaints=await complaints(self._kube, namespace, name, objects),
+            remembered=_remembered(raw, names, objects, before),
+            provided=await self._provided(cluster),
+            nodes=await self._places.nodes() if needs_nodes(cluster.spec, names, objects.services) else (),
+        )
+
+    async def _provided(self, cluster: EtcdCluster) -> dict[Side, Manifest]:
+        """The Secrets with the user's own authorities."""
+        tls, found = cluster.spec.tls, dict[Side, Manifest]()
+        sides: tuple[tuple[Side, LocalObjectReference | None], ...] = (
+            ("peer", tls.peer.secret_ref),
+            ("client", tls.client.secret_ref),
+        )
+        for side, reference in sides:
+            if reference and (secret := await self._kube.get(SECRETS, cluster.metadata.namespace, reference.name)):
+                found[side] = secret
+        return found
+
+    async def _objects(self, namespace: str, name: str) -> Objects:
+        lists = await asyncio.gather(*(self._labelled(kind, namespace, name) for kind in _RESOURCES.values()))
+        stateful_sets, config_maps, services, found, budgets, deployments, policies, pods, claims = lists
+        return Objects(
+            stateful_sets=stateful_sets,
+            config_maps=config_maps,
+            services=services,
+            secrets=found,
+            disruption_budgets=budgets,
+            deployments=deployments,
+            network_policies=policies,
+            pods=pods,
+            claims=claims,
+        )
+
+    async def _labelled(self, resource: Resource, namespace: str, name: str) -> dict[str, Manifest]:
+        found = await self._kube.list(resource, namespace, labels={CLUSTER_LABEL: name})
+        return {manifest["metadata"]["name"]: manifest for manifest in found}
+
+    async def _with_own_pods(self, raw: Manifest, names: Names, objects: Objects) -> Objects:
+        """The objects with the pods of this cluster's members apart from all others.
+
+        The lists are read side by side: pods that were orphaned when their StatefulSet was to be made anew may have
+        been read before it, and still name it. Where some would not count they are read again, now surely after it.
+        """
+        uid, stateful_set, pods = raw["metadata"]["uid"], objects.stateful_sets.get(names.name), objects.pods
+        own = _own_pods(names, pods, stateful_set, uid)
+        if len(own) < len(pods):
+            pods = {**pods, **await self._labelled(PODS, names.namespace, names.name)}
+            own = _own_pods(names, pods, stateful_set, uid)
+        others = {name: pod for name, pod in pods.items() if name not in own}
+        return replace(objects, pods=own, other_pods=others)
+
+    async def _with_unlabelled(self, cluster: EtcdCluster, names: Names, objects: Objects) -> Objects:
+        """Look up by name what the label selector did not return, and separate our objects from foreign ones."""
+        listed = {(manifest["kind"], manifest["metadata"]["name"]) for manifest in objects.all()}
+        missing = [key for key in _names_in_use(cluster, names, objects) if key not in listed]
+        found = await asyncio.gather(
+            *(self._kube.get(_RESOURCES[kind], names.namespace, name) for kind, name in missing)
+        )
+        labelled_claims = [claim for claim in objects.claims.values() if member_ordinal(claim, names) is not None]
+        pods = dict(objects.pods)
+        claims: dict[str, Manifest] = {}
+        foreign: list[Manifest] = []
+        for manifest in (*filter(None, found), *labelled_claims):
+            if not belongs_to_cluster(manifest, names, cluster.metadata.uid):
+                foreign.append(manifest)
+            elif manifest["kind"] == CLAIM:
+                claims[manifest["metadata"]["name"]] = manifest
+            elif manifest["kind"] == "Pod" and _missing_pod_is_proof(cluster, names, objects):
+                pods[manifest["metadata"]["name"]] = manifest
+        if cluster.spec.storage.medium == "Memory":
+            # No member mounts a claim. Retained claims matter only before the bootstrap, which they prevent.
+            foreign = [manifest for manifest in foreign if manifest["kind"] != CLAIM]
+            claims = {} if _is_initialized(names, objects) else claims
+        return replace(objects, pods=pods, claims=claims, foreign=tuple(foreign))
+
+
+def _is_initialized(names: Names, objects: Objects) -> bool:
+    return names.config_map in objects.config_maps or names.stateful_set in objects.stateful_sets
+
+
+def _replicas(names: Names, objects: Objects) -> int | None:
+    stateful_set = objects.stateful_sets.get(names.stateful_set)
+    return None if stateful_set is None else int(stateful_set["spec"].get("replicas", 1))
+
+
+def _missing_pod_is_proof(cluster: EtcdCluster, names: Names, objects: Objects) -> bool:
+    """Whether rules conclude from a missing pod that its in-memory data is lost, or that its member has stopped."""
+    return cluster.spec.storage.medium == "Memory" or _replicas(names, objects) == 0
+
+
+def _names_in_use(cluster: EtcdCluster, names: Names, objects: Objects) -> list[tuple[str, str]]:
+    """The kind and name of each object that matters even if it does not have the cluster's label."""
+    initialized = _is_initialized(names, objects)
+    # Before the first write, retained claims can call for more members than the spec does.
+    count = max(cluster.spec.members, _replicas(names, objects) or 0) if initialized else MOST_MEMBERS
+    recorded = seats_on(objects.config_maps.get(names.config_map)) or seats_on(objects.stateful_sets.get(names.name))
+    members = sorted({*names.members(min(count, MOST_MEMBERS)), *recorded})
+    in_use = []
+    if not initialized and cluster.status.bootstrap is None:
+        in_use += derived_names(names, cluster.spec)
+    if not initialized or cluster.spec.storage.medium != "Memory":
+        in_use += [(CLAIM, names.claim(member)) for member in members]
+    return [*in_use, *(("Pod", member) for member in members)]
+
+
+def _own_pods(
+    names: Names, pods: Mapping[str, Manifest], stateful_set: Manifest | None, uid: str
+) -> dict[str, Manifest]:
+    """The pods of this StatefulSet, and members' that no controller owns; none of an older EtcdCluster's."""
+    mine = stateful_set is not None and (not (owners := owner_uids(stateful_set)) or uid in owners)
+    controller = stateful_set["metadata"]["uid"] if stateful_set is not None and mine else None
+    own = {}
+    for name, pod in pods.items():
+        controllers = [
+            owner["uid"] for owner in pod["metadata"].get("ownerReferences") or [] if owner.get("controller")
+        ]
+        if names.ordinal(name) is not None and (not controllers or controllers == [controller]):
+            own[name] = pod
+    return own
+
+
+def _remembered(raw: Manifest, names: Names, objects: Objects, before: Picture | None) -> Named:
+    """The authorities of this EtcdCluster as they were first seen, and as a rotation changed them since.
+
+    What a stray hand does to them is undone; one that has expired may be replaced by any other.
+    """
+    known = before.remembered if before and before.raw["metadata"]["uid"] == raw["metadata"]["uid"] else {}
+    now = datetime.now(UTC)
+    known = {name: each for name, each in known.items() if not has_expired(content(each)["tls.crt"], now)}
+    sound = {
+        name: secret
+        for name in (names.peer_authority, names.client_authority)
+        if (secret := objects.secrets.get(name)) is not None and not authority_problem(content(secret))
+    }
+    followed = {
+        name: secret
+        for name, secret in sound.items()
+        if name in known and is_successor(content(known[name]), content(secret))
+    }
+    return {**sound, **known, **followed}

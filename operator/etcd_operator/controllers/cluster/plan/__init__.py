@@ -1,0 +1,1 @@
+"""The rules that choose the next steps. `phases` defines their order."""

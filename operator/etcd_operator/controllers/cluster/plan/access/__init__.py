@@ -1,0 +1,1 @@
+"""Maintains the proxy and the client Secrets."""

@@ -1,0 +1,1 @@
+"""The step types, and functions that several rules use."""

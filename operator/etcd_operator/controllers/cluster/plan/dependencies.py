@@ -1,0 +1,163 @@
+"""Which later rules must not run while a write of an earlier rule is rejected.
+
+Pure. Most of the order in `plan.RULES` expresses urgency. This module lists the part that safety requires. It omits
+dependencies that a rule checks itself: `promote_learners`, for example, requires the learner's bootstrap guard.
+"""
+
+from collections.abc import Callable, Mapping, Set
+
+from etcd_operator.controllers.cluster.plan import bootstrap, rollout, workload
+from etcd_operator.controllers.cluster.plan.access import client_secrets, proxy
+from etcd_operator.controllers.cluster.plan.common.steps import Plan
+from etcd_operator.controllers.cluster.plan.healing import quota, replacement
+from etcd_operator.controllers.cluster.plan.membership import changes, scale_down
+from etcd_operator.controllers.cluster.plan.recovery import force_new_cluster
+from etcd_operator.controllers.cluster.plan.restore import cutover, staging
+from etcd_operator.controllers.cluster.plan.storage import claims, cluster_id, expansion, retention
+from etcd_operator.controllers.cluster.plan.tls import ca_rotation, reload
+from etcd_operator.controllers.cluster.plan.tls.issuance import has_usable_member_certificates
+from etcd_operator.controllers.cluster.state.cluster import Judged
+from etcd_operator.controllers.cluster.state.preflight import Scope
+
+Rule = Callable[[Judged], Plan | None]
+
+#: These rules report progress. A blocked operation makes none, so the status reports the rejection instead.
+_PROGRESS: Set[Rule] = {
+    bootstrap.wait_for_bootstrap,
+    expansion.wait_for_growth,
+    changes.wait_for_membership,
+    rollout.wait_for_restart,
+    ca_rotation.wait_for_rotation,
+    workload.wait_for_members,
+}
+_RESTORE: Set[Rule] = {staging.fill_from_backup, staging.wait_for_restore, *_PROGRESS}
+#: These rules stop healthy members or delete data. They need all records to be current.
+_DISRUPTIONS: Set[Rule] = {
+    scale_down.remove_members_scaled_away,
+    claims.retire_volumes_of_removed_members,
+    rollout.restart_in_order,
+    ca_rotation.rotate_authorities,
+    expansion.renew_stateful_set_for_larger_volumes,
+    expansion.replace_member_on_small_volume,
+    retention.delete_old_data,
+    *_RESTORE,
+}
+#: These rules do not depend on the configuration or the certificates with which a new pod would start.
+_INDEPENDENT_OF_PODS: Set[Rule] = {
+    workload.keep_supporting_objects,
+    workload.shield_from_foreign_members,
+    reload.refresh_certificates,
+    reload.renew_client_certificate,
+    expansion.grow_volumes,
+    proxy.keep_network_policies,
+    client_secrets.keep_client_secrets,
+    client_secrets.hold_for_copies,
+    client_secrets.deliver_copies,
+    client_secrets.let_go_without_copies,
+    quota.make_room,
+}
+#: These rules act on the restore, recovery and volume records.
+_DATA_OPERATIONS: Set[Rule] = {
+    staging.take_away_fillers,
+    staging.fill_from_backup,
+    staging.wait_for_restore,
+    cutover.switch_data,
+    cluster_id.mark_volumes,
+    cutover.confirm_restore,
+    force_new_cluster.recover,
+    claims.retire_volumes_of_removed_members,
+    expansion.renew_stateful_set_for_larger_volumes,
+    expansion.renew_volumes_of_missing_members,
+    expansion.replace_member_on_small_volume,
+}
+
+_DEPENDENTS: Mapping[Rule, Set[Rule]] = {
+    claims.release_volumes: set(),
+    retention.take_away_cleaners: set(),
+    staging.take_away_fillers: set(),
+    workload.put_labels_back: set(),
+    # A recreated EtcdCluster finds a voter's data only through the record on its PVC.
+    claims.record_volumes: {
+        changes.promote_learners,
+        claims.record_members_on_volumes,
+        *_DISRUPTIONS,
+    },
+    reload.issue_certificates: {ca_rotation.rotate_authorities},
+    # A member that joined on the old volume would be removed again.
+    expansion.renew_volumes_of_missing_members: {changes.add_missing_members, *_PROGRESS},
+    # A node drain could otherwise evict a quorum of the remaining members.
+    workload.lower_budget: {scale_down.remove_members_scaled_away, *_PROGRESS},
+    workload.keep_objects_right: _DISRUPTIONS,
+    # Clients need the bootstrap guard in place, and a replacement member cannot be promoted without it.
+    workload.refresh_mounted_files: {
+        workload.publish_access,
+        proxy.keep_member_services,
+        rollout.restart_in_order,
+        expansion.replace_member_on_small_volume,
+        *_PROGRESS,
+    },
+    # Another pod or member would be bound to the same unavailable node.
+    replacement.move_volumes_of_removed_members: {
+        replacement.free_names_of_stranded_pods,
+        replacement.replace_unwell_member,
+        changes.restart_pods_of_older_members,
+        *_PROGRESS,
+    },
+    replacement.free_names_of_stranded_pods: {replacement.replace_unwell_member, *_PROGRESS},
+    # Clients must not reach a member that serves another cluster's data.
+    workload.shield_from_foreign_members: {
+        workload.publish_access,
+        proxy.keep_proxy_right,
+        proxy.keep_member_services,
+    },
+    claims.retire_volumes_of_removed_members: {claims.record_members_on_volumes},
+    rollout.restart_in_order: _PROGRESS,
+    ca_rotation.rotate_authorities: _PROGRESS,
+    expansion.grow_volumes: {expansion.renew_stateful_set_for_larger_volumes, *_PROGRESS},
+    expansion.renew_stateful_set_for_larger_volumes: _PROGRESS,
+    expansion.replace_member_on_small_volume: _PROGRESS,
+    staging.fill_from_backup: _RESTORE,
+    cutover.confirm_restore: _RESTORE,
+}
+
+
+def blocked_by_rule(state: Judged, rule: Rule, later: Set[Rule]) -> Set[Rule]:
+    """Return the rules that must wait while a write of `rule` is rejected. `later` are all rules after it."""
+    if _leaves_pods_unable_to_start(state, rule):
+        blocked = later - _INDEPENDENT_OF_PODS if state.blueprint.bootstrapped else later
+    elif rule in _DEPENDENTS:
+        blocked = _DEPENDENTS[rule]
+    elif workload.lay_foundation in {rule, *later}:
+        # Bootstrap, restore cutover and quorum recovery decide which etcd cluster all later rules act on.
+        blocked = later
+    else:
+        blocked = set()
+    return _with_defragmentation(state, blocked)
+
+
+def blocked_by_status(state: Judged) -> Set[Rule]:
+    """Return the rules that must wait while status updates are rejected.
+
+    A restore stops all members, and starts them only after the status records the new cluster ID.
+    """
+    return _with_defragmentation(state, _RESTORE - _PROGRESS)
+
+
+def blocked_by_preflight(state: Judged) -> Set[Rule]:
+    """Return the rules that must wait while a restore, recovery or volume record is unreadable."""
+    return _DATA_OPERATIONS if state.is_blocked(Scope.DATA_OPERATIONS) else set()
+
+
+def _leaves_pods_unable_to_start(state: Judged, rule: Rule) -> bool:
+    if rule is reload.issue_certificates:
+        return not has_usable_member_certificates(state.seen, state.blueprint)
+    if rule is workload.keep_objects_right:
+        return not workload.is_pod_configuration_current(state)
+    return False
+
+
+def _with_defragmentation(state: Judged, blocked: Set[Rule]) -> Set[Rule]:
+    """Prevent defragmentation during a restore, as `wait_for_restore` does when it is not blocked."""
+    if staging.wait_for_restore in blocked and state.blueprint.restore is not None:
+        return {*blocked, quota.make_room}
+    return blocked

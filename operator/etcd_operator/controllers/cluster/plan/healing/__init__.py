@@ -1,0 +1,1 @@
+"""Replaces unhealthy members and resolves etcd alarms."""

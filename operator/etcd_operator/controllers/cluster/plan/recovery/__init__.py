@@ -1,0 +1,1 @@
+"""Recovers a lost quorum from the data of one member."""

@@ -1,0 +1,125 @@
+"""The last stages of a quorum recovery: advancing the revision beyond the writes that were lost.
+
+The surviving member may be behind what clients have seen. etcd would then reuse revisions, and a kube-apiserver would
+keep lost objects in its cache. Only `etcdutl snapshot restore` can advance the revision and mark the older ones as
+compacted. The member's data is therefore copied before any client can connect. The copy has a new cluster ID.
+"""
+
+from dataclasses import replace
+from datetime import timedelta
+
+from etcd_operator.controllers.cluster.plan.common.helper_pods import has_failed, held_up
+from etcd_operator.controllers.cluster.plan.common.revisions import bump_for
+from etcd_operator.controllers.cluster.plan.common.shutdown import (
+    correct_config_map,
+    correct_stateful_set,
+    going,
+    record,
+)
+from etcd_operator.controllers.cluster.plan.common.steps import Annotate, Apply, Delete, Plan
+from etcd_operator.controllers.cluster.plan.recovery.preconditions import ACCEPT, FIELD, NO_IMAGE
+from etcd_operator.controllers.cluster.plan.storage.cluster_id import record_new_cluster_id
+from etcd_operator.controllers.cluster.plan.storage.retention import reserve
+from etcd_operator.controllers.cluster.resources.desired import Blueprint, Recovery
+from etcd_operator.controllers.cluster.resources.helpers.recovery_pod import bump_pod
+from etcd_operator.controllers.cluster.state.cluster import Judged
+from etcd_operator.controllers.cluster.state.diagnosis import age
+from etcd_operator.controllers.cluster.state.records.cluster import annotations, is_terminating, timestamp
+from etcd_operator.core.backup.restore_history import REPLACED_SUFFIX
+from etcd_operator.core.kube import names as n
+from etcd_operator.core.kube.compare import sealed
+
+#: The minimum age of a failed pod before it is replaced.
+RETRY_INTERVAL = timedelta(seconds=30)
+
+
+def begin_bump(state: Judged, recovery: Recovery) -> Plan:
+    """Record the target directory and the bump, after the member has become the only one."""
+    restored = state.blueprint.restored
+    source_revision = recovery.revision or (restored.revision if restored else 0)
+    bumping = replace(
+        recovery, state="Bumping", directory=state.seen.fresh_incarnation, bump=bump_for(state, source_revision)
+    )
+    return record(replace(state.blueprint, recovery=bumping), f"{recovery.member} can serve its data alone")
+
+
+def bump_revision(state: Judged, recovery: Recovery) -> Plan:
+    """Copy the member's data with a higher revision, then switch the member to the copy."""
+    desired = state.blueprint
+    if state.seen.cluster.spec.recovery.skip_revision_bump:
+        return _finish(desired, replace(recovery, directory="", bump=0))
+    reason = "the members stay stopped until the revision is bumped"
+    if steps := (*correct_config_map(state, reason), *correct_stateful_set(state, reason)):
+        return Plan(steps=steps)
+    claim = state.seen.objects.claims.get(desired.names.claim(recovery.member))
+    if claim is None or is_terminating(claim):
+        return Plan(
+            waiting=f"{_stage(recovery)}: its volume was deleted. Name another member in {FIELD}, and set {ACCEPT}"
+        )
+    if reserved := reserve(annotations(claim), recovery.directory):
+        reason = "the volume receives a copy of the member's data"
+        return Plan(steps=(Annotate.of("PersistentVolumeClaim", claim, reason, annotations=reserved),))
+    pod = state.seen.objects.other_pods.get(desired.names.recovery_pod(recovery.member))
+    return _create_pod(state, recovery) if pod is None else _follow_pod(state, recovery, pod)
+
+
+def complete_switch(state: Judged, recovery: Recovery) -> Plan:
+    """Let the member start once all records have the new cluster ID."""
+    pending = record_new_cluster_id(state, f"Rebuilding from {recovery.member}")
+    return pending or _finish(state.blueprint, recovery)
+
+
+def _create_pod(state: Judged, recovery: Recovery) -> Plan:
+    if not state.seen.agent_image:
+        return Plan(waiting=f"{_stage(recovery)}: {NO_IMAGE}")
+    manifest = sealed(bump_pod(state.blueprint, recovery, state.seen.agent_image))
+    reason = f"bumping the revision of {recovery.member} by {recovery.bump}, so that clients discard their caches"
+    return Plan(steps=(Apply(manifest=manifest, absent=True, reason=reason),))
+
+
+def _follow_pod(state: Judged, recovery: Recovery, pod: n.Manifest) -> Plan:
+    if is_terminating(pod):
+        return Plan(waiting=f"{_stage(recovery)}: {going(pod)}")
+    if annotations(pod).get(n.RECOVERY) != recovery.directory:
+        return Plan(steps=(Delete.of("Pod", pod, "its stage of the recovery is complete"),))
+    if pod.get("status", {}).get("phase") == "Succeeded":
+        return record(_switched(state, recovery), f"switching {recovery.member} to the data with the higher revision")
+    problem, _ = held_up(state, recovery.member, pod)
+    if not problem:
+        return Plan(waiting=_stage(recovery))
+    message = (
+        f"{_stage(recovery)}: {problem}. Changes to the storage settings apply only after the recovery. "
+        "To finish without the bump, set spec.recovery.skipRevisionBump to true and restart all kube-apiservers"
+    )
+    if has_failed(pod) and age(pod, state.seen.at) > RETRY_INTERVAL:
+        return Plan(steps=(Delete.of("Pod", pod, f"retrying the revision bump after: {problem}"),), waiting=message)
+    return Plan(waiting=message)
+
+
+def _switched(state: Judged, recovery: Recovery) -> Blueprint:
+    """Return the one-member cluster that etcdutl created in the new directory."""
+    desired = replace(state.blueprint, incarnation=recovery.directory, members=(recovery.member,))
+    member_id = desired.founding_member_id(recovery.member)
+    member = replace(desired.seat(recovery.member), incarnation=recovery.directory, member_id=member_id)
+    return replace(
+        desired,
+        seats={recovery.member: member},
+        cluster_id=desired.founding_id,
+        recorded_at=timestamp(state.seen.at),
+        log_version="",
+        log_index=0,
+        recovery=replace(recovery, state="Switched"),
+        restore=None,  # A pending restore starts over, because its revision bump is now too small.
+        restore_history=desired.restore_history | {state.blueprint.cluster_id + REPLACED_SUFFIX},
+    )
+
+
+def _finish(desired: Blueprint, recovery: Recovery) -> Plan:
+    reason = f"{recovery.member} is the only member now; the others will be added as new members"
+    if not recovery.bump:
+        reason += ". The revision was not bumped: restart all kube-apiservers that use this cluster"
+    return record(replace(desired, recovery=replace(recovery, state="Rebuilt")), reason)
+
+
+def _stage(recovery: Recovery) -> str:
+    return f"Rebuilding from {recovery.member}: bumping the revision"

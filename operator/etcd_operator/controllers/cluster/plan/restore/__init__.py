@@ -1,0 +1,1 @@
+"""Restores a backup, and rolls a restore back."""

@@ -1,0 +1,70 @@
+"""Returns a member to the last working pod template when its new pod is not created.
+
+Pure. A dry run can pass although the real pod is rejected: another workload may take the freed quota, or a policy may
+treat the StatefulSet controller differently. The rule relies on a timeout, because Kubernetes drops repeated events.
+"""
+
+from dataclasses import replace
+from textwrap import shorten
+
+from etcd_operator.controllers.cluster.plan.common.shutdown import record
+from etcd_operator.controllers.cluster.plan.common.steps import Plan
+from etcd_operator.controllers.cluster.resources.desired import RevertedRollout
+from etcd_operator.controllers.cluster.state.cluster import Judged
+from etcd_operator.controllers.cluster.state.desired.cluster import requested_revision
+from etcd_operator.controllers.cluster.state.desired.upgrade import no_way_back
+from etcd_operator.controllers.cluster.state.diagnosis import MAX_CAUSE_CHARACTERS, Trouble, refused_pods
+from etcd_operator.controllers.cluster.state.records.cluster import annotations, is_terminating
+from etcd_operator.core.kube.names import RESTART, REVISION
+
+#: A full quota rejects the new pod until the quota controller has noticed the deletion, so one failure is not enough.
+POD_CREATION_TIMEOUT_SECONDS = 30
+
+
+def awaited_pods(state: Judged) -> list[str]:
+    """Return the members whose pod the StatefulSet controller should now create from a template that is rolled out."""
+    desired = state.blueprint
+    objects = state.seen.objects
+    stateful_set = objects.stateful_sets.get(desired.names.stateful_set)
+    if stateful_set is None or is_terminating(stateful_set):
+        return []
+    revision = annotations(stateful_set["spec"]["template"]).get(REVISION)
+    if revision == desired.revision:
+        return []
+    return [
+        name
+        for name in desired.names.members(stateful_set["spec"].get("replicas", 1))
+        if name not in objects.pods
+        and desired.revision_of(name) == revision
+        and not is_terminating(objects.claims.get(desired.names.claim(name)))
+    ]
+
+
+def revert_rejected_rollout(state: Judged) -> Plan | None:
+    """Stop the rollout, and return the members without a pod to the applied spec. Running members are not touched."""
+    desired = state.blueprint
+    overdue = [name for name in awaited_pods(state) if name in state.seen.overdue_pods]
+    if not overdue or no_way_back(state.seen, desired, desired.spec):
+        return None
+    cause = f"Pod {overdue[0]} was not created within {POD_CREATION_TIMEOUT_SECONDS} s"
+    if rejection := refused_pods(state.seen.complaints):
+        cause += f" ({shorten(rejection.message, MAX_CAUSE_CHARACTERS)})"
+    seats = {name: replace(desired.seat(name), revision="") for name in overdue}
+    reverted = replace(
+        desired,
+        seats={**desired.seats, **seats},
+        reverted=RevertedRollout(revision=requested_revision(state.seen, desired), cause=cause),
+    )
+    return record(reverted, f"Returning {', '.join(overdue)} to the last working pod template. {cause}.")
+
+
+def reverted_rollout(state: Judged) -> Trouble | None:
+    """Describe a stopped rollout for the status. It is not retried automatically, as each attempt stops a member."""
+    reverted = state.blueprint.reverted
+    if reverted is None:
+        return None
+    return Trouble(
+        reason="RolloutReverted",
+        message=f"The rollout is stopped, and the member uses the last working pod template. {reverted.cause}. "
+        f"Correct the spec, or remove the cause and set the annotation {RESTART} to a new value.",
+    )

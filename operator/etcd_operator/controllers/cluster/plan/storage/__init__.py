@@ -1,0 +1,1 @@
+"""Records, expands and cleans up member volumes."""

@@ -1,0 +1,88 @@
+"""Records a new etcd cluster ID after a restore or a quorum recovery."""
+
+from etcd_operator.controllers.cluster.plan.common.shutdown import (
+    correct_config_map,
+    correct_stateful_set,
+    standing_pods,
+    still_there,
+)
+from etcd_operator.controllers.cluster.plan.common.steps import Annotate, Plan, Step
+from etcd_operator.controllers.cluster.plan.storage.claims import volume_annotations
+from etcd_operator.controllers.cluster.plan.storage.retention import put_aside, reserve
+from etcd_operator.controllers.cluster.resources.desired import Blueprint
+from etcd_operator.controllers.cluster.state.cluster import Judged
+from etcd_operator.controllers.cluster.state.records.cluster import (
+    MEMBER_REMOVED,
+    annotations,
+    is_terminating,
+    replaced_ids,
+)
+from etcd_operator.core.kube import names as n
+
+
+def record_new_cluster_id(state: Judged, operation: str) -> Plan | None:
+    """Write a new cluster ID to every record before a member starts, so that any one record can be lost later.
+
+    Returns `None` when all records agree. `operation` is the prefix of progress messages.
+    """
+    files = correct_config_map(state, "it has the files of the restored etcd")
+    if steps := (*files, *correct_stateful_set(state, "it is to run the restored etcd")):
+        return Plan(steps=steps)
+    if awaited := still_there(state, standing_pods(state)):
+        return Plan(waiting=f"{operation}: {awaited}")
+    if steps := _marks(state, also_new=True):
+        return Plan(steps=steps)
+    reported = state.seen.cluster.status.bootstrap
+    if reported is None or reported.cluster_id != state.blueprint.cluster_id:
+        return Plan(waiting=f"{operation}: the members are about to start")  # Every reconcile writes the status.
+    return None
+
+
+def mark_volumes(judged: Judged) -> Plan | None:
+    """Finish what a restore left half marked, where ConfigMap and StatefulSet were lost in the middle of it."""
+    if judged.blueprint.is_switched:
+        return None  # `record_new_cluster_id` updates the StatefulSet before the volumes.
+    steps = _marks(judged, also_new=False) if replaced_ids(judged.seen) else ()
+    return Plan(steps=steps) if steps else None
+
+
+def is_marked(judged: Judged) -> bool:
+    """Whether every volume that was filled tells it."""
+    return not _marks(judged, also_new=True)
+
+
+def _marks(judged: Judged, *, also_new: bool) -> tuple[Step, ...]:
+    """Record on each volume whose data counts now; what was there before is kept aside.
+
+    also_new: claims without any record are those that were filled, and none that was made since.
+    """
+    plan, replaced = judged.blueprint, replaced_ids(judged.seen)
+    steps = []
+    for name, claim in judged.seen.objects.claims.items():
+        member, found = plan.names.member_of_claim(name), annotations(claim)
+        before = found.get(n.CLUSTER_ID, "")
+        if member is None or is_terminating(claim) or not (before in replaced or (also_new and not before)):
+            continue
+        former = {n.FORMER_ID: before} if before else {}
+        if member in plan.members and plan.seat(member).incarnation == plan.incarnation:
+            wanted = volume_annotations(plan, member, plan.seat(member).member_id)
+            wanted |= put_aside(_with_attempt(plan, member, found), plan.incarnation, judged.seen.at) | former
+        elif before:
+            removed = {n.CLUSTER_ID: plan.cluster_id, n.MEMBER_STATE: MEMBER_REMOVED}
+            wanted = removed | put_aside(found, "", judged.seen.at) | former
+        else:
+            continue
+        reason = f"it is a volume of etcd cluster {plan.cluster_id} now; what was on it is kept aside"
+        steps.append(Annotate.of("PersistentVolumeClaim", claim, reason, annotations=wanted))
+    # Members come first. If only a removed member's volume had the new cluster ID, no volume could be adopted.
+    of_members = [step for step in steps if plan.names.member_of_claim(step.name) in plan.members]
+    return tuple(of_members or steps)
+
+
+def _with_attempt(plan: Blueprint, member: str, found: dict[str, str]) -> dict[str, str]:
+    """The annotations with the directory in which a member refused to start before its volume was filled."""
+    restored = plan.restored
+    if restored is None or restored.former:
+        return found
+    refused = next((kept.partition("/")[2] for kept in restored.kept if kept.startswith(f"{member}/")), "")
+    return {**found, **reserve(found, refused)} if refused else found

@@ -1,0 +1,1 @@
+"""Builds the pods for restores, quorum recovery and cleanup."""

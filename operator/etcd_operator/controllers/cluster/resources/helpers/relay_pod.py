@@ -1,0 +1,72 @@
+"""The pod that mounts the volume on which a backup lies, and passes it on to the pods that fill the members' volumes.
+
+Pure. The scheduler finds it a node that can mount the volume; what it does is told by `etcd_operator.agent.restore.relay`.
+"""
+
+import json
+
+from etcd_operator.api import BackupLocation
+from etcd_operator.controllers.cluster.resources.desired import Blueprint, owned_metadata
+from etcd_operator.core.backup.store_access import AGENT_USER, StoreAccess, secret_files, store_access
+from etcd_operator.core.helper.pod import placement
+from etcd_operator.core.helper.protocol import NAME_VARIABLE, RELAY_PORT, RELAY_VARIABLE
+from etcd_operator.core.kube.names import RELAYS, Manifest, helper_labels
+from etcd_operator.core.kube.pod_security import restricted_container, restricted_pod
+
+_CERTIFICATE_PATH = "/tls/peer"
+
+
+def relay_pod(blueprint: Blueprint, location: BackupLocation, *, image: str, incarnation: str) -> Manifest:
+    """As the user, and on the nodes, that backups are written as and on."""
+    store = store_access(location.store, location.name)
+    relay = _access(blueprint, address="$(POD_IP)", token="$(POD_UID)")
+    own = [
+        {"name": name, "valueFrom": {"fieldRef": {"fieldPath": path}}}
+        for name, path in (("POD_IP", "status.podIP"), ("POD_UID", "metadata.uid"))
+    ]
+    container = {
+        "name": "relay",
+        "image": image,
+        "imagePullPolicy": "IfNotPresent",
+        "command": ["python3", "-m", "etcd_operator.agent.restore.relay"],
+        "env": [*own, *store.env, *relay.env],
+        "ports": [{"name": "relay", "containerPort": RELAY_PORT}],
+        "startupProbe": {"tcpSocket": {"port": "relay"}, "periodSeconds": 1, "failureThreshold": 300},
+        "resources": {"requests": {"cpu": "10m", "memory": "64Mi"}, "limits": {"cpu": "2", "memory": "256Mi"}},
+        "securityContext": restricted_container(),
+        "terminationMessagePolicy": "FallbackToLogsOnError",
+        "volumeMounts": [{**mount, "readOnly": True} for mount in (*store.mounts, *relay.mounts)],
+    }
+    metadata = owned_metadata(blueprint, blueprint.names.relay, {RELAYS: incarnation})
+    return {
+        "apiVersion": "v1",
+        "kind": "Pod",
+        "metadata": {**metadata, "labels": helper_labels(blueprint.names.name, "relay")},
+        "spec": {
+            **placement(blueprint.spec),
+            "automountServiceAccountToken": False,
+            "enableServiceLinks": False,
+            "terminationGracePeriodSeconds": 1,
+            "securityContext": restricted_pod(AGENT_USER),
+            "containers": [container],
+            "volumes": [*store.volumes, *relay.volumes],
+        },
+    }
+
+
+def relay_access(blueprint: Blueprint, relay: Manifest, backup: str) -> StoreAccess:
+    """How a pod reads the backup of that name from a relay that runs."""
+    name = {"name": NAME_VARIABLE, "value": backup}
+    return _access(blueprint, name, address=relay["status"]["podIP"], token=relay["metadata"]["uid"])
+
+
+def _access(blueprint: Blueprint, *env: Manifest, address: str, token: str) -> StoreAccess:
+    """The backup crosses the network as the snapshots do that members send each other: under their TLS."""
+    names, told = blueprint.names, {"address": address, "token": token}
+    mounts: list[Manifest] = []
+    volumes: list[Manifest] = []
+    if blueprint.peer_tls:
+        told |= {"certificate": _CERTIFICATE_PATH, "host": names.host(blueprint.members[0])}
+        mounts, volumes = secret_files("peer", _CERTIFICATE_PATH, names.peer_certificate)
+    relay = {"name": RELAY_VARIABLE, "value": json.dumps(told, sort_keys=True)}
+    return StoreAccess(env=(relay, *env), mounts=tuple(mounts), volumes=tuple(volumes))

@@ -1,0 +1,67 @@
+"""Decides which objects belong to an EtcdCluster.
+
+A matching name proves nothing: every StatefulSet `db` has a pod `db-0`, and many have a claim `data-db-0`. The observer
+keeps objects without proof in `Objects.foreign`, so no rule can change them.
+"""
+
+from etcd_operator.api import EtcdClusterSpec
+from etcd_operator.controllers.cluster.state.records.cluster import annotations, owner_uids
+from etcd_operator.core.kube.names import CLUSTER_ID, CLUSTER_LABEL, ORIGIN, REVISION, Manifest, Names
+
+CLAIM = "PersistentVolumeClaim"
+#: By kind, an annotation that only the operator writes. It is the proof after somebody removed the labels.
+_PROOF_ANNOTATIONS = {CLAIM: CLUSTER_ID, "Pod": REVISION}
+
+
+def belongs_to_cluster(manifest: Manifest, names: Names, cluster_uid: str) -> bool:
+    """Whether an object has the cluster's label, its owner reference, or an annotation that the operator wrote."""
+    if cluster_uid in owner_uids(manifest):
+        return True
+    if manifest["kind"] == CLAIM and is_copy(manifest, names):
+        return False
+    labels = manifest["metadata"].get("labels") or {}
+    if CLUSTER_LABEL in labels:
+        return bool(labels[CLUSTER_LABEL] == names.name)
+    return _PROOF_ANNOTATIONS.get(manifest["kind"]) in annotations(manifest)
+
+
+def is_copy(manifest: Manifest, names: Names) -> bool:
+    """Whether an object was written for a cluster with another namespace, name or cluster domain."""
+    return annotations(manifest).get(ORIGIN, names.origin) != names.origin
+
+
+def member_ordinal(manifest: Manifest, names: Names) -> int | None:
+    """The ordinal of the member whose pod or claim has this object's name, or `None` for any other object."""
+    name = manifest["metadata"]["name"]
+    if manifest["kind"] == CLAIM:
+        return names.ordinal(names.member_of_claim(name) or "")
+    return names.ordinal(name) if manifest["kind"] == "Pod" else None
+
+
+def derived_names(names: Names, spec: EtcdClusterSpec) -> list[tuple[str, str]]:
+    """The kind and name of each object that the operator creates for a new cluster, without pods and claims."""
+    derived = [
+        ("StatefulSet", names.stateful_set),
+        ("ConfigMap", names.config_map),
+        ("Service", names.peer_service),
+        ("Service", names.client_service),
+        ("Secret", names.client_access),
+    ]
+    if spec.members > 1:
+        derived.append(("PodDisruptionBudget", names.disruption_budget))
+    if spec.tls.peer.mode != "Off":
+        derived += [("Secret", names.peer_authority), ("Secret", names.peer_certificate)]
+    if spec.tls.client.mode != "Off":
+        derived += [("Secret", names.client_authority), ("Secret", names.server_certificate)]
+    if spec.access.members == "NodePort":
+        derived += [("Service", names.member_service(member)) for member in names.members(spec.members)]
+    if spec.access.network_policy != "Off":
+        derived.append(("NetworkPolicy", names.members_policy))
+    if spec.proxy.enabled:
+        derived += [(kind, names.proxy) for kind in ("Deployment", "ConfigMap", "Secret")]
+        derived.append(("Service", names.members_service))
+        if spec.proxy.replicas > 1:
+            derived.append(("PodDisruptionBudget", names.proxy))
+        if spec.access.network_policy != "Off":
+            derived.append(("NetworkPolicy", names.proxy))
+    return derived

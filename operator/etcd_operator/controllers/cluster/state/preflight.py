@@ -1,0 +1,191 @@
+"""Finds problems that only a person can resolve: unreadable records, copied data and name conflicts.
+
+These checks come before all rules, because every rule assumes that the objects are ours and that we understand them.
+"""
+
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass, replace
+from enum import IntEnum
+
+from etcd_operator.controllers.cluster.resources.desired import Blueprint
+from etcd_operator.controllers.cluster.state.observation import Observation
+from etcd_operator.controllers.cluster.state.ownership import CLAIM, is_copy, member_ordinal
+from etcd_operator.controllers.cluster.state.records.cluster import (
+    MEMBER_REMOVED,
+    annotations,
+    foundation,
+    foundation_objects,
+    is_terminating,
+)
+from etcd_operator.controllers.cluster.state.records.formats import (
+    CONFIGURATION_RECORDS,
+    OPERATION_RECORDS,
+    VOLUME_RECORDS,
+    Parser,
+    unreadable_keys,
+)
+from etcd_operator.core.kube import names as n
+
+
+class Scope(IntEnum):
+    """What a problem stops, in order of severity."""
+
+    #: Only the members whose names are taken. See `limit_scale_up`.
+    NEW_MEMBERS = 1
+    #: Restores, rollbacks, quorum recoveries and the deletion of old data.
+    DATA_OPERATIONS = 2
+    EVERYTHING = 3
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Blocker:
+    """A problem, with the reason and message for the conditions."""
+
+    reason: str
+    message: str
+    scope: Scope
+
+
+def find_blocker(observed: Observation, desired: Blueprint) -> Blocker | None:
+    """The most severe problem, or `None` if the cluster can be reconciled."""
+    blockers = (*_unreadable_records(observed, desired), *_copied_records(observed), *_conflicts(observed, desired))
+    return max(blockers, key=lambda blocker: blocker.scope, default=None)
+
+
+def limit_scale_up(observed: Observation, desired: Blueprint) -> Observation:
+    """Lower `spec.members` to the largest odd size that needs no pod or claim name of another application.
+
+    The StatefulSet controller mounts any claim with a matching name. The limit never removes a member.
+    """
+    spec = observed.cluster.spec
+    size = _current_size(desired)
+    ordinals = (member_ordinal(manifest, observed.names) for manifest in observed.objects.foreign)
+    taken = [ordinal for ordinal in ordinals if ordinal is not None and size <= ordinal < spec.members]
+    if not taken or not desired.bootstrapped:
+        return observed
+    available = min(taken)
+    largest_odd = available if available % 2 else available - 1
+    limited = spec.model_copy(update={"members": max(largest_odd, size)})
+    return replace(observed, cluster=observed.cluster.model_copy(update={"spec": limited}))
+
+
+def _current_size(desired: Blueprint) -> int:
+    """The number of ordinals that the members span, also while they are stopped or a restore is staged."""
+    members = (*desired.members, *(desired.restore.members if desired.restore else ()))
+    return max((desired.names.ordinal(member) or 0 for member in members), default=-1) + 1
+
+
+def _has_replicas(observed: Observation) -> bool:
+    stateful_set = observed.objects.stateful_sets.get(observed.names.stateful_set)
+    return stateful_set is not None and bool(stateful_set["spec"].get("replicas"))
+
+
+def _unreadable_records(observed: Observation, desired: Blueprint) -> Iterator[Blocker]:
+    carriers = [manifest for manifest in foundation_objects(observed) if manifest is not None]
+    claims = [claim for claim in observed.objects.claims.values() if not is_terminating(claim)]
+    is_initialized = foundation(observed) is not None
+    is_running = is_initialized and desired.bootstrapped and desired.replicas > 0 and _has_replicas(observed)
+    # Only the unreadable record could say whether stopped members may start, and on which data.
+    scope = Scope.DATA_OPERATIONS if is_running else Scope.EVERYTHING
+    yield from _unreadable(carriers, CONFIGURATION_RECORDS, Scope.EVERYTHING)
+    yield from _unreadable(carriers, OPERATION_RECORDS, scope)
+    yield from _unreadable(claims, VOLUME_RECORDS, scope)
+    if not is_initialized:
+        yield from _incomplete_volume_records(claims)
+
+
+def _unreadable(manifests: Iterable[n.Manifest], parsers: Mapping[str, Parser], scope: Scope) -> Iterator[Blocker]:
+    if scope is Scope.EVERYTHING:
+        effect = "The operator makes no changes to this cluster, and does not heal it."
+    else:
+        effect = "Restore, rollback, quorum recovery and the deletion of old data are blocked."
+    for manifest in manifests:
+        for key in unreadable_keys(annotations(manifest), parsers):
+            message = (
+                f"Cannot read annotation {key} of {_describe(manifest)}. {effect} "
+                "If a newer operator version wrote the annotation, upgrade the operator. Otherwise correct the value."
+            )
+            if manifest["kind"] != CLAIM:
+                message += " The ConfigMap and the StatefulSet each have a copy of it."
+            yield Blocker(reason=n.RECORD_UNREADABLE, message=message, scope=scope)
+
+
+def _incomplete_volume_records(claims: Iterable[n.Manifest]) -> Iterator[Blocker]:
+    """Claims that have etcd data but do not say where. An empty cluster must not start beside that data."""
+    for claim in claims:
+        recorded = annotations(claim)
+        if not recorded.get(n.CLUSTER_ID) or recorded.get(n.MEMBER_STATE) == MEMBER_REMOVED:
+            continue
+        if missing := [key for key in (n.MEMBER_STATE, n.INCARNATION) if not recorded.get(key)]:
+            value = (
+                '"member"' if missing[0] == n.MEMBER_STATE else "the name of the current data directory on the volume"
+            )
+            message = (
+                f"{_describe(claim)} has data of etcd cluster {recorded[n.CLUSTER_ID]}, but annotation {missing[0]} "
+                f"is missing. The members are not started. Set the annotation to {value}."
+            )
+            yield Blocker(reason=n.RECORD_UNREADABLE, message=message, scope=Scope.EVERYTHING)
+
+
+def _copied_records(observed: Observation) -> Iterator[Blocker]:
+    for manifest in (*foundation_objects(observed), *observed.objects.claims.values()):
+        if manifest is not None and is_copy(manifest, observed.names):
+            yield _copied(manifest, observed.names, Scope.EVERYTHING)
+
+
+def _copied(manifest: n.Manifest, names: n.Names, scope: Scope) -> Blocker:
+    recorded = annotations(manifest)[n.ORIGIN].rpartition("/")[0]
+    # If only the checksum differs, the names were replaced in the text of the copy.
+    source = "another cluster" if recorded == names.address else recorded[:400]
+    message = (
+        f"{_describe(manifest)} was created for {source}, but this cluster is {names.address} "
+        "(namespace/name/cluster domain). Copied members would disrupt the original, so the operator does not start "
+        "or change them. To clone or move a cluster, take an EtcdBackup of the original and create an EtcdRestore "
+        "with spec.newCluster. If the original is lost, keep these volumes and use its namespace and name."
+    )
+    if not recorded.endswith(f"/{names.domain}"):
+        message += " If this is not a copy, correct the operator's CLUSTER_DOMAIN setting."
+    return Blocker(reason=n.COPIED_DATA, message=message, scope=scope)
+
+
+def _conflicts(observed: Observation, desired: Blueprint) -> Iterator[Blocker]:
+    for manifest in observed.objects.foreign:
+        scope = _conflict_scope(observed, desired, manifest)
+        if scope is None:
+            continue
+        if is_copy(manifest, observed.names):
+            yield _copied(manifest, observed.names, scope)
+        else:
+            yield Blocker(reason=n.NAME_TAKEN, message=_conflict_message(desired, manifest, scope), scope=scope)
+
+
+def _conflict_scope(observed: Observation, desired: Blueprint, manifest: n.Manifest) -> Scope | None:
+    """What a foreign object stops, or `None` if the cluster does not need its name."""
+    ordinal = member_ordinal(manifest, observed.names)
+    size = _current_size(desired)
+    if ordinal is not None and ordinal >= max(size, observed.cluster.spec.members):
+        return None
+    if ordinal is None or not desired.bootstrapped:
+        return Scope.EVERYTHING
+    if ordinal >= size or (manifest["kind"] == "Pod" and _has_replicas(observed)):
+        return Scope.NEW_MEMBERS
+    # A member would mount this claim. This pod prevents the proof that all members have stopped.
+    return Scope.EVERYTHING
+
+
+def _conflict_message(desired: Blueprint, manifest: n.Manifest, scope: Scope) -> str:
+    sentences = [f"{_describe(manifest)} exists and does not belong to this EtcdCluster."]
+    if not desired.bootstrapped:
+        sentences.append("The operator does not change it. Create the EtcdCluster with another name or namespace.")
+    elif scope is Scope.EVERYTHING:
+        sentences.append("The operator makes no changes to this cluster, and does not heal it, until the name is free.")
+    else:
+        sentences.append("The member that needs this name cannot be added until the name is free.")
+    if manifest["kind"] == CLAIM:
+        label = f"{n.CLUSTER_LABEL}={desired.names.name}"
+        sentences.append(f"If you created the claim for this cluster, add the label {label} to it.")
+    return " ".join(sentences)
+
+
+def _describe(manifest: n.Manifest) -> str:
+    return f"{manifest['kind']} {manifest['metadata']['name']}"

@@ -1,0 +1,1 @@
+"""Reads the state that the operator stores in annotations."""

@@ -1,0 +1,1 @@
+"""Derives the status and the events."""

@@ -1,0 +1,61 @@
+"""Explains a request that etcd keeps refusing: what is blocked, etcd's message, and the remedy. Pure."""
+
+from etcd_operator.api import EtcdCluster
+from etcd_operator.controllers.cluster.plan.common.steps import Outcome
+from etcd_operator.controllers.cluster.state.cluster import Judged
+from etcd_operator.controllers.cluster.state.diagnosis import Trouble
+from etcd_operator.core.etcd.errors import EtcdError, Kind
+
+ACCESS_DENIED = "EtcdAccessDenied"
+REQUEST_FAILING = "EtcdRequestFailing"
+
+_CHECK_PEERS = "Check that all members are running and can reach each other on port 2380."
+_CHECK_MEMBER_LIST = "Run 'etcdctl member list' and remove any member that was added by hand."
+_CHECK_LOGS = "Check the logs of the member pods."
+_REMEDIES: dict[Kind, str] = {
+    "unhealthy_cluster": _CHECK_PEERS,
+    "not_enough_started": _CHECK_PEERS,
+    "no_leader": _CHECK_PEERS,
+    "learner_not_ready": "Check the learner's disk and its connection to the leader.",
+    "too_many_learners": _CHECK_MEMBER_LIST,
+    "already_exists": _CHECK_MEMBER_LIST,
+}
+
+
+def explain_etcd_error(cluster: EtcdCluster, action: str, error: EtcdError) -> Trouble:
+    """Describe a failed request for the status. `action` is a phrase that can follow "Cannot"."""
+    cause = f"Cannot {action}: {error.original_message}."
+    if error.kind == "auth":
+        return Trouble(reason=ACCESS_DENIED, message=f"{cause} {_access_remedy(cluster)}")
+    return Trouble(reason=REQUEST_FAILING, message=f"{cause} {_REMEDIES.get(error.kind, _CHECK_LOGS)}")
+
+
+def etcd_refusal(state: Judged, outcome: Outcome) -> Trouble | None:
+    """Return the read or write that etcd keeps refusing, if there is one."""
+    problem = denied_read(state) or outcome.rejection
+    return problem if problem and problem.reason in (ACCESS_DENIED, REQUEST_FAILING) else None
+
+
+def denied_read(state: Judged) -> Trouble | None:
+    """Return the problem if etcd denied the operator a part of this observation."""
+    if state.seen.hash_denial:
+        return explain_etcd_error(state.seen.cluster, "compare the members' data", state.seen.hash_denial)
+    if state.membership.confirmed:
+        return None  # A single member can lag behind a change of the authentication settings.
+    for member in state.membership.voters:
+        error = member.answer.error if member.answer else None
+        if error and error.kind == "auth":
+            return explain_etcd_error(state.seen.cluster, "monitor or heal the cluster", error)
+    return None
+
+
+def _access_remedy(cluster: EtcdCluster) -> str:
+    if cluster.spec.tls.client.mode == "Off":
+        return (
+            "Authentication is enabled in etcd, and the operator cannot authenticate because spec.tls.client.mode is "
+            "Off. Run 'etcdctl --user root auth disable', or move the data to an EtcdCluster with client TLS."
+        )
+    return (
+        "Authentication is enabled in etcd, so the operator needs a certificate for the user root. Check that the "
+        "client CA's Secret exists, or run 'etcdctl auth disable' as root."
+    )

@@ -1,0 +1,133 @@
+"""The status of an EtcdCluster, from one observation; and whether it differs from the one that stands.
+
+Pure. The status changes only when something changed: sizes ride along with a change, they do not cause one. So no
+clock, size or revision stands in a condition's message; it says what happens now and what the user can do.
+"""
+
+from datetime import datetime
+from typing import Any
+
+from etcd_operator.api import Bootstrap, Endpoints, EtcdClusterStatus, MemberStatus, Quantity, RestoreProgress
+from etcd_operator.controllers.cluster.plan.common.steps import Outcome
+from etcd_operator.controllers.cluster.plan.healing.grace_period import unwell
+from etcd_operator.controllers.cluster.plan.recovery.preconditions import named_loss, told_recovery
+from etcd_operator.controllers.cluster.plan.storage.cluster_id import is_marked
+from etcd_operator.controllers.cluster.resources.secrets import client_endpoints
+from etcd_operator.controllers.cluster.state.cluster import Judged
+from etcd_operator.controllers.cluster.state.external_addresses import external_member_urls, external_urls
+from etcd_operator.controllers.cluster.state.members import SeenMember
+from etcd_operator.controllers.cluster.status.available import available
+from etcd_operator.controllers.cluster.status.blocked import blocked_conditions, blocked_fields
+from etcd_operator.controllers.cluster.status.degraded import degraded
+from etcd_operator.controllers.cluster.status.progressing import pending_changes, progressing
+from etcd_operator.controllers.cluster.status.restore import progress, reported_history
+from etcd_operator.controllers.cluster.status.summary import summary
+from etcd_operator.core.etcd.model import hex_id
+from etcd_operator.core.etcd.options import version_number
+from etcd_operator.core.kube.conditions import conditions
+from etcd_operator.core.kube.names import CLUSTER_LABEL
+
+#: Fields that change without anything having happened.
+DRIFTING = ("dbSize", "dbInUse")
+
+
+def status(judged: Judged, outcome: Outcome) -> EtcdClusterStatus:
+    """Everything that was observed; times of conditions are carried over from the status that stands."""
+    seen, plan, members = judged.seen, judged.blueprint, judged.membership
+    told = blocked_conditions(judged, available(judged), progressing(judged, outcome), degraded(judged, outcome))
+    leader = members.leader
+    voters = members.voter_count
+    external = external_member_urls(seen, plan.client_scheme, [member.name for member in members.members])
+    derived = EtcdClusterStatus(
+        observed_generation=seen.cluster.metadata.generation,
+        ready_members=len(members.healthy),
+        selector=f"{CLUSTER_LABEL}={plan.names.name}",
+        summary=summary(judged, outcome),
+        cluster_id=plan.cluster_id or None,
+        version=_version(judged),
+        leader=leader.name if leader else None,
+        quorum=f"{len(members.healthy)}/{voters}",
+        tolerated_failures=members.tolerated,
+        endpoints=_endpoints(judged),
+        members=tuple(_member(judged, member, external.get(member.name)) for member in members.members),
+        pending=pending_changes(judged),
+        bootstrap=_bootstrap(judged),
+        quorum_lost=named_loss(judged, lost=told[0].reason == "QuorumLost"),
+        recovery=told_recovery(judged),
+        restore=_restore(judged, outcome),
+        restore_history=reported_history(judged),
+        conditions=conditions(
+            told, seen.cluster.status.conditions, generation=seen.cluster.metadata.generation, at=seen.at
+        ),
+    )
+    return blocked_fields(judged, derived)
+
+
+def _restore(state: Judged, outcome: Outcome) -> RestoreProgress | None:
+    """Return the progress of the restore, with the rejected write that blocks it."""
+    restore = progress(state)
+    if restore is None or outcome.error is None or restore.state in ("Done", "Failed", "RolledBack"):
+        return restore
+    return restore.model_copy(update={"message": outcome.error.message, "trouble": outcome.error.message})
+
+
+def has_changed(new: dict[str, Any], standing: dict[str, Any] | None) -> bool:
+    """Whether the status must be written: two of them as JSON, compared without what merely drifts."""
+    return _without_drift(new) != _without_drift(standing or {})
+
+
+def _without_drift(told: dict[str, Any]) -> dict[str, Any]:
+    members = [
+        {key: value for key, value in member.items() if key not in DRIFTING} for member in told.get("members") or []
+    ]
+    return {**told, "members": members}
+
+
+def _member(judged: Judged, member: SeenMember, external: str | None) -> MemberStatus:
+    report = member.answer.status if member.answer else None
+    leader, count = judged.membership.leader, unwell(judged, member)
+    return MemberStatus(
+        name=member.name,
+        id=hex_id(member.listed.id) if member.listed else None,
+        role=member.role if member.listed else None,
+        healthy=True if member.healthy else (False if member.down else None),
+        leader=True if leader and leader.name == member.name else None,
+        external=external,
+        version=report.version if report else None,
+        db_size=Quantity.from_bytes(report.db_size) if report else None,
+        db_in_use=Quantity.from_bytes(report.db_size_in_use) if report else None,
+        node=member.node,
+        reason=member.why or None,
+        unwell_since=count.since if count else None,
+        unwell_until=count.until if count else None,
+    )
+
+
+def _version(judged: Judged) -> str | None:
+    """The lowest version that runs; what the members were last seen to run where none answers now."""
+    running = [m.answer.status.version for m in judged.membership.members if m.answer and m.answer.status]
+    if running:
+        return min(running, key=version_number)
+    standing = judged.seen.cluster.status
+    return standing.version if standing else None
+
+
+def _endpoints(judged: Judged) -> Endpoints | None:
+    plan = judged.blueprint
+    if not plan.bootstrapped:
+        return None
+    return Endpoints(
+        client=client_endpoints(plan),
+        members=tuple(plan.client_url(member) for member in plan.members),
+        external=external_urls(judged.seen, plan.client_scheme) or None,
+    )
+
+
+def _bootstrap(judged: Judged) -> Bootstrap | None:
+    plan = judged.blueprint
+    if not plan.bootstrapped:
+        return None
+    if plan.is_switched and not is_marked(judged):
+        return judged.seen.cluster.status.bootstrap  # volumes tell it first: of what is lost later, they are the last
+    at = datetime.fromisoformat(plan.recorded_at) if plan.recorded_at else None
+    return Bootstrap(cluster_id=plan.cluster_id, incarnation=plan.incarnation, recorded_at=at)

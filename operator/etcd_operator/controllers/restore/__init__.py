@@ -1,0 +1,1 @@
+"""Reconciles EtcdRestores. The EtcdCluster controller does the work."""

@@ -1,0 +1,1 @@
+"""The observed state and the timetable of a schedule."""

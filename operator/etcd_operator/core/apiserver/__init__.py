@@ -1,0 +1,1 @@
+"""Parses and edits the etcd settings of a kube-apiserver."""

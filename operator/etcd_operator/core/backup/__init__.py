@@ -1,0 +1,1 @@
+"""Backup metadata, store settings and the rules for restoring a backup."""

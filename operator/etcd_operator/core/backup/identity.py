@@ -1,0 +1,45 @@
+"""Which stored backup belongs to an EtcdBackup.
+
+The ID of a stored backup is the UID of the EtcdBackup that wrote it. A recreated EtcdBackup has a new UID, so a
+finished EtcdBackup keeps the ID in an annotation. The annotation includes the namespace and name. A copy with another
+namespace or name therefore cannot claim or delete the original's data.
+"""
+
+import re
+
+from etcd_operator.api import EtcdBackup
+from etcd_operator.core.kube.names import BACKUP_ID, OWNS_STORED_BACKUP
+
+
+def backup_id_annotation(backup: EtcdBackup, backup_id: str) -> str:
+    """Return the value of the `BACKUP_ID` annotation."""
+    return f"{backup.metadata.namespace}/{backup.metadata.name}/{backup_id}"
+
+
+def has_unreadable_id(backup: EtcdBackup) -> bool:
+    """Return whether the annotation exists and does not have the form NAMESPACE/NAME/ID."""
+    value = backup.metadata.annotations.get(BACKUP_ID)
+    return value is not None and not re.fullmatch(r"[^/]+/[^/]+/[\w-]+", value)
+
+
+def stored_backup_id(backup: EtcdBackup) -> str:
+    """Return the ID of the only stored backup that this object may delete."""
+    value = backup.metadata.annotations.get(BACKUP_ID, "")
+    backup_id = value.rpartition("/")[2]
+    if has_unreadable_id(backup) or value != backup_id_annotation(backup, backup_id):
+        return backup.metadata.uid
+    return backup_id
+
+
+def owns_stored_backup(backup: EtcdBackup) -> bool:
+    """Return whether `deletionPolicy: Delete` applies to the stored backup.
+
+    The original of a recreated object may still exist in another Kubernetes cluster. The user's consent names the UID,
+    so that it does not carry over to the next import.
+    """
+    return not is_recreated(backup) or backup.metadata.annotations.get(OWNS_STORED_BACKUP) == backup.metadata.uid
+
+
+def is_recreated(backup: EtcdBackup) -> bool:
+    """Return whether the object refers to a backup that an earlier object with its name wrote."""
+    return stored_backup_id(backup) != backup.metadata.uid

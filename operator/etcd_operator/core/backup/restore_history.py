@@ -1,0 +1,50 @@
+"""Entries of a cluster's restore history, which prevents a finished restore from running again.
+
+The history is a set that only grows. It is stored as a comma-separated annotation (`names.RESTORES`):
+
+- `ID`: the members were switched to the data of this request.
+- `ID/rollback`: the request was rolled back.
+- `ID/abandoned`: the request failed or was canceled before it changed any data.
+- `CLUSTER_ID/replaced`: the cluster had this etcd cluster ID earlier.
+"""
+
+import re
+from collections.abc import Iterable
+
+ABANDONED_SUFFIX = "/abandoned"
+REPLACED_SUFFIX = "/replaced"
+#: Entries are never evicted. This limit keeps them below the 256 KiB that Kubernetes allows for annotations.
+MAX_HISTORY_ENTRIES = 2000
+
+_ENTRY = re.compile(r"[A-Za-z0-9][A-Za-z0-9.-]{0,62}(/(rollback|abandoned|replaced))?")
+
+
+def split_history(text: str) -> frozenset[str]:
+    """Return the valid entries of an annotation. Invalid ones must not spread to the other copies of the history."""
+    return frozenset(filter(_ENTRY.fullmatch, text.split(",")))
+
+
+def format_history(history: Iterable[str]) -> str:
+    """Return the annotation value for a history."""
+    return ",".join(sorted(history))
+
+
+def validate_history(text: str) -> None:
+    """Check that this release understands every entry of an annotation.
+
+    Raises:
+        ValueError: An entry has an unknown format.
+    """
+    for entry in text.split(","):
+        if not _ENTRY.fullmatch(entry):
+            raise ValueError(f"unknown restore history entry {entry[:80]!r}")
+
+
+def former_cluster_ids(history: Iterable[str]) -> frozenset[str]:
+    """Return the etcd cluster IDs that the cluster had before its current one."""
+    return frozenset(entry.removesuffix(REPLACED_SUFFIX) for entry in history if entry.endswith(REPLACED_SUFFIX))
+
+
+def request_key(request: str, *, rollback: bool) -> str:
+    """What tells a restore and its rollback apart."""
+    return f"{request}/rollback" if rollback else request

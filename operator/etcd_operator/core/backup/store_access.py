@@ -1,0 +1,147 @@
+"""What a container needs to reach a store of backups: environment, volumes, mounts, identity.
+
+Pure. The programs in `etcd_operator.agent` read the store from the environment, as `agent.stores` tells; they know
+nothing of the API. Credentials never pass through the operator: the kubelet hands them in from the user's Secret.
+"""
+
+import json
+from dataclasses import dataclass, field, replace
+from typing import Any
+
+from etcd_operator.api import AzureStore, GCSStore, S3Store, Store, VolumeStore
+from etcd_operator.core.helper.protocol import NAME_VARIABLE, STORE_VARIABLE, data_name
+from etcd_operator.core.kube.names import Manifest
+
+_CREDENTIALS, _AUTHORITY, _BACKUPS = "store-credentials", "store-ca", "backups"
+_CREDENTIALS_PATH, _AUTHORITY_PATH, _BACKUPS_PATH = "/store/credentials", "/store/ca", "/backups"
+
+#: Azure gives only those pods the identity of their ServiceAccount that ask for it (azure-workload-identity).
+_AZURE_IDENTITY = {"azure.workload.identity/use": "true"}
+
+#: The user and group of the operator's image: a volume is made writable for that group.
+AGENT_USER = 65532
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class StoreAccess:
+    """Parts of a pod: `env` and `mounts` for the container, `volumes`, `service_account` and `labels` for the pod.
+
+    secrets: names of the Secrets that must be there, with the keys that must be in them, before a pod can start.
+    """
+
+    env: tuple[Manifest, ...]
+    mounts: tuple[Manifest, ...] = ()
+    volumes: tuple[Manifest, ...] = ()
+    service_account: str | None = None
+    labels: dict[str, str] = field(default_factory=dict)
+    secrets: dict[str, tuple[str, ...]] = field(default_factory=dict)
+
+
+def store_access(store: Store, name: str) -> StoreAccess:
+    """How a pod in the namespace of whoever names the store reaches it, and the backup of that name in it."""
+    access = _access(store)
+    return replace(access, env=(*access.env, {"name": NAME_VARIABLE, "value": name}))
+
+
+def _access(store: Store) -> StoreAccess:
+    if store.s3:
+        return _s3(store.s3)
+    if store.gcs:
+        return _gcs(store.gcs)
+    if store.azure:
+        return _azure(store.azure)
+    assert store.volume is not None, "the API server lets no store through that is none"
+    return _volume(store.volume)
+
+
+def place(store: Store, name: str, uid: str) -> str:
+    """Where the data of an EtcdBackup lies, as people write it: s3://bucket/prefix/name.1a2b3c4d.db.zst."""
+    file = data_name(name, uid)
+    if store.s3:
+        return f"s3://{store.s3.bucket}/{store.s3.prefix}{file}"
+    if store.gcs:
+        return f"gs://{store.gcs.bucket}/{store.gcs.prefix}{file}"
+    if store.azure:
+        return f"azure://{store.azure.account}/{store.azure.container}/{store.azure.prefix}{file}"
+    assert store.volume is not None
+    return f"volume://{store.volume.claim_name}/{store.volume.path}{'/' if store.volume.path else ''}{file}"
+
+
+def _s3(s3: S3Store) -> StoreAccess:
+    config: dict[str, Any] = {"region": s3.region, "virtual_hosted_style_request": not s3.path_style}
+    if s3.endpoint:
+        scheme, host = s3.endpoint.rstrip("/").split("://")
+        # The library puts the bucket into the host name of Amazon's address only, not into one that it is given.
+        config["endpoint"] = f"{scheme}://{'' if s3.path_style else f'{s3.bucket}.'}{host}"
+    keys = ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY")
+    secrets: dict[str, tuple[str, ...]] = {s3.credentials_ref.name: keys} if s3.credentials_ref else {}
+    env = _from_secret(s3.credentials_ref.name, keys, ("AWS_SESSION_TOKEN",)) if s3.credentials_ref else []
+    told: dict[str, Any] = {"kind": "s3", "bucket": s3.bucket, "prefix": s3.prefix, "config": config}
+    mounts: list[Manifest] = []
+    volumes: list[Manifest] = []
+    if s3.ca_ref:
+        told["ca"] = f"{_AUTHORITY_PATH}/ca.crt"
+        secrets |= {s3.ca_ref.name: (*secrets.get(s3.ca_ref.name, ()), "ca.crt")}
+        mounts, volumes = secret_files(_AUTHORITY, _AUTHORITY_PATH, s3.ca_ref.name)
+    return StoreAccess(
+        env=(_told(told), *env),
+        mounts=tuple(mounts),
+        volumes=tuple(volumes),
+        service_account=s3.service_account_name,
+        secrets=secrets,
+    )
+
+
+def _gcs(gcs: GCSStore) -> StoreAccess:
+    told: dict[str, Any] = {"kind": "gcs", "bucket": gcs.bucket, "prefix": gcs.prefix, "config": {}}
+    if gcs.credentials_ref is None:
+        return StoreAccess(env=(_told(told),), service_account=gcs.service_account_name)
+    told["config"] = {"service_account": f"{_CREDENTIALS_PATH}/credentials.json"}
+    mounts, volumes = secret_files(_CREDENTIALS, _CREDENTIALS_PATH, gcs.credentials_ref.name)
+    return StoreAccess(
+        env=(_told(told),),
+        mounts=tuple(mounts),
+        volumes=tuple(volumes),
+        service_account=gcs.service_account_name,
+        secrets={gcs.credentials_ref.name: ("credentials.json",)},
+    )
+
+
+def _azure(azure: AzureStore) -> StoreAccess:
+    config = {"account_name": azure.account, **({"endpoint": azure.endpoint} if azure.endpoint else {})}
+    told = {"kind": "azure", "bucket": azure.container, "prefix": azure.prefix, "config": config}
+    keys = ("AZURE_STORAGE_ACCOUNT_KEY", "AZURE_CLIENT_ID", "AZURE_CLIENT_SECRET", "AZURE_TENANT_ID")
+    env = _from_secret(azure.credentials_ref.name, (), keys) if azure.credentials_ref else []
+    return StoreAccess(
+        env=(_told(told), *env),
+        service_account=azure.service_account_name,
+        labels=_AZURE_IDENTITY if azure.service_account_name else {},
+        secrets={azure.credentials_ref.name: ()} if azure.credentials_ref else {},
+    )
+
+
+def _volume(volume: VolumeStore) -> StoreAccess:
+    folder = f"{_BACKUPS_PATH}/{volume.path}".rstrip("/")
+    return StoreAccess(
+        env=(_told({"kind": "volume", "folder": folder}),),
+        mounts=({"name": _BACKUPS, "mountPath": _BACKUPS_PATH},),
+        volumes=({"name": _BACKUPS, "persistentVolumeClaim": {"claimName": volume.claim_name}},),
+    )
+
+
+def _told(store: dict[str, Any]) -> Manifest:
+    return {"name": STORE_VARIABLE, "value": json.dumps(store, sort_keys=True)}
+
+
+def _from_secret(secret: str, needed: tuple[str, ...], possible: tuple[str, ...]) -> list[Manifest]:
+    """A variable for each key, of the same name."""
+    return [
+        {"name": key, "valueFrom": {"secretKeyRef": {"name": secret, "key": key, "optional": key in possible}}}
+        for key in (*needed, *possible)
+    ]
+
+
+def secret_files(name: str, path: str, secret: str) -> tuple[list[Manifest], list[Manifest]]:
+    """The mount and the volume that bring a Secret's files to that path."""
+    mount = {"name": name, "mountPath": path, "readOnly": True}
+    return [mount], [{"name": name, "secret": {"secretName": secret}}]

@@ -1,0 +1,1 @@
+"""etcd's data model, errors and configuration file."""

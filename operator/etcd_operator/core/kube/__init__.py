@@ -1,0 +1,1 @@
+"""Names, conditions and comparisons for Kubernetes objects."""

@@ -1,0 +1,282 @@
+"""kubeadm's external topology on an EtcdCluster, and its static-pod API servers bound to it: Members, then Proxy.
+
+Uses another cluster (`tenant`), which is taken down at the end. The tests build on each other.
+"""
+
+import os
+import re
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+import yaml
+
+from devtools.kube import is_ready_pod
+from devtools.project import ROOT
+from devtools.s3_server import S3Server
+from e2e.data.test_backup import backup, in_bucket, secrets, wait_state
+from e2e.data.test_restore import restore, wait_told
+from e2e.framework.cluster import Cluster, Etcd, Manifest, fresh_namespace, kill_operator
+from e2e.framework.tenant import Tenant
+from localcluster import cluster as localcluster
+from localcluster.cluster import Cluster as LocalCluster
+
+pytestmark = pytest.mark.slow
+
+NAME = "tenant"
+NODES = [f"{NAME}-{number}" for number in (1, 2, 3)]
+SPEC: dict[str, Any] = {"proxy": {"service": {"type": "NodePort"}}, "access": {"members": "NodePort"}}
+#: Seconds for three API servers to be restarted one after the other on a busy machine.
+ROLLOUT = 400.0
+#: A firewall that lets a few connections through: enough to see that somebody answers, not to start an API server.
+FIREWALL = """
+table inet fault {{
+  chain out {{
+    type filter hook output priority 0;
+    tcp dport {port} tcp flags & (syn|ack) == syn limit rate over 4/minute burst 12 packets drop
+  }}
+}}
+"""
+
+
+@pytest.fixture(scope="module")
+def etcd(installed: Cluster) -> Iterator[Etcd]:
+    """An EtcdCluster that is reached from outside, and each of its members too."""
+    with fresh_namespace(installed) as namespace:
+        made = Etcd(cluster=installed, namespace=namespace, name="a")
+        made.apply(**SPEC)
+        made.wait_available()
+        made.wait(lambda seen: len(outside(seen)) == 3, what="all members are reached from outside")
+        yield made
+
+
+@pytest.fixture(scope="module")
+def tenant(etcd: Etcd, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Tenant]:
+    """A cluster whose three API servers were set up on that etcd, by the steps that are documented."""
+    localcluster.remove(NAME)
+    try:
+        yield Tenant.up(NAME, etcd, tmp_path_factory.mktemp("tenant"))
+    finally:
+        localcluster.remove(NAME)
+
+
+def outside(seen: Manifest) -> list[str]:
+    """The members' addresses from outside, of those that vote."""
+    members = seen.get("status", {}).get("members") or ()
+    return [each["external"] for each in members if each.get("external") and each.get("role") == "Voter"]
+
+
+def bind(etcd: Etcd, **spec: Any) -> None:
+    target = {"kubeadm": {"kubeconfigRef": {"name": "admin"}, "readyWithin": "90s"}}
+    etcd.cluster.apply(
+        {
+            "apiVersion": "externaletcd.io/v1alpha1",
+            "kind": "ApiServerBinding",
+            "metadata": {"name": NAME, "namespace": etcd.namespace},
+            "spec": {"clusterRef": {"name": etcd.name}, "target": target, **spec},
+        }
+    )
+
+
+def bound(seen: Manifest) -> dict[str, str]:
+    told = seen.get("status", {}).get("conditions") or ()
+    return next((dict(each) for each in told if each["type"] == "Bound"), {})
+
+
+def wait_reason(etcd: Etcd, reason: str, servers: list[str] | None = None, *, name: str = NAME) -> dict[str, str]:
+    """Wait for it; with `servers`, until all instances run with just these."""
+
+    def is_so(seen: Manifest) -> bool:
+        used = [each.get("etcdServers") for each in seen.get("status", {}).get("instances") or ()]
+        return bound(seen).get("reason") == reason and (servers is None or used == [",".join(servers)] * 3)
+
+    seen = etcd.cluster.wait_for_one(is_so, "apiserverbindings", etcd.namespace, name, timeout=ROLLOUT)
+    return bound(seen)
+
+
+def scaled(etcd: Etcd, members: int) -> list[str]:
+    """The members' addresses once there are so many."""
+    etcd.apply(members=members, **SPEC)
+    etcd.wait_settled()
+    etcd.wait(lambda seen: len(outside(seen)) == members, what=f"{members} members are reached from outside")
+    return outside(etcd.get())
+
+
+def test_what_the_sample_for_kind_tells_kubeadm_is_what_kubeadm_takes(local: LocalCluster) -> None:
+    """KIND merges it into the ClusterConfiguration that it makes, which is of the newest version."""
+    sample = yaml.safe_load((ROOT / "docs" / "kind-external-etcd.yaml").read_text())
+    (patch,) = map(yaml.safe_load, sample["kubeadmConfigPatches"])
+    configuration = yaml.safe_dump({"apiVersion": "kubeadm.k8s.io/v1beta4", **patch})
+    script = f"cat > /tmp/kind.yaml <<'END'\n{configuration}\nEND\nkubeadm config validate --config /tmp/kind.yaml"
+    done = local.exec(local.nodes[0].name, ["sh", "-ec", script])
+    assert (done.returncode, "warning" in done.stderr.lower()) == (0, False), done
+
+
+def test_kubeadm_sets_up_three_control_planes_on_it_and_members_may_die(etcd: Etcd, tenant: Tenant) -> None:
+    other = tenant.cluster()
+    assert sorted(each["metadata"]["name"] for each in other.list("nodes", None)) == [*NODES, f"{NAME}-4"]
+    assert len(etcd.etcdctl("get", "/registry/", "--prefix", "--keys-only", "--limit=101").split()) == 101
+    with tenant.in_use():
+        for member in ("a-0", "a-1", "a-2"):
+            etcd.kill(member, grace=0)
+            etcd.wait_whole()
+        other.wait_for_one(
+            lambda seen: seen.get("status", {}).get("readyReplicas") == seen["spec"]["replicas"],
+            "deployments",
+            "kube-system",
+            "coredns",
+        )
+
+
+def test_its_api_servers_use_every_member(etcd: Etcd, tenant: Tenant) -> None:
+    etcd.cluster.apply(
+        {
+            "apiVersion": "v1",
+            "kind": "Secret",
+            "metadata": {"name": "admin", "namespace": etcd.namespace},
+            "stringData": {"kubeconfig": tenant.local.kubeconfig.read_text()},
+        }
+    )
+    before = tenant.arguments()
+    with tenant.in_use(), tenant.always_led():
+        bind(etcd, endpoints="Members")
+        wait_reason(etcd, "Bound", outside(etcd.get()))
+    after = tenant.arguments()
+    assert sorted(after) == NODES
+    assert all(len(words) == 5 for words in after.values())
+    assert before != after
+    external = tenant.configuration()["etcd"]["external"]
+    assert (external["endpoints"], external["caFile"]) == (
+        outside(etcd.get()),
+        "/etc/kubernetes/pki/external-etcd/ca.crt",
+    )
+    left = etcd.cluster.kubectl("--kubeconfig", str(tenant.local.kubeconfig), "-n", "kube-system", "get", "secrets")
+    assert "external-etcd" not in left
+
+
+def test_its_api_servers_follow_members_that_come_and_go(etcd: Etcd, tenant: Tenant) -> None:
+    with tenant.in_use():
+        for count in (5, 3):
+            wait_reason(etcd, "Bound", scaled(etcd, count))
+    assert tenant.configuration()["etcd"]["external"]["endpoints"] == outside(etcd.get())
+
+
+def test_a_node_whose_api_server_does_not_come_is_rolled_back_and_named_and_the_others_serve_on(
+    etcd: Etcd, tenant: Tenant
+) -> None:
+    servers, former = etcd.get()["status"]["endpoints"]["external"], tenant.arguments()
+    port = servers[0].rpartition(":")[2]
+    fault = FIREWALL.format(port=port)
+    assert tenant.local.exec(NODES[1], ["sh", "-c", f"nft -f - <<'E'\n{fault}\nE"]).returncode == 0
+    try:
+        with tenant.in_use(), tenant.two_always_serve():
+            bind(etcd, endpoints="Proxy")
+            told = wait_reason(etcd, "NotReady")
+        assert f"node {NODES[1]}" in told["message"]
+        assert tenant.arguments()[NODES[1]] == former[NODES[1]]
+        tenant.cluster().wait_for(
+            lambda pods: sorted(each["spec"]["nodeName"] for each in pods.values() if is_ready_pod(each)) == NODES,
+            "pods",
+            "kube-system",
+            labels="component=kube-apiserver",
+            what="all API servers are told as ready",  # by the kubelet, after /readyz was
+        )
+        listed = tenant.local.exec(NODES[1], ["ls", "-A", "/etc/kubernetes/manifests"]).stdout.split()
+        assert listed == ["kube-apiserver.yaml", "kube-controller-manager.yaml", "kube-scheduler.yaml"]
+    finally:
+        tenant.local.exec(NODES[1], ["nft", "delete", "table", "inet", "fault"])
+    kubeconfig = str(tenant.local.kubeconfig)
+    etcd.cluster.kubectl("--kubeconfig", kubeconfig, "-n", "kube-system", "delete", "pod", f"external-etcd-{NODES[1]}")
+    wait_reason(etcd, "Bound", servers)
+
+
+def test_a_renewed_certificate_reaches_the_nodes_without_a_restart(etcd: Etcd, tenant: Tenant) -> None:
+    path = "/etc/kubernetes/pki/external-etcd/tls.crt"
+    before = {name: tenant.local.exec(name, ["cat", path]).stdout for name in NODES}
+    started = tenant.local.exec(NODES[0], ["pgrep", "-o", "kube-apiserver"]).stdout
+    etcd.cluster.kubectl("-n", etcd.namespace, "delete", "secret", "a-client")
+    etcd.cluster.wait_for_one(lambda seen: bool(seen), "secrets", etcd.namespace, "a-client")
+    renewed = etcd.secret("client")["tls.crt"].decode()
+    assert renewed not in before.values()
+    tenant.cluster().wait_for(
+        lambda seen: all(tenant.local.exec(name, ["cat", path]).stdout == renewed for name in NODES),
+        "pods",
+        "kube-system",
+        what="all nodes have the renewed certificate",
+        timeout=ROLLOUT,
+    )
+    assert tenant.local.exec(NODES[0], ["pgrep", "-o", "kube-apiserver"]).stdout == started
+
+
+def test_an_operator_killed_on_its_way_over_the_nodes_is_followed_by_one_that_goes_on(
+    etcd: Etcd, tenant: Tenant
+) -> None:
+    with tenant.in_use():
+        bind(etcd, endpoints="Members")
+        for node in NODES[:2]:
+            tenant.cluster().wait_for_one(
+                lambda seen: seen.get("status", {}).get("phase") == "Running",
+                "pods",
+                "kube-system",
+                f"external-etcd-{node}",
+                what=f"the manifest of {node} is changed",
+                timeout=ROLLOUT,
+            )
+            kill_operator(etcd.cluster)
+        wait_reason(etcd, "Bound", outside(etcd.get()))
+    assert sorted(tenant.arguments()) == NODES
+    assert tenant.configuration()["etcd"]["external"]["endpoints"] == outside(etcd.get())
+
+
+def test_when_their_etcd_is_lost_they_go_on_with_its_backup_in_another_one(
+    etcd: Etcd, tenant: Tenant, s3: S3Server, tmp_path: Path
+) -> None:
+    """By the very commands of docs/disaster-recovery.md."""
+    secrets(etcd, s3)
+    tenant.put("of-the-backup")
+    backup(etcd, "of-kubeadm", in_bucket(s3))
+    wait_state(etcd, "of-kubeadm", "Complete")
+    tenant.put("too-late")
+    etcd.cluster.kubectl("-n", etcd.namespace, "delete", f"apibind/{NAME}", "etcd/a")
+    with fresh_namespace(etcd.cluster) as namespace:
+        other = Etcd(cluster=etcd.cluster, namespace=namespace, name="tenant-a")
+        secrets(other, s3)
+        source = {"location": {"store": in_bucket(s3), "name": "of-kubeadm"}}
+        restore(other, "back", newCluster={"name": other.name, "spec": {}}, **{"from": source})
+        wait_told(other, "back", "Done")
+        take_addresses, stop, point, bind_them = commands("API servers that kubeadm made have lost their etcd")
+        (tmp_path / "admin.conf").write_bytes(tenant.local.kubeconfig.read_bytes())
+        run_as_written(take_addresses, other, tmp_path)
+        for node in NODES:
+            tenant.local.exec(node, ["sh", "-c", stop])
+        for node in NODES:
+            for file in ("servers", "ca.crt", "tls.crt", "tls.key"):
+                written = f"cat > /root/{file} <<'END'\n{(tmp_path / file).read_text()}\nEND"
+                assert tenant.local.exec(node, ["sh", "-c", written]).returncode == 0
+            done = tenant.local.exec(node, ["sh", "-ec", f"cd /root\n{point}"])
+            assert done.returncode == 0, done
+        with tenant.in_use():
+            run_as_written(bind_them, other, tmp_path)
+            wait_reason(other, "Bound", other.get()["status"]["endpoints"]["external"], name=other.name)
+        assert "of-the-backup" in tenant.names()
+        assert "too-late" not in tenant.names()
+
+
+def commands(heading: str) -> list[str]:
+    """The shell commands of a part of the document, block by block."""
+    text = (ROOT / "docs" / "disaster-recovery.md").read_text()
+    part = text.partition(f"\n## {heading}\n")[2].partition("\n## ")[0]
+    return re.findall(r"```sh\n(.*?)```", part, flags=re.DOTALL)
+
+
+def run_as_written(block: str, etcd: Etcd, folder: Path) -> None:
+    """In that folder, with kubectl at work in the EtcdCluster's namespace; what would watch for ever is left out."""
+    config = folder / "config"
+    config.write_bytes(etcd.cluster.kubeconfig.read_bytes())
+    here = ["kubectl", "--kubeconfig", str(config), "config", "set-context", "--current", "--namespace", etcd.namespace]
+    subprocess.run(here, check=True, timeout=60)
+    ends = re.sub(r"^kubectl get .* -w\n", "", block, flags=re.MULTILINE)
+    environment = {**os.environ, "KUBECONFIG": str(config)}
+    subprocess.run(["sh", "-ec", ends], cwd=folder, env=environment, check=True, timeout=700)

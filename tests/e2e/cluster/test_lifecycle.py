@@ -1,0 +1,88 @@
+"""One etcd cluster behind its proxies is scaled, healed, restarted, backed up and restored.
+
+The tests share the cluster. Each test leaves three healthy members and the key `kept`.
+"""
+
+from collections.abc import Iterator
+
+import pytest
+
+from devtools.s3_server import S3Server
+from e2e.access import test_proxy as proxy
+from e2e.data import test_backup as backups
+from e2e.data import test_restore as restores
+from e2e.faults import test_membership as membership
+from e2e.framework.cluster import Cluster, Etcd, KubectlError, fresh_namespace, identity
+from e2e.framework.writers import writing
+
+
+@pytest.fixture(scope="module")
+def etcd(installed: Cluster) -> Iterator[Etcd]:
+    with fresh_namespace(installed) as namespace:
+        shared = Etcd(cluster=installed, namespace=namespace, name="a")
+        shared.create(proxy=proxy.PROXY)
+        proxy.wait_led_to(shared, "etcd-proxy")
+        proxy.wait_proxies(shared, ready=2)
+        shared.put("kept", "yes")
+        yield shared
+
+
+@pytest.mark.parametrize("members", [2, 4])
+def test_even_size_is_rejected(etcd: Etcd, members: int) -> None:
+    with pytest.raises(KubectlError, match="must be 1, 3, 5 or 7"):
+        etcd.scale(members)
+    assert etcd.get()["spec"]["members"] == 3
+
+
+def test_scaling_loses_no_writes_and_proxies_follow(etcd: Etcd) -> None:
+    original = identity(etcd)
+    proxy_containers = proxy.containers(etcd)
+    with writing(etcd) as writers:
+        for members in (5, 3):
+            etcd.scale(members)
+            membership.check(etcd, members)
+            proxy.wait_members(etcd, members)
+    writers.check()
+    assert identity(etcd) == original
+    assert proxy.containers(etcd) == proxy_containers
+
+
+def test_leader_with_lost_volume_is_replaced(etcd: Etcd) -> None:
+    status = etcd.wait_settled()["status"]
+    member_ids = etcd.member_ids()
+    with writing(etcd) as writers:
+        membership.lose(etcd, status["leader"])
+        membership.check_replaced(etcd, status["leader"], member_ids, status["clusterID"])
+    writers.check()
+    proxy.wait_members(etcd, 3)
+
+
+def test_rolling_restart_loses_no_writes(etcd: Etcd) -> None:
+    original = identity(etcd)
+    old_pods = etcd.pods()
+    with writing(etcd) as writers:
+        etcd.patch({"spec": {"options": {"snapshotCount": 5000}}})
+        for name, pod in old_pods.items():
+            etcd.wait_replaced(name, pod["metadata"]["uid"])
+        etcd.wait_settled()
+    writers.check()
+    assert identity(etcd) == original
+
+
+def test_s3_backup_is_restored_in_place(etcd: Etcd, s3: S3Server) -> None:
+    client_configuration = restores.what_clients_know(etcd)
+    backups.secrets(etcd, s3)
+    etcd.put("greeting", "before the backup")
+    backups.backup(etcd, "manual", backups.in_bucket(s3))
+    backup = backups.wait_state(etcd, "manual", "Complete", timeout=90)
+    assert "manual.json" in backups.stored(s3)
+    etcd.put("greeting", "after the backup")
+
+    restores.restore(etcd, "revert", clusterRef={"name": etcd.name}, **{"from": {"backupRef": {"name": "manual"}}})
+    restore = restores.wait_told(etcd, "revert", "Done")
+
+    assert etcd.read("greeting") == "before the backup"
+    assert backups.wait_state(etcd, restore["safetySnapshot"], "Complete")["revision"] > backup["revision"]
+    assert etcd.wait_settled()["status"]["clusterID"] != backup["clusterID"]
+    assert restores.what_clients_know(etcd) == client_configuration
+    etcd.put("greeting", "after the restore")

@@ -1,0 +1,150 @@
+"""Backups while something goes wrong: each is whole in the end, or tells what is to be mended and then goes on."""
+
+import secrets as random
+import time
+from collections.abc import Callable, Iterator
+
+import pytest
+
+from devtools.s3_server import S3Server
+from e2e.data.test_backup import backup, in_bucket, secrets, stored, wait_state
+from e2e.framework.cluster import Cluster, Etcd, Manifest, kill_operator
+from etcd_operator.clients.etcd.client import EtcdClient
+from etcd_operator.core.etcd.model import Endpoint
+from localcluster.cluster import Cluster as LocalCluster
+
+pytestmark = pytest.mark.slow
+
+
+def pod_of_backup(etcd: Etcd) -> str:
+    """The pod that makes the backup, once it runs."""
+
+    def running(pods: dict[str, Manifest]) -> bool:
+        return any(pod["status"].get("phase") == "Running" for pod in pods.values())
+
+    labels = "app.kubernetes.io/name=etcd-backup-save"
+    seen = etcd.cluster.wait_for(running, "pods", etcd.namespace, labels=labels, what="a pod that saves", timeout=60)
+    return next(name for name, pod in seen.items() if pod["status"].get("phase") == "Running")
+
+
+def evict(etcd: Etcd) -> None:
+    pod = pod_of_backup(etcd)
+    eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": pod, "namespace": etcd.namespace}}
+    response = etcd.cluster.request("POST", f"/api/v1/namespaces/{etcd.namespace}/pods/{pod}/eviction", json=eviction)
+    response.raise_for_status()
+
+
+def kill_members(etcd: Etcd) -> None:
+    """All of them: whichever the backup is read from is gone when the store answers."""
+    etcd.cluster.kubectl("-n", etcd.namespace, "delete", "pod", *etcd.pods(), "--grace-period=0", "--force")
+
+
+@pytest.mark.parametrize(
+    "meanwhile",
+    [lambda etcd: None, evict, kill_members, lambda etcd: kill_operator(etcd.cluster)],
+    ids=["nothing else", "its pod evicted", "members killed", "operator killed"],
+)
+def test_a_store_that_hangs_holds_a_backup_up_and_no_more(
+    etcd: Etcd, s3: S3Server, meanwhile: Callable[[Etcd], None]
+) -> None:
+    etcd.create()
+    etcd.put("greeting", "hello")
+    secrets(etcd, s3)
+    with s3.hangs():
+        backup(etcd, etcd.namespace, in_bucket(s3))  # a name that no other has in the bucket
+        pod_of_backup(etcd)
+        meanwhile(etcd)
+    assert wait_state(etcd, etcd.namespace, "Complete", timeout=120)["verified"] == "Checksum"
+    etcd.wait_available()
+
+
+async def write_much(client: EtcdClient, endpoint: Endpoint) -> None:
+    """What takes far more parts of an upload than are on their way at once."""
+    for number in range(120):
+        await client.put(endpoint, f"big-{number}".encode(), random.token_bytes(2**20))
+
+
+def wait_for_part(s3: S3Server) -> None:
+    """Until the server has a part of an upload: files are all that it tells."""
+    deadline = time.monotonic() + 90
+    while not any(path.is_file() for path in s3.data.rglob("*/multipart/**/*")):
+        assert time.monotonic() < deadline, list(s3.data.rglob("*"))
+        time.sleep(0.01)
+
+
+def test_members_killed_while_their_snapshot_is_on_its_way(etcd: Etcd, s3: S3Server) -> None:
+    etcd.create()
+    secrets(etcd, s3)
+    etcd.ask("a-0", write_much)
+    backup(etcd, etcd.namespace, in_bucket(s3))
+    wait_for_part(s3)
+    with s3.hangs():
+        kill_members(etcd)
+        etcd.wait_available()
+        assert not any(name.startswith(etcd.namespace) for name in stored(s3))
+    assert wait_state(etcd, etcd.namespace, "Complete", timeout=180)["verified"] == "Checksum"
+
+
+def test_keys_that_are_no_longer_good_are_told_and_the_backup_goes_on_with_new_ones(etcd: Etcd, s3: S3Server) -> None:
+    etcd.create(members=1)
+    secrets(etcd, s3)
+    etcd.cluster.kubectl(
+        "-n", etcd.namespace, "patch", "secret", "s3", "-p", '{"stringData":{"AWS_SECRET_ACCESS_KEY":"old"}}'
+    )
+    backup(etcd, "renewed", in_bucket(s3))
+    wait_summary(etcd, "renewed", "the secret key is wrong")
+    secrets(etcd, s3)
+    assert wait_state(etcd, "renewed", "Complete", timeout=120)["verified"] == "Checksum"
+
+
+def wait_summary(etcd: Etcd, name: str, words: str) -> None:
+    """Wait until the EtcdBackup says so."""
+    etcd.cluster.wait_for_one(
+        lambda seen: words in seen.get("status", {}).get("summary", ""),
+        "etcdbackups",
+        etcd.namespace,
+        name,
+        what=f"backup {name} says {words!r}",
+        timeout=60,
+    )
+
+
+@pytest.fixture
+def small_volume(cluster: Cluster, local: LocalCluster, namespace: str) -> Iterator[tuple[str, str]]:
+    """A claim whose volume has room for 2 MiB; its node and its folder there."""
+    node, folder = local.nodes[-1].name, f"/var/lib/{namespace}"
+    local.exec(node, ["sh", "-ec", f"mkdir {folder}; mount -t tmpfs -o size=2m,mode=0777 tmpfs {folder}"])
+    values = {"key": "kubernetes.io/hostname", "operator": "In", "values": [node]}
+    size = {"storage": "2Mi"}
+    volume = {
+        "accessModes": ["ReadWriteOnce"],
+        "capacity": size,
+        "local": {"path": folder},
+        "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": [values]}]}},
+    }
+    claim = {"accessModes": ["ReadWriteOnce"], "storageClassName": "", "volumeName": namespace}
+    cluster.apply(
+        {"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": namespace}, "spec": volume},
+        {
+            "apiVersion": "v1",
+            "kind": "PersistentVolumeClaim",
+            "metadata": {"name": "small", "namespace": namespace},
+            "spec": {**claim, "resources": {"requests": size}},
+        },
+    )
+    yield node, folder
+    cluster.delete("persistentvolumes", None, namespace)
+    local.exec(node, ["umount", "-l", folder])
+
+
+def test_a_volume_that_is_full_is_told_and_the_backup_goes_on_when_it_is_not(
+    etcd: Etcd, local: LocalCluster, small_volume: tuple[str, str]
+) -> None:
+    etcd.create(members=1)
+    for number in range(6):  # what is random cannot be compressed, and hexadecimal digits only by half
+        etcd.etcdctl("put", f"big-{number}", stdin=random.token_hex(500_000))
+    backup(etcd, "big", {"volume": {"claimName": "small"}})
+    wait_summary(etcd, "big", "the volume is full")
+    node, folder = small_volume
+    local.exec(node, ["mount", "-o", "remount,size=64m", folder])
+    assert wait_state(etcd, "big", "Complete", timeout=180)["verified"] == "Checksum"

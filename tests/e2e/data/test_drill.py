@@ -1,0 +1,181 @@
+"""The drill: somebody deletes a namespace of a hosted control plane, and the last backup brings it back."""
+
+import contextlib
+import json
+import threading
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+
+import pytest
+import requests
+
+from devtools.s3_server import S3Server
+from e2e.data.test_backup import backup, in_bucket, secrets, wait_state
+from e2e.faults.test_recovery import REBUILT, lose
+from e2e.framework.cluster import Etcd, Manifest
+from e2e.framework.hosted import CONTROLLERS, NAME, Binding, Hosted
+
+pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore:Unverified HTTPS request")]
+
+SHOP = "/api/v1/namespaces/shop"
+CONFIG_MAPS = f"{SHOP}/configmaps"
+DEPLOYMENTS = "/apis/apps/v1/namespaces/shop/deployments"
+
+
+@dataclass(kw_only=True, slots=True)
+class Informer:
+    """Knows the ConfigMaps of a namespace as every controller does: it lists, then watches, and lists again only when
+    the API server ends the watch or says that it is too old.
+    """
+
+    hosted: Hosted
+    names: set[str] = field(default_factory=set)
+    lists: int = 0
+    changed: threading.Condition = field(default_factory=threading.Condition)
+    _stop: threading.Event = field(default_factory=threading.Event)
+
+    def run(self) -> None:
+        while not self._stop.is_set():
+            try:
+                self._follow(next(iter(self.hosted.pods().values())))
+            except (requests.RequestException, StopIteration, KeyError, ValueError):
+                self._stop.wait(0.2)
+
+    def _follow(self, address: str) -> None:
+        listed = self.hosted.request(address, "GET", CONFIG_MAPS).json()
+        self._know({each["metadata"]["name"] for each in listed["items"]})
+        self.lists += 1
+        query = {"watch": "1", "resourceVersion": listed["metadata"]["resourceVersion"], "allowWatchBookmarks": "true"}
+        with self.hosted.stream(address, CONFIG_MAPS, query) as lines:
+            for line in lines:
+                event = json.loads(line)
+                if event["type"] == "ERROR" or self._stop.is_set():
+                    return
+                name = {event["object"]["metadata"].get("name", "")}
+                if event["type"] != "BOOKMARK":
+                    self._know(self.names - name if event["type"] == "DELETED" else self.names | name)
+
+    def _know(self, names: set[str]) -> None:
+        with self.changed:
+            self.names = names
+            self.changed.notify_all()
+
+    def wait(self, wanted: Callable[[set[str]], bool], timeout: float) -> None:
+        with self.changed:
+            assert self.changed.wait_for(lambda: wanted(self.names), timeout), self.names
+
+    def stop(self) -> None:
+        self._stop.set()
+
+
+@contextmanager
+def informed(hosted: Hosted) -> Iterator[Informer]:
+    made = Informer(hosted=Hosted(cluster=hosted.cluster.apart(), namespace=hosted.namespace, token=hosted.token))
+    thread = threading.Thread(target=made.run, daemon=True, name="informer")
+    thread.start()
+    yield made
+    made.stop()
+    thread.join(30)
+
+
+@pytest.fixture
+def hosted(etcd: Etcd, endpoints: str) -> Hosted:
+    """A control plane of two API servers on EtcdCluster `a`, with a namespace in use."""
+    etcd.apply(proxy={"resources": {"requests": {"cpu": "20m", "memory": "32Mi"}}})
+    made = Hosted(cluster=etcd.cluster, namespace=etcd.namespace)
+    etcd.cluster.apply(*made.manifests())
+    binding = Binding(cluster=etcd.cluster, namespace=etcd.namespace)
+    binding.apply(endpoints=endpoints)
+    binding.wait_reason("Bound", "all 2 instances", timeout=240)
+    etcd.cluster.apply(*made.controllers())
+    for name in CONTROLLERS:
+        place = ("deployments", etcd.namespace, name)
+        etcd.cluster.wait_for_one(lambda seen: seen.get("status", {}).get("readyReplicas") == 1, *place, timeout=120)
+    ask(made, "POST", "/api/v1/namespaces", metadata={"name": "shop"})
+    for number in range(20):
+        ask(made, "POST", CONFIG_MAPS, metadata={"name": f"order-{number:02}"})
+    return made
+
+
+def ask(hosted: Hosted, method: str, path: str, **body: object) -> Manifest:
+    """One request through whichever API server is there; raises requests' errors."""
+    answer = hosted.request(next(iter(hosted.pods().values())), method, path, json=body or None)
+    answer.raise_for_status()
+    told: Manifest = answer.json()
+    return told
+
+
+def starts(hosted: Hosted) -> dict[str, int]:
+    """How often each API server was started."""
+    return {
+        pod["metadata"]["uid"]: sum(each["restartCount"] for each in pod["status"]["containerStatuses"])
+        for pod in hosted.cluster.list("pods", hosted.namespace, labels=f"app={NAME}")
+    }
+
+
+def wait_for_controllers(hosted: Hosted, name: str) -> None:
+    """Until the controller manager has acted on a Deployment; it may have to win its election again first."""
+    deadline = time.monotonic() + 60 * hosted.cluster.patience()
+    query = {"watch": "1", "fieldSelector": f"metadata.name={name}"}
+    while time.monotonic() < deadline:
+        with (
+            contextlib.suppress(requests.RequestException, StopIteration),
+            hosted.stream(next(iter(hosted.pods().values())), DEPLOYMENTS, query) as lines,
+        ):
+            if any(json.loads(line)["object"].get("status", {}).get("observedGeneration") for line in lines):
+                return
+    raise AssertionError(f"nobody acted on Deployment {name}")
+
+
+def deployment(name: str) -> Manifest:
+    labels = {"app": name}
+    pod = {"metadata": {"labels": labels}, "spec": {"containers": [{"name": "a", "image": "a"}]}}
+    return {"metadata": {"name": name}, "spec": {"selector": {"matchLabels": labels}, "template": pod}}
+
+
+@pytest.mark.parametrize("endpoints", ["Proxy", "Members"])
+def test_a_namespace_that_was_deleted_by_mistake_comes_back(
+    hosted: Hosted, etcd: Etcd, s3: S3Server, endpoints: str
+) -> None:
+    secrets(etcd, s3)
+    last = f"under-{endpoints.lower()}"
+    backup(etcd, last, in_bucket(s3))
+    wait_state(etcd, last, "Complete", timeout=90)
+    with informed(hosted) as informer:
+        informer.wait(lambda names: len(names) >= 20, timeout=30)
+        everything, before = set(informer.names), starts(hosted)
+        ask(hosted, "DELETE", SHOP)
+        informer.wait(lambda names: not names, timeout=60)
+
+        head = {"apiVersion": "externaletcd.io/v1alpha1", "kind": "EtcdRestore"}
+        metadata = {"name": "back", "namespace": etcd.namespace}
+        spec = {"clusterRef": {"name": "a"}, "from": {"backupRef": {"name": last}}}
+        etcd.cluster.apply({**head, "metadata": metadata, "spec": spec})
+        place = ("etcdrestores", etcd.namespace, "back")
+        etcd.cluster.wait_for_one(
+            lambda seen: seen.get("status", {}).get("state") == "Done", *place, what="restored", timeout=240
+        )
+        informer.wait(lambda names: names == everything, timeout=60)
+
+        # What its controllers know is the restored state as well: they act on what is new.
+        ask(hosted, "POST", DEPLOYMENTS, **deployment("after"))
+        wait_for_controllers(hosted, "after")
+        assert starts(hosted) == before, "an API server had to be restarted"
+
+
+@pytest.mark.parametrize("endpoints", ["Proxy"])
+def test_api_servers_reload_their_caches_after_a_quorum_recovery(hosted: Hosted, etcd: Etcd, endpoints: str) -> None:
+    with informed(hosted) as informer:
+        informer.wait(lambda names: len(names) >= 20, timeout=30)
+        lose(etcd, "a-0", "a-1")
+        etcd.wait_told("QuorumLost", "spec.recovery.forceFrom: a-2", timeout=60)
+        lists = informer.lists
+        etcd.patch({"spec": {"recovery": {"forceFrom": "a-2", "acceptDataLoss": True}}})
+        etcd.wait_settled(timeout=REBUILT)
+        Binding(cluster=etcd.cluster, namespace=etcd.namespace).wait_reason("Bound", "all 2 instances", timeout=120)
+        created = ask(hosted, "POST", CONFIG_MAPS, metadata={"name": "after"})
+        assert 10**9 < int(created["metadata"]["resourceVersion"]) < 10**14
+        informer.wait(lambda names: {"order-19", "after"} <= names, timeout=60)
+        assert informer.lists > lists

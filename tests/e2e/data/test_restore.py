@@ -1,0 +1,192 @@
+"""An etcd goes back to a backup in place, and back again, and another one begins with it."""
+
+import json
+import re
+from typing import Any
+
+import pytest
+
+from devtools.s3_server import S3Server
+from e2e.data.test_backup import backup, in_bucket, secrets, wait_state
+from e2e.framework.cluster import Etcd, Manifest, fresh_namespace, kill_operator
+from etcd_operator.api import RESTORE_ANNOTATION
+
+pytestmark = pytest.mark.slow
+
+#: Seconds for filling, a restart of all members, and the operator's own death in between.
+RESTORED = 120.0
+
+
+def store_of(etcd: Etcd, s3: S3Server) -> Manifest:
+    """A folder of its own for each test's etcd: a name is taken once in each."""
+    return in_bucket(s3, prefix=f"{etcd.namespace}/")
+
+
+def saved(etcd: Etcd, s3: S3Server, **spec: Any) -> None:
+    """A backup `old`, and a write that came after it."""
+    etcd.create(members=3, **spec)
+    secrets(etcd, s3)
+    etcd.put("greeting", "old")
+    backup(etcd, "old", store_of(etcd, s3))
+    wait_state(etcd, "old", "Complete", timeout=90)
+    etcd.put("greeting", "new")
+
+
+def ask(etcd: Etcd, request: str, **more: Any) -> None:
+    """What an EtcdRestore writes on the EtcdCluster."""
+    text = json.dumps({"id": request, **more})
+    etcd.patch({"metadata": {"annotations": {RESTORE_ANNOTATION: text}}})
+
+
+def wait_restore(etcd: Etcd, state: str) -> Manifest:
+    told = etcd.wait_status(
+        lambda status: status.get("restore", {}).get("state") == state, what=f"restore {state}", timeout=RESTORED
+    )
+    found: Manifest = told["restore"]
+    return found
+
+
+def test_a_backup_comes_back_in_place_although_the_operator_dies(etcd: Etcd, s3: S3Server) -> None:
+    saved(etcd, s3)
+    before, around = etcd.status()["clusterID"], what_clients_know(etcd)
+    ask(etcd, "one", location={"store": store_of(etcd, s3), "name": "old"})
+    wait_restore(etcd, "Stopping")
+    kill_operator(etcd.cluster)
+    done = wait_restore(etcd, "Done")
+    assert etcd.read("greeting") == "old"
+    assert 10**9 < done["revision"] < 10**14
+    assert etcd.status()["clusterID"] == done["clusterID"] != before
+    assert what_clients_know(etcd) == around
+    etcd.put("greeting", "after")
+
+
+def what_clients_know(etcd: Etcd) -> dict[str, str]:
+    """The addresses of its Services and the very certificates, by name."""
+    found = {
+        each["metadata"]["name"]: each["spec"]["clusterIP"]
+        for each in etcd.cluster.list("services", etcd.namespace, labels=etcd.labels)
+    }
+    return {**found, **{name: value.hex() for name, value in etcd.secret("client").items()}}
+
+
+def restore(etcd: Etcd, name: str, **spec: Any) -> None:
+    """Apply an EtcdRestore."""
+    head = {"apiVersion": "externaletcd.io/v1alpha1", "kind": "EtcdRestore"}
+    etcd.cluster.apply({**head, "metadata": {"name": name, "namespace": etcd.namespace}, "spec": spec})
+
+
+def wait_told(etcd: Etcd, name: str, state: str) -> Manifest:
+    """The EtcdRestore's status once it is in that state."""
+    found = etcd.cluster.wait_for_one(
+        lambda seen: seen.get("status", {}).get("state") == state,
+        "etcdrestores",
+        etcd.namespace,
+        name,
+        what=f"EtcdRestore {name} {state}",
+        timeout=RESTORED,
+    )
+    status: Manifest = found["status"]
+    return status
+
+
+@pytest.mark.parametrize("quorum", ["there", "lost"])
+def test_a_restore_is_rolled_back_and_another_etcd_begins_with_the_backup(
+    etcd: Etcd, s3: S3Server, old_etcd_images: None, quorum: str
+) -> None:
+    saved(etcd, s3, version="3.6.16")
+    if quorum == "lost":
+        for member in ("a-0", "a-1"):
+            etcd.cluster.delete("persistentvolumeclaims", etcd.namespace, f"data-{member}")
+        for member in ("a-0", "a-1"):
+            etcd.kill(member, grace=0)
+    source = {"location": {"store": store_of(etcd, s3), "name": "old"}}
+    back = {"clusterRef": {"name": "a"}, "from": source}
+    restore(etcd, "back", **back)
+    wait_told(etcd, "back", "Snapshotting")
+    kill_operator(etcd.cluster)
+    done = wait_told(etcd, "back", "Done")
+    before, of_old = (wait_state(etcd, name, "Complete")["revision"] for name in (done["safetySnapshot"], "old"))
+    assert before > of_old
+    assert etcd.read("greeting") == "old"
+
+    restore(etcd, "back", **back, rollback=True)
+    wait_told(etcd, "back", "RollingBack")
+    kill_operator(etcd.cluster)
+    wait_told(etcd, "back", "RolledBack")
+    assert etcd.read("greeting") == "new"
+    etcd.wait_settled()
+
+    with fresh_namespace(etcd.cluster) as elsewhere:  # and of the next minor version, from the place in the store alone
+        other = Etcd(cluster=etcd.cluster, namespace=elsewhere, name="b")
+        secrets(other, s3)
+        new = {"version": "3.7.3", "members": 1, "storage": {"size": "1Gi"}, "proxy": {"enabled": False}}
+        restore(other, "copy", newCluster={"name": "b", "spec": new}, **{"from": source})
+        wait_told(other, "copy", "Filling")
+        kill_operator(etcd.cluster)
+        wait_told(other, "copy", "Done")
+        assert other.read("greeting") == "old"
+
+
+def test_a_backup_on_a_volume_of_one_node_comes_back_to_members_on_all(etcd: Etcd) -> None:
+    etcd.create(members=3)
+    assert len({pod["spec"]["nodeName"] for pod in etcd.pods().values()}) > 1
+    etcd.put("greeting", "old")
+    claim = {
+        "accessModes": ["ReadWriteOnce"],
+        "storageClassName": "local-path",
+        "resources": {"requests": {"storage": "1Gi"}},
+    }
+    metadata = {"name": "backups", "namespace": etcd.namespace}
+    etcd.cluster.apply({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata, "spec": claim})
+    backup(etcd, "old", {"volume": {"claimName": "backups", "path": "tenant-a"}})
+    done = wait_state(etcd, "old", "Complete", timeout=90)
+    assert re.fullmatch(r"volume://backups/tenant-a/old\.[0-9a-f]{8}\.db\.zst", done["url"])
+    etcd.put("greeting", "new")
+
+    restore(etcd, "back", clusterRef={"name": "a"}, **{"from": {"backupRef": {"name": "old"}}})
+    etcd.cluster.wait_for_one(bool, "pods", etcd.namespace, "a-restore-relay", timeout=RESTORED)
+    kill_operator(etcd.cluster)
+    etcd.cluster.delete("pods", etcd.namespace, "a-restore-relay")
+    wait_told(etcd, "back", "Done")
+    assert etcd.read("greeting") == "old"
+    for plural in ("pods", "networkpolicies"):
+        etcd.cluster.wait_until_gone(plural, etcd.namespace, name="a-restore-relay", timeout=30)
+
+
+def test_recreated_objects_do_not_repeat_a_restore(etcd: Etcd, s3: S3Server) -> None:
+    def kubectl(*arguments: str) -> str:
+        return etcd.cluster.kubectl("-n", etcd.namespace, *arguments)
+
+    def check_skipped() -> None:
+        wait_told(etcd, "back", "Skipped")
+        assert wait_state(etcd, "old", "Complete", timeout=90)["url"] == url
+        etcd.wait_settled()
+        assert etcd.read_from("a-0", "greeting") == "newest"
+
+    kinds = "etcdrestores,etcdbackups,etcdclusters"
+    saved(etcd, s3)
+    url = wait_state(etcd, "old", "Complete")["url"]
+    back = {"clusterRef": {"name": "a"}, "from": {"location": {"store": store_of(etcd, s3), "name": "old"}}}
+    restore(etcd, "back", **back)
+    snapshot = wait_told(etcd, "back", "Done")["safetySnapshot"]
+    etcd.put("greeting", "newest")
+
+    exported = json.loads(kubectl("get", kinds, "-o", "json"))["items"]
+    for manifest in exported:
+        del manifest["status"], manifest["metadata"]["uid"], manifest["metadata"]["resourceVersion"]
+    kubectl("delete", kinds, "--all")
+    etcd.cluster.wait_until_gone("pods", etcd.namespace, labels=etcd.labels)
+    etcd.cluster.apply(*exported)
+    check_skipped()
+    wait_state(etcd, snapshot, "Complete", timeout=90)
+
+    kubectl("delete", kinds, "--all")
+    etcd.cluster.wait_until_gone("pods", etcd.namespace, labels=etcd.labels)
+    restore(etcd, "back", **back)
+    backup(etcd, "old", store_of(etcd, s3))
+    etcd.apply(members=3)
+    check_skipped()
+
+    restore(etcd, "again", clusterRef={"name": "a"}, safetySnapshot=False, **{"from": {"backupRef": {"name": "old"}}})
+    wait_told(etcd, "again", "Done")
+    assert etcd.read_from("a-0", "greeting") == "old"

@@ -1,0 +1,121 @@
+"""Restores while something is wrong: each tells it, the etcd serves on, and what can be mended is gone on with."""
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+import pytest
+
+from devtools.s3_server import BUCKET, S3Server
+from e2e.data.test_backup import backup, wait_state
+from e2e.data.test_restore import RESTORED, restore, saved, store_of, wait_told
+from e2e.framework.cluster import Etcd, Manifest, sentence
+from localcluster.cluster import Cluster as LocalCluster
+
+pytestmark = pytest.mark.slow
+
+#: Nothing of what was written last is to be kept: these tests are about the way there.
+AT_ONCE = {"clusterRef": {"name": "a"}, "safetySnapshot": False}
+
+
+def source_of(etcd: Etcd, s3: S3Server, name: str = "old") -> Manifest:
+    """A backup by its place alone: what it is, only the program learns that fetches it."""
+    return {"location": {"store": store_of(etcd, s3), "name": name}}
+
+
+def wait_says(etcd: Etcd, name: str, *words: str) -> str:
+    """Wait until a condition of the EtcdRestore says all these words; which sentence that is. Raises Timeout."""
+    seen = etcd.cluster.wait_for_one(
+        lambda seen: bool(sentence(seen, *words)), "etcdrestores", etcd.namespace, name, what=f"{name}: {words}"
+    )
+    return sentence(seen, *words)
+
+
+def test_two_at_once_come_one_after_the_other(etcd: Etcd, s3: S3Server) -> None:
+    saved(etcd, s3)
+    backup(etcd, "newer", store_of(etcd, s3))
+    wait_state(etcd, "newer", "Complete", timeout=90)
+    restore(etcd, "one", **AT_ONCE, **{"from": {"backupRef": {"name": "old"}}})
+    restore(etcd, "two", **AT_ONCE, **{"from": {"backupRef": {"name": "newer"}}})
+    ended = etcd.cluster.wait_for(
+        lambda seen: {each.get("status", {}).get("state") for each in seen.values()} == {"Done"},
+        "etcdrestores",
+        etcd.namespace,
+        what="both are done",
+        timeout=2 * RESTORED,
+    )
+    last = max(ended, key=lambda name: ended[name]["status"]["completedAt"])
+    assert etcd.read("greeting") == {"one": "old", "two": "new"}[last]
+    etcd.wait_settled()
+
+
+def test_members_that_are_to_join_do_so_after_it(etcd: Etcd, s3: S3Server) -> None:
+    saved(etcd, s3)
+    etcd.scale(5)
+    restore(etcd, "back", **AT_ONCE, **{"from": source_of(etcd, s3)})
+    wait_told(etcd, "back", "Done")
+    etcd.wait_settled()
+    assert len(etcd.voters()) == 5
+    assert etcd.read("greeting") == "old"
+
+
+def test_what_an_older_etcd_cannot_read_is_refused_and_it_serves_on(
+    etcd: Etcd, s3: S3Server, old_etcd_images: None
+) -> None:
+    saved(etcd, s3, version="3.7.3")
+    older = Etcd(cluster=etcd.cluster, namespace=etcd.namespace, name="older")
+    older.create(members=1, version="3.6.16")
+    older.put("greeting", "of 3.6")
+    restore(older, "back", **{**AT_ONCE, "clusterRef": {"name": "older"}, "from": source_of(etcd, s3)})
+    wait_told(older, "back", "Failed")
+    assert "3.7" in wait_says(older, "back", "spec.version")
+    assert older.read("greeting") == "of 3.6"
+
+
+def test_damaged_bytes_are_noticed_before_anything_changes(etcd: Etcd, s3: S3Server) -> None:
+    saved(etcd, s3)
+    (path,) = (s3.data / BUCKET / etcd.namespace).glob("old.*.zst")
+    content = bytearray(path.read_bytes())
+    content[len(content) // 2] ^= 1
+    path.write_bytes(content)
+    before = etcd.status()["clusterID"]
+    restore(etcd, "back", **AT_ONCE, **{"from": {"backupRef": {"name": "old"}}})
+    wait_told(etcd, "back", "Failed")
+    wait_says(etcd, "back", "backup old is damaged", "restore another one")
+    assert (etcd.read("greeting"), etcd.status()["clusterID"]) == ("new", before)
+    wait_state(etcd, "old", "Failed")  # no schedule counts it as good any more
+
+
+def test_a_store_that_is_away_is_waited_for_while_the_etcd_serves(etcd: Etcd, s3: S3Server) -> None:
+    saved(etcd, s3)
+    s3.stop()
+    try:
+        restore(etcd, "back", **AT_ONCE, **{"from": source_of(etcd, s3)})
+        wait_says(etcd, "back", "connection refused")
+        etcd.put("greeting", "newer")
+    finally:
+        s3.start()
+    wait_told(etcd, "back", "Done")
+    assert etcd.read("greeting") == "old"
+
+
+@contextmanager
+def little_room(etcd: Etcd, local: LocalCluster, member: str) -> Iterator[None]:
+    """Whatever is started meanwhile finds another volume of 64 MiB there; the member keeps the one that it has."""
+    node, folder = etcd.pods()[member]["spec"]["nodeName"], etcd.volume_folder(member)
+    assert local.exec(node, ["mount", "-t", "tmpfs", "-o", "size=64m,mode=0777", "tmpfs", folder]).returncode == 0
+    try:
+        yield
+    finally:
+        local.exec(node, ["umount", "-l", folder])
+
+
+def test_a_member_without_room_for_it_is_named_and_filled_once_it_has(
+    etcd: Etcd, s3: S3Server, local: LocalCluster
+) -> None:
+    saved(etcd, s3)
+    with little_room(etcd, local, "a-1"):
+        restore(etcd, "back", **AT_ONCE, **{"from": source_of(etcd, s3)})
+        wait_says(etcd, "back", "a-1: the volume has 6", "set a larger spec.storage.size")
+        assert etcd.read("greeting") == "new"
+    wait_told(etcd, "back", "Done")
+    assert etcd.read("greeting") == "old"

@@ -1,0 +1,48 @@
+"""Backups that make themselves, and go when they have had their time."""
+
+import pytest
+
+from devtools.s3_server import S3Server
+from e2e.data.test_backup import backup, in_bucket, secrets, stored, wait_state
+from e2e.framework.cluster import Etcd, Manifest, kill_operator
+
+pytestmark = pytest.mark.slow
+
+OLD = "a-20260101-0000"
+
+
+def schedule(etcd: Etcd, store: Manifest, **spec: object) -> Manifest:
+    """An EtcdBackupSchedule named as the etcd, every minute."""
+    return {
+        "apiVersion": "externaletcd.io/v1alpha1",
+        "kind": "EtcdBackupSchedule",
+        "metadata": {"name": etcd.name, "namespace": etcd.namespace},
+        "spec": {"clusterRef": {"name": etcd.name}, "schedule": "* * * * *", "store": store, **spec},
+    }
+
+
+def test_a_schedule_backs_up_by_itself_and_lets_the_old_one_go(etcd: Etcd, s3: S3Server) -> None:
+    etcd.create(members=1)
+    secrets(etcd, s3)
+    backup(etcd, OLD, in_bucket(s3))
+    etcd.cluster.kubectl("-n", etcd.namespace, "label", "etcdbak", OLD, f"externaletcd.io/schedule={etcd.name}")
+    wait_state(etcd, OLD, "Complete")
+    etcd.cluster.apply(schedule(etcd, in_bucket(s3), retention={"keepLast": 1}))
+
+    def runs(backups: dict[str, Manifest]) -> bool:
+        return any(each.get("status", {}).get("state") == "Running" for each in backups.values())
+
+    etcd.cluster.wait_for(runs, "etcdbackups", etcd.namespace, what="the first run", timeout=150)
+    kill_operator(etcd.cluster)
+
+    def made_another(seen: Manifest) -> bool:
+        return bool(seen.get("status", {}).get("lastBackup", {}).get("name", OLD) != OLD)
+
+    place = ("etcdbackupschedules", etcd.namespace, etcd.name)
+    status = etcd.cluster.wait_for_one(made_another, *place, what="a backup of its own", timeout=150)["status"]
+    etcd.cluster.apply(schedule(etcd, in_bucket(s3), retention={"keepLast": 1}, suspend=True))
+    assert {each["type"]: each["status"] for each in status["conditions"]} == {"UpToDate": "True", "Degraded": "False"}
+    etcd.cluster.wait_until_gone("etcdbackups", etcd.namespace, name=OLD, timeout=60)
+    left = stored(s3)
+    assert f"{status['lastBackup']['name']}.json" in left
+    assert not [name for name in left if name.startswith(OLD)]

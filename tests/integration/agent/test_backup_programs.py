@@ -1,0 +1,314 @@
+"""The programs that save and fetch backups, against real etcds and a real S3 server."""
+
+import asyncio
+import contextlib
+import hashlib
+import json
+import os
+import re
+import subprocess
+import sys
+from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from devtools.s3_server import S3Server
+from etcd_operator.agent.backup.source import compacted_revision
+from etcd_operator.agent.store.backends import open_store
+from etcd_operator.api import Store
+from etcd_operator.clients.etcd.snapshot import snapshot
+from etcd_operator.core.backup.store_access import store_access
+from etcd_operator.core.etcd.errors import EtcdError
+from etcd_operator.core.etcd.model import hex_id
+from etcd_operator.core.helper.protocol import AGAIN, FINAL, NAME_VARIABLE, TASK_VARIABLE
+from integration.etcd_processes import NEWEST, VERSIONS, Lab, etcd_program, lab
+
+BUCKET = "etcd"
+MIB = 1 << 20
+
+
+@pytest.fixture(scope="module")
+def s3(tmp_path_factory: pytest.TempPathFactory) -> Iterator[S3Server]:
+    server = S3Server(tmp_path_factory.mktemp("s3"))
+    server.bucket(BUCKET)
+    server.start()
+    yield server
+    server.stop()
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Program:
+    """How a program ended."""
+
+    code: int
+    said: dict[str, Any]
+    peak_mib: int
+
+    @property
+    def done(self) -> dict[str, Any]:
+        assert self.code == 0, self.said
+        told: dict[str, Any] = self.said["done"]
+        return told
+
+
+def environment(
+    store: Mapping[str, Any], name: str, folder: Path, keys: Mapping[str, str], ca: bytes
+) -> dict[str, str]:
+    """What the pod's container would have, with its files in a folder."""
+    access = store_access(Store.model_validate(store), name)
+    (folder / "ca.crt").write_bytes(ca)
+    told = {
+        each["name"]: str(each["value"]).replace("/store/ca", str(folder)) for each in access.env if "value" in each
+    }
+    return {**os.environ, **told, **keys}
+
+
+async def run(program: str, environ: Mapping[str, str], result: Path, *arguments: str) -> Program:
+    """Run it as its container would."""
+    return await asyncio.to_thread(_run, program, environ, result, arguments)
+
+
+def _run(program: str, environ: Mapping[str, str], result: Path, arguments: Sequence[str]) -> Program:
+    package = "restore" if program == "fetch" else "backup"
+    command = [sys.executable, "-m", f"etcd_operator.agent.{package}.{program}", *arguments, f"--result={result}"]
+    done = subprocess.run(
+        command, env={**environ, "MALLOC_ARENA_MAX": "2"}, capture_output=True, text=True, check=False
+    )
+    print(done.stdout, done.stderr)
+    peak = re.search(r"peak memory (\d+) MiB", done.stdout)
+    assert peak, done.stderr
+    return Program(code=done.returncode, said=json.loads(result.read_text()), peak_mib=int(peak[1]))
+
+
+@dataclass(slots=True)
+class Bench:
+    """An etcd, a bucket, and the programs between them."""
+
+    etcd: Lab
+    s3: S3Server
+    folder: Path
+    verify: str = "Checksum"
+
+    async def environ(self, name: str, uid: str = "uid", **differs: Any) -> dict[str, str]:
+        certificate = self.folder / "client"
+        certificate.mkdir(exist_ok=True)
+        identity = self.etcd.identity
+        assert identity
+        for file, content in (("ca.crt", identity.ca), ("tls.crt", identity.cert), ("tls.key", identity.key)):
+            (certificate / file).write_bytes(content or b"")
+        task = {
+            "name": name,
+            "backup": uid,
+            "cluster": "a",
+            "cluster_id": await self.cluster_id(),
+            "endpoints": {each: member.client_address for each, member in self.etcd.members.items()},
+            "certificate": str(certificate),
+            "verify": self.verify,
+        }
+        told = {"bucket": BUCKET, "prefix": "tenant-a/", "endpoint": self.s3.url, "caRef": {"name": "ca"}, **differs}
+        environ = environment({"s3": told}, name, self.folder, self.s3.keys, self.s3.authority.cert_pem)
+        return {**environ, TASK_VARIABLE: json.dumps(task)}
+
+    async def cluster_id(self) -> str:
+        for endpoint in self.etcd.endpoints().values():
+            with contextlib.suppress(EtcdError):  # one that was killed
+                return hex_id((await self.etcd.client.status(endpoint)).cluster_id)
+        raise AssertionError("no member runs")
+
+    async def save(self, name: str, **given: Any) -> Program:
+        return await run("save", await self.environ(name, **given), self.folder / "save.json")
+
+    async def fetch(self, name: str, path: Path) -> Program:
+        environ = await self.environ(name)
+        return await run("fetch", {**environ, NAME_VARIABLE: name}, self.folder / "fetch.json", str(path))
+
+    def stored(self, name: str) -> Path:
+        return self.s3.data / BUCKET / "tenant-a" / name
+
+    async def fill(self, count: int, size: int = 1000) -> None:
+        """Keys of so many random bytes each."""
+        leader = self.etcd.endpoint(await self.etcd.leader())
+        for number in range(count):
+            await self.etcd.client.put(leader, f"{number:08}".encode(), os.urandom(size), timeout=20)
+
+
+@pytest.fixture
+async def bench(tmp_path: Path, s3: S3Server) -> AsyncIterator[Bench]:
+    async with lab(tmp_path) as etcd:
+        await etcd.bootstrap(3)
+        yield Bench(etcd, s3, tmp_path)
+
+
+def status_of(snapshot: Path, version: str = NEWEST) -> dict[str, Any]:
+    """What etcd's own tool says of a snapshot."""
+    program = etcd_program(version, "etcdutl")
+    told = subprocess.run([program, "snapshot", "status", snapshot, "-w", "json"], capture_output=True, check=True)
+    found: dict[str, Any] = json.loads(told.stdout)
+    return found
+
+
+async def test_a_backup_comes_back_as_a_snapshot_that_etcd_takes(bench: Bench) -> None:
+    await bench.fill(30)
+    done = (await bench.save("whole")).done
+    assert (done["keys"], done["revision"], done["confirmed"], done["verified"]) == (30, 31, True, "Checksum")
+    assert done["member"] != await bench.etcd.leader()
+    assert bench.stored("whole.uid.db.zst").stat().st_size == done["stored_bytes"]
+
+    fetched = await bench.fetch("whole", bench.folder / "snapshot.db")
+    assert fetched.done["snapshot_sha256"] == hashlib.sha256((bench.folder / "snapshot.db").read_bytes()).hexdigest()
+    assert status_of(bench.folder / "snapshot.db")["revision"] == 31
+
+
+async def test_a_program_that_is_run_again_finds_its_work_done_and_leaves_that_of_others(bench: Bench) -> None:
+    first = (await bench.save("again")).done
+    await bench.fill(1)
+    assert (await bench.save("again")).done == first
+    assert (await bench.save("again", uid="recreated")).done == first
+    environ = await bench.environ("again", uid="another")
+    environ[TASK_VARIABLE] = json.dumps({**json.loads(environ[TASK_VARIABLE]), "namespace": "another"})
+    other = await run("save", environ, bench.folder / "save.json")
+    assert other.code == FINAL
+    assert "choose another name" in other.said["error"]
+    assert (await bench.fetch("again", bench.folder / "s.db")).done == first
+
+
+async def test_a_name_in_a_bucket_is_given_once(s3: S3Server, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    for key, value in s3.keys.items():
+        monkeypatch.setenv(key, value)
+    told = {"bucket": BUCKET, "endpoint": s3.url, "caRef": {"name": "ca"}}
+    store = open_store(environment({"s3": told}, "taken", tmp_path, s3.keys, s3.authority.cert_pem))
+    assert [await store.create("taken.json", content) for content in (b"first", b"second")] == [True, False]
+    assert await store.get("taken.json") == b"first"
+
+
+async def test_an_etcd_without_a_quorum_is_saved_all_the_same_and_that_is_told(bench: Bench) -> None:
+    await bench.fill(5)
+    environ = await bench.environ("rescue")
+    for name in ("m0", "m1"):
+        await bench.etcd.members[name].stop()
+    done = (await run("save", environ, bench.folder / "save.json")).done
+    assert (done["member"], done["confirmed"], done["keys"]) == ("m2", False, 5)
+
+
+@pytest.mark.parametrize(
+    ("differs", "keys", "words"),
+    [
+        ({"bucket": "nowhere"}, {}, "the bucket does not exist"),
+        ({}, {"AWS_SECRET_ACCESS_KEY": "wrong"}, "SignatureDoesNotMatch"),
+        ({}, {"AWS_ACCESS_KEY_ID": "wrong"}, "No user exists"),
+    ],
+)
+async def test_what_a_store_refuses_is_told_in_plain_words(
+    bench: Bench, differs: dict[str, str], keys: dict[str, str], words: str
+) -> None:
+    environ = await bench.environ("refused", **differs)
+    told = await run("save", {**environ, **keys}, bench.folder / "save.json")
+    assert told.code == AGAIN
+    assert words in told.said["error"]
+    assert len(told.said["error"]) < 200
+
+
+async def test_a_server_that_nobody_vouches_for_is_not_trusted(bench: Bench) -> None:
+    environ = await bench.environ("refused")
+    environ["BACKUP_STORE"] = re.sub(r'"ca": "[^"]*", ', "", environ["BACKUP_STORE"])
+    told = await run("save", environ, bench.folder / "save.json")
+    assert told.code == AGAIN
+    assert "signed by nobody who is trusted" in told.said["error"]
+
+
+@pytest.mark.parametrize(
+    ("damage", "words"),
+    [
+        ("cut", "is damaged: the stored object was cut short"),
+        ("flipped", "is damaged: the stored object is not what was written"),
+        ("gone", "there is no tenant-a/gone.uid.db.zst"),
+    ],
+)
+async def test_a_stored_object_that_is_damaged_is_never_fetched(bench: Bench, damage: str, words: str) -> None:
+    await bench.fill(50)
+    await bench.save(damage)
+    data = bench.stored(f"{damage}.uid.db.zst")
+    content = bytearray(data.read_bytes())
+    if damage == "gone":
+        data.unlink()
+    else:
+        content[len(content) // 2] ^= 1
+        data.write_bytes(content if damage == "flipped" else content[:-100])
+    told = await bench.fetch(damage, bench.folder / "s.db")
+    assert told.code in (AGAIN, FINAL)
+    assert words in told.said["error"]
+    assert not (bench.folder / "s.db").exists()
+
+
+async def test_a_member_that_is_killed_in_mid_stream_leaves_nothing_visible(bench: Bench) -> None:
+    await bench.fill(60, MIB)
+    saving = asyncio.create_task(bench.save("torn"))
+    follower = await _who_sends(bench)
+    await bench.etcd.members[follower].stop()
+    told = await saving
+    assert told.code == AGAIN
+    assert told.said["error"].startswith(follower)
+    assert not bench.stored("torn.json").exists()
+    assert not bench.stored("torn.uid.db.zst").exists()
+    assert (await bench.save("torn")).done["member"] != follower
+
+
+async def test_a_member_that_hangs_in_mid_stream_does_not_hold_who_gives_it_up(bench: Bench) -> None:
+    await bench.fill(60, MIB)
+
+    async def read() -> None:
+        async with asyncio.timeout(2), contextlib.aclosing(snapshot(bench.etcd.endpoint("m0"))) as pieces:
+            await anext(pieces)
+            bench.etcd.members["m0"].freeze()
+            async for _ in pieces:
+                pass
+
+    async with asyncio.timeout(20):  # `asyncio.run` returns once the thread that reads has ended
+        with pytest.raises(TimeoutError):
+            await asyncio.to_thread(asyncio.run, read())
+
+
+async def _who_sends(bench: Bench) -> str:
+    """The member that has begun to send a snapshot, by its log."""
+    async with asyncio.timeout(30):
+        while True:
+            for name, member in bench.etcd.members.items():
+                if b"sending database snapshot to client" in member.log.read_bytes():
+                    return name
+            await asyncio.sleep(0.005)
+
+
+@pytest.mark.slow
+async def test_memory_does_not_grow_with_the_data(bench: Bench) -> None:
+    await bench.fill(150, MIB)
+    saved = await bench.save("large")
+    assert saved.done["snapshot_bytes"] > 150 * MIB
+    fetched = await bench.fetch("large", bench.folder / "s.db")
+    assert fetched.done
+    assert saved.peak_mib < 150
+    assert fetched.peak_mib < 150
+
+
+@pytest.mark.parametrize("version", VERSIONS)
+async def test_the_compacted_revision_is_found(tmp_path: Path, version: str) -> None:
+    async with lab(tmp_path, version) as etcd:
+        await etcd.bootstrap(1)
+        endpoint = etcd.endpoint("m0")
+        for _ in range(40):
+            newest = await etcd.client.put(endpoint, b"k", b"v")
+        assert await compacted_revision(etcd.client, endpoint, newest) == 0
+        for revision in (2, 17, newest):
+            compact(etcd, revision)
+            assert await compacted_revision(etcd.client, endpoint, newest) == revision
+
+
+def compact(etcd: Lab, revision: int) -> None:
+    tls = [f"--{option}={etcd.tls / 'server' / file}" for option, file in _TLS]
+    command = [str(etcd_program(etcd.version, "etcdctl")), *tls, f"--endpoints={etcd.members['m0'].client_url}"]
+    subprocess.run([*command, "compact", "--physical", str(revision)], check=True, capture_output=True)
+
+
+_TLS = (("cacert", "ca.crt"), ("cert", "tls.crt"), ("key", "tls.key"))

@@ -1,0 +1,94 @@
+"""A trial restore: the etcd that comes out of a backup is compared with what the member said of its keys."""
+
+import asyncio
+import json
+import subprocess
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from etcd_operator.agent.backup.compare import compare
+from etcd_operator.agent.backup.save import Task, identity, save
+from etcd_operator.agent.common.loopback import write_identity
+from etcd_operator.agent.common.outcome import FailedError
+from etcd_operator.agent.common.progress import Progress
+from etcd_operator.agent.restore.fetch import fetch
+from etcd_operator.agent.store.backends import Folder
+from etcd_operator.core.backup.metadata import BackupManifest, manifest_name
+from etcd_operator.core.etcd.model import Endpoint, hex_id
+from etcd_operator.core.helper.pod import loopback_tls
+from integration.etcd_processes import VERSIONS, Lab, etcd_program, free_ports, lab
+
+
+async def saved(etcd: Lab, store: Folder) -> BackupManifest:
+    """A backup of the only member, with the hash of its keys."""
+    endpoint = etcd.endpoint("m0")
+    certificate = etcd.folder / "client"
+    certificate.mkdir(exist_ok=True)
+    assert etcd.identity
+    for file, content in zip(("ca.crt", "tls.crt", "tls.key"), _pem(etcd), strict=True):
+        (certificate / file).write_bytes(content)
+    task = Task(
+        name="a",
+        backup="uid",
+        cluster="a",
+        cluster_id=hex_id((await etcd.client.status(endpoint)).cluster_id),
+        endpoints={"m0": etcd.members["m0"].client_address},
+        certificate=str(certificate),
+        verify="Restore",
+    )
+    told = await save(task, store, etcd.client, Progress())
+    return BackupManifest.parse(json.dumps(told))
+
+
+def _pem(etcd: Lab) -> tuple[bytes, bytes, bytes]:
+    assert etcd.identity
+    return etcd.identity.ca, etcd.identity.cert or b"", etcd.identity.key or b""
+
+
+@asynccontextmanager
+async def restored(folder: Path, version: str) -> AsyncIterator[Endpoint]:
+    """An etcd of its own from `snapshot.db`, as the backup's pod runs it."""
+    client, peer = free_ports(2)
+    data, url = folder / "restored", f"http://localhost:{peer}"
+    place = [f"--data-dir={data}", f"--initial-cluster=default={url}", f"--initial-advertise-peer-urls={url}"]
+    program = str(etcd_program(version, "etcdutl"))
+    command = [program, "snapshot", "restore", str(folder / "snapshot.db"), *place]
+    await asyncio.to_thread(subprocess.run, command, check=True, capture_output=True)
+    write_identity(folder / "tls")
+    serve = [f"--listen-client-urls=https://127.0.0.1:{client}", f"--advertise-client-urls=https://127.0.0.1:{client}"]
+    serve += [f"--listen-peer-urls=http://127.0.0.1:{peer}", "--log-level=error", *loopback_tls(str(folder / "tls"))]
+    process = await asyncio.create_subprocess_exec(etcd_program(version), *place, *serve)
+    try:
+        yield Endpoint(address=f"127.0.0.1:{client}", tls=identity(folder / "tls"))
+    finally:
+        process.kill()
+        await process.wait()
+
+
+@pytest.mark.parametrize("version", VERSIONS)
+@pytest.mark.parametrize("compacted", [0, 7, 20], ids=["never compacted", "compacted", "compacted up to now"])
+async def test_what_was_saved_is_what_comes_out(tmp_path: Path, version: str, compacted: int) -> None:
+    store = Folder(tmp_path / "store")
+    async with lab(tmp_path, version) as etcd:
+        await etcd.bootstrap(1)
+        for number in range(19):
+            await etcd.client.put(etcd.endpoint("m0"), f"k{number % 5}".encode(), b"v")
+        if compacted:
+            await etcd.etcdctl("compact", "--physical", str(compacted))
+        await etcd.enable_auth()
+        manifest = await saved(etcd, store)
+        assert (manifest.keys, manifest.revision, manifest.compacted_revision) == (5, 20, compacted)
+        assert (manifest.hash is None) == (compacted == 20)
+
+        await fetch(store, "a", tmp_path / "snapshot.db")
+        async with restored(tmp_path, version) as endpoint:
+            assert (await compare(store, "a", etcd.client, endpoint))["verified"] == "Restore"
+            await store.put(manifest_name("a"), replace(manifest, keys=6).to_json().encode())
+            with pytest.raises(FailedError, match="has 5 keys at revision 20, and etcd had 6"):
+                await compare(store, "a", etcd.client, endpoint)
+    with pytest.raises(FailedError, match="must not be restored"):
+        await fetch(store, "a", tmp_path / "again.db")

@@ -1,0 +1,142 @@
+"""An etcd that is made of one member's data has every write that was acknowledged and is in that member's log.
+
+The file and the program are those of the pod that does it, on each version's real etcd.
+"""
+
+import asyncio
+import contextlib
+import itertools
+import os
+import re
+import shutil
+import sys
+from collections.abc import Sequence
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from etcd_operator.agent.datadir.protobuf import message
+from etcd_operator.agent.datadir.wal import Kind, Log, frame
+from etcd_operator.controllers.cluster.resources.desired import Recovery
+from etcd_operator.controllers.cluster.resources.helpers.recovery_pod import recovery_pod
+from etcd_operator.core.etcd.config import recovery_file
+from etcd_operator.core.etcd.errors import EtcdError
+from etcd_operator.core.etcd.model import Endpoint
+from integration.etcd_processes import FAST, VERSIONS, Lab, MemberProcess, lab
+from support.builders import NAMES, blueprint
+
+#: How many writes are acknowledged before a member is lost, and before all are killed.
+SOME, ENOUGH = 100, 300
+
+
+class Writers:
+    """Clients that put keys, several at a time, and know which of them etcd has acknowledged."""
+
+    def __init__(self, opened: Lab) -> None:
+        self._lab = opened
+        self._numbers = itertools.count()
+        self.acknowledged: set[bytes] = set()
+
+    async def write(self, members: Sequence[str], *, until: int, then_kill: Sequence[str]) -> None:
+        """Put through these members; kill those at the very moment when so many writes are acknowledged."""
+
+        async def put(member: str) -> None:
+            while len(self.acknowledged) < until:
+                key = b"key-%05d" % next(self._numbers)
+                with contextlib.suppress(EtcdError):  # nobody was told that it is safe
+                    await self._lab.client.put(self._lab.endpoint(member), key, b"value")
+                    self.acknowledged.add(key)
+                    if len(self.acknowledged) == until:
+                        for name in then_kill:
+                            self._lab.members[name].kill()
+
+        await asyncio.gather(*(put(member) for member in [*members] * 4))
+
+
+async def commit(directory: Path) -> None:
+    """Run the program of the pod that makes a member the only one."""
+    pod = recovery_pod(blueprint(), Recovery(loss="", member="a-0", state="Forcing", revision=0), "operator:1")
+    (container,) = pod["spec"]["initContainers"]
+    python, *words, told = container["command"]
+    assert (python, told) == ("python3", NAMES.data_directory("first"))
+    process = await asyncio.create_subprocess_exec(
+        sys.executable, *words, directory, f"--result={directory.parent / 'told'}", env=os.environ
+    )
+    assert await process.wait() == 0
+
+
+async def forced(opened: Lab, member: MemberProcess, name: str) -> MemberProcess:
+    """Another process on a copy of a member's data, which it serves as the only member."""
+    folder = opened.folder / name
+    shutil.copytree(member.folder / "i1", folder / "i1")
+    copy = opened.members[name] = replace(member, name=name, folder=folder, process=None)
+    await commit(folder / "i1")
+    text = recovery_file(
+        name=member.name,
+        data_dir="/var/lib/etcd/i1",
+        version=member.version,
+        peer_url=member.peer_url,
+        client_url=member.client_url,
+        token="lab-i1",
+        options=FAST,
+    )
+    for port, real in zip((2379, 2380, 2381), member.ports, strict=False):
+        text = text.replace(f".0.1:{port}", f".0.1:{real}").replace(f"0.0.0.0:{port}", f"127.0.0.1:{real}")
+    (folder / "etcd.yaml").write_text(text.replace("/var/lib/etcd", str(folder)))
+    await copy.start()
+    return copy
+
+
+async def keys(opened: Lab, member: MemberProcess) -> set[bytes]:
+    """All that it serves, as soon as it does."""
+    endpoint = Endpoint(address=member.client_address)
+    async with asyncio.timeout(30):
+        while True:
+            try:
+                page = await opened.client.range(endpoint, b"key-", b"key.", limit=10 * ENOUGH)
+                return {pair.key for pair in page.pairs}
+            except EtcdError:
+                assert member.process is not None
+                assert member.process.returncode is None, member.last_log()
+                await asyncio.sleep(0.05)
+
+
+@pytest.mark.parametrize("version", VERSIONS)
+async def test_every_acknowledged_write_that_a_member_has_outlives_all_others(tmp_path: Path, version: str) -> None:
+    """Two of three members are left at last, and both have to have a write before it is acknowledged."""
+    async with lab(tmp_path, version) as opened:
+        await opened.bootstrap(3)
+        leader, writers = await opened.leader(), Writers(opened)
+        lost, *left = sorted(opened.members, key=lambda name: name == leader)
+        await writers.write([lost, *left], until=SOME, then_kill=[lost])
+        await writers.write(left, until=ENOUGH, then_kill=left)
+        for name in (lost, *left):
+            member = opened.members[name]
+            await member.exit_code()
+            (log,) = (member.folder / "i1/member/wal").glob("*.wal")
+            had = writers.acknowledged & set(re.findall(rb"key-\d{5}", log.read_bytes()))
+            assert name == lost or had == writers.acknowledged
+            copy = await forced(opened, member, f"{name}-alone")
+            assert had - await keys(opened, copy) == set()
+            await copy.stop()
+
+
+@pytest.mark.parametrize("version", VERSIONS)
+async def test_a_log_that_ends_with_the_members_own_removal_and_a_torn_write(tmp_path: Path, version: str) -> None:
+    """Committed, the removal would end it for good; nobody was told that it is."""
+    async with lab(tmp_path, version) as opened:
+        await opened.bootstrap(1)
+        member = opened.members["m0"]
+        await Writers(opened).write(["m0"], until=SOME, then_kill=["m0"])
+        await member.exit_code()
+        (path,) = (member.folder / "i1/member/wal").glob("*.wal")
+        with path.open("r+b") as segment:
+            log = Log()
+            log.read(segment, path.stat().st_size, last=True)
+            segment.seek(log.offset)
+            change = message({1: 7, 2: 1, 3: log.member})
+            removal = frame(Kind.ENTRY, message({1: 1, 2: log.term, 3: log.index + 1, 4: change}), log.crc)
+            segment.write(removal + frame(Kind.ENTRY, b"torn" * 1000, 0)[:1000])
+        copy = await forced(opened, member, "alone")
+        assert len(await keys(opened, copy)) >= SOME

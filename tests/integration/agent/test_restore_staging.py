@@ -1,0 +1,181 @@
+"""The commands of pods that fill volumes, as their manifests have them, with each version's real programs."""
+
+import asyncio
+import os
+import signal
+import sys
+import urllib.request
+from collections.abc import Callable
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+from aetcd import rpc
+
+from etcd_operator.controllers.cluster.plan.restore.rollback import reading_trouble
+from etcd_operator.controllers.cluster.resources.desired import Blueprint, Recovery, Seat
+from etcd_operator.controllers.cluster.resources.helpers.recovery_pod import bump_pod
+from etcd_operator.controllers.cluster.resources.helpers.staging_pod import Place, rollback_pod
+from etcd_operator.controllers.cluster.resources.restore_records import Restore
+from etcd_operator.controllers.cluster.resources.stateful_set import READABLE
+from etcd_operator.core.etcd.errors import EtcdError
+from etcd_operator.core.etcd.model import hex_id
+from etcd_operator.core.kube.names import Manifest
+from integration.etcd_processes import VERSIONS, Lab, etcd_program, free_ports, lab
+from support.builders import NAMES, blueprint
+
+RAISE = 3_000_000_000_000
+MINE = "a-0"
+VALUE = b"a value to be found"
+
+
+def commands(plan: Blueprint, volume: Path, operation: str = "rollback") -> dict[str, list[str]]:
+    """By container, on this machine: its folders and ports are others."""
+    restore = Restore(
+        id="one",
+        wish="",
+        state="Filling",
+        since="",
+        rollback=True,
+        incarnation="restored",
+        members=(MINE,),
+        raised=RAISE,
+        source="i1",
+    )
+    pod = rollback_pod(plan, restore, plan.spec.version, Place(member=MINE, node="", image="operator:1", mark=""))
+    if operation == "recovery":
+        recovery = Recovery(loss="", member=MINE, state="Bumping", directory="restored", bump=RAISE)
+        pod = bump_pod(replace(plan, seats={MINE: Seat(incarnation="i1")}), recovery, "operator:1")
+    ports = dict(zip(("2379", "2380", "2381"), map(str, free_ports(3)), strict=True))
+
+    def here(container: Manifest) -> list[str]:
+        words = []
+        for word in container["command"]:
+            for port, free in ports.items():
+                word = word.replace("0.0.0.0", "127.0.0.1").replace(f".0.1:{port}", f".0.1:{free}")
+            words.append(word.replace(NAMES.data_root, str(volume)))
+        if words[0] == "python3":
+            return [sys.executable, *words[1:], f"--result={volume / 'told'}"]
+        return [str(etcd_program(plan.spec.version, Path(words[0]).name)), *words[1:]]
+
+    return {each["name"]: here(each) for each in (*pod["spec"]["initContainers"], *pod["spec"]["containers"])}
+
+
+async def run(command: list[str], log: Path) -> None:
+    with log.open("ab") as file:
+        process = await asyncio.create_subprocess_exec(*command, stdout=file, stderr=file, env=os.environ)
+        assert await process.wait() == 0, f"see {log}"
+
+
+def garbled(folder: Path) -> None:
+    """The database of a member is not what it was."""
+    database = folder / "i1/member/snap/db"
+    database.write_bytes(b"\xff" * database.stat().st_size)
+
+
+def overwritten(folder: Path) -> None:
+    """An entry of its log is not what it was."""
+    (log,) = (folder / "i1/member/wal").glob("*.wal")
+    log.write_bytes(log.read_bytes().replace(VALUE, VALUE[::-1]))
+
+
+async def ready(command: list[str], path: str) -> None:
+    """As the startup probe of the sidecar has it."""
+    (url,) = (word.partition("=")[2] for word in command if word.startswith("--listen-metrics-urls="))
+    async with asyncio.timeout(30):
+        while True:
+            try:
+                with await asyncio.to_thread(urllib.request.urlopen, f"{url}{path}", timeout=2):
+                    return
+            except OSError:
+                await asyncio.sleep(0.05)
+
+
+async def closed(opened: Lab, name: str) -> None:
+    """Whoever asks needs a user, and an alarm says that the members' data differs."""
+    await opened.enable_auth()
+    alarm = rpc.AlarmRequest(action=rpc.AlarmRequest.ACTIVATE, memberID=0, alarm=rpc.CORRUPT)
+    await opened.client._call(opened.endpoint(name), "Maintenance", "Alarm", alarm, rpc.AlarmResponse, 5.0)
+
+
+async def killed_after_writes(opened: Lab) -> None:
+    """All at once, before the leader has noted that the last write was committed."""
+    await opened.bootstrap(3)
+    leader = await opened.leader()
+    for number in range(50):
+        await opened.client.put(opened.endpoint(leader), f"key-{number}".encode(), b"value")
+    await closed(opened, leader)
+    await asyncio.gather(*(member.stop() for member in opened.members.values()))
+    opened.members = {leader: opened.members[leader]}
+
+
+@pytest.mark.parametrize("version", VERSIONS)
+@pytest.mark.parametrize("operation", ["rollback", "recovery"])
+async def test_kept_data_comes_back_as_another_etcd_above_all_revisions(
+    tmp_path: Path, version: str, operation: str
+) -> None:
+    plan = blueprint(cluster_id=None, members=1, version=version, incarnation="restored")
+    async with lab(tmp_path, version) as opened:
+        await killed_after_writes(opened)
+        ((name, member),) = opened.members.items()
+        steps, log = commands(plan, member.folder, operation), member.log
+        await run(steps["prepare"], log)
+        with log.open("ab") as file:
+            before = await asyncio.create_subprocess_exec(*steps["before"], stdout=file, stderr=file)
+        try:
+            await ready(steps["before"], READABLE)
+            await run(steps["save"], log)
+        finally:
+            before.terminate()
+            await before.wait()
+        await run(steps["restore"], log)
+        await run(steps["finish"], log)
+        assert not (member.folder / "restored.filling").exists()
+
+        fuse = {"initial_cluster": {name: member.peer_url}, "state": "existing"}
+        member.write(opened.tls, data_dir="/var/lib/etcd/restored", **fuse)
+        await member.start()
+        await opened.all_well()
+        client, endpoint = opened.client, opened.endpoint(name)
+        status = await client.status(endpoint)
+        assert (hex_id(status.cluster_id), hex_id(status.member_id)) == (
+            plan.founding_id,
+            plan.founding_member_id(MINE),
+        )
+        hashed = await client.hash_kv(endpoint, status.revision)
+        assert status.revision == hashed.compact_revision == RAISE + 51
+        assert (await client.count(endpoint, revision=hashed.compact_revision))[0] == 50
+        with pytest.raises(EtcdError, match="compacted"):
+            await client.count(endpoint, revision=40)
+        with pytest.raises(EtcdError, match="compacted"):
+            await client.count(endpoint, revision=5000)  # A client may have seen this revision on a lost member.
+
+
+@pytest.mark.parametrize("version", VERSIONS)
+@pytest.mark.parametrize("damage", [garbled, overwritten])
+async def test_damaged_data_of_before_is_known_by_how_etcd_ends_on_it(
+    tmp_path: Path, version: str, damage: Callable[[Path], None]
+) -> None:
+    plan = blueprint(cluster_id=None, members=1, version=version, incarnation="restored")
+    async with lab(tmp_path, version) as opened:
+        await opened.bootstrap(1)
+        ((name, member),) = opened.members.items()
+        await opened.client.put(opened.endpoint(name), b"key", VALUE)
+        await member.stop(signal.SIGTERM)
+        damage(member.folder)
+        steps = commands(plan, member.folder)
+        await run(steps["prepare"], member.log)
+        member.log.write_bytes(b"")
+        with member.log.open("ab") as file:
+            before = await asyncio.create_subprocess_exec(*steps["before"], stdout=file, stderr=file)
+        try:
+            async with asyncio.timeout(30):
+                code = await before.wait()
+        finally:
+            if before.returncode is None:
+                before.kill()
+        ended = {"terminated": {"exitCode": code, "message": member.last_log()}}
+        status = {"name": "before", "lastState": ended, "restartCount": 1}
+        found = reading_trouble({"status": {"initContainerStatuses": [status]}})
+        assert found is not None
+        assert found[1], (found, member.last_log())

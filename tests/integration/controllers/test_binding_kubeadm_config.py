@@ -1,0 +1,75 @@
+"""What kubeadm is told of an EtcdCluster, read by kubeadm itself: its next upgrade or join writes manifests by that."""
+
+import os
+import subprocess
+from pathlib import Path
+from typing import Any
+
+import pytest
+import yaml
+
+from etcd_operator.controllers.binding.plan.kubeadm_config import configured, restored
+from etcd_operator.controllers.binding.state.client_config import Wiring
+from etcd_operator.core.apiserver import arguments
+from etcd_operator.core.apiserver.task import PKI_FOLDER
+from etcd_operator.core.kube.names import Manifest
+from localcluster.build.artifacts import ensure_kubeadm
+from localcluster.progress import Progress
+from support.merge_patch import merged
+
+SERVERS = ("https://192.0.2.1:32379", "https://192.0.2.2:32379")
+FILES = {"etcd-cafile": "ca.crt", "etcd-certfile": "tls.crt", "etcd-keyfile": "tls.key"}
+IDENTITY = "ns/b/1"
+
+
+def kubeadm(*words: str, folder: Path) -> str:
+    """What it says; what it would write to a node is in the folder."""
+    program = ensure_kubeadm(Progress())
+    environment = {**os.environ, "KUBEADM_INIT_DRYRUN_DIR": str(folder)}
+    done = subprocess.run([program, *words], env=environment, capture_output=True, text=True, timeout=60, check=False)
+    assert (done.returncode, "warning" in done.stderr.lower()) == (0, False), done
+    return done.stdout
+
+
+def config_map(folder: Path) -> Manifest:
+    """As kubeadm leaves it in a cluster with an etcd of its own."""
+    printed = yaml.safe_load_all(kubeadm("config", "print", "init-defaults", folder=folder))
+    (cluster,) = (each for each in printed if each["kind"] == "ClusterConfiguration")
+    assert "local" in cluster["etcd"]
+    metadata = {"name": "kubeadm-config", "resourceVersion": "1"}
+    return {"metadata": metadata, "data": {"ClusterConfiguration": yaml.safe_dump(cluster)}}
+
+
+def api_server(known: Manifest, folder: Path) -> dict[str, Any]:
+    """The container of the static pod that kubeadm writes by that ConfigMap."""
+    node = {"apiVersion": "kubeadm.k8s.io/v1beta4", "kind": "InitConfiguration"}
+    address = yaml.safe_dump({**node, "localAPIEndpoint": {"advertiseAddress": "192.0.2.9"}})
+    file = folder / "kubeadm.yaml"
+    file.write_text(f"{address}---\n{known['data']['ClusterConfiguration']}")
+    kubeadm("config", "validate", "--config", str(file), folder=folder)
+    kubeadm("init", "phase", "control-plane", "apiserver", "--dry-run", "--config", str(file), folder=folder)
+    (container,) = yaml.safe_load((folder / "kube-apiserver.yaml").read_text())["spec"]["containers"]
+    assert isinstance(container, dict)
+    return container
+
+
+def etcd_flags(container: dict[str, Any]) -> dict[str, str]:
+    return {name: value for name, value in arguments.flags(container).items() if name.startswith("etcd-")}
+
+
+@pytest.mark.parametrize("prefix", ["/registry", "/tenants/a"])
+def test_kubeadm_writes_api_servers_for_the_etcd_that_it_was_told_of(tmp_path: Path, prefix: str) -> None:
+    files = {flag: f"{PKI_FOLDER}/{file}" for flag, file in FILES.items()}
+    wanted = {"etcd-servers": ",".join(SERVERS), **files, "etcd-prefix": prefix}
+    before = config_map(tmp_path)
+    own = etcd_flags(api_server(before, tmp_path))
+    patch = configured(before, Wiring(servers=SERVERS, flags=wanted, secret=None, authority="a"), IDENTITY)
+    assert patch
+    known = merged(before, patch)
+    container = api_server(known, tmp_path)
+    assert {"etcd-prefix": "/registry", **etcd_flags(container)} == wanted  # the API server's own default
+    mounted = [each["mountPath"] for each in container["volumeMounts"]]
+    assert any(Path(PKI_FOLDER).is_relative_to(path) for path in mounted)
+    back = restored(known, IDENTITY)
+    assert back
+    assert etcd_flags(api_server(merged(known, back), tmp_path)) == own

@@ -1,0 +1,177 @@
+"""The admission checks against a real API server. No controllers run, so the tests set each quota's status."""
+
+import asyncio
+from dataclasses import dataclass, replace
+from typing import Any
+
+import pytest
+
+from etcd_operator.api import EtcdClusterSpec
+from etcd_operator.clients.kube import Kube, KubeError
+from etcd_operator.clients.kube.resources import NAMESPACES, resource_of
+from etcd_operator.controllers.cluster.execute.admission import check_deletion, check_replacement
+from etcd_operator.controllers.cluster.plan.common.steps import CheckDeletion, CheckReplacement
+from etcd_operator.controllers.cluster.resources.stateful_set import member_pod
+from etcd_operator.core.kube.names import Manifest
+from support.builders import blueprint
+
+ADMISSION_API = "admissionregistration.k8s.io/v1"
+POD_CREATION = {"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": ["pods"]}
+
+
+@dataclass
+class Tenant:
+    kube: Kube
+    namespace: str
+
+    @property
+    def selector(self) -> Manifest:
+        return {"matchLabels": {"kubernetes.io/metadata.name": self.namespace}}
+
+    def pod(self, memory: str = "1Gi", **overlay: Any) -> Manifest:
+        fields = {"resources": {"requests": {"memory": memory}}, "podTemplate": {"spec": overlay}}
+        desired = replace(blueprint(), spec=EtcdClusterSpec.model_validate(fields))
+        return member_pod(desired, {"metadata": {"name": "a-0", "namespace": self.namespace}})
+
+    async def create(self, api_version: str, kind: str, plural: str, **fields: Any) -> None:
+        """Create an object of a kind that the operator's client does not know."""
+        prefix = f"/api/v1/namespaces/{self.namespace}" if api_version == "v1" else f"/apis/{api_version}"
+        body = {"apiVersion": api_version, "kind": kind, "metadata": {"name": self.namespace}, **fields}
+        await self.kube._send("create", "POST", f"{prefix}/{plural}", body=body)
+
+    async def quota(self, name: str, resource: str, *, hard: str, used: str, **spec: Any) -> None:
+        base = {"apiVersion": "v1", "kind": "ResourceQuota", "metadata": {"name": name, "namespace": self.namespace}}
+        await self.kube.create({**base, "spec": {"hard": {resource: hard}, **spec}})
+        await self.kube.apply_status({**base, "status": {"hard": {resource: hard}, "used": {resource: used}}})
+
+    async def check(self, old: Manifest, new: Manifest) -> None:
+        await check_replacement(self.kube, CheckReplacement(old=old, new=new))
+
+    async def expect_rejection(self, old: Manifest, new: Manifest, text: str) -> None:
+        """Wait for the rejection, because admission plugins read their configuration from caches."""
+        message = "admitted"
+        for _ in range(200):
+            try:
+                await self.check(old, new)
+            except KubeError as error:
+                message = error.message
+            if text in message:
+                return
+            await asyncio.sleep(0.1)
+        pytest.fail(message)
+
+
+@pytest.fixture
+def tenant(kube: Kube, namespace: str) -> Tenant:
+    return Tenant(kube, namespace)
+
+
+@pytest.fixture
+async def old(tenant: Tenant) -> Manifest:
+    return await tenant.kube.create(tenant.pod())
+
+
+def claim(namespace: str, size: str) -> Manifest:
+    spec = {"accessModes": ["ReadWriteOnce"], "storageClassName": "fast", "resources": {"requests": {"storage": size}}}
+    metadata = {"name": "data-a-0", "namespace": namespace}
+    return {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata, "spec": spec}
+
+
+async def test_checks_change_nothing(tenant: Tenant, old: Manifest) -> None:
+    kube = tenant.kube
+    await tenant.check(old, tenant.pod("2Gi"))
+    for live in (old, await kube.create(claim(tenant.namespace, "1Gi"))):
+        await check_deletion(kube, CheckDeletion(old=live))
+        assert await kube.get(resource_of(live), tenant.namespace, live["metadata"]["name"]) == live
+    await kube.delete(resource_of(old), tenant.namespace, "a-0", grace=0)
+    await tenant.check(old, tenant.pod())
+    assert await kube.list(resource_of(old), tenant.namespace) == []
+
+
+async def test_every_quota_is_credited_with_the_old_pod(tenant: Tenant, old: Manifest) -> None:
+    await tenant.quota("count", "pods", hard="1", used="1")
+    await tenant.quota("memory", "requests.memory", hard="2Gi", used="1Gi")
+    await tenant.expect_rejection(
+        old, tenant.pod("3Gi"), "requests.memory=3072Mi, but ResourceQuota memory leaves 2048Mi"
+    )
+    await tenant.check(old, tenant.pod("2Gi"))
+
+
+async def test_lowered_quota_rejects_an_identical_pod(tenant: Tenant, old: Manifest) -> None:
+    await tenant.quota("memory", "memory", hard="512Mi", used="1Gi")
+    await tenant.expect_rejection(old, tenant.pod(), "leaves 512Mi")
+
+
+async def test_old_pod_frees_nothing_in_the_quota_of_another_priority_class(tenant: Tenant, old: Manifest) -> None:
+    scope = {"scopeName": "PriorityClass", "operator": "In", "values": [tenant.namespace]}
+    await tenant.create("scheduling.k8s.io/v1", "PriorityClass", "priorityclasses", value=1)
+    await tenant.quota("all", "pods", hard="2", used="2")
+    await tenant.quota("high", "pods", hard="1", used="1", scopeSelector={"matchExpressions": [scope]})
+    await tenant.expect_rejection(old, tenant.pod(priorityClassName=tenant.namespace), "high leaves 0")
+    await tenant.check(old, tenant.pod())
+
+
+async def test_freed_quota_includes_sidecars_and_init_containers(tenant: Tenant) -> None:
+    container = {"image": "helper", "resources": {"limits": {"memory": "2Gi"}}}
+    helpers = [{**container, "name": "sidecar", "restartPolicy": "Always"}, {**container, "name": "init"}]
+    old = await tenant.kube.create(tenant.pod(initContainers=helpers))
+    await tenant.quota("memory", "requests.memory", hard="4Gi", used="4Gi")
+    await tenant.expect_rejection(old, tenant.pod("3Gi", initContainers=helpers), "=5120Mi, but")
+    await tenant.check(old, tenant.pod(initContainers=helpers))
+
+
+async def test_limit_range_applies_its_maximum_and_its_default(tenant: Tenant, old: Manifest) -> None:
+    limits = [{"type": "Container", "max": {"memory": "2Gi"}}]
+    await tenant.create("v1", "LimitRange", "limitranges", spec={"limits": limits})
+    await tenant.expect_rejection(old, tenant.pod("3Gi"), "memory limit")
+    await tenant.quota("memory", "limits.memory", hard="1Gi", used="0")
+    await tenant.expect_rejection(old, tenant.pod(), "limits.memory=2048Mi")
+
+
+async def test_larger_claim_must_fit_the_quota_of_its_storage_class(tenant: Tenant) -> None:
+    old = claim(tenant.namespace, "1Gi")
+    await tenant.quota("storage", "fast.storageclass.storage.k8s.io/requests.storage", hard="4Gi", used="3Gi")
+    await tenant.expect_rejection(old, claim(tenant.namespace, "3Gi"), "leaves 2048Mi")
+    await tenant.check(old, claim(tenant.namespace, "2Gi"))
+
+
+@pytest.mark.parametrize("field", ["priorityClassName", "runtimeClassName"])
+async def test_missing_class_is_rejected(tenant: Tenant, old: Manifest, field: str) -> None:
+    await tenant.expect_rejection(old, tenant.pod("1Gi", **{field: "no-such-class"}), "no-such-class")
+
+
+async def test_pod_security_is_enforced(tenant: Tenant, old: Manifest) -> None:
+    labels = {"pod-security.kubernetes.io/enforce": "restricted"}
+    await tenant.kube.patch(NAMESPACES, None, tenant.namespace, {"metadata": {"labels": labels}}, kind="merge")
+    await tenant.expect_rejection(old, tenant.pod(hostPID=True), "violates PodSecurity")
+    await tenant.check(old, tenant.pod())
+
+
+async def test_full_quota_does_not_hide_an_admission_policy(tenant: Tenant, old: Manifest) -> None:
+    await tenant.quota("count", "pods", hard="1", used="1")
+    policy = {
+        "matchConstraints": {"resourceRules": [POD_CREATION], "namespaceSelector": tenant.selector},
+        "validations": [{"expression": "false", "message": "no new pods"}],
+    }
+    binding = {"policyName": tenant.namespace, "validationActions": ["Deny"]}
+    await tenant.create(ADMISSION_API, "ValidatingAdmissionPolicy", "validatingadmissionpolicies", spec=policy)
+    await tenant.create(
+        ADMISSION_API, "ValidatingAdmissionPolicyBinding", "validatingadmissionpolicybindings", spec=binding
+    )
+    await tenant.expect_rejection(old, tenant.pod(), "no new pods")
+
+
+async def test_full_quota_does_not_hide_an_unreachable_webhook(tenant: Tenant, old: Manifest) -> None:
+    await tenant.quota("count", "pods", hard="1", used="1")
+    webhook = {
+        "name": "unreachable.example.com",
+        "clientConfig": {"url": "https://127.0.0.1:1"},
+        "rules": [POD_CREATION],
+        "namespaceSelector": tenant.selector,
+        "sideEffects": "None",
+        "admissionReviewVersions": ["v1"],
+    }
+    await tenant.create(
+        ADMISSION_API, "ValidatingWebhookConfiguration", "validatingwebhookconfigurations", webhooks=[webhook]
+    )
+    await tenant.expect_rejection(old, tenant.pod(), "failed calling webhook")

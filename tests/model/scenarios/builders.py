@@ -1,0 +1,76 @@
+"""What stories of the model begin with, and how an operator dies in the middle of one."""
+
+from collections.abc import Callable
+
+from etcd_operator.api import EtcdClusterSpec
+from model.simulator.operator import Fault
+from model.simulator.world import World
+
+TLS_OFF = {"peer": {"mode": "Off"}, "client": {"mode": "Off"}}
+MEMORY = {"medium": "Memory", "size": "512Mi"}
+
+
+def spec(members: int = 3, *, tls: bool = False, **fields: object) -> EtcdClusterSpec:
+    return EtcdClusterSpec.model_validate({"members": members, "tls": {} if tls else TLS_OFF, **fields})
+
+
+def settled(**fields: object) -> World:
+    """A world whose cluster, of such a spec, is at rest."""
+    world = World()
+    world.apply(spec(**fields))  # type: ignore[arg-type] # as `spec` takes them
+    world.settle()
+    return world
+
+
+def go_on_until(world: World, arrived: Callable[[], bool]) -> None:
+    for _ in range(60):
+        if arrived():
+            return
+        world.round()
+        if not arrived():
+            world.tick()
+    raise AssertionError("never got there")
+
+
+def run(world: World, seconds: int, until: Callable[[], bool] = lambda: False) -> list[str]:
+    """Reconcile once a second, and return all attempted writes."""
+    writes: list[str] = []
+    for _ in range(seconds):
+        if until():
+            break
+        writes += world.round()
+        world.tick()
+    return writes
+
+
+def die_at(world: World, nth: int, fault: Fault) -> bool:
+    """Let the operator's nth write from now on meet its fault; `False` when all was done with fewer writes."""
+    left = nth
+    for _ in range(40):
+        written = len(world.round({left: fault}))
+        if written >= left:
+            return True
+        left -= written
+        world.tick()
+    return False
+
+
+def larger(world: World, *, expandable: bool) -> None:
+    """Ask for larger volumes, of a StorageClass that can grow them or not."""
+    world.store.expandable = expandable
+    world.apply(spec(3, storage={"size": "9Gi"}))
+
+
+def run_for(world: World, seconds: int) -> set[str]:
+    """Reconcile once per second, and return the kinds of writes that the operator made."""
+    writes: set[str] = set()
+    for _ in range(seconds):
+        writes.update(world.round())
+        world.tick()
+    return writes
+
+
+def condition(world: World, type_: str) -> dict[str, str]:
+    """One condition of the EtcdCluster."""
+    assert world.cluster is not None
+    return next(dict(found) for found in world.cluster["status"]["conditions"] if found["type"] == type_)

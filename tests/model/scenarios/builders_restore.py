@@ -1,0 +1,58 @@
+"""Clusters of the model with a backup, for what is told of restores."""
+
+from etcd_operator.api import EtcdClusterSpec
+from model.scenarios.builders import TLS_OFF
+from model.simulator.operator import Fault
+from model.simulator.world import World
+
+FAULTS: tuple[Fault, ...] = ("crash after", "fail before", "fail after", "between")
+
+
+def spec(**more: object) -> EtcdClusterSpec:
+    return EtcdClusterSpec.model_validate({"members": 3, "tls": TLS_OFF, **more})
+
+
+def backed_up(**more: object) -> World:
+    """A cluster with a backup `old`, and writes that came after it."""
+    world = World()
+    world.apply(spec(**more))
+    world.settle()
+    world.back_up("old")
+    for _ in range(3):
+        world.tick()
+    return world
+
+
+def go_on_until(world: World, *states: str) -> None:
+    for _ in range(80):
+        if world.restore.get("state") in states:
+            return
+        world.round()
+        if world.restore.get("state") not in states:
+            world.tick()
+    raise AssertionError(f"never got there: {world.restore}")
+
+
+def stumble(world: World, fault: Fault, nth: int, *, rounds: int) -> None:
+    """Let every other round of the operator meet a fault at its nth write."""
+    for _ in range(rounds):
+        world.round({nth: fault})
+        world.tick()
+        world.round()
+        world.tick()
+
+
+def directories(world: World) -> list[int]:
+    """How many data directories each volume has."""
+    return sorted(len(volume.directories) for volume in world.kubernetes.nodes.volumes.values())
+
+
+def check_at(world: World, state: str, *, has: set[str], lacks: set[str] | None = None) -> None:
+    """The status tells it, and clients find what they should, and not what they should not."""
+    assert world.restore["state"] == state, world.restore
+    assert has <= world.acknowledged
+    assert not (lacks or set()) & world.acknowledged
+
+
+def saved(world: World, name: str = "old") -> set[str]:
+    return {entry.removeprefix("put ") for entry in world.kubernetes.backups.kept[name].entries}

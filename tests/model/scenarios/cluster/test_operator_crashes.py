@@ -1,0 +1,202 @@
+"""The operator may die at any write, and at every one, of whatever it does to an etcd that holds data.
+
+Rebuilds, restores and rotations have tests of their own for that, as other things must hold in the middle of them.
+"""
+
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from typing import Any
+
+import pytest
+
+from model.scenarios.builders import MEMORY, die_at, larger, settled, spec
+from model.scenarios.cluster.test_lifecycle import has_directories
+from model.simulator.operator import Fault, writes_to_meet
+from model.simulator.world import CLAIM, World
+
+Change = Callable[[World], None]
+
+
+@dataclass(frozen=True)
+class Story:
+    """What is changed, or what goes wrong, of a cluster at rest with that spec; `least` writes follow from it."""
+
+    change: Change
+    least: int = 4
+    spec: dict[str, Any] = field(default_factory=dict)
+
+
+def fill(world: World) -> None:
+    """Keys take more than the quota, and the members say so."""
+    leader = next(iter(world.etcd.leaders.values()))
+    world.etcd.append(leader, f"fill {leader.quota + 2**20}")
+    assert not world.write()
+
+
+def fill_and_give_room(world: World) -> None:
+    fill(world)
+    world.apply(spec(options={"quotaBackendBytes": "6Gi"}))
+
+
+def fill_and_empty(world: World) -> None:
+    """All is deleted again, and the history compacted."""
+    fill(world)
+    world.etcd.append(next(iter(world.etcd.leaders.values())), "compact")
+
+
+def differ(world: World) -> None:
+    """A follower's keys are others than those of the rest, and etcd finds out."""
+    (leader,) = world.etcd.leaders.values()
+    wrong = next(each for each in world.etcd.processes.values() if each is not leader)
+    wrong.data.differs = True
+    world.etcd.append(leader, f"alarm CORRUPT {wrong.data.member_id}")
+
+
+def upgrade(version: str) -> Change:
+    return lambda world: world.apply(spec(version=version))
+
+
+def upgrade_twice(world: World) -> None:
+    upgrade("3.6.16")(world)
+    world.settle()
+    upgrade("3.7.3")(world)
+
+
+def turn_back(world: World) -> None:
+    """An upgrade is taken back when one member runs it."""
+    upgrade("3.7.3")(world)
+    while not any(each.version == "3.7.3" for each in world.etcd.processes.values()):
+        world.round()
+        world.tick()
+    upgrade("3.6.16")(world)
+
+
+def adopt(world: World) -> None:
+    """It is deleted, and applied again over its volumes, larger than it was."""
+    world.delete("EtcdCluster", "a")
+    world.apply(spec(5, tls=True))
+
+
+def let_old_data_go(world: World) -> None:
+    """A member whose data could not be read was replaced, beside that; now it may go."""
+    world.spoil("a-1")
+    world.settle()
+    assert has_directories(world) == 4
+    world.apply(spec(healing={"keepOldData": "0s"}))
+
+
+STORIES = {
+    "up": Story(lambda world: world.apply(spec(5))),
+    "down": Story(lambda world: world.apply(spec(3, storage={"deletionPolicy": "Delete"})), spec={"members": 5}),
+    "lost volume": Story(lambda world: world.lose_claim("a-1")),
+    "emptied": Story(lambda world: world.wipe("a-1")),
+    "corrupt": Story(lambda world: world.spoil("a-1")),
+    "differs": Story(differ),
+    "full, and given more room": Story(fill_and_give_room),
+    "full, and emptied": Story(fill_and_empty),
+    "restart": Story(lambda world: world.apply(spec(3, options={"snapshotCount": 5}))),
+    "scale and restart": Story(lambda world: world.apply(spec(1, options={"snapshotCount": 5}))),
+    "larger": Story(lambda world: larger(world, expandable=True)),
+    "larger by replacement": Story(lambda world: larger(world, expandable=False)),
+    "3.5 to 3.6": Story(upgrade("3.6.16"), spec={"version": "3.5.35"}),
+    "3.5 to 3.7": Story(upgrade_twice, spec={"version": "3.5.35"}),
+    "3.6 to 3.7": Story(upgrade("3.7.3"), spec={"version": "3.6.16"}),
+    "3.6 to 3.7 and back": Story(turn_back, spec={"version": "3.6.16"}),
+}
+
+
+def check(world: World, recorded: str) -> None:
+    """All is well in the end, and it is the same etcd."""
+    world.settle()
+    assert not world.damaged
+    assert world.recorded == recorded
+    world.close()
+
+
+IN_MEMORY: dict[str, Change] = {
+    "a pod goes": lambda world: world.delete("Pod", "a-1"),
+    "restart": lambda world: world.apply(spec(3, storage=MEMORY, options={"snapshotCount": 5})),
+}
+
+#: Of these a single death at every write is tried by tests of their own.
+OTHERS = {
+    **{f"in memory, {name}": Story(change, spec={"storage": MEMORY}) for name, change in IN_MEMORY.items()},
+    "lost node": Story(lambda world: world.lose_node("a-1")),
+    "adopting": Story(adopt, least=10, spec={"tls": True}),
+    "old data goes": Story(let_old_data_go, least=3),
+}
+
+
+@pytest.mark.parametrize("name", [*STORIES, *OTHERS])
+def test_the_operator_may_die_after_every_single_write(name: str) -> None:
+    """One world in which it dies after each: nothing is remembered between any two."""
+    story = {**STORIES, **OTHERS}[name]
+    world = settled(**story.spec)
+    recorded, writes, quiet = world.recorded, 0, 0
+    story.change(world)
+    while quiet < 20:
+        wrote = len(world.round({1: "crash after"}))
+        writes, quiet = writes + wrote, 0 if wrote else quiet + 1
+        world.tick()
+    assert writes >= story.least
+    check(world, recorded)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("fault", ["crash after", "between"])
+@pytest.mark.parametrize("name", STORIES)
+def test_a_change_may_be_cut_short_at_any_write(fault: Fault, name: str) -> None:
+    """One world for each write that is to meet the fault, until there is no further write at which to die.
+
+    To die before a write is to die after the one before it.
+    """
+    story = STORIES[name]
+    for nth in writes_to_meet(fault):
+        world = settled(**story.spec)
+        recorded = world.recorded
+        story.change(world)
+        reached = die_at(world, nth, fault)
+        check(world, recorded)
+        if not reached:
+            assert nth > story.least
+            return
+    raise AssertionError("never comes to rest")
+
+
+@pytest.mark.sampled(every=8)
+@pytest.mark.parametrize("fault", ["crash after", "fail before", "fail after", "between"])
+@pytest.mark.parametrize("story", ["founding", "adopting"])
+def test_the_operator_may_die_at_any_write_of_a_beginning(fault: Fault, story: str) -> None:
+    for nth in writes_to_meet(fault):
+        world = World()
+        world.apply(spec(3, tls=True))
+        if story == "adopting":
+            world.settle()
+            world.delete("EtcdCluster", "a")
+            world.apply(spec(5, tls=True))
+        reached = die_at(world, nth, fault)
+        world.settle()
+        assert has_directories(world) == world.size, f"founded twice after {fault} write {nth}"
+        world.close()
+        if not reached:
+            assert nth > 15
+            return
+    raise AssertionError("never comes to rest")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("fault", ["crash after", "between"])
+@pytest.mark.parametrize("story", IN_MEMORY)
+def test_a_change_of_members_in_memory_may_be_cut_short_at_any_write(fault: Fault, story: str) -> None:
+    for nth in writes_to_meet(fault):
+        world = settled(storage=MEMORY)
+        before, kept = world.recorded, set(world.acknowledged)
+        IN_MEMORY[story](world)
+        reached = die_at(world, nth, fault)
+        check(world, before)
+        assert kept < world.acknowledged
+        assert not world.store.all(CLAIM)
+        if not reached:
+            assert nth > 4
+            return
+    raise AssertionError("never comes to rest")

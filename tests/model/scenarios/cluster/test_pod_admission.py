@@ -1,0 +1,137 @@
+"""The operator does not stop a working member whose new pod the API server would reject."""
+
+from collections.abc import Callable
+from contextlib import closing
+from typing import Any
+
+import pytest
+
+from etcd_operator.clients.kube.errors import Forbidden, KubeError, Unavailable
+from etcd_operator.core.kube import names as n
+from model.scenarios.builders import MEMORY, condition, go_on_until, larger, run, settled, spec
+from model.simulator.world import World
+
+POLICY = Forbidden(status=403, reason="Forbidden", message="denied by a policy")
+WEBHOOK = Unavailable(status=500, reason="InternalError", message="failed calling webhook")
+RESOURCES = {"requests": {"memory": "2Gi"}}
+
+
+def pod_uids(world: World) -> set[str]:
+    return {pod["metadata"]["uid"] for pod in world.store.all("Pod") if n.REVISION in pod["metadata"]["annotations"]}
+
+
+def annotate(world: World, key: str, value: str = "now") -> None:
+    world.edit("EtcdCluster", "a", {"metadata": {"annotations": {key: value}}})
+
+
+def restore(world: World) -> None:
+    world.back_up("old")
+    world.ask_restore("r", "old")
+
+
+def reject_new_revisions(world: World) -> None:
+    """Reject the StatefulSet controller's pods of any future revision. Dry runs still pass."""
+    working = world.store.all("Pod")[0]["metadata"]["annotations"][n.REVISION]
+    world.kubernetes.admits = lambda pod: pod["metadata"]["annotations"][n.REVISION] == working
+
+
+DISRUPTIONS: dict[str, tuple[dict[str, Any], Callable[[World], None]]] = {
+    "spec change": ({"members": 1}, lambda world: world.apply(spec(1, resources=RESOURCES))),
+    "restart": ({}, lambda world: annotate(world, n.RESTART)),
+    "CA rotation": ({"members": 1, "tls": True}, lambda world: annotate(world, n.ROTATE_PEER)),
+    "upgrade": ({"members": 1, "version": "3.6.16"}, lambda world: world.apply(spec(1))),
+    "in memory": ({"storage": MEMORY}, lambda world: annotate(world, n.RESTART)),
+    "volume replacement": ({}, lambda world: larger(world, expandable=False)),
+    "deleted PVC": ({}, lambda world: world.lose_claim("a-1", with_pod=False)),
+    "restore": ({"members": 1}, restore),
+}
+
+
+@pytest.mark.parametrize("disruption", DISRUPTIONS)
+@pytest.mark.parametrize(
+    ("write", "error"),
+    [
+        ("create Pod", POLICY),
+        pytest.param("create Pod", WEBHOOK, marks=pytest.mark.slow),
+        pytest.param("delete Pod", POLICY, marks=pytest.mark.slow),
+    ],
+)
+def test_members_keep_running_until_their_pods_can_be_replaced(disruption: str, write: str, error: KubeError) -> None:
+    fields, start = DISRUPTIONS[disruption]
+    with closing(settled(**fields)) as world:
+        pods = pod_uids(world)
+        voters = set(world.roster.voters)
+        world.operator.kube.denied[write] = error
+        start(world)
+        assert "move_leader" not in run(world, 15)
+        assert pod_uids(world) == pods
+        assert set(world.roster.voters) == voters
+        assert condition(world, "Available")["status"] == "True"
+        assert condition(world, "Degraded")["status"] == "True"
+        assert condition(world, "Progressing")["status"] == "False"
+        assert error.message in condition(world, "Progressing")["message"]
+
+        world.operator.kube.denied.clear()
+        go_on_until(world, lambda: pod_uids(world) != pods)
+
+
+def test_policy_that_appears_just_before_the_deletion_is_noticed() -> None:
+    with closing(settled(members=1)) as world:
+        annotate(world, n.RESTART)
+        assert "apply StatefulSet" in run(world, 2)
+        world.operator.kube.denied["create Pod"] = POLICY
+        assert "delete Pod" not in run(world, 5)
+        annotate(world, n.SKIP_ADMISSION_CHECK, "true")
+        assert "delete Pod" in world.round()
+
+
+@pytest.mark.parametrize("write", ["delete PersistentVolumeClaim", "create StatefulSet"])
+def test_volume_replacement_does_not_start_if_it_cannot_finish(write: str) -> None:
+    with closing(settled()) as world:
+        world.operator.kube.denied[write] = POLICY
+        larger(world, expandable=False)
+        assert "member_remove" not in run(world, 10)
+        assert POLICY.message in condition(world, "Degraded")["message"]
+
+
+@pytest.mark.sampled(every=4)
+@pytest.mark.parametrize("disruption", ["spec change", "restart", "upgrade", "in memory"])
+def test_member_returns_to_the_last_working_template(disruption: str) -> None:
+    fields, start = DISRUPTIONS[disruption]
+    with closing(settled(**fields)) as world:
+        reject_new_revisions(world)
+        start(world)
+        go_on_until(world, lambda: world.told("RolloutReverted"))
+        run(world, 12)
+        assert len(world.etcd.processes) == len(world.roster.voters) == world.size
+        assert condition(world, "Degraded")["reason"] == "RolloutReverted"
+
+        world.operator.restart()
+        world.tick(3600)
+        assert run(world, 3) == [], "another attempt would stop the member again"
+
+        world.kubernetes.admits = lambda pod: True
+        annotate(world, n.RESTART, "again")
+        world.settle()
+        assert condition(world, "Progressing")["reason"] == "AsSpecified"
+
+
+def test_brief_rejection_does_not_revert_the_rollout() -> None:
+    with closing(settled(members=1)) as world:
+        reject_new_revisions(world)
+        annotate(world, n.RESTART)
+        run(world, 20)
+        assert not pod_uids(world)
+        world.kubernetes.admits = lambda pod: True
+        world.settle()
+        assert condition(world, "Progressing")["reason"] == "AsSpecified"
+
+
+def test_restoring_the_spec_clears_a_reverted_rollout() -> None:
+    with closing(settled(members=1)) as world:
+        reject_new_revisions(world)
+        world.apply(spec(1, resources=RESOURCES))
+        go_on_until(world, lambda: world.told("RolloutReverted"))
+        world.apply(spec(1))
+        world.settle()
+        assert not world.told("RolloutReverted")

@@ -1,0 +1,49 @@
+"""A change whose pods the API server does not take, on a cluster that serves."""
+
+from collections.abc import Iterator
+from unittest import mock
+
+import pytest
+
+from etcd_operator.api import EtcdClusterSpec
+from etcd_operator.clients.kube.errors import Invalid
+from etcd_operator.core.kube.names import Manifest
+from model.simulator.operator import StoreKube
+from model.simulator.world import World
+
+LIMIT = {"memory": "1Gi"}
+
+
+@pytest.fixture
+def world() -> Iterator[World]:
+    made = World()
+    made.apply(EtcdClusterSpec())
+    made.settle()
+    yield made
+    made.close()
+
+
+def live(world: World, seconds: int) -> None:
+    for _ in range(seconds):
+        world.round()
+        world.tick()
+
+
+def test_members_are_healed_while_the_api_server_refuses_what_the_user_wants(world: World) -> None:
+    apply = StoreKube.apply
+
+    async def judging(kube: StoreKube, manifest: Manifest, *, dry_run: bool = False) -> Manifest:
+        if manifest["kind"] == "StatefulSet":
+            resources = manifest["spec"]["template"]["spec"]["containers"][0]["resources"]
+            if resources.get("limits") == LIMIT:
+                raise Invalid(status=422, reason="Invalid", message="must be less than or equal to memory limit")
+        return await apply(kube, manifest, dry_run=dry_run)
+
+    with mock.patch.object(StoreKube, "apply", judging):
+        world.apply(EtcdClusterSpec.model_validate({"resources": {"requests": {"memory": "2Gi"}, "limits": LIMIT}}))
+        live(world, 10)
+        assert world.told("InvalidSpec")
+        before = set(world.roster.members)
+        world.lose_node("a-1")
+        live(world, 20)
+        assert len(before & set(world.roster.members)) == 2, "another member took its place"

@@ -1,0 +1,122 @@
+"""Stored state that the operator cannot parse, for example after a downgrade."""
+
+import json
+from collections.abc import Iterator
+
+import pytest
+from pydantic import ValidationError
+
+from etcd_operator.controllers.cluster.state.records.cluster import annotations
+from etcd_operator.controllers.cluster.state.records.formats import (
+    CONFIGURATION_RECORDS,
+    OPERATION_RECORDS,
+    VOLUME_RECORDS,
+)
+from etcd_operator.core.kube import names as n
+from model.scenarios.builders import condition, run_for, spec
+from model.scenarios.builders_restore import backed_up
+from model.simulator.world import CLAIM, World
+
+CONFIG_MAP = ("ConfigMap", "a-config")
+STATEFUL_SET = ("StatefulSet", "a")
+FIRST_CLAIM = (CLAIM, "data-a-0")
+UNREADABLE = "v2:{?}"
+
+
+@pytest.fixture
+def world() -> Iterator[World]:
+    created = backed_up()
+    yield created
+    created.close()
+
+
+def read(world: World, target: tuple[str, str], key: str) -> str | None:
+    return annotations(world.store.get(*target)).get(key)
+
+
+def write(world: World, target: tuple[str, str], key: str, value: str | None) -> None:
+    world.store.patch(*target, {"metadata": {"annotations": {key: value}}})
+
+
+def assert_reported(world: World, target: tuple[str, str], key: str) -> None:
+    degraded = condition(world, "Degraded")
+    assert (degraded["status"], degraded["reason"]) == ("True", "RecordUnreadable")
+    assert key in degraded["message"]
+    assert " ".join(target) in degraded["message"]
+
+
+@pytest.mark.sampled(every=3)
+@pytest.mark.parametrize("change", [{"state": "Verifying"}, {"newField": 1}, {"since": "yesterday"}], ids=str)
+def test_unreadable_restore_record_blocks_rollback_but_not_healing(world: World, change: dict[str, object]) -> None:
+    before_restore = set(world.acknowledged)
+    world.ask_restore("one", "old")
+    world.settle()
+    valid = read(world, CONFIG_MAP, n.RESTORED)
+    assert valid
+    unreadable = json.dumps(json.loads(valid) | change)
+    write(world, CONFIG_MAP, n.RESTORED, unreadable)
+    cluster_id, voters = world.recorded, world.roster.voters
+
+    world.ask_restore("one", rollback=True)
+    world.lose_claim("a-2")
+    run_for(world, 30)
+    assert world.recorded == cluster_id
+    assert len(world.roster.voters) == 3
+    assert world.roster.voters != voters
+    assert (read(world, CONFIG_MAP, n.RESTORED), read(world, STATEFUL_SET, n.RESTORED)) == (unreadable, valid)
+    assert_reported(world, CONFIG_MAP, n.RESTORED)
+
+    write(world, CONFIG_MAP, n.RESTORED, valid)
+    world.settle()
+    assert world.restore["state"] == "RolledBack"
+    assert before_restore <= world.acknowledged
+
+
+@pytest.mark.parametrize("target", [CONFIG_MAP, STATEFUL_SET, FIRST_CLAIM], ids=" ".join)
+def test_every_unreadable_record_is_preserved_reported_and_blocks_a_restore(
+    world: World, target: tuple[str, str]
+) -> None:
+    world.ask_restore("one", "old")
+    for key in VOLUME_RECORDS if target == FIRST_CLAIM else {**CONFIGURATION_RECORDS, **OPERATION_RECORDS}:
+        valid = read(world, target, key)
+        write(world, target, key, UNREADABLE)
+        for _ in range(4):
+            world.operator.run()
+        assert read(world, target, key) == UNREADABLE
+        assert_reported(world, target, key)
+        assert len(world.store.all("Pod")) == 3
+        for carrier in (CONFIG_MAP, STATEFUL_SET, FIRST_CLAIM):
+            if read(world, carrier, key) == UNREADABLE:
+                assert carrier == target
+        write(world, target, key, valid)
+    world.settle()
+    assert world.restore["state"] == "Done"
+
+
+def test_stopped_members_do_not_start_while_the_restore_record_is_unreadable(world: World) -> None:
+    world.ask_restore("one", "old")
+    while world.etcd.processes:
+        assert world.restore.get("state") != "Done"
+        run_for(world, 1)
+    write(world, CONFIG_MAP, n.RESTORE, UNREADABLE)
+    assert run_for(world, 5) == {"apply status"}
+    assert condition(world, "Progressing")["reason"] == "RecordUnreadable"
+
+
+@pytest.mark.parametrize(("key", "value"), [(n.MEMBER_STATE, "voter"), (n.ETCD_VERSION, "next"), (n.INCARNATION, None)])
+def test_no_cluster_starts_on_claims_with_unreadable_records(world: World, key: str, value: str | None) -> None:
+    world.delete("EtcdCluster", "a")
+    world.settle()
+    for claim in world.store.all(CLAIM):
+        write(world, (CLAIM, claim["metadata"]["name"]), key, value)
+    world.apply(spec())
+    assert world.operator.run() == ["apply status"]
+    assert_reported(world, FIRST_CLAIM, key)
+
+
+def test_unreadable_status_is_preserved_and_reported_in_an_event(world: World) -> None:
+    world.edit("EtcdCluster", "a", {"status": {"restore": {"id": "one", "state": "Unheard"}}})
+    with pytest.raises(ValidationError):
+        world.round()
+    assert world.restore["state"] == "Unheard"
+    assert world.operator.story[-1].startswith("Warning RecordUnreadable: Cannot read status.restore.")

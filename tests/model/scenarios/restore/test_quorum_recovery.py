@@ -1,0 +1,358 @@
+"""A quorum that is lost for good: nothing happens by itself, and a rebuild ends well whatever dies on the way."""
+
+from collections.abc import Callable
+
+import pytest
+
+from etcd_operator.api import EtcdClusterSpec
+from model.scenarios.builders import TLS_OFF, go_on_until
+from model.scenarios.cluster.test_healing import node_of
+from model.simulator.etcd import Data
+from model.simulator.operator import Fault
+from model.simulator.world import World
+
+FAULTS: tuple[Fault, ...] = ("crash after", "fail before", "fail after", "between")
+
+
+def spec(**recovery: object) -> EtcdClusterSpec:
+    return EtcdClusterSpec.model_validate({"members": 3, "tls": TLS_OFF, "recovery": recovery})
+
+
+def lose_volumes(world: World) -> None:
+    """Two of three volumes are deleted at once."""
+    world.lose_claim("a-0")
+    world.lose_claim("a-1")
+
+
+def lose_nodes(world: World) -> None:
+    """Two of three members find no place; their volumes, and what they have voted for, are still there."""
+    world.kubernetes.nodes.unplaced |= {"a-0", "a-1"}
+    world.delete("Pod", "a-0")
+    world.delete("Pod", "a-1")
+
+
+def lost(lose: Callable[[World], None]) -> World:
+    """A cluster whose quorum is lost, and told as lost."""
+    world = World()
+    world.apply(spec())
+    world.settle()
+    assert world.acknowledged
+    lose(world)
+    go_on_until(world, lambda: "quorumLost" in (world.cluster or {})["status"])
+    return world
+
+
+def forgetful(world: World) -> set[str]:
+    """What the member that is left has in its log; it was killed before it noted that the last of it is committed."""
+    data = world.etcd.processes["a-2"].data
+    data.commit -= 1
+    return puts(data)
+
+
+def puts(data: Data) -> set[str]:
+    """Return the client writes in a log. Membership changes do not survive the revision bump."""
+    return {entry for entry in data.entries if entry.startswith("put ")}
+
+
+def check_kept(world: World, kept: set[str]) -> None:
+    """Every member has it."""
+    assert any(entry.startswith("put ") for entry in kept)
+    assert len(world.etcd.processes) == 3
+    for process in world.etcd.processes.values():
+        assert process.data.entries >= kept
+
+
+def ask(world: World) -> None:
+    world.apply(spec(forceFrom="a-2", acceptDataLoss=True))
+
+
+@pytest.mark.parametrize("lose", [lose_volumes, lose_nodes])
+def test_nothing_is_rebuilt_by_itself(lose: Callable[[World], None]) -> None:
+    world = lost(lose)
+    world.operator.restart()
+    for _ in range(30):
+        world.tick(10)
+        world.round()
+    assert world.told("QuorumLost")
+    assert not world.forced
+    world.close()
+
+
+@pytest.mark.parametrize("lose", [lose_volumes, lose_nodes])
+def test_a_rebuild_keeps_what_the_member_has_and_happens_once(lose: Callable[[World], None]) -> None:
+    world = lost(lose)
+    before, kept = world.recorded, forgetful(world)
+    ask(world)
+    go_on_until(world, lambda: bool(world.forced))
+    world.settle()
+    assert world.recorded != before
+    assert all(10**9 < process.data.revision < 10**14 for process in world.etcd.processes.values())
+    check_kept(world, kept)
+    assert len(set(world.forced)) == 1
+    times = len(world.forced)
+    lose(world)
+    for _ in range(40):
+        world.tick(10)
+        world.round()
+    assert world.told("QuorumLost")
+    assert world.told("RecoveryRefused")
+    assert len(world.forced) == times
+    world.close()
+
+
+@pytest.mark.sampled(every=5)
+@pytest.mark.parametrize("nth", [1, 2])
+@pytest.mark.parametrize("fault", FAULTS)
+def test_the_operator_may_die_at_any_write_of_a_rebuild(fault: Fault, nth: int) -> None:
+    """Every other round dies at its first write, or at its second."""
+    world = lost(lose_volumes)
+    before, kept = world.recorded, forgetful(world)
+    ask(world)
+    stumble(world, fault, nth, rounds=60)
+    world.settle()
+    assert world.recorded != before
+    assert len(set(world.forced)) == 1
+    check_kept(world, kept)
+    world.close()
+
+
+@pytest.mark.sampled(every=7)
+@pytest.mark.parametrize("fault", ["crash before", "crash after"])
+@pytest.mark.parametrize("back", range(1, 12))
+def test_old_members_that_come_back_in_the_middle_never_form_the_old_quorum(fault: Fault, back: int) -> None:
+    """They still have their data; whatever they find, they are members of what is there, or new ones."""
+    world = lost(lose_nodes)
+    before, kept = world.recorded, forgetful(world)
+    ask(world)
+    stumble(world, fault, 1, rounds=back)
+    world.kubernetes.nodes.unplaced.clear()
+    stumble(world, fault, 1, rounds=10)
+    world.settle()
+    assert (world.recorded != before) == bool(world.forced)
+    check_kept(world, kept)
+    world.close()
+
+
+def stumble(world: World, fault: Fault, nth: int, *, rounds: int) -> None:
+    """Let every other round of the operator meet a fault at its nth write."""
+    for _ in range(rounds):
+        world.round({nth: fault})
+        world.tick()
+        world.round()
+        world.tick()
+
+
+def turned_to_another() -> World:
+    """A rebuild whose pod finds no place, so that another member is named."""
+    world = lost(lose_nodes)
+    world.kubernetes.nodes.unplaced.add("a-2-recovery")
+    ask(world)
+    go_on_until(world, lambda: world.store.get("Pod", "a-2-recovery") is not None)
+    world.apply(spec(forceFrom="a-1", acceptDataLoss=True))
+    go_on_until(world, lambda: "Stopping" in world.recovery())
+    return world
+
+
+def test_another_member_may_be_named_when_the_first_one_cannot_be_made_the_only_one() -> None:
+    world = turned_to_another()
+    world.kubernetes.nodes.unplaced.clear()
+    world.settle()
+    assert len(world.forced) == 1
+    assert len(world.etcd.processes) == 3
+    world.close()
+
+
+def test_what_was_taken_apart_cannot_be_taken_back() -> None:
+    """The roster and the volumes' marks know of one member alone: the others would never start again."""
+    world = turned_to_another()
+    world.apply(spec())
+    world.kubernetes.nodes.unplaced.clear()
+    world.settle()
+    assert len(world.forced) == 1
+    assert len(world.etcd.processes) == 3
+    world.close()
+
+
+def test_members_that_a_rebuild_left_out_stay_out_where_its_objects_are_lost() -> None:
+    """What they have on their volumes is an older state of the same etcd, under identities that it has removed."""
+    world = lost(lose_nodes)
+    kept = forgetful(world)
+    ask(world)
+    go_on_until(world, lambda: "Rebuilt" in world.recovery())
+    for _ in range(3):
+        world.tick()
+        world.round()
+    world.delete("ConfigMap", "a-config")
+    world.delete("StatefulSet", "a")
+    world.kubernetes.nodes.unplaced.clear()
+    world.settle()
+    check_kept(world, kept)
+    world.close()
+
+
+def test_what_a_rebuild_keeps_aside_outlives_larger_volumes_for_as_long_as_asked() -> None:
+    def asked(**more: object) -> EtcdClusterSpec:
+        never = {"healing": {"keepOldData": "Never"}, "storage": {"size": "20Gi"}}
+        return EtcdClusterSpec.model_validate({"members": 3, "tls": TLS_OFF, **never, **more})
+
+    def kept(world: World) -> list[int]:
+        return sorted(len(volume.directories) for volume in world.kubernetes.nodes.volumes.values())
+
+    world = lost(lose_nodes)
+    ask(world)
+    go_on_until(world, lambda: bool(world.forced))
+    world.kubernetes.nodes.unplaced.clear()
+    world.settle()
+    assert kept(world) == [2, 2, 2]
+    world.store.expandable = False
+    world.apply(asked())
+    for _ in range(60):
+        world.round()
+        world.tick(2)
+    assert kept(world) == [2, 2, 2]
+    assert world.told("VolumesNotGrown")
+    world.apply(asked(healing={"keepOldData": "0s"}))
+    world.settle()
+    assert kept(world) == [1, 1, 1]
+    world.close()
+
+
+def of_five(world: World, member: str, **recovery: object) -> None:
+    spec = {"members": 5, "tls": TLS_OFF, "recovery": {"forceFrom": member, **recovery}}
+    world.apply(EtcdClusterSpec.model_validate(spec))
+
+
+def two_left_of_five() -> tuple[World, Data, set[str]]:
+    """A world, the data of a-4, which has the last write that was acknowledged, and what is in its log.
+
+    It has not heard of that yet: by its answers it is no further than a-3.
+    """
+    world = World()
+    world.apply(EtcdClusterSpec.model_validate({"members": 5, "tls": TLS_OFF}))
+    world.settle()
+    behind, ahead = (world.etcd.processes[name] for name in ("a-3", "a-4"))
+    behind.lagging = True
+    assert world.write()
+    behind.lagging = False
+    ahead.data.commit = behind.data.commit
+    kept = puts(ahead.data)
+    assert kept > puts(behind.data)
+    for member in ("a-0", "a-1", "a-2"):
+        world.lose_claim(member)
+    go_on_until(world, lambda: "quorumLost" in (world.cluster or {})["status"])
+    return world, ahead.data, kept
+
+
+def check_all_kept(world: World, ahead: Data, kept: set[str]) -> None:
+    world.settle()
+    assert set(world.forced) == {ahead.member_id}
+    assert len(world.etcd.processes) == 5
+    assert all(process.data.entries >= kept for process in world.etcd.processes.values())
+    assert not world.told("RecoveryRefused")
+    world.close()
+
+
+def progress(world: World) -> str:
+    """What is told of what is under way."""
+    conditions = {each["type"]: each["message"] for each in (world.cluster or {})["status"]["conditions"]}
+    return str(conditions["Progressing"])
+
+
+@pytest.mark.sampled(every=3)
+@pytest.mark.parametrize("fault", [None, *FAULTS])
+def test_of_several_members_that_are_left_the_log_that_goes_furthest_is_taken(fault: Fault | None) -> None:
+    world, ahead, kept = two_left_of_five()
+    of_five(world, "a-3")
+    if fault is not None:
+        stumble(world, fault, 1, rounds=60)
+    check_all_kept(world, ahead, kept)
+
+
+def test_a_log_that_cannot_be_read_is_not_taken_for_the_shorter_one() -> None:
+    world, ahead, kept = two_left_of_five()
+    ahead.unreadable = True
+    of_five(world, "a-3")
+    for _ in range(30):
+        world.round()
+        world.tick(5)
+    assert "the log of a-4 cannot be read" in progress(world)
+    assert not world.forced
+    ahead.unreadable = False
+    check_all_kept(world, ahead, kept)
+
+
+def test_the_named_member_is_taken_after_all_where_the_better_one_is_of_no_use() -> None:
+    world, ahead, _ = two_left_of_five()
+    of_five(world, "a-3")
+    go_on_until(world, lambda: "Forcing" in world.recovery())
+    world.kubernetes.nodes.unplaced.add("a-4-recovery")
+    for _ in range(10):
+        world.round()
+        world.tick(10)
+    assert not world.forced
+    of_five(world, "a-3", acceptDataLoss=True)
+    go_on_until(world, lambda: bool(world.forced))
+    assert ahead.member_id not in world.forced
+    world.settle()
+    world.close()
+
+
+def test_a_machine_that_dies_while_a_log_is_read_is_named() -> None:
+    world, _, _ = two_left_of_five()
+    of_five(world, "a-3")
+    go_on_until(world, lambda: world.store.get("Pod", "a-4-recovery") is not None)
+    world.tick()
+    node = node_of(world, "a-4")
+    world.kubernetes.fail_node(node)
+    world.round()
+    world.tick(61)
+    world.round()
+    assert f"a-4-recovery does not answer; see whether node {node} is well" in progress(world)
+    world.delete("Pod", "a-4-recovery")
+    world.round()
+    assert f"on node {node}; if that is off for good, delete the Node" in progress(world)
+    world.close()
+
+
+def test_clients_cannot_write_before_the_revision_is_bumped() -> None:
+    world = lost(lose_volumes)
+    revision = world.etcd.processes["a-2"].data.revision
+    world.apply(spec(forceFrom="a-2", acceptDataLoss=True, revisionBump=5000))
+    go_on_until(world, lambda: "Forcing" in world.recovery())
+    go_on_until(world, world.write)
+    assert revision + 5000 < world.etcd.processes["a-2"].data.revision < revision + 5010
+    world.close()
+
+
+def test_failing_revision_bump_is_reported_and_can_be_skipped() -> None:
+    world = lost(lose_volumes)
+    cluster_id = world.recorded
+    kept = forgetful(world)
+    world.kubernetes.backups.spoiled.append(world.etcd.processes["a-2"].data)
+    ask(world)
+    go_on_until(world, lambda: "skipRevisionBump" in progress(world))
+    world.apply(spec(forceFrom="a-2", acceptDataLoss=True, skipRevisionBump=True))
+    world.settle()
+    assert world.recorded == cluster_id
+    check_kept(world, kept)
+    world.close()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("rounds", range(7))
+@pytest.mark.parametrize(("kind", "name"), [("ConfigMap", "a-config"), ("EtcdCluster", "a")])
+def test_data_survives_losing_objects_during_the_switch(kind: str, name: str, rounds: int) -> None:
+    world = lost(lose_nodes)
+    kept = forgetful(world)
+    ask(world)
+    go_on_until(world, lambda: "Switched" in world.recovery())
+    for _ in range(rounds):
+        world.round({1: "crash after"})
+        world.tick()
+    world.delete(kind, name)
+    for _ in range(10):
+        world.tick()
+    ask(world)
+    world.settle()
+    check_kept(world, kept)
+    world.close()

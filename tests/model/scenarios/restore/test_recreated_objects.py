@@ -1,0 +1,353 @@
+"""Recreating objects from an export or from their original manifests does not repeat a one-shot request."""
+
+import asyncio
+import copy
+from collections.abc import Iterator
+from types import SimpleNamespace
+from typing import Any, cast
+
+import pytest
+
+from etcd_operator.clients.kube import EventRecorder, Kube
+from etcd_operator.controllers.cluster.state.records.cluster import annotations
+from etcd_operator.controllers.restore.controller import EtcdRestoreController
+from etcd_operator.core.kube import names as n
+from etcd_operator.runtime.controller import Key
+from model.scenarios.builders import TLS_OFF, go_on_until
+from model.scenarios.builders_restore import backed_up, spec
+from model.scenarios.restore import test_quorum_recovery as recovery
+from model.simulator.operator import StoreKube
+from model.simulator.world import CLAIM, World
+
+OWNED_KINDS = ("Secret", "ConfigMap", "StatefulSet")
+
+
+@pytest.fixture
+def world() -> Iterator[World]:
+    world = backed_up(members=1)
+    yield world
+    world.close()
+
+
+def restore_manifest(name: str, backup: str = "old", **fields: Any) -> n.Manifest:
+    source = {"location": {"store": {"s3": {"bucket": "b"}}, "name": backup}}
+    target = {} if "newCluster" in fields else {"clusterRef": {"name": "a"}}
+    return {
+        "apiVersion": "externaletcd.io/v1alpha1",
+        "kind": "EtcdRestore",
+        "metadata": {"name": name, "namespace": "ns"},
+        "spec": {"from": source, "safetySnapshot": False, **target, **fields},
+    }
+
+
+def reconcile_restores(world: World) -> bool:
+    """Run the EtcdRestore controller until it waits, and return whether it wrote anything."""
+    kube = StoreKube(world.store, lambda: None)
+    events = cast(EventRecorder, SimpleNamespace(emit=lambda *_: None))
+    controller = EtcdRestoreController(kube=cast(Kube, kube), events=events)
+    for restore in world.store.all("EtcdRestore"):
+        for _ in range(4):
+            asyncio.run(controller.reconcile(Key("EtcdRestore", "ns", restore["metadata"]["name"]), changed=True))
+    return bool(kube.writes)
+
+
+def settle(world: World) -> None:
+    reconcile_restores(world)
+    for _ in range(10):
+        world.settle()
+        if not reconcile_restores(world):
+            return
+    raise AssertionError("the restores do not reach a steady state")
+
+
+def create(world: World, *manifests: n.Manifest) -> None:
+    for manifest in manifests:
+        world.store.create(manifest)
+    settle(world)
+
+
+def export(world: World, *kinds: str, keep_owners: bool = False) -> list[n.Manifest]:
+    manifests = [copy.deepcopy(manifest) for kind in kinds for manifest in world.store.all(kind)]
+    for manifest in manifests:
+        manifest.pop("status", None)
+        if not keep_owners:
+            manifest["metadata"].pop("ownerReferences", None)
+    return manifests
+
+
+def delete_restores(world: World) -> None:
+    for restore in world.store.all("EtcdRestore"):
+        world.store.remove(restore)
+
+
+def delete_all_but_volumes(world: World) -> None:
+    delete_restores(world)
+    world.delete("EtcdCluster", "a")
+    world.settle()
+
+
+def states(world: World) -> list[str]:
+    return [restore["status"]["state"] for restore in world.store.all("EtcdRestore")]
+
+
+def message(world: World) -> str:
+    return str(world.store.all("EtcdRestore")[0]["status"]["conditions"][0]["message"])
+
+
+@pytest.mark.sampled(every=3)
+@pytest.mark.parametrize(("kinds", "keep_owners"), [((), False), (OWNED_KINDS, False), (OWNED_KINDS, True)])
+def test_exported_restore_is_skipped(world: World, kinds: tuple[str, ...], keep_owners: bool) -> None:
+    create(world, restore_manifest("one"))
+    assert states(world) == ["Done"]
+    writes = set(world.acknowledged)
+    exported = export(world, "EtcdRestore", *kinds, "EtcdCluster", keep_owners=keep_owners)
+    delete_all_but_volumes(world)
+    create(world, *exported)
+    assert writes <= world.acknowledged
+    assert world.problem_at_rest() is None
+    assert states(world) == ["Skipped"]
+    assert "different name" in message(world)
+
+
+@pytest.mark.sampled(every=3)
+@pytest.mark.parametrize("cluster_first", [True, False])
+def test_original_manifests_of_done_failed_and_rolled_back_restores_are_skipped(
+    world: World, cluster_first: bool
+) -> None:
+    manifests = [restore_manifest("r1"), restore_manifest("r2"), restore_manifest("r3", "missing")]
+    for manifest in manifests:
+        create(world, manifest)
+    world.edit("EtcdRestore", "r2", {"spec": {"rollback": True}})
+    settle(world)
+    assert states(world) == ["Done", "RolledBack", "Failed"]
+    world.back_up("missing")
+    cluster_id = world.recorded
+    delete_all_but_volumes(world)
+    if cluster_first:
+        world.apply(spec(members=1))
+        world.settle()
+    create(world, *manifests)
+    world.apply(spec(members=1))
+    settle(world)
+    assert world.recorded == cluster_id
+    assert states(world) == ["Skipped"] * 3
+
+
+@pytest.mark.slow
+def test_history_survives_the_replacement_of_every_volume(world: World) -> None:
+    create(world, restore_manifest("one"))
+    cluster_id = world.recorded
+    delete_all_but_volumes(world)
+    world.apply(spec(members=3))
+    world.settle()
+    world.lose_claim("a-0")
+    world.settle()
+    delete_all_but_volumes(world)
+    world.apply(spec(members=3))
+    create(world, restore_manifest("one"))
+    assert (world.recorded, states(world)) == (cluster_id, ["Skipped"])
+
+
+def test_old_history_entries_are_not_evicted(world: World) -> None:
+    older = {f"request-{number}" for number in range(100)}
+    world.edit(CLAIM, "data-a-0", {"metadata": {"annotations": {n.RESTORES: ",".join(older)}}})
+    create(world, restore_manifest("one"))
+    assert older < set(world.store.all(CLAIM)[0]["metadata"]["annotations"][n.RESTORES].split(","))
+
+
+def test_skipped_restore_is_rolled_back_only_by_a_later_edit(world: World) -> None:
+    writes = set(world.acknowledged)
+    create(world, restore_manifest("one"))
+    cluster_id = world.recorded
+    for rollback in (True, False):
+        delete_restores(world)
+        create(world, restore_manifest("one", rollback=rollback))
+        assert (world.recorded, states(world)) == (cluster_id, ["Skipped"])
+    world.edit("EtcdRestore", "one", {"spec": {"rollback": True}})
+    settle(world)
+    assert states(world) == ["RolledBack"]
+    assert writes <= world.acknowledged
+
+
+@pytest.mark.sampled(every=3)
+@pytest.mark.parametrize(("name", "backup"), [("two", "old"), ("one", "new")])
+def test_another_name_or_backup_is_a_new_request(world: World, name: str, backup: str) -> None:
+    create(world, restore_manifest("one"))
+    world.back_up("new")
+    cluster_id = world.recorded
+    (exported,) = export(world, "EtcdRestore")
+    exported["metadata"]["name"] = name
+    exported["spec"]["from"]["location"]["name"] = backup
+    delete_restores(world)
+    create(world, exported)
+    assert states(world) == ["Done"]
+    assert world.recorded != cluster_id
+
+
+def test_export_taken_during_a_restore_does_not_repeat_it(world: World) -> None:
+    world.store.create(restore_manifest("one"))
+    reconcile_restores(world)
+    exported = export(world, "EtcdCluster", "EtcdRestore")
+    settle(world)
+    cluster_id = world.recorded
+    delete_all_but_volumes(world)
+    create(world, *exported)
+    assert (world.recorded, states(world)) == (cluster_id, ["Done"])
+
+
+@pytest.mark.parametrize("from_export", [True, False])
+def test_recreated_restore_into_a_new_cluster_keeps_the_volumes(world: World, from_export: bool) -> None:
+    world.apply(spec(members=1, storage={"deletionPolicy": "Delete"}))
+    world.settle()
+    world.delete("EtcdCluster", "a")
+    world.settle()
+    cluster = {"members": 1, "tls": TLS_OFF, "proxy": {"enabled": False}, "storage": {"medium": "Disk"}}
+    original = restore_manifest("one", newCluster={"name": "a", "spec": cluster})
+    create(world, original)
+    assert states(world) == ["Done"]
+    cluster_id = world.recorded
+    manifests = export(world, "EtcdRestore", "EtcdCluster") if from_export else [original]
+    delete_all_but_volumes(world)
+    create(world, *manifests)
+    assert (world.recorded, states(world), world.restore) == (cluster_id, ["Skipped"], {})
+
+
+@pytest.mark.sampled(every=3)
+@pytest.mark.parametrize("kinds", [(), ("Secret",), OWNED_KINDS])
+def test_restart_rotation_and_quorum_recovery_are_not_repeated(kinds: tuple[str, ...]) -> None:
+    world = World()
+    world.apply(
+        spec(members=1, tls={"client": {"rotationGrace": "1s"}}, recovery={"forceFrom": "a-0", "acceptDataLoss": True})
+    )
+    requests = {n.RESTART: "1", n.ROTATE_PEER: "1", n.ROTATE_CLIENT: "1"}
+    world.edit("EtcdCluster", "a", {"metadata": {"annotations": requests}})
+    world.settle()
+    exported = export(world, *kinds, "EtcdCluster")
+    delete_all_but_volumes(world)
+    world.kubernetes.nodes.unplaced.add("a-0")
+    for manifest in exported:
+        world.store.create(manifest)
+    for _ in range(15):
+        world.round()
+        world.tick(10)
+    pods = [pod["metadata"]["uid"] for pod in world.store.all("Pod")]
+    world.settle()
+    assert world.problem_at_rest() is None
+    assert [pod["metadata"]["uid"] for pod in world.store.all("Pod")] == pods
+    assert not world.forced
+    world.close()
+
+
+@pytest.mark.sampled(every=3)
+@pytest.mark.parametrize("stage", ["Forcing", "", "Bumping"])
+def test_export_from_before_the_end_of_a_quorum_recovery_keeps_newer_writes(stage: str) -> None:
+    world = recovery.lost(recovery.lose_nodes)
+    recovery.ask(world)
+    go_on_until(world, lambda: stage in world.recovery())
+    exported = export(world, *OWNED_KINDS, "EtcdCluster")
+    go_on_until(world, lambda: "Rebuilt" in world.recovery())
+    world.settle()
+    before = (world.recorded, len(world.forced))
+    delete_all_but_volumes(world)
+    create(world, *exported)
+    assert world.problem_at_rest() is None
+    assert (world.recorded, len(world.forced)) == before
+    world.close()
+
+
+@pytest.mark.parametrize(("kind", "name"), [(CLAIM, "data-a-0"), ("ConfigMap", "a-config")])
+def test_unreadable_history_is_preserved_and_blocks_restores(world: World, kind: str, name: str) -> None:
+    world.edit(kind, name, {"metadata": {"annotations": {n.RESTORES: "one/unknown"}}})
+    world.settle()
+    create(world, restore_manifest("one"))
+    assert states(world) == ["Waiting"]
+    assert n.RESTORES in message(world)
+    assert annotations(world.store.get(kind, name))[n.RESTORES] == "one/unknown"
+    world.edit(kind, name, {"metadata": {"annotations": {n.RESTORES: None}}})
+    settle(world)
+    assert states(world) == ["Done"]
+
+
+def test_unreadable_history_on_retained_volumes_does_not_repeat_a_restore(world: World) -> None:
+    create(world, restore_manifest("one"))
+    cluster_id = world.recorded
+    delete_all_but_volumes(world)
+    world.edit(CLAIM, "data-a-0", {"metadata": {"annotations": {n.RESTORES: '["one"]'}}})
+    world.apply(spec(members=1))
+    world.store.create(restore_manifest("one"))
+    for _ in range(10):
+        world.round()
+        reconcile_restores(world)
+        world.tick()
+    assert annotations(world.store.get(CLAIM, "data-a-0"))[n.CLUSTER_ID] == cluster_id
+    assert n.RESTORES in message(world)
+
+
+def test_blocked_rollback_reports_the_unreadable_record_and_continues(world: World) -> None:
+    create(world, restore_manifest("one"))
+    valid = annotations(world.store.get("ConfigMap", "a-config"))[n.RESTORED]
+    world.edit("ConfigMap", "a-config", {"metadata": {"annotations": {n.RESTORED: "{x"}}})
+    world.edit("EtcdRestore", "one", {"spec": {"rollback": True}})
+    settle(world)
+    assert n.RESTORED in message(world)
+    world.edit("ConfigMap", "a-config", {"metadata": {"annotations": {n.RESTORED: valid}}})
+    settle(world)
+    assert states(world) == ["RolledBack"]
+
+
+@pytest.mark.sampled(every=3)
+@pytest.mark.parametrize("kinds", [(), OWNED_KINDS])
+@pytest.mark.parametrize("canceled", [True, False])
+def test_old_export_does_not_resume_an_abandoned_restore(world: World, kinds: tuple[str, ...], canceled: bool) -> None:
+    world.store.create(restore_manifest("one", "old" if canceled else "missing"))
+    reconcile_restores(world)
+    go_on_until(world, lambda: n.RESTORE in annotations(world.store.get("ConfigMap", "a-config")))
+    exported = export(world, *kinds, "EtcdCluster", "EtcdRestore")
+    world.edit("EtcdRestore", "one", {"spec": {"rollback": canceled}})
+    settle(world)
+    world.back_up("missing")
+    cluster_id = world.recorded
+    delete_all_but_volumes(world)
+    create(world, *exported)
+    assert (world.recorded, states(world)) == (cluster_id, ["Failed"])
+    assert "different name" in message(world)
+    assert world.problem_at_rest() is None
+
+
+def test_old_export_has_its_pods_restarted_on_the_restored_data(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+    exported = export(world, *OWNED_KINDS, "Service", "EtcdCluster")
+    create(world, restore_manifest("one"))
+    cluster_id = world.recorded
+    delete_all_but_volumes(world)
+    for manifest in exported:
+        world.store.create(manifest)
+    writes = set(world.acknowledged)
+    with monkeypatch.context() as patch:
+        patch.setattr(world, "check", lambda: None)  # The old data runs until the operator sees the import.
+        for _ in range(5):
+            world.tick()
+        assert world.etcd.processes
+        go_on_until(world, lambda: not world.etcd.processes)
+    world.acknowledged.intersection_update(writes)  # Writes to the old data are lost, which is a documented limit.
+    world.settle()
+    assert (world.recorded, world.problem_at_rest()) == (cluster_id, None)
+
+
+@pytest.mark.parametrize("replacements", [1, pytest.param(2, marks=pytest.mark.slow)])
+def test_old_export_starts_the_members_that_replaced_its_own(replacements: int) -> None:
+    world = backed_up()
+    for _ in range(replacements):
+        exported = export(world, *OWNED_KINDS, "Service", "EtcdCluster")
+        for member in ("a-0", "a-1"):
+            world.lose_claim(member)
+            world.settle()
+    voters = set(world.roster.voters)
+    delete_all_but_volumes(world)
+    for manifest in exported:
+        world.store.create(manifest)
+    for _ in range(5):
+        world.tick()
+    world.settle()
+    assert world.problem_at_rest() is None
+    assert set(world.roster.voters) == voters
+    world.close()

@@ -1,0 +1,217 @@
+"""Restores through whatever happens: the operator dies at any write, people delete and roll back, several ask at once.
+
+The EtcdCluster's part is played by its rules: a request can be withdrawn until the members are switched, and
+what was carried out once is not done again.
+"""
+
+import asyncio
+import json
+from typing import Any, cast
+
+from hypothesis import strategies as st
+from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
+
+from etcd_operator.api import RESTORE_ANNOTATION, RESTORE_OVER
+from etcd_operator.clients.kube import Conflict, EventRecorder, Kube, Manifest
+from etcd_operator.clients.kube.resources import Resource
+from etcd_operator.controllers.restore.controller import EtcdRestoreController
+from etcd_operator.runtime.controller import Key
+from model.profiles import machine_settings
+from support.api import Api
+from support.restores import cluster, manifest
+
+STORE = {"s3": {"bucket": "etcd"}}
+OWN = "externaletcd.io/v1alpha1"
+NAMES = ("one", "two")
+names = st.sampled_from(NAMES)
+LOOP = asyncio.Runner()
+NEXT = {"Filling": "Stopping", "Stopping": "Starting", "Starting": "Done"}
+
+
+class DyingApi(Api):
+    """Ends the operator at one of its next writes, before or after that took effect."""
+
+    dies_in: int | None = None
+    after = False
+
+    def _count(self) -> bool:
+        if self.dies_in is not None:
+            self.dies_in -= 1
+        return self.dies_in == 0
+
+    async def create(self, manifest: Manifest) -> Manifest:
+        return await self._dying(super().create(manifest))
+
+    async def patch(self, resource: Resource, namespace: str, name: str, patch: Manifest, *, kind: str) -> Manifest:
+        return await self._dying(super().patch(resource, namespace, name, patch, kind=kind))
+
+    async def apply_status(self, manifest: Manifest) -> Manifest:
+        return await self._dying(super().apply_status(manifest))
+
+    async def _dying(self, write: Any) -> Manifest:
+        dead = self._count()
+        if dead and not self.after:
+            write.close()
+            raise asyncio.CancelledError
+        made = await write
+        if dead:
+            raise asyncio.CancelledError
+        return cast(Manifest, made)
+
+
+class Restores(RuleBasedStateMachine):
+    """One EtcdCluster, up to two restores of it."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.api = DyingApi()
+        self.switched: list[str] = []
+        self.born = 0
+        self.over: dict[str, Manifest] = {}
+
+    @initialize()
+    def begin(self) -> None:
+        there = json.loads(cluster().model_dump_json(by_alias=True, exclude_none=True))
+        self.api.put({**there, "kind": "EtcdCluster", "metadata": {"name": "a"}})
+        self._complete("a-20261121-0830")
+        self._restart()
+
+    def _restart(self) -> None:
+        self.controller = EtcdRestoreController(kube=cast(Kube, self.api), events=cast(EventRecorder, self.api))
+
+    def _complete(self, name: str) -> None:
+        spec = {"clusterRef": {"name": "a"}, "store": STORE}
+        status = {"state": "Complete", "verified": "Checksum", "etcdVersion": "3.7.3"}
+        self.api.put(
+            {"apiVersion": OWN, "kind": "EtcdBackup", "metadata": {"name": name}, "spec": spec, "status": status}
+        )
+
+    def _there(self, name: str) -> Manifest | None:
+        return self.api.objects.get(("EtcdRestore", "ns", name))
+
+    # --- what people do
+
+    @rule(name=names, snapshot=st.booleans())
+    def create(self, name: str, snapshot: bool) -> None:
+        if self._there(name) is None:
+            self.born += 1
+            made = manifest(safetySnapshot=snapshot)
+            self.api.put({**made, "metadata": {"name": name, "uid": f"u-{name}-{self.born}"}, "status": {}})
+
+    @rule(name=names)
+    def delete(self, name: str) -> None:
+        if found := self._there(name):
+            self.over.pop(found["metadata"]["uid"], None)
+            if found["metadata"].get("finalizers"):
+                self.api.change("EtcdRestore", name, {"metadata": {"deletionTimestamp": self.api.now}})
+            else:
+                del self.api.objects["EtcdRestore", "ns", name]
+
+    @rule(name=names, wanted=st.booleans())
+    def roll_back(self, name: str, wanted: bool) -> None:
+        if found := self._there(name):
+            generation = found["metadata"]["generation"] + 1
+            patch = {"metadata": {"generation": generation}, "spec": {"rollback": wanted}}
+            self.api.change("EtcdRestore", name, patch)
+            self.over.pop(found["metadata"]["uid"], None)
+
+    # --- what the operator does, and what becomes of it
+
+    @rule(name=names)
+    def look(self, name: str) -> None:
+        """One round; a death in it is followed by a start."""
+        try:
+            LOOP.run(self.controller.reconcile(Key("EtcdRestore", "ns", name), changed=True))
+        except asyncio.CancelledError:
+            self.api.dies_in = None
+            self._restart()
+        except Conflict:
+            pass  # the work queue tries again
+        found = self._there(name)
+        if found and found.get("status", {}).get("state") in RESTORE_OVER and not found["spec"].get("rollback"):
+            self.over.setdefault(found["metadata"]["uid"], found["status"])
+
+    @rule(writes=st.integers(1, 4), after=st.booleans())
+    def die_soon(self, writes: int, after: bool) -> None:
+        self.api.dies_in, self.api.after = writes, after
+
+    @rule()
+    def snapshots_are_made(self) -> None:
+        for kind, _, name in list(self.api.objects):
+            if kind == "EtcdBackup" and not self.api.named(kind, name).get("status"):
+                self._complete(name)
+
+    # --- what the EtcdCluster does
+
+    def _request(self) -> Any:
+        text = (self.api.named("EtcdCluster", "a")["metadata"].get("annotations") or {}).get(RESTORE_ANNOTATION)
+        return json.loads(text) if text else None
+
+    def _tell(self, id_: str, state: str) -> None:
+        told = {"id": id_, "state": state, "message": f"{id_} is {state}", "since": self.api.now}
+        self.api.change("EtcdCluster", "a", {"status": {"restore": told}})
+
+    @precondition(lambda self: ("EtcdCluster", "ns", "a") in self.api.objects)
+    @rule()
+    def the_cluster_goes_on(self) -> None:
+        """A step of whatever it is asked for, or at."""
+        request = self._request()
+        told = self.api.named("EtcdCluster", "a")["status"].get("restore") or {"id": "", "state": ""}
+        if told["state"] == "Starting":
+            self._tell(told["id"], "Done")
+        elif told["state"] == "RollingBack" and request and request["id"] == told["id"]:
+            self._tell(told["id"], "RolledBack")
+        elif request is None:
+            if told["state"] in ("Filling", "Stopping", "RollingBack"):
+                last = self.switched[-1] if self.switched else ""
+                self._tell(last, "Done") if last else self.api.change("EtcdCluster", "a", {"status": {"restore": None}})
+        elif request.get("rollback"):
+            self._go_back(request["id"], told)
+        elif request["id"] not in self.switched:
+            state = NEXT.get(told["state"], "Filling") if told["id"] == request["id"] else "Filling"
+            if state == "Starting":
+                self.switched.append(request["id"])
+            self._tell(request["id"], state)
+
+    def _go_back(self, id_: str, told: Manifest) -> None:
+        if id_ not in self.switched:
+            self._tell(id_, "RolledBack")
+        elif self.switched[-1] != id_:
+            self._tell(id_, "Failed")
+        elif told["id"] != id_ or told["state"] != "RolledBack":
+            self._tell(id_, "RollingBack")
+
+    # --- what must hold
+
+    @invariant()
+    def nothing_is_restored_twice(self) -> None:
+        assert len(set(self.switched)) == len(self.switched)
+
+    @invariant()
+    def what_is_over_stays(self) -> None:
+        for name in NAMES:
+            found = self._there(name)
+            if found and (status := self.over.get(found["metadata"]["uid"])):
+                assert found["status"] == status
+
+    def teardown(self) -> None:
+        """Left in peace, every restore comes to an end, and nothing is asked for any more."""
+        if ("EtcdCluster", "ns", "a") not in self.api.objects:
+            return
+        self.api.dies_in = None
+        for _ in range(40):
+            writes = len(self.api.writes)
+            for name in NAMES:
+                self.look(name)
+            self.snapshots_are_made()
+            self.the_cluster_goes_on()
+            if len(self.api.writes) == writes and self._request() is None:
+                break
+        left = [found for name in NAMES if (found := self._there(name))]
+        assert self._request() is None, left
+        for found in left:
+            assert found["status"]["state"] in (*RESTORE_OVER, "Withdrawn"), found
+
+
+TestRestores = Restores.TestCase
+TestRestores.settings = machine_settings(share=1 / 4)

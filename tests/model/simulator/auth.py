@@ -1,0 +1,29 @@
+"""etcd's authentication in the simulator, with `root` as the only user.
+
+`integration/test_etcd_auth.py` checks these rules against real etcd.
+"""
+
+from functools import lru_cache
+
+from etcd_operator.core.etcd.errors import error_from
+from etcd_operator.core.etcd.model import Endpoint
+from etcd_operator.core.pki import inspect
+from model.simulator.applied import Applied
+
+
+def require_certificate(applied: Applied, endpoint: Endpoint) -> None:
+    """Raise `EtcdError` if authentication is enabled and the client is anonymous."""
+    if applied.auth_enabled and endpoint.tls is None:
+        raise error_from("INVALID_ARGUMENT", "etcdserver: user name is empty")
+
+
+def require_root(applied: Applied, endpoint: Endpoint) -> None:
+    """Raise `EtcdError` if authentication is enabled and the client is not the user `root`."""
+    require_certificate(applied, endpoint)
+    if applied.auth_enabled and endpoint.tls and _common_name(endpoint.tls.cert) != "root":
+        raise error_from("FAILED_PRECONDITION", "etcdserver: user name not found")
+
+
+@lru_cache(maxsize=256)
+def _common_name(certificate: bytes) -> str:
+    return inspect(certificate).common_name

@@ -1,0 +1,218 @@
+"""Noting all of a member's log as committed: where etcd would stop reading, and never over what etcd has open."""
+
+import fcntl
+import json
+import struct
+from collections.abc import Callable, Sequence
+from itertools import product
+from pathlib import Path
+
+import pytest
+
+from etcd_operator.agent.datadir import commit, last_entry
+from etcd_operator.agent.datadir.protobuf import message
+from etcd_operator.agent.datadir.wal import HardState, Kind, Log, crc32c, frame
+
+Record = tuple[Kind, bytes]
+
+MEMBER, TERM, ROOM = 77, 5, 4096
+HEAD = (Kind.METADATA, message({1: MEMBER, 2: 1}))
+
+
+def entry(index: int, *, term: int = TERM, value: bytes = b"value") -> Record:
+    return Kind.ENTRY, message({1: 0, 2: term, 3: index, 4: value})
+
+
+def removal(index: int, member: int) -> Record:
+    return Kind.ENTRY, message({1: 1, 2: TERM, 3: index, 4: message({1: 9, 2: 1, 3: member})})
+
+
+def knows(commit: int, *, term: int = TERM) -> Record:
+    return Kind.STATE, message({1: term, 2: 33, 3: commit})
+
+
+def snapshot(index: int, *, term: int = TERM) -> Record:
+    return Kind.SNAPSHOT, message({1: index, 2: term})
+
+
+def write(folder: Path, *segments: Sequence[Record]) -> Path:
+    """The log of a member in its data directory; its newest segment, which has room for more."""
+    log, crc = folder / "member" / "wal", 0
+    log.mkdir(parents=True)
+    for number, records in enumerate(segments):
+        path, content = log / f"{number:016x}-{number:016x}.wal", frame(Kind.CRC, b"", crc)
+        for kind, data in (HEAD, *records):
+            content += frame(kind, data, crc)
+            crc = crc32c(data, crc)
+        path.write_bytes(content)
+    path.write_bytes(content + bytes(ROOM))
+    return path
+
+
+def read(newest: Path) -> Log:
+    """What etcd would find in the newest segment."""
+    log = Log()
+    with newest.open("rb") as segment:
+        log.read(segment, newest.stat().st_size, last=True)
+    return log
+
+
+def add(newest: Path, tail: bytes) -> None:
+    """Write behind the end of the log."""
+    with newest.open("rb+") as segment:
+        segment.seek(read(newest).offset)
+        segment.write(tail)
+
+
+def run(folder: Path) -> int:
+    return commit.main([str(folder), f"--result={folder / 'told'}"])
+
+
+def known(newest: Path) -> HardState:
+    """What the member will remember; nothing is left behind the end of its log."""
+    log = read(newest)
+    assert not any(newest.read_bytes()[log.offset :])
+    return log.state
+
+
+def test_the_checksum_is_castagnolis() -> None:
+    assert crc32c(bytes(32)) == crc32c(bytes(20), crc32c(bytes(12))) == 0x8A9136AA  # RFC 3720, appendix B.4
+
+
+def test_all_of_the_log_is_noted_as_committed_once(tmp_path: Path) -> None:
+    newest = write(tmp_path, [entry(1), knows(1), entry(2), entry(3)])
+    size = newest.stat().st_size
+    assert run(tmp_path) == 0
+    assert known(newest) == HardState(term=TERM, vote=33, commit=3)
+    after = newest.read_bytes()
+    assert run(tmp_path) == 0
+    assert newest.read_bytes() == after
+    assert len(after) == size
+    assert json.loads((tmp_path / "told").read_text()) == {"done": {"was": 3, "committed": 3}}
+
+
+@pytest.mark.parametrize(
+    ("records", "end"),
+    {
+        "it knows more than it has": ([entry(1), knows(7)], 7),
+        "entries of a new leader took the place of others": ([entry(1), entry(2), entry(3), knows(1), entry(2)], 2),
+        "its own snapshot": ([entry(1), entry(2), entry(3), snapshot(2), knows(1)], 3),
+        "a leader's snapshot that it had not noted yet": ([entry(1), knows(1), snapshot(90)], 90),
+        "a leader's snapshot in the place of what it had": ([entry(95, term=4), knows(1), snapshot(90)], 90),
+        "entries after a leader's snapshot": ([entry(1), snapshot(90), knows(90), entry(91)], 91),
+        "another member's removal": ([entry(1), knows(1), removal(2, MEMBER + 1), entry(3)], 3),
+        "its own removal": ([entry(1), knows(1), entry(2), removal(3, MEMBER), entry(4)], 2),
+        "its own removal, which is known to be committed": ([removal(1, MEMBER), knows(1), entry(2)], 2),
+        "its own removal, which a new leader did not have": ([removal(2, MEMBER), knows(1), entry(2), entry(3)], 3),
+    }.values(),
+)
+def test_where_the_log_ends(tmp_path: Path, records: Sequence[Record], end: int) -> None:
+    newest = write(tmp_path, records)
+    assert run(tmp_path) == 0
+    assert known(newest).commit == end
+
+
+def test_a_term_that_only_the_entries_tell_has_no_vote(tmp_path: Path) -> None:
+    newest = write(tmp_path, [entry(1), knows(1), entry(2, term=8)])
+    assert run(tmp_path) == 0
+    assert known(newest) == HardState(term=8, vote=0, commit=2)
+
+
+@pytest.mark.parametrize("records", [[knows(1)], []])
+def test_a_new_segment_without_an_entry(tmp_path: Path, records: Sequence[Record]) -> None:
+    newest = write(tmp_path, [entry(1)], [knows(1), entry(2), entry(3)], records)
+    assert run(tmp_path) == 0
+    assert known(newest) == HardState(term=TERM, vote=33, commit=3)
+
+
+@pytest.mark.parametrize(
+    "tear",
+    {
+        "only its length": lambda whole: whole[:8],
+        "its first part": lambda whole: whole[:600],
+        "all but what is in one sector": lambda whole: whole[:600] + bytes(1024) + whole[1624:],
+        "all but its beginning": lambda whole: whole[:8] + bytes(600) + whole[608:],
+        "more than there is room for": lambda whole: struct.pack("<Q", 2 * ROOM) + whole[8:],
+        "what came behind it": lambda whole: bytes(8) + whole,
+    }.values(),
+)
+def test_a_torn_write_does_not_count_and_goes(tmp_path: Path, tear: Callable[[bytes], bytes]) -> None:
+    """What a crash may leave of an entry."""
+    newest = write(tmp_path, [entry(1), knows(1), entry(2)])
+    add(newest, tear(frame(*entry(3, value=b"v" * 2000), read(newest).crc)))
+    assert run(tmp_path) == 0
+    assert known(newest).commit == 2
+
+
+def test_a_value_of_zeros_is_no_torn_write(tmp_path: Path) -> None:
+    newest = write(tmp_path, [entry(1), knows(1), entry(2, value=bytes(2000)), entry(3)])
+    assert run(tmp_path) == 0
+    assert known(newest).commit == 3
+
+
+@pytest.mark.parametrize("filled", range(0, 512, 8))
+def test_it_may_be_killed_at_any_moment(tmp_path: Path, filled: int) -> None:
+    """What is written of a record ends where a sector does; before that, the end of the segment may be missing."""
+    newest = write(tmp_path, [entry(1, value=bytes([7]) * filled), knows(1), entry(2)])
+    before = newest.read_bytes()
+    assert run(tmp_path) == 0
+    after, end = newest.read_bytes(), len(before) - ROOM
+    boundary = end - end % 512 + 512
+    for left in (before[:end], after[:boundary], after[:boundary].ljust(len(after), b"\0")):
+        newest.write_bytes(left)
+        assert run(tmp_path) == 0
+        assert newest.read_bytes().rstrip(b"\0") == after.rstrip(b"\0")
+
+
+def test_what_an_etcd_has_open_is_not_touched(tmp_path: Path) -> None:
+    newest = write(tmp_path, [entry(1), entry(2)])
+    before, database = newest.read_bytes(), tmp_path / "member/snap/db"
+    with newest.open("rb+") as held:
+        fcntl.fcntl(held, fcntl.F_OFD_SETLK, struct.pack("hhqqi4x", fcntl.F_WRLCK, 0, 0, 0, 0))
+        assert run(tmp_path) != 0
+    database.parent.mkdir()
+    with database.open("wb") as held:
+        fcntl.flock(held, fcntl.LOCK_EX)
+        assert run(tmp_path) != 0
+    assert "an etcd runs on it" in json.loads((tmp_path / "told").read_text())["error"]
+    assert newest.read_bytes() == before
+
+
+def test_where_a_log_ends_is_told_without_a_change_to_it(tmp_path: Path) -> None:
+    newest = write(tmp_path, [entry(1), entry(2), knows(2)], [entry(3, term=7), knows(2, term=7)])
+    before = newest.read_bytes()
+    assert last_entry.main([str(tmp_path), f"--result={tmp_path / 'told'}"]) == 0
+    assert json.loads((tmp_path / "told").read_text()) == {"done": {"term": 7, "index": 3}}
+    assert newest.read_bytes() == before
+    newest.write_bytes(struct.pack("<Q", 16) + b"\xff" * 16)
+    for folder, why in ((tmp_path, "a field"), (tmp_path / "gone", "there is none")):
+        told = last_entry.last_entry(folder)
+        assert (told["term"], told["index"]) == (0, 0)
+        assert why in told["unread"]
+
+
+def test_entries_that_a_member_would_drop_do_not_make_its_log_longer(tmp_path: Path) -> None:
+    write(tmp_path, [entry(1), knows(1), entry(2), removal(3, MEMBER), entry(4), entry(5)])
+    assert last_entry.last_entry(tmp_path) == {"term": TERM, "index": 2}
+
+
+def test_whatever_bit_is_wrong_a_log_is_read_or_told_as_damaged(tmp_path: Path) -> None:
+    newest = write(tmp_path, [entry(1), knows(1), removal(2, MEMBER)])
+    content = bytearray(newest.read_bytes())
+    for at, bit in product(range(len(content) - ROOM), range(8)):
+        content[at] ^= 1 << bit
+        newest.write_bytes(content)
+        assert {"term", "index"} <= last_entry.last_entry(tmp_path).keys()
+        content[at] ^= 1 << bit
+
+
+def test_what_etcd_cannot_read_either_is_left_for_it_to_tell(tmp_path: Path) -> None:
+    assert run(tmp_path) == 0
+    assert json.loads((tmp_path / "told").read_text()) == {"done": {"left": "there is no log"}}
+    garbage = struct.pack("<Q", 16) + b"\xff" * 16
+    newest = write(tmp_path, [entry(1), entry(2)])
+    add(newest, garbage)
+    before = newest.read_bytes()
+    assert run(tmp_path) == 0
+    assert newest.read_bytes() == before
+    assert "damaged" in json.loads((tmp_path / "told").read_text())["done"]["left"]

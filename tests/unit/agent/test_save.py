@@ -1,0 +1,214 @@
+"""Saving into a store that others write to as well, as schedules do in two namespaces that share a bucket."""
+
+import asyncio
+import hashlib
+from collections.abc import AsyncGenerator, AsyncIterator
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import pytest
+from obstore.store import LocalStore, MemoryStore
+
+from etcd_operator.agent.backup import save as saving
+from etcd_operator.agent.backup.remove import remove
+from etcd_operator.agent.backup.save import Task, save
+from etcd_operator.agent.backup.source import Source
+from etcd_operator.agent.common.outcome import FailedError
+from etcd_operator.agent.common.progress import Progress
+from etcd_operator.agent.restore import stage
+from etcd_operator.agent.restore.fetch import fetch
+from etcd_operator.agent.store.backends import Bucket
+from etcd_operator.clients.etcd.client import EtcdClient
+from etcd_operator.core.helper.protocol import NAME_VARIABLE
+
+
+def snapshot(cluster: str) -> bytes:
+    """As etcd would send it."""
+    database = hashlib.sha256(cluster.encode()).digest() * 16 * 20
+    return database + hashlib.sha256(database).digest()
+
+
+class Sources:
+    """Stands in for the etcds: each sends the first half of its snapshot, and the rest once it may."""
+
+    def __init__(self) -> None:
+        self.begun: dict[str, asyncio.Event] = {"one": asyncio.Event(), "two": asyncio.Event()}
+        self.may_end: dict[str, asyncio.Event] = {"one": asyncio.Event(), "two": asyncio.Event()}
+
+    async def find(self, _client: EtcdClient, _members: Any, *, cluster_id: str, with_hash: bool) -> Source:
+        content = snapshot(cluster_id)
+        return Source(
+            member="a-0",
+            members=("a-0",),
+            etcd_version="3.7.3",
+            revision=7,
+            latest_revision=7,
+            compacted_revision=0,
+            keys=5,
+            confirmed=True,
+            hash=None,
+            first=content[:512],
+            total=len(content),
+            pieces=self._rest(cluster_id, content),
+        )
+
+    async def _rest(self, cluster_id: str, content: bytes) -> AsyncGenerator[tuple[bytes, int], None]:
+        self.begun[cluster_id].set()
+        await self.may_end[cluster_id].wait()
+        yield content[512:], 0
+
+
+@pytest.fixture
+def sources(monkeypatch: pytest.MonkeyPatch) -> Sources:
+    found = Sources()
+    monkeypatch.setattr(saving, "find_source", found.find)
+    return found
+
+
+def begin(store: Bucket, cluster: str, *, uid: str = "", verify: str = "Checksum") -> asyncio.Task[dict[str, Any]]:
+    task = Task(name="daily", backup=uid or f"uid-{cluster}", cluster="a", cluster_id=cluster, verify=verify)
+    return asyncio.create_task(save(task, store, EtcdClient(), Progress()))
+
+
+@pytest.mark.parametrize("verify", ["None", "Checksum"])
+async def test_a_backup_that_is_whole_survives_another_one_of_its_name(
+    tmp_path: Path, sources: Sources, verify: str
+) -> None:
+    store = Bucket(MemoryStore(), "tenant-a/")
+    late, first = begin(store, "two", verify=verify), begin(store, "one", verify=verify)
+    await asyncio.gather(*(each.wait() for each in sources.begun.values()))
+    sources.may_end["one"].set()
+    told = await first
+    sources.may_end["two"].set()
+    with pytest.raises(FailedError, match="choose another name") as refused:
+        await late
+    assert refused.value.final
+    assert await fetch(store, "daily", tmp_path / "snapshot.db") == told
+    assert (tmp_path / "snapshot.db").read_bytes() == snapshot("one")
+    assert await store.get("daily.uid-two.db.zst") is None
+
+
+async def test_deleting_a_backup_that_failed_leaves_alone_what_another_one_of_its_name_is_saving(
+    tmp_path: Path, sources: Sources
+) -> None:
+    store = Bucket(MemoryStore(), "tenant-a/")
+    running = begin(store, "one", verify="None")
+    sources.may_end["one"].set()
+    create = store.create
+
+    async def after_a_deletion(name: str, content: bytes) -> bool:
+        await remove(store, "daily", backup="another")
+        return await create(name, content)
+
+    store.create = after_a_deletion  # type: ignore[method-assign]
+    told = await running
+    assert await fetch(store, "daily", tmp_path / "snapshot.db") == told
+
+
+async def test_how_far_it_is_names_the_store_until_that_has_answered(
+    sources: Sources, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    store, progress, phases = Bucket(MemoryStore(), ""), Progress(), list[str]()
+    get, find = store.get, sources.find
+
+    async def answers(name: str) -> bytes | None:
+        phases.append(progress.phase)
+        return await get(name)
+
+    async def finds(*given: Any, **named: Any) -> Source:
+        phases.append(progress.phase)
+        return await find(*given, **named)
+
+    monkeypatch.setattr(store, "get", answers)
+    monkeypatch.setattr(saving, "find_source", finds)
+    sources.may_end["one"].set()
+    task = Task(name="daily", backup="uid", cluster="a", cluster_id="one", verify="None")
+    await save(task, store, EtcdClient(), progress)
+    assert phases == ["Opening", "Connecting"]
+
+
+async def test_deleting_what_a_bucket_does_not_have_is_no_error(tmp_path: Path) -> None:
+    """The library's folders tell it as Google and Azure do; S3 says nothing."""
+    bucket = Bucket(LocalStore(tmp_path), "")
+    assert await remove(bucket, "nightly", backup="uid") == {"deleted": True}
+
+
+async def test_of_two_runs_for_one_backup_the_last_data_has_its_own_manifest(tmp_path: Path, sources: Sources) -> None:
+    """A pod on a node that was cut off goes on while Kubernetes has begun another one."""
+    store = Bucket(MemoryStore(), "tenant-a/")
+    cut_off, other = begin(store, "two", uid="uid"), begin(store, "one", uid="uid")
+    await asyncio.gather(*(each.wait() for each in sources.begun.values()))
+    for cluster, run in (("one", other), ("two", cut_off)):
+        sources.may_end[cluster].set()
+        await run
+    await fetch(store, "daily", tmp_path / "snapshot.db")
+
+
+async def test_a_store_that_gives_back_something_else_than_it_was_given_has_no_backup(sources: Sources) -> None:
+    store = Bucket(MemoryStore(), "tenant-a/")
+    write = store.write
+
+    async def spoil(name: str, content: AsyncIterator[bytes]) -> None:
+        await write(name, content)
+        stored = bytearray(await store.get(name) or b"")
+        stored[len(stored) // 2] ^= 1
+        await store.put(name, bytes(stored))
+
+    store.write = spoil  # type: ignore[method-assign]
+    sources.may_end["one"].set()
+    with pytest.raises(FailedError, match="what the store gives back is not what it was given") as failed:
+        await begin(store, "one")
+    assert failed.value.final
+    assert await store.get("daily.json") is None
+
+
+ORIGINAL = Task(name="daily", backup="uid-one", namespace="home", cluster="a", cluster_id="one")
+
+
+async def store_with_backup(sources: Sources) -> Bucket:
+    store = Bucket(MemoryStore(), "")
+    sources.may_end["one"].set()
+    await save(ORIGINAL, store, EtcdClient(), Progress())
+    return store
+
+
+@pytest.mark.parametrize(
+    "task",
+    [
+        replace(ORIGINAL, backup="new"),
+        replace(ORIGINAL, backup="new", cluster_id="two", former_cluster_ids=["one"]),
+        replace(ORIGINAL, cluster_id="", lookup_only=True),
+    ],
+)
+async def test_recreated_backup_finds_and_verifies_its_stored_backup(sources: Sources, task: Task) -> None:
+    store = await store_with_backup(sources)
+    assert (await save(task, store, EtcdClient(), Progress()))["backup"] == "uid-one"
+    await store.put("daily.uid-one.db.zst", b"damaged")
+    with pytest.raises(FailedError, match="not what it was given"):
+        await save(task, store, EtcdClient(), Progress())
+
+
+@pytest.mark.parametrize(
+    "change", [{"namespace": "copy"}, {"cluster": "b"}, {"cluster_id": "two"}, {"lookup_only": True}]
+)
+async def test_backup_of_another_owner_is_not_claimed(sources: Sources, change: dict[str, Any]) -> None:
+    store = await store_with_backup(sources)
+    with pytest.raises(FailedError, match="choose another name"):
+        await save(replace(ORIGINAL, backup="new", **change), store, EtcdClient(), Progress())
+
+
+async def test_lookup_does_not_replace_a_missing_backup_with_a_new_snapshot() -> None:
+    with pytest.raises(FailedError, match="the store has no backup daily"):
+        await save(replace(ORIGINAL, lookup_only=True), Bucket(MemoryStore(), ""), EtcdClient(), Progress())
+
+
+@pytest.mark.parametrize(("max_revision", "downloaded"), [(6, False), (7, True)])
+async def test_backup_above_the_expected_revision_is_reported_without_a_download(
+    sources: Sources, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, max_revision: int, downloaded: bool
+) -> None:
+    store = await store_with_backup(sources)
+    monkeypatch.setattr(stage, "open_source", lambda _: store)
+    monkeypatch.setenv(NAME_VARIABLE, "daily")
+    assert (await stage.bring(tmp_path, "restored", max_revision))["revision"] == 7
+    assert (tmp_path / "restored.filling/snapshot.db").exists() == downloaded

@@ -1,0 +1,242 @@
+"""Rounds of the backup controller over a stand-in for the API server, with Jobs that end as a test says."""
+
+import asyncio
+import json
+from typing import Any, cast
+
+import pytest
+
+from etcd_operator.clients.kube import EventRecorder, Kube, Manifest
+from etcd_operator.controllers.backup.controller import EtcdBackupController
+from etcd_operator.core.helper.protocol import TASK_VARIABLE, UID_VARIABLE
+from etcd_operator.core.kube.names import BACKUP_ID, OWNS_STORED_BACKUP, STORED_BACKUP
+from etcd_operator.runtime.controller import Key, Result
+from etcd_operator.runtime.settings import Settings
+from support.api import Api
+from support.backups import DONE, cluster, raw_backup, saving
+
+KEY = Key("EtcdBackup", "home", "nightly")
+
+
+class World(Api):
+    """The API server and a controller that may die at any moment."""
+
+    def __init__(self, **spec: Any) -> None:
+        super().__init__()
+        self.put(raw_backup(**spec))
+        self.put({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "s3", "namespace": "home"}, "data": _KEYS})
+        self.restart()
+
+    def restart(self) -> None:
+        self.controller = EtcdBackupController(
+            kube=cast(Kube, self), events=cast(EventRecorder, self), settings=Settings(agent_image="operator:1")
+        )
+
+    def found(self) -> None:
+        """There is an etcd."""
+        told = cluster().model_dump(by_alias=True, exclude_none=True, mode="json")
+        self.put({**told, "apiVersion": "externaletcd.io/v1alpha1", "kind": "EtcdCluster"})
+
+    def look(self) -> Result:
+        return asyncio.run(self.controller.reconcile(KEY, changed=True))
+
+    def settle(self) -> None:
+        """Rounds until nothing is written any more."""
+        for _ in range(10):
+            before = len(self.writes)
+            self.look()
+            if len(self.writes) == before:
+                return
+        raise AssertionError(f"no end of writes: {self.writes}")
+
+    def jobs(self) -> list[str]:
+        return [name.rpartition("-")[2] for kind, _, name in self.objects if kind == "Job"]
+
+    def end(self, said: Manifest | None, condition: str = "Complete") -> None:
+        """The only Job ends; its pod's last words."""
+        ((_, _, name),) = [address for address in self.objects if address[0] == "Job"]
+        job = self.objects["Job", "home", name]
+        self.put({**job, "status": {"conditions": [{"type": condition, "status": "True"}]}})
+        if said is not None:
+            good = condition == "Complete"
+            ended = {"terminated": {"message": json.dumps(said), "exitCode": int(not good)}}
+            labels = {"batch.kubernetes.io/job-name": name}
+            status = {"phase": "Succeeded" if good else "Failed", "containerStatuses": [saving(ended)]}
+            metadata = {"name": f"{name}-x", "namespace": "home", "labels": labels}
+            self.put({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "status": status})
+
+    @property
+    def status(self) -> Manifest:
+        told: Manifest = self.objects["EtcdBackup", "home", "nightly"]["status"]
+        return told
+
+    def delete_backup(self) -> None:
+        backup = self.objects["EtcdBackup", "home", "nightly"]
+        self.put({**backup, "metadata": {**backup["metadata"], "deletionTimestamp": self.now}})
+
+
+_KEYS = {"AWS_ACCESS_KEY_ID": "", "AWS_SECRET_ACCESS_KEY": ""}
+
+
+def test_it_waits_for_its_etcd_and_is_looked_at_when_that_changes() -> None:
+    world = World()
+    world.settle()
+    assert world.status["state"] == "Waiting"
+    assert list(world.controller.followers(Key("EtcdCluster", "home", "tenant-a"))) == [KEY]
+    world.found()
+    world.settle()
+    assert world.jobs() == ["save"]
+    assert world.status["state"] == "Running"
+    assert not list(world.controller.followers(Key("EtcdCluster", "home", "tenant-a")))
+
+
+def test_a_backup_that_has_ended_costs_one_read_and_no_write() -> None:
+    world = World()
+    world.found()
+    world.settle()
+    world.end({"done": DONE})
+    world.settle()
+    assert world.status["state"] == "Complete"
+    world.restart()
+    world.reads, world.writes = 0, []
+    assert world.look() == Result()
+    assert (world.reads, world.writes) == (1, [])
+
+
+def test_an_operator_that_dies_makes_no_second_job() -> None:
+    world = World()
+    world.found()
+    for _ in range(4):
+        world.look()
+        world.restart()
+    assert [write for write in world.writes if write.startswith("create")] == ["create Job nightly-0a1b2c3d-save"]
+
+
+def test_a_job_whose_last_words_nobody_read_is_made_anew() -> None:
+    world = World()
+    world.found()
+    world.settle()
+    world.end(None)
+    world.settle()
+    assert world.writes.count("create Job nightly-0a1b2c3d-save") == 2
+    assert world.status["state"] == "Running"
+
+
+def test_a_backup_that_failed_stays_so() -> None:
+    world = World()
+    world.found()
+    world.settle()
+    world.end({"error": "the bucket does not exist", "final": False}, "Failed")
+    world.settle()
+    assert (world.status["state"], world.status["summary"]) == ("Failed", "Failed: the bucket does not exist")
+    assert world.jobs() == ["save"]
+
+
+def test_a_node_that_is_lost_ends_the_backup_and_its_job_does_not_begin_anew_with_the_node() -> None:
+    world = World()
+    world.found()
+    world.settle()
+    labels = {"batch.kubernetes.io/job-name": "nightly-0a1b2c3d-save"}
+    gone = {"name": "x", "namespace": "home", "labels": labels, "deletionTimestamp": "2026-01-01T00:00:00Z"}
+    told = {"spec": {"nodeName": "worker-2"}, "status": {"phase": "Running"}}
+    world.put({"apiVersion": "v1", "kind": "Pod", "metadata": gone, **told})
+    world.settle()
+    assert (world.status["state"], world.jobs()) == ("Failed", [])
+
+
+@pytest.mark.parametrize("ended", [False, True])
+def test_what_is_stored_goes_first_where_that_is_wanted(ended: bool) -> None:
+    world = World(deletionPolicy="Delete")
+    world.found()
+    world.settle()
+    assert world.objects["EtcdBackup", "home", "nightly"]["metadata"]["finalizers"] == [STORED_BACKUP]
+    if ended:
+        world.end({"done": DONE})
+        world.settle()
+    world.delete_backup()
+    world.settle()
+    assert world.jobs() == ["remove"]
+    world.end({"done": {"deleted": True}})
+    world.settle()
+    assert ("EtcdBackup", "home", "nightly") not in world.objects
+
+
+def test_a_store_that_does_not_answer_holds_a_deletion_until_somebody_gives_up() -> None:
+    world = World(deletionPolicy="Delete")
+    world.settle()
+    world.delete_backup()
+    world.settle()
+    world.end({"error": "connection refused", "final": False}, "Failed")
+    world.look()
+    assert "connection refused; set spec.deletionPolicy: Retain" in world.events[-1]
+    backup = world.objects["EtcdBackup", "home", "nightly"]
+    world.put({**backup, "spec": {**backup["spec"], "deletionPolicy": "Retain"}})
+    world.look()
+    assert ("EtcdBackup", "home", "nightly") not in world.objects
+
+
+def imported(backup_id: str) -> World:
+    world = World(deletionPolicy="Delete")
+    world.objects["EtcdBackup", "home", "nightly"]["metadata"]["annotations"] = {BACKUP_ID: backup_id}
+    world.settle()
+    return world
+
+
+def job_variable(world: World, name: str) -> str:
+    (job,) = [manifest for manifest in world.objects.values() if manifest["kind"] == "Job"]
+    variables = job["spec"]["template"]["spec"]["containers"][0]["env"]
+    return next(str(variable["value"]) for variable in variables if variable["name"] == name)
+
+
+def test_imported_backup_completes_without_its_cluster() -> None:
+    world = imported("home/nightly/original")
+    task = json.loads(job_variable(world, TASK_VARIABLE))
+    assert (task["backup"], task["lookup_only"]) == ("original", True)
+    world.end({"done": {**DONE, "backup": "original"}})
+    world.settle()
+    assert world.status["summary"] == "Complete (existing backup from 2026-12-01 11:59 UTC)"
+    assert world.status["url"].endswith("nightly.original.db.zst")
+
+
+@pytest.mark.parametrize("consent", [{}, {OWNS_STORED_BACKUP: "uid-before-the-export"}])
+def test_recreated_backup_keeps_the_stored_data(consent: dict[str, str]) -> None:
+    world = imported("home/nightly/original")
+    world.end({"done": {**DONE, "backup": "original"}})
+    world.settle()
+    world.objects["EtcdBackup", "home", "nightly"]["metadata"]["annotations"].update(consent)
+    world.delete_backup()
+    world.settle()
+    assert "remove" not in world.jobs()
+    assert ("EtcdBackup", "home", "nightly") not in world.objects
+    assert world.events[-1].startswith("StoredBackupKept")
+
+
+def test_recreated_backup_deletes_the_stored_data_with_consent() -> None:
+    world = World(deletionPolicy="Delete")
+    world.found()
+    world.settle()
+    world.end({"done": {**DONE, "backup": "original"}})
+    world.settle()
+    metadata = world.objects["EtcdBackup", "home", "nightly"]["metadata"]
+    metadata["annotations"][OWNS_STORED_BACKUP] = metadata["uid"]
+    world.delete_backup()
+    world.settle()
+    assert job_variable(world, UID_VARIABLE) == "original"
+
+
+@pytest.mark.parametrize("backup_id", ["other/nightly/original", "home/other/original"])
+def test_copy_does_not_delete_the_data_of_the_original(backup_id: str) -> None:
+    world = imported(backup_id)
+    world.delete_backup()
+    world.settle()
+    assert job_variable(world, UID_VARIABLE) == raw_backup()["metadata"]["uid"]
+
+
+def test_unreadable_backup_id_blocks_saving_and_deleting() -> None:
+    world = imported("v2:original")
+    world.found()
+    world.settle()
+    assert (world.status["conditions"][0]["reason"], world.jobs()) == ("RecordUnreadable", [])
+    world.delete_backup()
+    world.settle()
+    assert world.jobs() == []

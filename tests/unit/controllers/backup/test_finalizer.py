@@ -1,0 +1,95 @@
+"""An EtcdBackup that is deleted together with what is stored: by one Job, which is left alone until it is done."""
+
+import asyncio
+from datetime import UTC, datetime, timedelta
+from types import SimpleNamespace
+from typing import Any, cast
+
+from etcd_operator.clients.kube import EventRecorder, Forbidden, Kube, Manifest
+from etcd_operator.controllers.backup.controller import EtcdBackupController
+from etcd_operator.core.kube.names import STORED_BACKUP
+from etcd_operator.runtime.controller import Key, Result
+from etcd_operator.runtime.settings import Settings
+from support.api import Api
+
+
+class World(Api):
+    """An EtcdBackup that has been deleted for an hour, and waits for what is stored."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.now = ago(hours=1)
+        settings = cast(Settings, SimpleNamespace(agent_image="i", pod_namespace="", pod_name=""))
+        self.controller = EtcdBackupController(
+            kube=cast(Kube, self), events=cast(EventRecorder, self), settings=settings
+        )
+        metadata = {"name": "b", "deletionTimestamp": self.now, "finalizers": [STORED_BACKUP]}
+        spec = {"clusterRef": {"name": "a"}, "store": {"s3": {"bucket": "etcd"}}, "deletionPolicy": "Delete"}
+        head = {"apiVersion": "externaletcd.io/v1alpha1", "kind": "EtcdBackup", "metadata": metadata, "spec": spec}
+        self.put({**head, "status": {"state": "Complete"}})
+
+    def look(self) -> Result:
+        return asyncio.run(self.controller.reconcile(Key("EtcdBackup", "ns", "b"), changed=True))
+
+    def end(self, state: str, at: str) -> None:
+        """The Job ends."""
+        ended = {"type": state, "status": "True", "reason": "R", "message": "m", "lastTransitionTime": at}
+        self.change("Job", "b-u-b-remove", {"status": {"conditions": [ended]}})
+
+
+def ago(**span: float) -> str:
+    return f"{datetime.now(UTC) - timedelta(**span):%Y-%m-%dT%H:%M:%SZ}"
+
+
+def test_the_job_that_deletes_what_is_stored_runs_once() -> None:
+    world = World()
+    for _ in range(4):
+        world.look()
+    assert world.writes == ["create Job b-u-b-remove"]
+    (told,) = world.events
+    assert "Job b-u-b-remove deletes what is stored" in told
+    world.end("Complete", ago())
+    world.look()
+    assert ("EtcdBackup", "ns", "b") not in world.objects
+
+
+def without_secret(world: World) -> None:
+    """The store's credentials are gone."""
+    world.change("EtcdBackup", "b", {"spec": {"store": {"s3": {"credentialsRef": {"name": "s3"}}}}})
+
+
+def test_a_namespace_that_is_deleted_lets_go_also_where_the_secret_of_the_store_went_first(monkeypatch: Any) -> None:
+    async def refuse(self: Api, manifest: Manifest) -> Manifest:
+        cause = {"reason": "NamespaceTerminating", "field": "metadata.namespace"}
+        raise Forbidden(status=403, reason="Forbidden", message="it is going", details={"causes": [cause]})
+
+    world = World()
+    without_secret(world)
+    monkeypatch.setattr(Api, "create", refuse)
+    world.look()
+    assert ("EtcdBackup", "ns", "b") not in world.objects
+
+
+def test_a_secret_that_is_missing_is_told_and_the_job_waits_for_it() -> None:
+    world = World()
+    without_secret(world)
+    world.look()
+    assert world.writes == ["create Job b-u-b-remove"]
+    assert "there is no Secret s3 in this namespace, which spec.store names; Job b-u-b-remove waits" in world.events[-1]
+
+
+def test_a_job_that_could_not_is_followed_by_another_one_ever_later() -> None:
+    """Also where each look follows the one before at once, as every change of a Job is an event."""
+    world = World()
+    world.look()
+    world.end("Failed", ago())
+    for _ in range(4):
+        pause = world.look().requeue_after
+        assert pause is not None
+        assert 25 * 60 < pause <= 30 * 60
+    assert world.writes == ["create Job b-u-b-remove"]
+    assert "m (R); set spec.deletionPolicy: Retain" in world.events[-1]
+    world.end("Failed", ago(minutes=45))  # it had been tried for a quarter of an hour then
+    for _ in range(2):
+        world.look()
+    assert world.writes[1:] == ["delete Job b-u-b-remove", "create Job b-u-b-remove"]

@@ -1,0 +1,34 @@
+"""What is read of a control plane that kubeadm made."""
+
+import asyncio
+from typing import cast
+
+import pytest
+
+from etcd_operator.api import ApiServerBinding
+from etcd_operator.clients.kube import Kube
+from etcd_operator.controllers.binding.observe import control_plane
+from etcd_operator.controllers.binding.observe.control_plane import ControlPlanes
+from etcd_operator.controllers.binding.state.observation import ControlPlane
+from unit.controllers.binding.test_operator_crashes import CONTROL_PLANE, NODES, Fate, Mortal, Scene
+from unit.controllers.binding.test_rules import binding
+
+ADMIN = {"name": "admin"}
+
+
+def nodes(scene: Scene, of: ApiServerBinding) -> list[str]:
+    """The nodes that the binding is about."""
+    scene.patching.setattr(control_plane, "Kube", lambda connection, **_: Mortal(scene.tenant, Fate()))
+    found = asyncio.run(ControlPlanes(cast(Kube, Mortal(scene.host, Fate()))).seen(of))
+    assert isinstance(found, ControlPlane)
+    return [node.name for node in found.nodes]
+
+
+def test_the_nodes_are_those_with_the_labels_that_the_binding_names(monkeypatch: pytest.MonkeyPatch) -> None:
+    scene = Scene(patching=monkeypatch)
+    labels = {**CONTROL_PLANE, "pool": "api"}
+    scene.tenant.put("Node", "n2", {**scene.tenant.objects["Node", None, "n2"], "metadata": {"labels": labels}}, None)
+    scene.tenant.put("Node", "worker", {"metadata": {"labels": {"pool": "web"}}}, None)
+    assert nodes(scene, binding(target={"kubeadm": {"kubeconfigRef": ADMIN}})) == list(NODES)
+    selected = {"kubeadm": {"kubeconfigRef": ADMIN, "nodeSelector": {"pool": "api"}}}
+    assert nodes(scene, binding(target=selected)) == ["n2"]

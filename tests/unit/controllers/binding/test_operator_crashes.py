@@ -1,0 +1,269 @@
+"""The operator killed at each write while it brings the API servers of a kubeadm cluster to another etcd, or back.
+
+The real controller over two stand-ins for API servers. On the nodes a kubelet runs what stands there, one step in each
+of the controller's rounds; what an agent does to a manifest is what the real one writes.
+"""
+
+import asyncio
+import copy
+import itertools
+import json
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass, field
+from datetime import UTC, datetime
+from types import SimpleNamespace
+from typing import Any, cast
+
+import pytest
+
+from etcd_operator.clients.kube import EventRecorder, Kube, Manifest
+from etcd_operator.clients.kube.resources import Resource
+from etcd_operator.controllers.binding.controller import ApiServerBindingController
+from etcd_operator.controllers.binding.observe import control_plane
+from etcd_operator.controllers.binding.resources import CONTAINER, KUBE_SYSTEM, PLAN_DIGEST, agent_name
+from etcd_operator.core.apiserver import static_pod as manifest
+from etcd_operator.core.apiserver.arguments import flags
+from etcd_operator.core.apiserver.task import PLAN_FILE, Plan, Result
+from etcd_operator.core.kube.views import content
+from etcd_operator.runtime.controller import Key
+from etcd_operator.runtime.settings import Settings
+from unit.clients.kube.test_kubeconfig import kubeconfig
+from unit.controllers.binding import test_controller as hosted
+from unit.controllers.binding.test_kubeadm import LOCAL, URLS, V1BETA4, config_map, exposed, static_pod
+
+KEY = Key("ApiServerBinding", "ns", "b")
+NODES = ("n1", "n2", "n3")
+TARGET = {"kubeadm": {"kubeconfigRef": {"name": "admin"}}}
+#: Rounds within which everything is done, however often the operator begins anew.
+ENOUGH = 80
+WRITES = frozenset({"apply", "apply_status", "create", "delete", "patch"})
+CONTROL_PLANE = {"node-role.kubernetes.io/control-plane": ""}
+SERVERS = {"component": "kube-apiserver", "tier": "control-plane"}
+hosted.VERSIONS.update(dict.fromkeys(("Node", "Pod", "Namespace", "ConfigMap"), "v1"))
+
+
+class Killed(BaseException):
+    """No handler of the operator survives it, as none survives SIGKILL."""
+
+
+@dataclass(slots=True)
+class Fate:
+    """Counts the operator's writes, and kills it right before the one of that number, or right after it."""
+
+    at: int | None = None
+    after: bool = False
+    writes: int = 0
+
+    async def carry_out(self, write: Callable[..., Awaitable[Any]], *given: Any, **options: Any) -> Any:
+        self.writes += 1
+        dies = self.writes - 1 == self.at
+        if dies and not self.after:
+            raise Killed
+        answer = await write(*given, **options)
+        if dies:
+            raise Killed
+        return answer
+
+
+class Mortal:
+    """An API server's stand-in, as an operator of that fate uses it."""
+
+    def __init__(self, world: hosted.World, fate: Fate) -> None:
+        self._world, self._fate = world, fate
+
+    def may_write(self) -> bool:
+        return True
+
+    async def close(self) -> None:
+        pass
+
+    def __getattr__(self, name: str) -> Any:
+        found = getattr(self._world, name)
+        return (lambda *given, **options: self._fate.carry_out(found, *given, **options)) if name in WRITES else found
+
+
+class Tenant(hosted.World):
+    """A cluster of kubeadm's with three control-plane nodes."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.put("Namespace", KUBE_SYSTEM, {}, None)
+        for name in NODES:
+            status = {"conditions": [{"type": "Ready", "status": "True"}]}
+            self.put("Node", name, {"metadata": {"labels": CONTROL_PLANE}, "status": status}, None)
+            self.serve(name, static_pod(*LOCAL), ready=True)
+        self.put("ConfigMap", "kubeadm-config", config_map(V1BETA4), KUBE_SYSTEM)
+
+    def serve(self, node: str, pod: Manifest, *, ready: bool) -> None:
+        """Have the node's API server run by that manifest."""
+        told = {"conditions": [{"type": "Ready", "status": str(ready)}]}
+        metadata = {**pod["metadata"], "name": f"kube-apiserver-{node}", "labels": SERVERS}
+        spec = {**pod["spec"], "nodeName": node}
+        self.put("Pod", f"kube-apiserver-{node}", {"metadata": metadata, "spec": spec, "status": told}, KUBE_SYSTEM)
+
+    def server(self, node: str) -> Manifest:
+        return self.named("Pod", f"kube-apiserver-{node}", KUBE_SYSTEM)
+
+    def agents(self) -> dict[str, Manifest]:
+        found = {node: self.objects.get(("Pod", KUBE_SYSTEM, agent_name(node))) for node in NODES}
+        return {node: pod for node, pod in found.items() if pod is not None}
+
+    def tick(self) -> None:
+        """What kubelets do meanwhile: an agent replaces the manifest in one step, and sees it serve in the next."""
+        working = {
+            node: pod for node, pod in self.agents().items() if pod.get("status", {}).get("phase") != "Succeeded"
+        }
+        assert len(working) <= 1, "two nodes at a time"
+        for node, pod in working.items():
+            secret = self.objects.get(("Secret", KUBE_SYSTEM, agent_name(node)))
+            assert secret is not None, "an agent whose plan is gone never starts"
+            given = content(secret)
+            plan = Plan.parse(given.pop(PLAN_FILE))
+            assert plan.digest(given) == pod["metadata"]["annotations"][PLAN_DIGEST]
+            before = self.server(node)
+            after = manifest.changed(before, plan)
+            self.serve(node, after, ready=after is before)
+            if after is before:
+                self._end(node, pod)
+        sick = [node for node in NODES if self.server(node)["status"]["conditions"][0]["status"] != "True"]
+        assert len(sick) <= 1, "two API servers away"
+
+    def _end(self, node: str, pod: Manifest) -> None:
+        ended = {"finishedAt": datetime.now(UTC).isoformat(), "message": Result(result="Applied").to_json()}
+        told = {"phase": "Succeeded", "containerStatuses": [{"name": CONTAINER, "state": {"terminated": ended}}]}
+        self.put("Pod", agent_name(node), {**pod, "status": told}, KUBE_SYSTEM)
+
+    # --- as `Kube`
+
+    async def create(self, manifest: Manifest) -> None:
+        metadata = manifest["metadata"]
+        assert (manifest["kind"], metadata["namespace"], metadata["name"]) not in self.objects
+        stamped = {**metadata, "creationTimestamp": datetime.now(UTC).isoformat()}
+        self.put(manifest["kind"], metadata["name"], {**manifest, "metadata": stamped}, metadata["namespace"])
+
+    async def delete(self, resource: Resource, namespace: str, name: str, *, uid: str = "") -> None:
+        self.objects.pop((resource.kind, namespace, name), None)
+
+
+@dataclass(kw_only=True, slots=True)
+class Scene:
+    """The operator's cluster and the tenant, which outlive every operator."""
+
+    patching: pytest.MonkeyPatch
+    host: hosted.World = field(default_factory=hosted.World)
+    tenant: Tenant = field(default_factory=Tenant)
+
+    def __post_init__(self) -> None:
+        etcd = exposed(members="NodePort").model_dump(by_alias=True, exclude_none=True, mode="json")
+        self.host.put("Namespace", KUBE_SYSTEM, {"metadata": {"uid": "another cluster"}}, None)
+        self.host.put("EtcdCluster", "a", etcd)
+        self.host.put("Secret", "a-client", hosted.secret(hosted.ACCESS))
+        self.host.put("Secret", "admin", hosted.secret({"kubeconfig": kubeconfig()}))
+
+    def bind(self, **spec: Any) -> None:
+        """What a person applies."""
+        standing = self.host.objects.get(("ApiServerBinding", "ns", "b"), {})
+        self.host.put("ApiServerBinding", "b", {**standing, **hosted.binding(target=TARGET, **spec)})
+
+    def again(self) -> "Scene":
+        """Another one that begins as this one is now."""
+        made = Scene(patching=self.patching)
+        made.host.objects, made.tenant.objects = copy.deepcopy((self.host.objects, self.tenant.objects))
+        return made
+
+    def live(self, fate: Fate, until: "End") -> None:
+        """One operator from its start to that end, or to its own."""
+        self.patching.setattr(control_plane, "Kube", lambda connection, **_: Mortal(self.tenant, fate))
+
+        async def rounds() -> None:
+            settings = SimpleNamespace(watch_namespaces=(), agent_image="operator:1", pod_namespace="", pod_name="")
+            controller = ApiServerBindingController(
+                kube=cast(Kube, Mortal(self.host, fate)),
+                events=cast(EventRecorder, self.host),
+                settings=cast(Settings, settings),
+                on_etcd_call=lambda method, outcome: None,
+            )
+            for _ in range(ENOUGH):
+                if until(self):
+                    return
+                await controller.reconcile(KEY, changed=False)
+                self.tenant.tick()
+            raise AssertionError(f"it does not end: {self.host.events[-3:]}")
+
+        asyncio.run(rounds())
+
+    def servers(self) -> list[str]:
+        """What each node's API server runs with."""
+        return [flags(self.tenant.server(node)["spec"]["containers"][0])["etcd-servers"] for node in NODES]
+
+    def is_bound_to(self, *servers: str) -> bool:
+        """Whether that is told, and so, and nothing is left to do."""
+        told = self.host.named("ApiServerBinding", "b").get("status", {})
+        reasons = [each["reason"] for each in told.get("conditions", ())]
+        known = self.tenant.named("ConfigMap", "kubeadm-config", KUBE_SYSTEM)["data"]["ClusterConfiguration"]
+        all_use = told.get("ready") == "3/3" and self.servers() == [",".join(servers)] * 3
+        return all_use and "Bound" in reasons and all(server in known for server in servers) and not self.secrets()
+
+    def is_back(self) -> bool:
+        """Whether the binding may go; then every node has what it had before any binding, and kubeadm knows."""
+        if self.host.named("ApiServerBinding", "b")["metadata"].get("finalizers"):
+            return False
+        assert self.servers() == ["https://127.0.0.1:2379"] * 3
+        assert not self.tenant.agents()
+        assert "external" not in json.dumps(self.tenant.named("ConfigMap", "kubeadm-config", KUBE_SYSTEM))
+        return True
+
+    def secrets(self) -> list[str]:
+        """Certificates that are left in the tenant."""
+        return [name for kind, _, name in self.tenant.objects if kind == "Secret"]
+
+
+End = Callable[[Scene], bool]
+MEMBERS = tuple(f"https://192.0.2.{index + 1}:3000{index}" for index in range(3))
+
+
+def wire(scene: Scene) -> None:
+    scene.bind(onDelete="Restore")
+
+
+def wire_anew(scene: Scene) -> None:
+    scene.bind(onDelete="Restore", endpoints="Members")
+
+
+def let_go(scene: Scene) -> None:
+    scene.host.named("ApiServerBinding", "b")["metadata"]["deletionTimestamp"] = "2026-11-30T00:00:00Z"
+
+
+def is_bound(scene: Scene) -> bool:
+    return scene.is_bound_to(*URLS)
+
+
+def is_bound_to_members(scene: Scene) -> bool:
+    return scene.is_bound_to(*MEMBERS)
+
+
+@pytest.mark.sampled(every=3)
+@pytest.mark.parametrize("after", [False, True], ids=["before a write", "after a write"])
+@pytest.mark.parametrize(
+    ("wired", "begin", "done"),
+    [(False, wire, is_bound), (True, wire_anew, is_bound_to_members), (True, let_go, Scene.is_back)],
+    ids=["wired", "wired anew", "given back"],
+)
+def test_an_operator_killed_at_any_write_is_followed_by_one_that_finishes(
+    monkeypatch: pytest.MonkeyPatch, wired: bool, begin: Callable[[Scene], None], done: End, after: bool
+) -> None:
+    former = Scene(patching=monkeypatch)
+    if wired:
+        wire(former)
+        former.live(Fate(), is_bound)
+    begin(former)
+    for moment in itertools.count():
+        scene = former.again()
+        try:
+            scene.live(Fate(at=moment, after=after), done)
+        except Killed:
+            scene.live(Fate(), done)
+        else:
+            break
+        assert scene.secrets() == []
+    assert moment > 3 * len(NODES), "each node takes an agent, its plan and the end of both"

@@ -1,0 +1,62 @@
+"""A binding that is deleted while its control plane, which kubeadm made, does not answer as it should."""
+
+from collections.abc import Callable
+from typing import Any
+
+import pytest
+
+from etcd_operator.clients.kube import Forbidden
+from etcd_operator.controllers.binding import controller
+from etcd_operator.controllers.binding.resources import KUBE_SYSTEM
+from unit.controllers.binding.test_kubeadm import URLS
+from unit.controllers.binding.test_operator_crashes import NODES, Fate, Scene, is_bound, let_go, wire
+
+
+@pytest.fixture
+def scene(monkeypatch: pytest.MonkeyPatch) -> Scene:
+    """A binding that wired all nodes, and is deleted now."""
+    made = Scene(patching=monkeypatch)
+    wire(made)
+    made.live(Fate(), is_bound)
+    let_go(made)
+    made.host.events.clear()
+    return made
+
+
+def refusing(answer: Callable[..., Any], *, every: int) -> Callable[..., Any]:
+    """The same, but that one of so many requests is forbidden."""
+    asked = 0
+
+    async def ask(*given: Any, **options: Any) -> Any:
+        nonlocal asked
+        asked += 1
+        if asked % every == 0:
+            raise Forbidden(status=403, reason="Forbidden", message="no such right", details={}, request="")
+        return await answer(*given, **options)
+
+    return ask
+
+
+def gone(scene: Scene) -> bool:
+    return not scene.host.named("ApiServerBinding", "b")["metadata"].get("finalizers")
+
+
+@pytest.mark.parametrize(("request_", "every"), [("list", 13), ("create", 2)])
+def test_rights_that_an_api_server_has_yet_to_read_are_waited_for(scene: Scene, request_: str, every: int) -> None:
+    scene.patching.setattr(scene.tenant, request_, refusing(getattr(scene.tenant, request_), every=every))
+    scene.live(Fate(), Scene.is_back)
+
+
+@pytest.mark.parametrize("request_", ["list", "create"])
+def test_rights_that_are_gone_for_good_hold_no_deletion(scene: Scene, request_: str) -> None:
+    scene.patching.setattr(controller, "REFUSED", 0.0)
+    scene.patching.setattr(scene.tenant, request_, refusing(getattr(scene.tenant, request_), every=1))
+    scene.live(Fate(), gone)
+    assert [event.partition(":")[0] for event in scene.host.events] == ["NotRestored"]
+
+
+def test_of_another_cluster_nobody_says_that_it_has_its_arguments_again(scene: Scene) -> None:
+    scene.tenant.put("Namespace", KUBE_SYSTEM, {"metadata": {"uid": "rebuilt"}}, None)
+    scene.live(Fate(), gone)
+    assert [event.partition(":")[0] for event in scene.host.events] == ["NotRestored"]
+    assert scene.servers() == [",".join(URLS)] * len(NODES)

@@ -1,0 +1,118 @@
+"""Pods that the API server does not take: asked before a restart begins, and what becomes of the change."""
+
+from dataclasses import replace
+from types import SimpleNamespace
+from typing import Any, cast
+
+import pytest
+
+from etcd_operator.clients.kube import Kube, KubeError
+from etcd_operator.clients.kube.errors import Forbidden, Invalid, Unavailable
+from etcd_operator.controllers.cluster.observe.template_check import TemplateCheck
+from etcd_operator.controllers.cluster.plan.common.steps import Delete, Outcome
+from etcd_operator.controllers.cluster.state.observation import Observation
+from etcd_operator.controllers.cluster.status.progressing import progressing
+from etcd_operator.core.kube import names as n
+from support.builders import edited, judged, live, observation, with_object, with_spec
+from support.plans import carried_out, planned, the_step
+
+TOO_MUCH = {"requests": {"memory": "2Gi"}, "limits": {"memory": "1Gi"}}
+SAID = "requests: must be less than or equal to memory limit of 1Gi"
+
+
+def changed() -> Observation:
+    return with_spec(observation(), resources=TOO_MUCH)
+
+
+def refused(seen: Observation) -> Observation:
+    return replace(seen, refused_pods={judged(seen).blueprint.target_revision: SAID})
+
+
+def error(kind: type[KubeError], message: str = SAID) -> KubeError:
+    return kind(status=422, reason="Invalid", message=message)
+
+
+class Api:
+    """Answers dry runs, and takes nothing else."""
+
+    def __init__(self, answer: KubeError | None = None) -> None:
+        self.answer = answer
+        self.asked: list[Any] = []
+
+    async def apply(self, manifest: Any, *, dry_run: bool) -> Any:
+        assert dry_run
+        self.asked.append(manifest)
+        if self.answer:
+            raise self.answer
+        return manifest
+
+
+async def test_the_api_server_is_asked_once_for_a_change_before_it_begins() -> None:
+    api = Api()
+    check = TemplateCheck(cast(Kube, api))
+    assert await check.refusals(judged(observation())) == {}
+    assert api.asked == []
+    for _ in range(2):
+        assert await check.refusals(judged(changed())) == {}
+    (asked,) = api.asked
+    assert asked["spec"]["template"]["spec"]["containers"][0]["resources"] == TOO_MUCH
+
+
+async def test_a_change_that_some_pod_runs_is_not_asked_for() -> None:
+    seen = changed()
+    revision = judged(seen).blueprint.target_revision
+    seen = edited(seen, "pods", "a-1", lambda pod: pod["metadata"]["annotations"].update({n.REVISION: revision}))
+    api = Api(error(Invalid))
+    assert await TemplateCheck(cast(Kube, api)).refusals(judged(seen)) == {}
+    assert api.asked == []
+
+
+async def test_a_refusal_is_tried_again_after_a_while(monkeypatch: pytest.MonkeyPatch) -> None:
+    clock = SimpleNamespace(now=0.0)
+    monkeypatch.setattr("etcd_operator.controllers.cluster.observe.template_check.monotonic", lambda: clock.now)
+    api = Api(error(Invalid))
+    check, seen = TemplateCheck(cast(Kube, api)), changed()
+    for clock.now in (1.0, 2.0):
+        assert await check.refusals(judged(seen)) == {judged(seen).blueprint.target_revision: SAID}
+    assert len(api.asked) == 1
+    api.answer, clock.now = None, 100.0
+    assert await check.refusals(judged(seen)) == {}
+
+
+async def test_an_api_server_that_could_not_say_is_asked_again() -> None:
+    api = Api(error(Unavailable))
+    check = TemplateCheck(cast(Kube, api))
+    assert await check.refusals(judged(changed())) == {}
+    api.answer = error(Invalid)
+    assert await check.refusals(judged(changed()))
+
+
+@pytest.mark.parametrize(
+    ("answer", "counts"),
+    [
+        (error(Forbidden), True),
+        (error(Unavailable), False),
+        (error(Invalid, 'admission webhook "a" does not support dry run'), False),
+    ],
+)
+async def test_only_what_is_said_against_the_pods_counts(answer: KubeError, counts: bool) -> None:
+    assert bool(await TemplateCheck(cast(Kube, Api(answer))).refusals(judged(changed()))) is counts
+
+
+def test_a_change_whose_pods_are_refused_restarts_nobody_and_says_why() -> None:
+    seen = refused(changed())
+    assert planned(seen).steps == ()
+    told = progressing(judged(seen), Outcome(plan=planned(seen)))
+    assert told.reason == "InvalidSpec"
+    assert SAID in told.message
+
+
+def test_a_file_that_was_changed_for_refused_pods_is_changed_back() -> None:
+    step = the_step(changed())
+    assert "a-1 is next" in step.reason
+    seen = carried_out(refused(with_object(changed(), "config_maps", live(step.manifest))))
+    assert judged(seen).blueprint.revision_of("a-1") == judged(seen).blueprint.revision
+    step = the_step(seen)
+    assert isinstance(step, Delete), "it may have read the changed file"
+    seen = edited(seen, "pods", "a-1", lambda pod: pod["metadata"].update(uid="new"))
+    assert planned(seen).steps == ()

@@ -1,0 +1,56 @@
+"""Members whose pods are all going may be the quorum until they have stopped: what they say counts."""
+
+import asyncio
+from dataclasses import replace
+from types import SimpleNamespace
+from typing import Any, cast
+
+import pytest
+
+from etcd_operator.clients.etcd.client import EtcdClient
+from etcd_operator.controllers.cluster.observe.members import MemberObserver
+from etcd_operator.controllers.cluster.observe.objects import Picture
+from etcd_operator.controllers.cluster.plan.common.steps import Outcome, Plan
+from etcd_operator.controllers.cluster.state.observation import Observation
+from etcd_operator.controllers.cluster.status.report import status
+from etcd_operator.core.etcd.errors import EtcdError
+from etcd_operator.core.etcd.model import Endpoint
+from support.builders import NAMES, answer, blueprint, judged, member_id, observation, pod, with_object
+
+
+class Late(EtcdClient):
+    """a-1 leads, after `election` seconds; every answer takes `delay`."""
+
+    def __init__(self, delay: float = 0.0, election: float = 0.0) -> None:
+        super().__init__()
+        self._delay, self._elected = delay, asyncio.get_running_loop().time() + election
+
+    async def _said(self, endpoint: Endpoint, limit: float) -> Any:
+        await asyncio.sleep(min(self._delay, limit))
+        if self._delay > limit:
+            raise EtcdError("timeout", "no answer in time")
+        leads = member_id(blueprint(), "a-1") if asyncio.get_running_loop().time() >= self._elected else 0
+        return answer(blueprint(), endpoint.address.partition(":")[0], leader_id=leads)
+
+    async def status(self, endpoint: Endpoint, **limits: float) -> Any:
+        return (await self._said(endpoint, limits["timeout"])).status
+
+    async def members(self, endpoint: Endpoint, **limits: Any) -> Any:
+        return (await self._said(endpoint, limits["timeout"])).members
+
+
+async def asked(seen: Observation, client: EtcdClient, *going: str) -> Observation:
+    for member in going:
+        made = pod(member, deletionTimestamp="2026-11-21T12:00:00Z")
+        made["status"]["podIP"] = member
+        made["status"]["containerStatuses"][0]["started"] = True
+        seen = with_object(seen, "pods", made)
+    picture = cast(Picture, SimpleNamespace(names=NAMES, objects=seen.objects))
+    return replace(seen, answers=await MemberObserver(client).answers(picture))
+
+
+@pytest.mark.parametrize("late", [{"delay": 0.5}, {"election": 1.0}])
+async def test_a_quorum_whose_pods_are_going_is_lost_when_they_stop_and_not_before(late: dict[str, float]) -> None:
+    seen = await asked(observation(), Late(**late), "a-0", "a-1", "a-2")
+    told = status(judged(seen), Outcome(plan=Plan()))
+    assert next(each.status for each in told.conditions if each.type == "Available") == "True", told.summary

@@ -1,0 +1,117 @@
+"""A backup on a volume reaches members on all nodes through one pod, which is there only while it is needed."""
+
+import json
+from dataclasses import replace
+from datetime import timedelta
+from typing import Any
+
+import pytest
+
+from etcd_operator.controllers.cluster.plan.common.steps import Apply, Delete
+from etcd_operator.controllers.cluster.state.observation import Observation
+from etcd_operator.core.kube import names as n
+from support.builders import NOW, live, with_object, with_spec, without
+from support.merge_patch import merged
+from support.plans import planned, the_step
+from unit.controllers.cluster.plan.restore.test_staging import FACTS, applied, asking, ended, filling, progress
+
+LOCATION = {"store": {"volume": {"claimName": "backups"}}, "name": "old"}
+RELAY, FILLERS = "a-restore-relay", ("a-0-restore", "a-1-restore", "a-2-restore")
+READY = {"phase": "Running", "podIP": "10.0.9.9", "conditions": [{"type": "Ready", "status": "True"}]}
+
+
+def relayed(**differs: Any) -> Observation:
+    """A restore whose relay is made."""
+    seen = filling(location=LOCATION)
+    return with_object(seen, "other_pods", merged(seen.objects.other_pods[RELAY], differs))
+
+
+def made(seen: Observation, kind: str) -> Observation:
+    """After what is planned now was applied."""
+    for step in planned(seen).steps:
+        assert isinstance(step, Apply)
+        seen = with_object(seen, kind, live(step.manifest))
+    return seen
+
+
+def reading() -> Observation:
+    return made(made(relayed(status=READY), "other_pods"), "network_policies")
+
+
+def deleted(seen: Observation) -> list[str]:
+    return [f"{step.kind} {step.name}" for step in planned(seen).steps if isinstance(step, Delete)]
+
+
+def test_one_pod_mounts_the_volume_wherever_that_can_be_and_the_others_read_from_it() -> None:
+    pods = reading().objects.other_pods
+    assert [name for name, pod in pods.items() if '"claimName": "backups"' in json.dumps(pod)] == [RELAY]
+    assert "nodeName" not in pods[RELAY]["spec"]
+    assert all(mount["readOnly"] for mount in pods[RELAY]["spec"]["containers"][0]["volumeMounts"])
+    for name in FILLERS:
+        env = {each["name"]: each["value"] for each in pods[name]["spec"]["initContainers"][0]["env"]}
+        told = json.loads(env["BACKUP_RELAY"])
+        assert (told["address"], told["token"]) == ("10.0.9.9", pods[RELAY]["metadata"]["uid"])
+        assert told["certificate"]
+
+
+def test_a_volume_that_cannot_be_mounted_is_told_and_nobody_is_filled() -> None:
+    words = 'persistentvolumeclaim "backups" not found'
+    unscheduled = {"type": "PodScheduled", "status": "False", "message": f"0/3 nodes are available: {words}"}
+    seen = relayed(status={"conditions": [unscheduled]})
+    assert progress(seen).trouble == f"the backup's volume: {words} (pod {RELAY})"
+    assert words in progress(seen).message
+    assert progress(relayed(metadata={"creationTimestamp": NOW.isoformat()})).trouble is None
+    assert not planned(made(seen, "network_policies")).steps
+
+
+def test_its_network_policy_admits_those_who_fill_and_goes_after_it() -> None:
+    seen = reading()
+    policy, pods = seen.objects.network_policies[RELAY]["spec"], seen.objects.other_pods
+    assert policy["podSelector"]["matchLabels"] == pods[RELAY]["metadata"]["labels"]
+    assert [rule["from"] for rule in policy["ingress"]] == [
+        [{"podSelector": {"matchLabels": pods[FILLERS[0]]["metadata"]["labels"]}}]
+    ]
+    assert deleted(without(seen, "other_pods", RELAY)) == [f"NetworkPolicy {RELAY}"]
+
+
+def test_it_stays_while_anybody_reads_and_the_next_try_has_another() -> None:
+    seen = ended(ended(reading(), FILLERS[0], {"done": FACTS}), FILLERS[1], {"error": "no", "final": False}, code=1)
+    assert not deleted(seen)
+    seen = ended(seen, FILLERS[2], {"done": FACTS})
+    assert deleted(seen) == [f"Pod {RELAY}"]
+    seen = without(without(seen, "other_pods", RELAY), "network_policies", RELAY)
+    assert not planned(seen).steps
+    assert deleted(replace(seen, at=NOW + timedelta(minutes=1))) == [f"Pod {FILLERS[1]}"]
+    assert RELAY in made(without(seen, "other_pods", FILLERS[1]), "other_pods").objects.other_pods
+
+
+@pytest.mark.parametrize(
+    "differs",
+    [
+        {"status": {"phase": "Failed"}},
+        {"status": {"phase": "Succeeded"}},
+        {"metadata": {"deletionTimestamp": "2026-11-21T11:59:00Z", "deletionGracePeriodSeconds": 1}},
+        {"metadata": {"annotations": {n.RELAYS: "another"}}},
+    ],
+    ids=["evicted", "its node was shut down", "on a dead node", "of another backup"],
+)
+def test_one_that_is_of_no_use_goes_without_its_kubelet(differs: dict[str, Any]) -> None:
+    step = the_step(relayed(**differs))
+    assert isinstance(step, Delete)
+    assert (step.name, step.grace) == (RELAY, 0)
+
+
+def test_it_goes_with_a_restore_that_is_withdrawn() -> None:
+    assert f"Pod {RELAY}" in deleted(applied(asking(reading(), text="")))
+
+
+def test_one_whose_node_fell_silent_goes_whatever_it_tolerates() -> None:
+    unready = {"type": "Ready", "status": "False", "lastTransitionTime": f"{NOW:%Y-%m-%dT%H:%M:%SZ}"}
+    seen = relayed(status={**READY, "conditions": [unready], "containerStatuses": [{"name": "relay", "started": True}]})
+    assert not deleted(seen)
+    assert deleted(replace(seen, at=NOW + timedelta(minutes=2))) == [f"Pod {RELAY}"]
+
+
+def test_it_does_not_keep_the_volume_from_backups_while_the_cluster_is_paused() -> None:
+    assert deleted(with_spec(relayed(status=READY), paused=True)) == [f"Pod {RELAY}"]
+    assert not deleted(with_spec(reading(), paused=True))

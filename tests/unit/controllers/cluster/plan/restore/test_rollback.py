@@ -1,0 +1,104 @@
+"""Rollbacks: whose data of before is taken, and what is told where that may lack the last writes."""
+
+import json
+from dataclasses import replace
+from typing import Any
+
+import pytest
+
+from etcd_operator.controllers.cluster.plan.common.steps import Annotate, Apply
+from etcd_operator.controllers.cluster.state.observation import Observation
+from etcd_operator.core.backup.revision_bump import revision_bump
+from etcd_operator.core.kube import names as n
+from support.builders import RECORDED, annotated, live, with_object
+from support.plans import planned
+from unit.controllers.cluster.plan.restore.test_staging import applied, asking, progress, restored
+
+KEPT = ("a-0/before", "a-1/before", "a-2/before")
+End = tuple[int, int]
+
+
+def rolling_back(*lost: str) -> Observation:
+    """A rollback that has begun; the volumes of these members went since the restore."""
+    seen = restored(state="Done", kept=KEPT, revision_before=30, version="3.7.2")
+    for member in ("a-0", "a-1", "a-2"):
+        seen = annotated(seen, "claims", f"data-{member}", old_data="" if member in lost else f"before={RECORDED}")
+    return applied(asking(seen, rollback=True))
+
+
+def looked(seen: Observation, **ends: End | None) -> Observation:
+    """The pods that look at the logs, with what each told."""
+    pods = {}
+    for step in planned(seen).steps:
+        assert isinstance(step, Apply)
+        name = step.manifest["metadata"]["name"]
+        (container,) = step.manifest["spec"]["containers"]
+        assert container["command"][-2:] == [
+            "etcd_operator.agent.datadir.last_entry",
+            "/var/lib/etcd/a-peers.ns.svc.cluster.local/before",
+        ]
+        pods[name] = live(step.manifest)
+        if end := ends.get(name.removesuffix("-restore").replace("-", "")):
+            message = json.dumps({"done": {"term": end[0], "index": end[1]}})
+            state = {"terminated": {"exitCode": 0, "message": message}}
+            pods[name]["status"] = {"phase": "Succeeded", "containerStatuses": [{"name": "look", "state": state}]}
+    return replace(seen, objects=replace(seen.objects, other_pods=pods))
+
+
+def recorded(seen: Observation) -> dict[str, Any]:
+    """The rollback as it is written down next."""
+    (step,) = planned(seen).steps
+    assert isinstance(step, Apply)
+    found: dict[str, Any] = json.loads(step.manifest["metadata"]["annotations"][n.RESTORE])
+    return found
+
+
+@pytest.mark.parametrize(
+    ("ends", "source"),
+    [
+        ({"a0": (3, 90), "a1": (4, 80), "a2": (4, 81)}, "a-2"),
+        ({"a0": (4, 81), "a1": (4, 81), "a2": (4, 80)}, "a-0"),
+        ({"a1": (4, 81), "a2": (4, 80)}, "a-1"),
+    ],
+    ids=["a later term", "the same", "a majority is enough"],
+)
+def test_a_rollback_takes_the_data_of_the_member_whose_log_reached_furthest(ends: dict[str, End], source: str) -> None:
+    found = recorded(looked(rolling_back(), **ends))
+    assert (found["members"], found["source"], found.get("problem", "")) == ([source], "before", "")
+
+
+def test_a_rollback_waits_until_a_majority_is_compared() -> None:
+    seen = looked(rolling_back(), a0=(4, 81), a1=(0, 0))
+    assert planned(seen).steps == ()
+    assert "looking for the member that had the latest data" in progress(seen).message
+
+
+@pytest.mark.parametrize(("lost", "ends"), [(("a-0", "a-2"), {"a1": (4, 80)}), ((), {"a0": (0, 0), "a2": (0, 0)})])
+def test_what_a_rollback_may_lack_is_told(lost: tuple[str, ...], ends: dict[str, End]) -> None:
+    found = recorded(looked(rolling_back(*lost), **{"a1": (4, 80), **ends}))
+    assert (found["members"], found["problem"]) == (["a-1"], "only 1 of 3 members' logs could be compared")
+
+
+def test_a_rollback_fills_one_volume_from_the_kept_data_above_all_revisions() -> None:
+    seen = applied(looked(rolling_back(), a0=(4, 80), a1=(4, 81)))
+    assert progress(seen).state == "RollingBack"
+    assert planned(seen).rule == "take_away_fillers"
+    seen = replace(seen, objects=replace(seen.objects, other_pods={}))
+    (follows,) = planned(seen).steps
+    assert isinstance(follows, Apply)
+    seen = with_object(seen, "stateful_sets", live(follows.manifest))
+    (reserve,) = planned(seen).steps
+    assert isinstance(reserve, Annotate)
+    seen = annotated(seen, "claims", "data-a-1", old_data=dict(reserve.annotations)[n.OLD_DATA])
+    (step,) = planned(seen).steps
+    assert isinstance(step, Apply)
+    containers = {each["name"]: each for each in step.manifest["spec"]["initContainers"]}
+    assert list(containers) == ["prepare", "before", "save", "restore"]
+    assert "--data-dir=/var/lib/etcd/a-peers.ns.svc.cluster.local/before" in containers["before"]["command"]
+    assert "--client-cert-auth" in containers["before"]["command"]
+    assert containers["before"]["image"].endswith(":v3.7.2")
+    assert containers["before"]["startupProbe"]["httpGet"]["path"] == "/readyz?exclude=data_corruption"
+    assert (
+        f"--bump-revision={revision_bump(source=30, highest=50, now=seen.at, configured=None)}"
+        in containers["restore"]["command"]
+    )

@@ -1,0 +1,56 @@
+"""What the members run, as against what the user wrote last."""
+
+from typing import Any
+
+import pytest
+
+from etcd_operator.api import EtcdClusterSpec
+from etcd_operator.controllers.cluster.state.desired.revision import pending, problems, settled_json
+
+
+def spec(**fields: Any) -> EtcdClusterSpec:
+    return EtcdClusterSpec.model_validate(fields)
+
+
+@pytest.mark.parametrize(
+    ("change", "path"),
+    [
+        ({"members": 5}, "spec.members"),
+        ({"version": "3.6.16"}, "spec.version"),
+        ({"image": {"repository": "mirror/etcd"}}, "spec.image.repository"),
+        ({"storage": {"size": "9Gi"}}, "spec.storage.size"),
+        ({"resources": {"requests": {"cpu": "1", "memory": "256Mi"}}}, "spec.resources.requests.cpu"),
+        ({"options": {"snapshotCount": 5}}, "spec.options.snapshotCount"),
+        ({"options": {"extra": {"log-level": "debug"}}}, "spec.options.extra.log-level"),
+        ({"podTemplate": {"spec": {"priorityClassName": "x"}}}, "spec.podTemplate.spec.priorityClassName"),
+    ],
+)
+def test_a_change_that_members_would_only_take_with_a_restart_is_pending_by_name(
+    change: dict[str, Any], path: str
+) -> None:
+    assert pending(spec(**change), spec()) == (path,)
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        {"storage": {"deletionPolicy": "Delete"}},
+        {"tls": {"client": {"extraSANs": ["x.example.com"]}}},
+        {"tls": {"certificateDuration": "240h", "renewBefore": "24h"}},
+        {"paused": True},
+    ],
+)
+def test_a_change_that_applies_at_once_is_not_pending(change: dict[str, Any]) -> None:
+    assert pending(spec(**change), spec()) == ()
+    assert settled_json(spec(**change)) == settled_json(spec())
+
+
+def test_the_settled_spec_survives_its_own_json() -> None:
+    wanted = spec(options={"extra": {"log-level": "debug"}, "autoCompaction": {"retention": "1h"}}, members=5)
+    assert settled_json(EtcdClusterSpec.model_validate_json(settled_json(wanted))) == settled_json(wanted)
+
+
+def test_a_spec_that_cannot_work_is_told_in_sentences() -> None:
+    bad = spec(options={"extra": {"no-such-thing": 1}}, podTemplate={"spec": {"hostNetwork": True}})
+    assert len(problems(bad)) == 2
+    assert problems(spec()) == []

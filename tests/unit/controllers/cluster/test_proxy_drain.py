@@ -1,0 +1,146 @@
+"""Which place at a proxy a member that is about to stop has, and that no proxy can hold up what is done to members."""
+
+import asyncio
+import socket
+from collections.abc import Sequence
+from types import SimpleNamespace
+from typing import Any, cast
+
+import pytest
+from aiohttp import web
+from aiohttp.test_utils import TestServer
+
+from etcd_operator.clients.kube.errors import Fenced
+from etcd_operator.controllers.cluster.execute.executor import Hands, act
+from etcd_operator.controllers.cluster.execute.proxy_drain import Proxies, members_of, places_of
+from etcd_operator.controllers.cluster.plan.common.steps import RemoveMember
+from etcd_operator.core.etcd.model import Endpoint
+from support.builders import answer, blueprint, edited, judged, observation
+from support.proxies import proxied
+
+HEADER = "# pxname,svname,status,weight,addr"
+UP = (
+    "members,member1,UP,1,10.0.0.1:2379",
+    "members,member2,UP,1,10.0.0.10:2379",
+    "members,member3,MAINT (resolution),1,",
+    "members,BACKEND,UP,2,",
+    "members-http,member1,UP,1,10.0.0.10:2382",
+    "members-http,member2,UP,1,10.0.0.1:2382",
+    "stats,FRONTEND,OPEN,,",
+)
+
+
+def csv(*rows: str) -> str:
+    return "\n".join((HEADER, *rows, ""))
+
+
+def places(address: str, *rows: str) -> Sequence[tuple[str, str]]:
+    return places_of(address, members_of(csv(*rows)))
+
+
+def test_a_member_is_found_behind_each_port_by_its_address() -> None:
+    assert places("10.0.0.1", *UP) == [("members", "member1"), ("members-http", "member2")]
+    assert places("10.0.0.9", *UP) == []
+    assert places("fd00::1", "members,member4,UP,1,[fd00::1]:2379", *UP) == [("members", "member4")]
+
+
+@pytest.mark.parametrize("other", ["DOWN", "MAINT (resolution)", "NOLB", "DRAIN"])
+def test_the_only_member_that_takes_connections_takes_them_to_the_end(other: str) -> None:
+    rows = ("members,member1,UP,1,10.0.0.1:2379", f"members,member2,{other},1,10.0.0.2:2379", "members,BACKEND,UP,1,")
+    assert places("10.0.0.1", *rows) == []
+
+
+def test_only_proxies_that_are_ready_are_told() -> None:
+    seen = proxied()
+    pages = Proxies.of(judged(seen)).pages
+    assert pages
+    assert all(page.endswith(":9000/haproxy_stats") for page in pages)
+    name = next(iter(seen.objects.other_pods))
+    unready = edited(seen, "other_pods", name, lambda pod: pod["status"]["conditions"][0].update(status="False"))
+    assert len(Proxies.of(judged(unready)).pages) == len(pages) - 1
+    assert Proxies.of(judged(observation())) == Proxies()
+
+
+def test_a_proxy_that_is_gone_holds_nobody_up() -> None:
+    with socket.create_server(("127.0.0.1", 0)) as closed:
+        port = closed.getsockname()[1]
+    gone = Proxies((f"http://127.0.0.1:{port}/haproxy_stats",), "Basic c3RhdHM6c2VjcmV0")
+    asyncio.run(gone.drain(Endpoint(address="10.0.0.1:2379")))
+    asyncio.run(gone.drain(None))
+
+
+@pytest.mark.parametrize(("page", "most"), [(csv(*UP), 1), ("<html>\n<body>\n", 0)])
+async def test_a_proxy_that_is_slow_or_another_program_holds_nobody_up(page: str, most: int) -> None:
+    orders = 0
+
+    async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        nonlocal orders
+        while request := await reader.read(4096):
+            orders += b"POST" in request
+            await asyncio.sleep(0.6)
+            writer.write(f"HTTP/1.1 200 OK\r\nContent-Length: {len(page)}\r\n\r\n{page}".encode())
+        writer.close()
+
+    async with await asyncio.start_server(serve, "127.0.0.1", 0) as server:
+        port = server.sockets[0].getsockname()[1]
+        await Proxies((f"http://127.0.0.1:{port}/haproxy_stats",), "").drain(Endpoint(address="10.0.0.1:2379"))
+    assert orders <= most, "one second for all"
+
+
+async def test_a_member_stays_out_until_it_is_gone_also_where_a_check_takes_that_back() -> None:
+    seen, orders, gone = iter(("UP", "NOLB", "UP 1/2", "NOLB", "DOWN")), 0, asyncio.Event()
+
+    async def statistics(_: web.Request) -> web.Response:
+        if (status := next(seen)) == "DOWN":
+            gone.set()
+        return web.Response(text=csv(f"members,member1,{status},1,10.0.0.1:2379", "members,member2,UP,1,10.0.0.2:2379"))
+
+    async def order(request: web.Request) -> web.Response:
+        nonlocal orders
+        orders += (await request.post())["s"] == "member1"
+        return web.Response(status=303, headers={"Location": "/;st=DONE"})
+
+    pages = web.Application()
+    pages.add_routes([web.get("/haproxy_stats;csv", statistics), web.post("/haproxy_stats", order)])
+    async with TestServer(pages) as server:
+        await Proxies((str(server.make_url("/haproxy_stats")),), "").drain(Endpoint(address="10.0.0.1:2379"))
+        assert orders == 1, "before anything is done to it"
+        async with asyncio.timeout(10):
+            await gone.wait()
+    assert orders == 2
+
+
+async def test_a_change_that_etcd_refuses_again_and_again_keeps_one_eye_on_the_member() -> None:
+    async def statistics(_: web.Request) -> web.Response:
+        return web.Response(text=csv("members,member1,NOLB,1,10.0.0.1:2379"))
+
+    pages = web.Application()
+    pages.add_routes([web.get("/haproxy_stats;csv", statistics)])
+    async with TestServer(pages) as server:
+        for _ in range(3):
+            await Proxies((str(server.make_url("/haproxy_stats")),), "").drain(Endpoint(address="10.0.0.1:2379"))
+            await asyncio.sleep(0)
+        keeping = [task for task in asyncio.all_tasks() if task.get_name() == "drain 10.0.0.1"]
+        assert len(keeping) == 1
+        keeping[0].cancel()
+
+
+async def test_a_member_is_not_removed_by_an_operator_that_lost_its_lease_while_it_was_drained() -> None:
+    plan, kube, removed = blueprint(), SimpleNamespace(may_write=lambda: True), []
+
+    async def status(_: Endpoint) -> Any:
+        return answer(plan, "a-0").status
+
+    async def remove(_: Endpoint, member: int) -> None:
+        removed.append(member)
+
+    async def drain(_: Endpoint | None) -> None:
+        kube.may_write = lambda: False
+
+    etcd, proxies = SimpleNamespace(status=status, member_remove=remove), SimpleNamespace(drain=drain)
+    endpoints = {name: Endpoint(address="10.0.0.1:2379") for name in plan.members}
+    hands = Hands(cast(Any, kube), cast(Any, etcd), endpoints, plan.cluster_id, proxies=cast(Any, proxies))
+    step = RemoveMember(member="a-2", member_id=0x12, through="a-0", reason="")
+    with pytest.raises(Fenced):
+        await act(hands, observation().cluster, {}, [step])
+    assert removed == []

@@ -1,0 +1,391 @@
+"""Rounds of the restore controller over a stand-in for the API server; the EtcdCluster's part is played by the test."""
+
+import asyncio
+import json
+from datetime import datetime
+from typing import Any, cast
+
+import pytest
+
+from etcd_operator.api import RESTORE_ANNOTATION, SCHEDULE_LABEL, EtcdRestore
+from etcd_operator.clients.kube import EventRecorder, Kube, Manifest
+from etcd_operator.controllers.restore.controller import EtcdRestoreController
+from etcd_operator.controllers.schedule.controller import EtcdBackupScheduleController
+from etcd_operator.core.helper.protocol import damaged
+from etcd_operator.runtime.controller import Key, Result
+from support.api import Api
+from support.restores import NEW, REQUEST_ID, manifest
+
+OWN = "externaletcd.io/v1alpha1"
+BACKUP = "a-20261121-0830"
+STORE = {"s3": {"bucket": "etcd", "prefix": "", "region": "us-east-1", "pathStyle": True}}
+COMPLETE = {"state": "Complete", "verified": "Checksum", "revision": 7, "etcdVersion": "3.7.3", "snapshotBytes": 5}
+
+
+class World(Api):
+    """The API server with an etcd, its backup and a restore of it."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        #: So many statuses are written until the operator dies; 0: it does not.
+        self.breaks_after = 0
+        condition = {"type": "Available", "status": "True", "reason": "R", "message": "m"}
+        condition["lastTransitionTime"] = self.now
+        founded = {"clusterID": "c1", "incarnation": "i"}
+        status = {"clusterID": "c1", "version": "3.7.3", "bootstrap": founded, "conditions": [condition]}
+        self.put({"apiVersion": OWN, "kind": "EtcdCluster", "metadata": {"name": "a"}, "spec": {}, "status": status})
+        self.backup(BACKUP, COMPLETE)
+        self.put(manifest())
+        self.restart()
+
+    def backup(self, name: str, status: Manifest) -> None:
+        spec = {"clusterRef": {"name": "a"}, "store": STORE}
+        self.put({"apiVersion": OWN, "kind": "EtcdBackup", "metadata": {"name": name}, "spec": spec, "status": status})
+
+    def restart(self) -> None:
+        self.controller = EtcdRestoreController(kube=cast(Kube, self), events=cast(EventRecorder, self))
+
+    def settle(self, name: str = "back") -> Result:
+        """Rounds until nothing is left to do now."""
+        result = Result(requeue_after=0.0)
+        for _ in range(10):
+            if result.requeue_after == 0.0:
+                result = asyncio.run(self.controller.reconcile(Key("EtcdRestore", "ns", name), changed=True))
+        assert result.requeue_after != 0.0, "it never rests"
+        return result
+
+    def schedule(self) -> None:
+        """Have an EtcdBackupSchedule `s` judge its backups, at the time of now."""
+        head = {"apiVersion": OWN, "kind": "EtcdBackupSchedule", "metadata": {"name": "s"}}
+        self.put({**head, "spec": {"clusterRef": {"name": "a"}, "schedule": "@yearly", "store": STORE}})
+        controller = EtcdBackupScheduleController(
+            kube=cast(Kube, self),
+            events=cast(EventRecorder, self),
+            on_conditions=lambda *_: None,
+            on_backups=lambda *_: None,
+            now=lambda: datetime.fromisoformat(self.now),
+        )
+        asyncio.run(controller.reconcile(Key("EtcdBackupSchedule", "ns", "s"), changed=True))
+
+    async def apply_status(self, manifest: Manifest) -> Manifest:
+        made = await super().apply_status(manifest)
+        self.breaks_after -= 1
+        if self.breaks_after == 0:
+            raise ConnectionError("the operator is gone")
+        return made
+
+    def snapshot(self) -> str:
+        return next(name for kind, _, name in self.objects if kind == "EtcdBackup" and "before" in name)
+
+    def until_asked(self) -> None:
+        self.settle()
+        self.change("EtcdBackup", self.snapshot(), {"status": COMPLETE})
+        self.settle()
+
+    def request(self) -> Any:
+        """What the EtcdCluster is asked for."""
+        annotations = self.named("EtcdCluster", "a")["metadata"].get("annotations") or {}
+        return json.loads(annotations[RESTORE_ANNOTATION]) if RESTORE_ANNOTATION in annotations else None
+
+    def progress(self, state: str, of: str = "", message: str = "") -> None:
+        """The EtcdCluster tells how far it is."""
+        of = of or EtcdRestore.model_validate(self.named("EtcdRestore", "back")).request_id
+        told = {"id": of, "state": state, "message": message or f"it is {state}", "since": self.now}
+        self.change("EtcdCluster", "a", {"status": {"restore": told}})
+
+    def status(self, name: str = "back") -> Manifest:
+        told: Manifest = self.named("EtcdRestore", name)["status"]
+        return told
+
+
+@pytest.fixture
+def world() -> World:
+    return World()
+
+
+def test_a_restore_from_its_first_look_to_its_end(world: World) -> None:
+    world.settle()
+    assert world.status()["state"] == "Snapshotting"
+    made = world.named("EtcdBackup", world.snapshot())
+    assert made["spec"] == {"clusterRef": {"name": "a"}, "store": STORE}
+    assert made["metadata"]["labels"] == {"externaletcd.io/safety-snapshot-of": "back"}
+    assert world.request() is None
+    world.change("EtcdBackup", world.snapshot(), {"status": COMPLETE})
+    world.settle()
+    asked = world.request()
+    assert asked["id"] == REQUEST_ID
+    assert asked["location"]["name"] == BACKUP
+    assert (asked["revision"], asked["etcdVersion"], asked["snapshotBytes"]) == (7, "3.7.3", 5)
+    for state in ("Filling", "Stopping", "Starting", "Done"):
+        world.progress(state)
+        world.settle()
+        assert world.status()["state"] == state
+    kept = f"EtcdBackup {world.snapshot()} has that as well, until you delete it"
+    assert kept in world.status()["conditions"][0]["message"]
+    assert world.named("EtcdRestore", "back")["metadata"]["finalizers"] == []
+    assert [event.split(":")[0] for event in world.events] == [
+        *("BackupChosen", "Snapshotting", "Restoring", "Filling", "Stopping", "Starting", "Done")
+    ]
+
+
+def test_what_is_over_costs_one_read_and_stays_whatever_comes_later(world: World) -> None:
+    world.until_asked()
+    world.progress("Done")
+    world.settle()
+    world.progress("Filling", of="u-later")
+    reads, status = world.reads, world.status()
+    world.writes.clear()
+    world.settle()
+    assert (world.reads - reads, world.writes, world.status()) == (1, [], status)
+    assert not list(world.controller.followers(Key("EtcdCluster", "ns", "a")))
+
+
+def test_the_backup_stays_the_one_that_was_chosen(world: World) -> None:
+    last = {"name": BACKUP, "time": world.now}
+    head = {"apiVersion": OWN, "kind": "EtcdBackupSchedule", "metadata": {"name": "s"}}
+    spec = {"clusterRef": {"name": "a"}, "schedule": "@daily", "store": STORE}
+    world.put({**head, "spec": spec, "status": {"lastBackup": last}})
+    world.put(manifest(**{"from": {"scheduleRef": {"name": "s"}}}))
+    world.settle()
+    world.backup("a-later", COMPLETE)
+    world.change("EtcdBackupSchedule", "s", {"status": {"lastBackup": {"name": "a-later"}}})
+    world.change("EtcdBackup", world.snapshot(), {"status": COMPLETE})
+    world.settle()
+    assert world.request()["location"]["name"] == BACKUP
+
+
+@pytest.mark.parametrize(
+    ("status", "reason", "words"),
+    [
+        ({**COMPLETE, "state": "Failed"}, "BackupFailed", "choose another one"),
+        ({"state": "Running"}, "BackupRuns", "is not complete yet"),
+        ({**COMPLETE, "etcdVersion": "3.8.0"}, "OtherVersion", "set spec.version to 3.8.0 first"),
+    ],
+)
+def test_a_backup_that_cannot_be_restored_is_told(world: World, status: Manifest, reason: str, words: str) -> None:
+    world.backup(BACKUP, status)
+    world.settle()
+    told = world.status()["conditions"][0]
+    assert told["reason"] == reason
+    assert words in told["message"]
+    assert world.request() is None
+    assert list(world.controller.followers(Key("EtcdBackup", "ns", BACKUP)))
+
+
+def test_of_two_restores_one_waits_and_says_for_whom(world: World) -> None:
+    world.until_asked()
+    world.put({**manifest(safetySnapshot=False), "metadata": {"name": "second"}})
+    world.settle("second")
+    assert world.status("second")["summary"] == "Waiting for EtcdRestore back"
+    world.progress("Starting")
+    world.settle("second")
+    assert world.request()["id"] == REQUEST_ID
+    world.progress("Done")
+    world.settle("second")
+    assert world.request()["id"] == REQUEST_ID, "the first one has not told yet that it is done"
+    world.settle()
+    world.settle("second")
+    assert world.request()["id"] == "second-932f16eb"
+
+
+@pytest.mark.parametrize("state", ["", "Filling", "Stopping", "Starting"])
+def test_a_deleted_restore_is_asked_for_no_more(world: World, state: str) -> None:
+    world.until_asked()
+    if state:
+        world.progress(state)
+    world.change("EtcdRestore", "back", {"metadata": {"deletionTimestamp": world.now}})
+    world.settle()
+    assert world.request() is None
+    assert ("EtcdRestore", "ns", "back") not in world.objects
+
+
+def test_a_restore_that_failed_is_not_carried_out_one_day(world: World) -> None:
+    world.until_asked()
+    world.progress("Failed")
+    world.settle()
+    assert world.request() is None
+    told = world.status()
+    world.change("EtcdCluster", "a", {"status": {"restore": None}})
+    world.settle()
+    assert (world.request(), world.status()) == (None, told)
+
+
+@pytest.mark.parametrize("dies", [False, True])
+def test_after_a_damaged_backup_a_restore_of_the_schedule_takes_the_good_one_before_it(
+    world: World, dies: bool
+) -> None:
+    of_schedule = {"labels": {SCHEDULE_LABEL: "s"}}
+    for name, made, digest in (("s-20261121-0700", "07", "aa"), ("s-20261121-0800", "08", "bb")):
+        world.backup(name, {**COMPLETE, "clusterID": "c1", "snapshotSHA256": digest})
+        created = {"creationTimestamp": f"2026-11-21T{made}:00:00Z"}
+        world.change("EtcdBackup", name, {"metadata": {**of_schedule, **created}})
+    world.schedule()
+    chosen: dict[str, Any] = {"from": {"scheduleRef": {"name": "s"}}, "safetySnapshot": False}
+    world.put(manifest(**chosen))
+    world.settle()
+    assert world.request()["location"]["name"] == "s-20261121-0800"
+    world.progress(
+        "Failed", message=f"{damaged('s-20261121-0800')}: it was cut short; restore another one; all serve on"
+    )
+    if dies:  # after its first write
+        world.breaks_after = 1
+        with pytest.raises(ConnectionError):
+            world.settle()
+        world.restart()
+    world.settle()
+    assert world.status()["state"] == "Failed"
+    told = world.named("EtcdBackup", "s-20261121-0800")["status"]
+    assert (told["state"], told["clusterID"]) == ("Failed", "c1")
+    assert "it was cut short" in told["conditions"][1]["message"]
+    world.schedule()
+    world.put({**manifest(**chosen), "metadata": {"name": "second"}})
+    world.settle("second")
+    assert world.request()["location"]["name"] == "s-20261121-0700"
+
+
+@pytest.mark.parametrize(
+    ("message", "digest"),
+    [
+        ("the store gave no answer in time; all serve on", "bb"),
+        (f"{damaged('another')}: it was cut short; all serve on", "bb"),
+        (f"{damaged(BACKUP)}: it was cut short; all serve on", "of one that was made anew"),
+    ],
+)
+def test_a_backup_stays_good_that_nobody_found_damaged(world: World, message: str, digest: str) -> None:
+    world.backup(BACKUP, {**COMPLETE, "snapshotSHA256": "bb"})
+    world.until_asked()
+    world.change("EtcdBackup", BACKUP, {"status": {"snapshotSHA256": digest}})
+    world.progress("Failed", message=message)
+    world.settle()
+    assert (world.status()["state"], world.named("EtcdBackup", BACKUP)["status"]["state"]) == ("Failed", "Complete")
+
+
+def test_a_safety_snapshot_that_failed_is_not_told_as_one(world: World) -> None:
+    world.settle()
+    failed = {"type": "Available", "status": "False", "reason": "R", "message": "m"}
+    failed["lastTransitionTime"] = "2026-01-01T00:00:00Z"
+    world.change("EtcdCluster", "a", {"status": {"conditions": [failed]}})
+    world.change("EtcdBackup", world.snapshot(), {"status": {"state": "Failed"}})
+    world.settle()
+    assert world.request() is not None
+    world.progress("Done")
+    world.settle()
+    assert world.status()["state"] == "Done"
+    assert "safetySnapshot" not in world.status()
+    assert "EtcdBackup" not in world.status()["conditions"][0]["message"]
+
+
+def test_a_safety_snapshot_that_failed_is_made_anew_once_it_is_deleted(world: World) -> None:
+    world.settle()
+    failed = world.snapshot()
+    world.change("EtcdBackup", failed, {"status": {"state": "Failed"}})
+    world.settle()
+    assert f"delete EtcdBackup {failed} to try again" in world.status()["conditions"][0]["message"]
+    del world.objects["EtcdBackup", "ns", failed]
+    world.settle()
+    assert world.status()["state"] == "Snapshotting"
+    assert "status" not in world.named("EtcdBackup", failed)
+
+
+def test_a_deleted_restore_whose_cluster_is_gone_goes(world: World) -> None:
+    world.until_asked()
+    del world.objects["EtcdCluster", "ns", "a"]
+    world.change("EtcdRestore", "back", {"metadata": {"deletionTimestamp": world.now}})
+    world.settle()
+    assert ("EtcdRestore", "ns", "back") not in world.objects
+
+
+def test_the_way_back(world: World) -> None:
+    world.until_asked()
+    world.progress("Done")
+    world.settle()
+    world.change("EtcdRestore", "back", {"spec": {"rollback": True}})
+    world.settle()
+    assert world.request() == {"id": REQUEST_ID, "rollback": True}
+    for state in ("RollingBack", "RolledBack"):
+        world.progress(state)
+        world.settle()
+        assert world.status()["state"] == state
+    world.writes.clear()
+    world.settle()
+    assert (world.writes, world.request()) == ([], None)
+
+
+def test_a_way_back_can_be_called_off_until_the_members_have_changed(world: World) -> None:
+    world.until_asked()
+    world.progress("Done")
+    world.settle()
+    world.change("EtcdRestore", "back", {"spec": {"rollback": True}})
+    world.settle()
+    world.progress("RollingBack")
+    world.settle()
+    world.change("EtcdRestore", "back", {"spec": {"rollback": False}})
+    world.settle()
+    assert world.request() is None
+    world.progress("Done")
+    world.settle()
+    assert (world.status()["state"], world.request()) == ("Done", None)
+
+
+def test_a_way_back_that_is_refused_is_told_with_what_is_left_and_not_asked_for_again(world: World) -> None:
+    world.until_asked()
+    world.progress("Done")
+    world.settle()
+    world.change("EtcdCluster", "a", {"status": {"clusterID": "of the restored etcd"}})
+    world.change("EtcdRestore", "back", {"metadata": {"generation": 2}, "spec": {"rollback": True}})
+    world.settle()
+    world.progress("Failed")
+    world.settle()
+    assert (world.status()["state"], world.status()["summary"]) == ("Done", "Cannot be rolled back")
+    assert f"EtcdBackup {world.snapshot()} has what there was before" in world.status()["conditions"][1]["message"]
+    assert world.request() is None
+    world.writes.clear()
+    world.settle()
+    assert world.writes == []
+
+
+def test_a_new_cluster_begins_with_the_backup_and_is_made_once(world: World) -> None:
+    world.put(manifest(newCluster=NEW))
+    world.settle()
+    made = world.named("EtcdCluster", "b")
+    assert made["spec"]["members"] == 1
+    assert made["spec"]["bootstrap"]["from"]["location"]["name"] == BACKUP
+    told = {"id": "bootstrap", "state": "Filling", "message": "m", "since": world.now}
+    world.change("EtcdCluster", "b", {"status": {"restore": told}})
+    world.settle()
+    del world.objects["EtcdCluster", "ns", "b"]
+    world.restart()
+    world.settle()
+    assert ("EtcdCluster", "ns", "b") not in world.objects
+    assert world.status()["summary"] == "EtcdCluster b was deleted"
+
+
+def test_a_new_cluster_that_is_refused_can_be_corrected(world: World) -> None:
+    world.put(manifest(newCluster=NEW))
+    world.refuses["EtcdCluster"] = "spec.members: must be 1, 3, 5 or 7"
+    world.settle()
+    assert world.status()["conditions"][1]["message"] == "spec.members: must be 1, 3, 5 or 7"
+    world.refuses.clear()
+    world.settle()
+    assert ("EtcdCluster", "ns", "b") in world.objects
+
+
+@pytest.mark.parametrize("reason", ["RecordUnreadable", "CopiedData"])
+@pytest.mark.parametrize("rollback", [False, True])
+def test_restore_reports_a_blocked_cluster_and_resumes(world: World, reason: str, rollback: bool) -> None:
+    world.change("EtcdRestore", "back", {"spec": {"safetySnapshot": False}})
+    if rollback:
+        world.settle()
+        world.progress("Done")
+        world.settle()
+        world.change("EtcdRestore", "back", {"spec": {"rollback": True}})
+    (available,) = world.named("EtcdCluster", "a")["status"]["conditions"]
+    blocked = {**available, "type": "Degraded", "reason": reason, "message": "the cause"}
+    world.change("EtcdCluster", "a", {"status": {"conditions": [available, blocked]}})
+    world.settle()
+    degraded = world.status()["conditions"][1]
+    assert (degraded["status"], degraded["message"], world.request()) == ("True", "the cause", None)
+    world.change("EtcdCluster", "a", {"status": {"conditions": [available]}})
+    world.settle()
+    assert world.request()["rollback"] is rollback
+    assert world.status()["conditions"][1]["status"] == "False"

@@ -1,0 +1,134 @@
+"""Which backups go: only with a newer good one, only when all limits say so, never the last good one of an etcd."""
+
+from datetime import timedelta
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from etcd_operator.api import Retention
+from etcd_operator.controllers.schedule.plan.backups import in_order
+from etcd_operator.controllers.schedule.plan.retention import expired as expired_by
+from etcd_operator.controllers.schedule.state.observation import Made
+from etcd_operator.controllers.schedule.state.timetable import Timetable
+from support.schedules import NOW, made, row
+
+LAST_3 = Retention(keep_last=3)
+AN_HOUR = Retention.model_validate({"maxAge": "1h"})
+BOTH = Retention.model_validate({"keepLast": 3, "maxAge": "2h"})
+
+
+HALF_HOURS = Timetable("*/30 * * * *", "UTC")
+
+
+def expired(backups: tuple[Made, ...], retention: Retention | None) -> tuple[Made, ...]:
+    return expired_by(backups, retention, HALF_HOURS)
+
+
+def names(backups: tuple[Made, ...]) -> list[str]:
+    return [each.name[-4:] for each in backups]
+
+
+@pytest.mark.parametrize(
+    ("retention", "gone"),
+    [
+        (None, []),
+        (LAST_3, ["0631", "0701", "0731"]),
+        (AN_HOUR, ["0631", "0701", "0731"]),
+        (BOTH, ["0631"]),
+        (Retention.model_validate({"keepLast": 3, "maxAge": "336h"}), []),
+        (Retention.model_validate({"keepLast": 48, "maxAge": "1h"}), []),
+    ],
+)
+def test_a_backup_goes_when_all_that_is_said_is_fulfilled(retention: Retention | None, gone: list[str]) -> None:
+    assert names(expired(row(6), retention)) == gone
+
+
+def test_while_backups_fail_the_good_ones_stay_however_old_they_are() -> None:
+    failed = tuple(made(NOW + timedelta(days=day), state="failed") for day in range(1, 60))
+    assert expired((*row(3), *failed), LAST_3) == ()
+    assert expired((*row(3), *failed), AN_HOUR) == ()
+
+
+def test_failed_ones_go_once_they_are_as_old_as_good_ones_that_go() -> None:
+    backups = (made(NOW - timedelta(hours=9), state="failed"), *row(3))
+    assert names(expired(backups, LAST_3)) == ["0001"]
+
+
+def test_what_runs_is_left_alone() -> None:
+    assert expired((made(NOW - timedelta(hours=9), state="running"), *row(6)), LAST_3)[0].name.endswith("0631")
+
+
+def test_the_last_backup_of_an_etcd_that_was_deleted_by_mistake_stays() -> None:
+    former, empty = row(4, last=NOW - timedelta(days=9), etcd="lost"), row(6, etcd="empty")
+    gone = expired((*former, *empty), LAST_3)
+    assert former[-1] not in gone
+    assert set(former[:-1]) < set(gone)
+
+
+def test_one_that_was_made_without_a_quorum_pushes_out_none_and_stays_while_it_is_the_last() -> None:
+    backups = (*row(2), made(NOW + timedelta(hours=1), confirmed=False))
+    assert expired(backups, Retention(keep_last=1)) == backups[:1]
+    later = (*backups, made(NOW + timedelta(hours=2)))
+    assert expired(later, Retention(keep_last=1)) == later[:3]
+    assert expired(backups[2:], Retention(keep_last=1)) == ()
+
+
+def test_a_clock_that_jumps_by_years_lets_nothing_go_at_once() -> None:
+    """As does an operator that was away for long: the first new backup must not push out all that there was."""
+    jumped = (*row(48, last=NOW.replace(minute=0)), made(NOW + timedelta(days=2000)))
+    for age, gone in (("24h", 0), ("23h", 2), ("1h", 46)):
+        assert len(expired(jumped, Retention.model_validate({"maxAge": age}))) == gone
+
+
+@pytest.mark.parametrize("retention", [LAST_3, AN_HOUR, BOTH])
+def test_backups_of_a_time_that_is_yet_to_come_push_out_none_that_were_made_since(retention: Retention) -> None:
+    ahead, since = row(5, last=NOW + timedelta(days=2000)), row(4)
+    backups = in_order((*since, *ahead), NOW)
+    assert backups == (*ahead, *since)
+    kept = [each for each in backups if each not in expired(backups, retention)]
+    assert tuple(kept[-3:]) == since[-3:]
+
+
+states = st.sampled_from(["good", "failed", "running"])
+lives = st.lists(
+    st.tuples(st.integers(0, 10_000), states, st.sampled_from("xy")), max_size=40, unique_by=lambda x: x[0]
+)
+retentions = st.one_of(
+    st.builds(Retention, keep_last=st.integers(1, 10)),
+    st.integers(1, 5000).map(lambda minutes: Retention.model_validate({"maxAge": f"{minutes}m"})),
+    st.tuples(st.integers(1, 10), st.integers(1, 5000)).map(
+        lambda both: Retention.model_validate({"keepLast": both[0], "maxAge": f"{both[1]}m"})
+    ),
+)
+
+
+@given(lives, retentions)
+def test_whatever_happened_something_good_stays(life: list[tuple[int, str, str]], retention: Retention) -> None:
+    backups = tuple(
+        made(NOW + timedelta(minutes=minutes), state=state, etcd=etcd) for minutes, state, etcd in sorted(life)
+    )
+    good = [each for each in backups if each.good]
+    gone = expired(backups, retention)
+    kept = [each for each in good if each not in gone]
+    assert kept[-1:] == good[-1:]
+    assert {each.etcd for each in kept} == {each.etcd for each in good}
+    assert len(kept) >= min(len(good), retention.keep_last or 1)
+    assert not any(each.running for each in gone)
+    # Once they are gone there is nothing more to do.
+    assert expired(tuple(each for each in backups if each not in gone), retention) == ()
+
+
+@given(st.lists(st.tuples(st.integers(-5000, 5000), st.integers(-5000, 5000)), min_size=1, max_size=20), retentions)
+def test_whatever_the_clocks_said_the_newest_data_stays(clocks: list[tuple[int, int]], retention: Retention) -> None:
+    """By days: what the API server said when each backup was made, and what the operator's clock says now."""
+    there = [
+        made(NOW + timedelta(days=days), name=f"a-{number}", revision=number + 1)
+        for number, (days, _) in enumerate(clocks)
+    ]
+    newest, most = there[-1], min(len(there), retention.keep_last or 1)
+    for _, now in clocks:
+        gone = expired(in_order(there, NOW + timedelta(days=now)), retention)
+        there = [each for each in there if each not in gone]
+    assert newest in there
+    assert len(there) >= most

@@ -1,0 +1,26 @@
+"""What an EtcdBackupSchedule tells of its backups."""
+
+from datetime import timedelta
+
+import pytest
+
+from etcd_operator.controllers.schedule.status import trend
+from support.schedules import NOW, made
+
+
+@pytest.mark.parametrize(
+    ("sizes", "told"),
+    [
+        ({}, None),
+        ({0: 100}, None),
+        ({0.5: 100, 0: 150}, "+50.0% in 30m"),
+        ({5: 100, 3: 0, 0: 100}, "+0.0% in 5h"),
+        ({5: 100, 0: 0}, None),
+        ({24 * 8: 10, 24 * 7: 200, 24: 300, 0: 175}, "-12.5% in 7d"),
+    ],
+    ids=["none", "one", "two", "one of unknown size", "one of known size", "one of more than a week ago"],
+)
+def test_the_newest_snapshot_is_compared_to_the_oldest_one_of_its_week(
+    sizes: dict[float, int], told: str | None
+) -> None:
+    assert trend(tuple(made(NOW - timedelta(hours=age), bytes=size) for age, size in sizes.items())) == told

@@ -1,0 +1,51 @@
+"""Statuses: times that are carried over, and no write without a change."""
+
+from datetime import UTC, datetime
+
+from etcd_operator.api import ApiServerBindingStatus, Condition
+from etcd_operator.core.kube.conditions import Told, as_json, conditions, has_changed, status_manifest
+
+BEFORE, NOW = datetime(2026, 1, 1, tzinfo=UTC), datetime(2026, 1, 2, tzinfo=UTC)
+
+
+def told(status: str = "True", message: str = "all is well") -> Told:
+    return Told(type="Bound", status=status, reason="Bound", message=message)  # type: ignore[arg-type]
+
+
+def stood(status: str = "True") -> Condition:
+    (condition,) = conditions([told(status)], [], generation=1, at=BEFORE)
+    return condition
+
+
+def test_a_condition_keeps_its_time_while_its_status_stands() -> None:
+    (condition,) = conditions([told(message="other words")], [stood()], generation=2, at=NOW)
+    assert condition.last_transition_time == BEFORE
+    assert condition.message == "other words"
+    assert condition.observed_generation == 2
+
+
+def test_a_condition_that_turned_gets_the_time_of_now() -> None:
+    (condition,) = conditions([told("False")], [stood()], generation=1, at=NOW)
+    assert condition.last_transition_time == NOW
+
+
+def test_what_the_api_server_has_is_no_change_and_what_rides_along_is_none_either() -> None:
+    status = ApiServerBindingStatus(summary="Bound", target="manual", conditions=(stood(),))
+    raw = {"status": as_json(status)}
+    assert not has_changed(raw, status)
+    assert has_changed({}, status)
+    assert has_changed(raw, status.model_copy(update={"target": "other"}))
+    assert not has_changed(raw, status.model_copy(update={"target": "other"}), riding=("target",))
+
+
+def test_a_status_is_written_to_the_very_object_that_was_judged() -> None:
+    metadata = {"name": "a", "namespace": "n", "uid": "u", "resourceVersion": "7", "managedFields": []}
+    raw = {"apiVersion": "v", "kind": "K", "metadata": metadata}
+    manifest = status_manifest(raw, as_json(ApiServerBindingStatus(summary="Bound")))
+    assert manifest["metadata"] == {"name": "a", "namespace": "n", "uid": "u"}
+    assert manifest["status"] == {"summary": "Bound"}
+
+
+def test_a_message_is_cut_to_what_the_api_server_takes() -> None:
+    (condition,) = conditions([told(message="x" * 40000)], [], generation=1, at=NOW)
+    assert len(condition.message) == 32768
