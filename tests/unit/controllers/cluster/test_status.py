@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from etcd_operator.api import EtcdClusterStatus
-from etcd_operator.controllers.cluster.plan.common.steps import Apply, Delete, Outcome, Plan, RecordBootstrap
+from etcd_operator.controllers.cluster.plan.common.steps import Apply, Delete, Operation, Outcome, Plan, RecordBootstrap
 from etcd_operator.controllers.cluster.plan.phases import plan
 from etcd_operator.controllers.cluster.state.diagnosis import Trouble
 from etcd_operator.controllers.cluster.state.observation import Observation
@@ -340,7 +340,7 @@ def test_founding_is_told_by_conditions_and_repairs_by_events() -> None:
     step = Apply(manifest={}, absent=True, reason="ConfigMap a-config is needed")
     assert tales_of_steps(Plan(steps=(step,), rule="keep_objects_right"), published=False) == []
     assert len(tales_of_steps(Plan(steps=(step,), rule="keep_objects_right"), published=True)) == 1
-    assert len(tales_of_steps(Plan(steps=(step,), rule="refound_when_stuck"), published=False)) == 1
+    assert len(tales_of_steps(Plan(steps=(step,), operation=Operation.RESTART_BOOTSTRAP), published=False)) == 1
 
 
 def test_record_and_deletions_are_always_told() -> None:

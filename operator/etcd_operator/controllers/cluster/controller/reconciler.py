@@ -39,7 +39,7 @@ from etcd_operator.controllers.cluster.plan.common.rejections import (
     summarize,
     write_of,
 )
-from etcd_operator.controllers.cluster.plan.common.steps import Outcome, Plan, Step
+from etcd_operator.controllers.cluster.plan.common.steps import Operation, Outcome, Plan, Step
 from etcd_operator.controllers.cluster.plan.phases import decide
 from etcd_operator.controllers.cluster.plan.revert import POD_CREATION_TIMEOUT_SECONDS, awaited_pods
 from etcd_operator.controllers.cluster.state.cluster import Judged
@@ -403,7 +403,7 @@ class EtcdClusterController:
             return Result(requeue_after=max(RESTING, RESTING_PER_CLUSTER * len(self._pictures)))
         running = [member for member in judged.membership.members if member.pod and is_running(member.pod)]
         about_to = any(not member.healthy for member in running) or not judged.blueprint.bootstrapped
-        about_to |= bool(judged.membership.learners) or decided.rule == "wait_for_membership"
+        about_to |= bool(judged.membership.learners) or decided.operation is Operation.AWAIT_MEMBERSHIP
         base = SOON if running and about_to else AILING
         return Result(requeue_after=min(RESTING, max(base, PATIENCE * self._quiet(key))))
 
@@ -419,7 +419,7 @@ class EtcdClusterController:
         new = status(judged, outcome)
         self._told(key, {condition.type: condition.status for condition in new.conditions})
         told = as_json(new)
-        if outcome.plan.rule == "record_bootstrap":
+        if outcome.plan.operation is Operation.RECORD_BOOTSTRAP:
             return  # the proof was just written; the next round tells the rest
         started_at = monotonic()
         rejection = self._failed_writes[key].rejections(started_at).get(STATUS_WRITE)

@@ -20,6 +20,7 @@ from etcd_operator.controllers.cluster.plan.common.steps import (
     IssueAuthority,
     IssueLeaf,
     MoveLeader,
+    Operation,
     Plan,
     PromoteMember,
     RecordBootstrap,
@@ -29,9 +30,6 @@ from etcd_operator.controllers.cluster.plan.common.steps import (
     TakeBack,
 )
 from etcd_operator.controllers.cluster.resources.restore_records import BOOTSTRAP
-
-#: The rules that bring a backup's data into the etcd.
-RESTORING = ("fill_from_backup", "switch_data", "confirm_restore", "wait_for_restore")
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -52,13 +50,13 @@ def tales_of_steps(plan: Plan, *, published: bool) -> list[Tale]:
                 tales.append(_tale("Bootstrapped", step.reason))
             case Delete():
                 tales.append(_tale("Deleting", f"deleting {step.kind} {step.name}: {step.reason}"))
-            case Apply() if plan.rule == "recover":
+            case Apply() if plan.operation is Operation.QUORUM_RECOVERY:
                 tales.append(Tale(type="Warning", reason="Rebuilding", message=step.reason))
-            case Apply() if plan.rule in RESTORING:
+            case Apply() if plan.operation is Operation.RESTORE:
                 tales.append(_tale("Restoring", step.reason))
-            case Apply() if plan.rule == "delete_old_data":
+            case Apply() if plan.operation is Operation.DELETE_OLD_DATA:
                 tales.append(_tale("DeletingOldData", step.reason))
-            case Apply() if published or plan.rule.startswith("refound"):
+            case Apply() if published or plan.operation is Operation.RESTART_BOOTSTRAP:
                 tales.append(_tale("Applying", step.reason))
             case IssueAuthority() | IssueLeaf() if published:
                 tales.append(_tale("IssuingCertificate", step.reason))
@@ -91,7 +89,7 @@ def tales_of_steps(plan: Plan, *, published: bool) -> list[Tale]:
                 )
             case SetOwner():
                 tales.append(_tale("Applying", f"PersistentVolumeClaim {step.claim}: {step.reason}"))
-            case Annotate() if plan.rule == "retire_volumes_of_removed_members":
+            case Annotate() if plan.operation is Operation.RETIRE_VOLUMES:
                 tales.append(_tale("KeepingVolume", f"PersistentVolumeClaim {step.name}: {step.reason}"))
             case Annotate() if step.kind == "Pod" and step.labels:
                 tales.append(_tale("Applying", f"Pod {step.name}: {step.reason}"))

@@ -3,7 +3,7 @@
 Pure.
 """
 
-from etcd_operator.controllers.cluster.plan.common.steps import CommitDatabase, Outcome
+from etcd_operator.controllers.cluster.plan.common.steps import CommitDatabase, Operation, Outcome
 from etcd_operator.controllers.cluster.plan.membership.changes import change_of_membership
 from etcd_operator.controllers.cluster.plan.recovery.force_new_cluster import idle_wish, refusal
 from etcd_operator.controllers.cluster.plan.recovery.preconditions import is_rebuilding
@@ -16,7 +16,6 @@ from etcd_operator.controllers.cluster.state.cluster import Judged
 from etcd_operator.controllers.cluster.state.desired.upgrade import unraised
 from etcd_operator.controllers.cluster.state.diagnosis import Trouble, refused_pods
 from etcd_operator.controllers.cluster.status.etcd_errors import denied_read
-from etcd_operator.controllers.cluster.status.events import RESTORING
 from etcd_operator.controllers.cluster.status.restore import refusal as refused_restore
 from etcd_operator.core.kube.conditions import Told
 
@@ -59,7 +58,7 @@ def _invalid(judged: Judged, outcome: Outcome) -> Told | None:
         return None
     goes_on = (
         ""
-        if outcome.plan.rule == "refuse_to_found_on_bad_input"
+        if outcome.plan.operation is Operation.INVALID_SPEC
         else "; the members keep their settings until that is corrected"
     )
     change = change_of_membership(judged) if judged.blueprint.bootstrapped else ""
@@ -83,7 +82,7 @@ def _restoring(judged: Judged, outcome: Outcome) -> Told | None:
     """A restore from a backup, or why it is not done."""
     if refused := refused_restore(judged):
         return Told("Progressing", "False", "RestoreRefused", refused)
-    if outcome.plan.rule not in RESTORING:
+    if outcome.plan.operation is not Operation.RESTORE:
         return None
     message = outcome.plan.waiting or "; ".join(dict.fromkeys(step.reason for step in outcome.plan.steps))
     return Told("Progressing", "True", "Restoring", message)
@@ -94,7 +93,7 @@ def _recovering(judged: Judged, outcome: Outcome) -> Told | None:
     plan = outcome.plan
     if refused := refusal(judged):
         return Told("Progressing", "False", "RecoveryRefused", refused)
-    if plan.rule != "recover" and not is_rebuilding(judged):
+    if plan.operation is not Operation.QUORUM_RECOVERY and not is_rebuilding(judged):
         return None
     message = plan.waiting or "; ".join(dict.fromkeys(step.reason for step in plan.steps)) or "its member starts"
     return Told("Progressing", "True", "Recovering", message)

@@ -6,6 +6,7 @@ the UID of the very object that was judged.
 
 from collections.abc import Mapping
 from dataclasses import dataclass
+from enum import Enum, auto
 from typing import Literal, Self
 
 from etcd_operator.controllers.cluster.resources.desired import Blueprint
@@ -291,6 +292,19 @@ ClientStep = Deliver | TakeBack | SetFinalizers
 Step = Apply | IssueAuthority | IssueLeaf | RecordBootstrap | Annotate | Delete | VolumeStep | ClientStep | EtcdStep
 
 
+class Operation(Enum):
+    """The operations that have their own events, conditions or poll interval."""
+
+    INVALID_SPEC = auto()
+    RECORD_BOOTSTRAP = auto()
+    RESTART_BOOTSTRAP = auto()
+    QUORUM_RECOVERY = auto()
+    RESTORE = auto()
+    DELETE_OLD_DATA = auto()
+    RETIRE_VOLUMES = auto()
+    AWAIT_MEMBERSHIP = auto()
+
+
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Plan:
     """What to do now, side by side; `waiting` says what is awaited when there is nothing to do until it comes.
@@ -302,7 +316,9 @@ class Plan:
     then: tuple[tuple[Step, ...], ...] = ()
     #: All of these must pass before any step starts.
     checks: tuple[Check, ...] = ()
+    #: Identifies the rule in logs and in rejected writes. Decisions use `operation`.
     rule: str = ""
+    operation: Operation | None = None
     waiting: str = ""
 
 
