@@ -5,7 +5,7 @@ from typing import Any
 
 from etcd_operator.api import EtcdBackup, EtcdCluster
 from etcd_operator.controllers.backup.resources import CONTAINER
-from etcd_operator.controllers.backup.state import Seen
+from etcd_operator.controllers.backup.state import Observation
 
 NOW = datetime(2026, 12, 1, 12, tzinfo=UTC)
 S3 = {"s3": {"bucket": "etcd", "prefix": "tenant-a/", "credentialsRef": {"name": "s3"}}}
@@ -46,10 +46,10 @@ def cluster(**told: Any) -> EtcdCluster:
     return EtcdCluster.model_validate({"metadata": {"name": "tenant-a", "namespace": "home"}, "status": known | told})
 
 
-def seen(*, spec: dict[str, Any] | None = None, **given: Any) -> Seen:
+def seen(*, spec: dict[str, Any] | None = None, **given: Any) -> Observation:
     raw = raw_backup(**(spec or {}))
     defaults: dict[str, Any] = {"backup": EtcdBackup.model_validate(raw), "cluster": cluster(), "image": "operator:1"}
-    return Seen(raw=raw, at=NOW, **(defaults | {"secrets": KEYS} | given))
+    return Observation(raw=raw, at=NOW, **(defaults | {"secrets": KEYS} | given))
 
 
 def job(condition: str = "") -> dict[str, Any]:

@@ -14,7 +14,7 @@ from typing import Any
 
 from etcd_operator.api import EtcdCluster, EtcdClusterSpec
 from etcd_operator.controllers.cluster.resources.config_map import config_map
-from etcd_operator.controllers.cluster.resources.desired import Blueprint, Seat
+from etcd_operator.controllers.cluster.resources.desired import DesiredCluster, MemberRecord
 from etcd_operator.controllers.cluster.resources.network_policies import members_policy
 from etcd_operator.controllers.cluster.resources.pod_disruption_budget import pod_disruption_budget
 from etcd_operator.controllers.cluster.resources.proxy import Login
@@ -31,15 +31,15 @@ from etcd_operator.controllers.cluster.resources.secrets import (
 )
 from etcd_operator.controllers.cluster.resources.services import client_service, peer_service
 from etcd_operator.controllers.cluster.resources.stateful_set import stateful_set
-from etcd_operator.controllers.cluster.state.cluster import Judged
+from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.desired.revision import revision_of, settled_json
-from etcd_operator.controllers.cluster.state.observation import Complaint, Named, Objects, Observation
+from etcd_operator.controllers.cluster.state.observation import Named, Objects, Observation, WarningEvent
 from etcd_operator.core.etcd.errors import EtcdError, Kind
 from etcd_operator.core.etcd.model import Answer, Member, MemberList, MemberReport
 from etcd_operator.core.kube import names as n
-from etcd_operator.core.kube.compare import sealed
+from etcd_operator.core.kube.compare import with_hash
 from etcd_operator.core.kube.names import Manifest, Names
-from etcd_operator.core.kube.views import content
+from etcd_operator.core.kube.views import secret_data
 from etcd_operator.core.pki import Authority, Leaf, issue, new_authority
 
 NOW = datetime(2026, 11, 21, 12, 0, 0, tzinfo=UTC)
@@ -60,25 +60,28 @@ def etcd_cluster(*, members: int = 3, status: Mapping[str, Any] | None = None, *
     return EtcdCluster.model_validate(manifest)
 
 
-def blueprint(*, cluster_id: str | None = "", incarnation: str = INCARNATION, **spec: Any) -> Blueprint:
+def blueprint(*, cluster_id: str | None = "", incarnation: str = INCARNATION, **spec: Any) -> DesiredCluster:
     """The blueprint of a founded cluster; `cluster_id=None` for one that was not recorded yet."""
     wanted = EtcdClusterSpec.model_validate({"members": 3, **NO_PROXY, **spec})
     revision = revision_of(settled_json(wanted), "")
-    made = Blueprint(
+    made = DesiredCluster(
         names=NAMES,
         uid=UID,
         spec=wanted,
         applied_spec=settled_json(wanted),
         members=NAMES.members(wanted.members),
-        incarnation=incarnation,
+        bootstrap_id=incarnation,
         revision=revision,
         template_revision=revision,
         target_revision=revision,
     )
     if cluster_id is None:
         return made
-    seats = {member: Seat(incarnation=incarnation, member_id=f"{member_id(made, member):x}") for member in made.members}
-    return replace(made, cluster_id=cluster_id or made.founding_id, recorded_at=RECORDED, seats=seats)
+    seats = {
+        member: MemberRecord(directory_id=incarnation, member_id=f"{member_id(made, member):x}")
+        for member in made.members
+    }
+    return replace(made, cluster_id=cluster_id or made.founding_id, recorded_at=RECORDED, member_records=seats)
 
 
 def live(manifest: Manifest, **metadata: Any) -> Manifest:
@@ -92,14 +95,14 @@ def observation(
     *, members: int = 3, recorded: bool = True, status: Mapping[str, Any] | None = None, **spec: Any
 ) -> Observation:
     """A cluster that is as its spec asks, and well; `recorded=False`: all have joined, and it is to be recorded."""
-    plan = blueprint(members=members, cluster_id="" if recorded else None, **spec)
-    proof = {"bootstrap": {"clusterID": plan.cluster_id, "incarnation": INCARNATION, "recordedAt": RECORDED}}
+    desired = blueprint(members=members, cluster_id="" if recorded else None, **spec)
+    proof = {"bootstrap": {"clusterID": desired.cluster_id, "incarnation": INCARNATION, "recordedAt": RECORDED}}
     return Observation(
         at=NOW,
         cluster=etcd_cluster(members=members, status={**(proof if recorded else {}), **(status or {})}, **spec),
         names=NAMES,
-        objects=_objects(plan),
-        answers={member: answer(plan, member) for member in plan.members},
+        objects=_objects(desired),
+        answers={member: answer(desired, member) for member in desired.members},
         fresh_incarnation=FRESH,
         fresh_login=LOGIN,
     )
@@ -113,8 +116,8 @@ def unfounded(*, members: int = 3, **spec: Any) -> Observation:
     )
 
 
-def judged(seen: Observation) -> Judged:
-    return Judged.of(seen)
+def judged(observed: Observation) -> ClusterState:
+    return ClusterState.of(observed)
 
 
 # --- one thing changed ------------------------------------------------------------------------------------------------
@@ -127,27 +130,27 @@ def with_spec(seen: Observation, **spec: Any) -> Observation:
     return replace(seen, cluster=cluster)
 
 
-def without_status(seen: Observation) -> Observation:
-    return replace(seen, cluster=seen.cluster.model_copy(update={"status": etcd_cluster().status}))
+def without_status(observed: Observation) -> Observation:
+    return replace(observed, cluster=observed.cluster.model_copy(update={"status": etcd_cluster().status}))
 
 
-def with_object(seen: Observation, kind: str, manifest: Manifest) -> Observation:
+def with_object(observed: Observation, kind: str, manifest: Manifest) -> Observation:
     """`kind` is a field of `Objects`, such as `stateful_sets`."""
-    named: Any = {**getattr(seen.objects, kind), manifest["metadata"]["name"]: manifest}
-    return replace(seen, objects=replace(seen.objects, **{kind: named}))
+    named: Any = {**getattr(observed.objects, kind), manifest["metadata"]["name"]: manifest}
+    return replace(observed, objects=replace(observed.objects, **{kind: named}))
 
 
-def without(seen: Observation, kind: str, *names: str) -> Observation:
+def without(observed: Observation, kind: str, *names: str) -> Observation:
     """Objects that are not there; all of the kind when none is named."""
-    kept: Any = {name: each for name, each in getattr(seen.objects, kind).items() if names and name not in names}
-    return replace(seen, objects=replace(seen.objects, **{kind: kept}))
+    kept: Any = {name: each for name, each in getattr(observed.objects, kind).items() if names and name not in names}
+    return replace(observed, objects=replace(observed.objects, **{kind: kept}))
 
 
-def edited(seen: Observation, kind: str, name: str, edit: Callable[[Manifest], object]) -> Observation:
+def edited(observed: Observation, kind: str, name: str, edit: Callable[[Manifest], object]) -> Observation:
     """The object after `edit` changed it in place."""
-    manifest = copy.deepcopy(getattr(seen.objects, kind)[name])
+    manifest = copy.deepcopy(getattr(observed.objects, kind)[name])
     edit(manifest)
-    return with_object(seen, kind, manifest)
+    return with_object(observed, kind, manifest)
 
 
 def annotated(seen: Observation, kind: str, name: str, **changes: str | None) -> Observation:
@@ -162,10 +165,10 @@ def annotated(seen: Observation, kind: str, name: str, **changes: str | None) ->
     return edited(seen, kind, name, edit)
 
 
-def with_answer(seen: Observation, member: str, answered: Answer | None) -> Observation:
+def with_answer(observed: Observation, member: str, answered: Answer | None) -> Observation:
     """What the member answered; `None`: it was not asked."""
-    answers = {name: each for name, each in seen.answers.items() if name != member}
-    return replace(seen, answers=answers if answered is None else {**answers, member: answered})
+    answers = {name: each for name, each in observed.answers.items() if name != member}
+    return replace(observed, answers=answers if answered is None else {**answers, member: answered})
 
 
 def with_pod(seen: Observation, member: str, **changes: Any) -> Observation:
@@ -174,46 +177,48 @@ def with_pod(seen: Observation, member: str, **changes: Any) -> Observation:
     return with_object(seen, "pods", pod(member, **{"annotations": annotations, **changes}))
 
 
-def down(seen: Observation, *members: str) -> Observation:
+def down(observed: Observation, *members: str) -> Observation:
     """Members whose pods are gone; those that are left have a leader while they are a majority."""
-    left = set(seen.answers) - set(members)
-    seen = without(seen, "pods", *members)
-    answers = {name: each for name, each in seen.answers.items() if name in left}
-    if len(left) <= len(seen.answers) // 2:
+    left = set(observed.answers) - set(members)
+    observed = without(observed, "pods", *members)
+    answers = {name: each for name, each in observed.answers.items() if name in left}
+    if len(left) <= len(observed.answers) // 2:
         answers = {name: leaderless(each) for name, each in answers.items()}
-    return replace(seen, answers=answers)
+    return replace(observed, answers=answers)
 
 
-def complaining(seen: Observation, kind: str, name: str, reason: str, message: str) -> Observation:
-    complaint = Complaint(kind=kind, name=name, reason=reason, message=message)
-    return replace(seen, complaints=(*seen.complaints, complaint))
+def complaining(observed: Observation, kind: str, name: str, reason: str, message: str) -> Observation:
+    complaint = WarningEvent(kind=kind, name=name, reason=reason, message=message)
+    return replace(observed, complaints=(*observed.complaints, complaint))
 
 
 # --- what members answer ----------------------------------------------------------------------------------------------
 
 
-def member_id(plan: Blueprint, member: str) -> int:
-    return 0x10 + plan.members.index(member)
+def member_id(desired: DesiredCluster, member: str) -> int:
+    return 0x10 + desired.members.index(member)
 
 
-def member_list(plan: Blueprint, *, unpublished: Iterable[str] = (), learners: Iterable[str] = ()) -> MemberList:
+def member_list(
+    desired: DesiredCluster, *, unpublished: Iterable[str] = (), learners: Iterable[str] = ()
+) -> MemberList:
     """etcd's member list: founders have a name from the start, client URLs once they have published themselves."""
     return MemberList(
-        cluster_id=int(plan.cluster_id or plan.founding_id, 16),
+        cluster_id=int(desired.cluster_id or desired.founding_id, 16),
         members=tuple(
             Member(
-                id=member_id(plan, member),
+                id=member_id(desired, member),
                 name=member,
-                peer_urls=(plan.peer_url(member),),
-                client_urls=() if member in unpublished else (plan.client_url(member),),
+                peer_urls=(desired.peer_url(member),),
+                client_urls=() if member in unpublished else (desired.client_url(member),),
                 is_learner=member in learners,
             )
-            for member in plan.members
+            for member in desired.members
         ),
     )
 
 
-def answer(plan: Blueprint, member: str, *, listed: MemberList | None = None, **report: Any) -> Answer:
+def answer(plan: DesiredCluster, member: str, *, listed: MemberList | None = None, **report: Any) -> Answer:
     """A healthy answer; `report` changes fields of the MemberReport. The first member leads."""
     told = {
         "cluster_id": int(plan.cluster_id or plan.founding_id, 16),
@@ -296,14 +301,14 @@ def terminated(message: str = "", code: int = 1, reason: str = "Error") -> dict[
     return {"terminated": {"exitCode": code, "reason": reason, "message": message}}
 
 
-def claim(plan: Blueprint, member: str, *, phase: str = "Bound", **annotations: str) -> Manifest:
+def claim(plan: DesiredCluster, member: str, *, phase: str = "Bound", **annotations: str) -> Manifest:
     """A member's volume claim, recorded where the blueprint is."""
     recorded = {
         n.ORIGIN: plan.names.origin,
         n.CLUSTER_ID: plan.cluster_id,
         n.MEMBER_ID: f"{member_id(plan, member):x}",
         n.MEMBER_STATE: "member",
-        n.INCARNATION: plan.incarnation,
+        n.INCARNATION: plan.bootstrap_id,
         n.MEMBERS: ",".join(plan.members),
         n.ETCD_VERSION: plan.spec.version,
         n.TLS_MODES: f"{plan.spec.tls.peer.mode}/{plan.spec.tls.client.mode}",
@@ -317,33 +322,33 @@ def claim(plan: Blueprint, member: str, *, phase: str = "Bound", **annotations: 
     return live({**manifest, "status": {"phase": phase, **capacity}}, annotations=found)
 
 
-def _objects(plan: Blueprint) -> Objects:
-    budget, service = pod_disruption_budget(plan), client_service(plan)
-    policy = members_policy(plan)
-    plan = with_authorities(plan)
-    refreshed = {n.FILES_REFRESHED: plan.refreshed(plan.members[0])} if plan.bootstrapped else {}
-    annotations = {n.REVISION: plan.revision, **plan.authority_annotations, **refreshed}
+def _objects(desired: DesiredCluster) -> Objects:
+    budget, service = pod_disruption_budget(desired), client_service(desired)
+    policy = members_policy(desired)
+    desired = with_authorities(desired)
+    refreshed = {n.FILES_REFRESHED: desired.refreshed(desired.members[0])} if desired.bootstrapped else {}
+    annotations = {n.REVISION: desired.revision, **desired.authority_annotations, **refreshed}
     return Objects(
-        stateful_sets=_named([live(sealed(stateful_set(plan)))]),
-        config_maps=_named([live(sealed(config_map(plan)))]),
-        services=_named(live(sealed(each)) for each in (peer_service(plan), service) if each),
-        secrets=secrets(plan),
-        disruption_budgets=_named([live(sealed(budget))] if budget else []),
-        network_policies=_named([live(sealed(policy))] if policy else []),
-        pods=_named(pod(member, annotations=dict(annotations)) for member in plan.members),
-        claims=_named(claim(plan, member) for member in plan.members),
+        stateful_sets=_named([live(with_hash(stateful_set(desired)))]),
+        config_maps=_named([live(with_hash(config_map(desired)))]),
+        services=_named(live(with_hash(each)) for each in (peer_service(desired), service) if each),
+        secrets=secrets(desired),
+        disruption_budgets=_named([live(with_hash(budget))] if budget else []),
+        network_policies=_named([live(with_hash(policy))] if policy else []),
+        pods=_named(pod(member, annotations=dict(annotations)) for member in desired.members),
+        claims=_named(claim(desired, member) for member in desired.members),
     )
 
 
-def with_authorities(plan: Blueprint) -> Blueprint:
+def with_authorities(desired: DesiredCluster) -> DesiredCluster:
     """The blueprint as it is judged when the authorities' Secrets are there."""
-    mounted = {plan.names.peer_certificate, plan.names.server_certificate}
-    found = {name: content(secret)["ca.crt"] for name, secret in secrets(plan).items() if name in mounted}
+    mounted = {desired.names.peer_certificate, desired.names.server_certificate}
+    found = {name: secret_data(secret)["ca.crt"] for name, secret in secrets(desired).items() if name in mounted}
     digests = {name: hashlib.sha256(certificate).hexdigest()[:16] for name, certificate in found.items()}
     return replace(
-        plan,
-        peer_authority=digests.get(plan.names.peer_certificate, ""),
-        client_authority=digests.get(plan.names.server_certificate, ""),
+        desired,
+        peer_authority=digests.get(desired.names.peer_certificate, ""),
+        client_authority=digests.get(desired.names.server_certificate, ""),
     )
 
 
@@ -374,32 +379,32 @@ def leaf(signer: str, request: LeafRequest, *, age: timedelta = timedelta(days=1
     )
 
 
-def authority_secret(plan: Blueprint, side: Side, *, of: str | None = None) -> Manifest:
+def authority_secret(desired: DesiredCluster, side: Side, *, of: str | None = None) -> Manifest:
     """The Secret of an authority; `of` names another one than the side's own."""
     made = authority(of or side)
     data = {"tls.crt": made.cert_pem, "tls.key": made.key_pem}
-    return live(secret(plan, authority_name(plan, side), data, issued_at=EARLIER))
+    return live(secret(desired, authority_name(desired, side), data, issued_at=EARLIER))
 
 
-def leaf_secret(plan: Blueprint, request: LeafRequest, *, of: str | None = None, days: int = 1) -> Manifest:
+def leaf_secret(desired: DesiredCluster, request: LeafRequest, *, of: str | None = None, days: int = 1) -> Manifest:
     """The Secret of a certificate that was issued `days` ago."""
     made = leaf(of or request.side, request, age=timedelta(days=days))
     data = {"ca.crt": authority(of or request.side).cert_pem, "tls.crt": made.cert_pem, "tls.key": made.key_pem}
-    if request.secret == plan.names.client_access:
-        data["endpoints"] = client_endpoints(plan).encode()
-    return live(secret(plan, request.secret, data, issued_at=EARLIER))
+    if request.secret == desired.names.client_access:
+        data["endpoints"] = client_endpoints(desired).encode()
+    return live(secret(desired, request.secret, data, issued_at=EARLIER))
 
 
-def secrets(plan: Blueprint) -> Named:
+def secrets(desired: DesiredCluster) -> Named:
     """Every Secret of the cluster."""
-    made = [authority_secret(plan, side) for side in wanted_authorities(plan)]
-    if plan.peer_tls:
-        made.append(leaf_secret(plan, peer_leaf(plan)))
-    if plan.client_tls:
-        made.append(leaf_secret(plan, server_leaf(plan)))
-    if plan.bootstrapped and plan.client_tls:
-        made.append(leaf_secret(plan, client_leaf(plan)))
-    elif plan.bootstrapped:
-        endpoints = {"endpoints": client_endpoints(plan).encode()}
-        made.append(live(secret(plan, plan.names.client_access, endpoints, issued_at="")))
+    made = [authority_secret(desired, side) for side in wanted_authorities(desired)]
+    if desired.peer_tls:
+        made.append(leaf_secret(desired, peer_leaf(desired)))
+    if desired.client_tls:
+        made.append(leaf_secret(desired, server_leaf(desired)))
+    if desired.bootstrapped and desired.client_tls:
+        made.append(leaf_secret(desired, client_leaf(desired)))
+    elif desired.bootstrapped:
+        endpoints = {"endpoints": client_endpoints(desired).encode()}
+        made.append(live(secret(desired, desired.names.client_access, endpoints, issued_at="")))
     return _named(made)

@@ -10,21 +10,23 @@ from support.builders import NAMES, blueprint
 ADDED = 0xABC0
 
 
-def listed(seen: Observation, members: MemberList) -> Observation:
+def listed(observed: Observation, members: MemberList) -> Observation:
     """Every voter answers with this list."""
-    answers = {name: replace(each, members=members) if each.members else each for name, each in seen.answers.items()}
-    return replace(seen, answers=answers)
+    answers = {
+        name: replace(each, members=members) if each.members else each for name, each in observed.answers.items()
+    }
+    return replace(observed, answers=answers)
 
 
-def the_list(seen: Observation) -> MemberList:
-    found = next(each.members for each in seen.answers.values() if each.members)
+def the_list(observed: Observation) -> MemberList:
+    found = next(each.members for each in observed.answers.values() if each.members)
     assert found is not None
     return found
 
 
-def added(seen: Observation, *names: str, started: bool = False) -> Observation:
+def added(observed: Observation, *names: str, started: bool = False) -> Observation:
     """etcd's list with learners of these names; one that has started has its client URLs."""
-    before, plan_ = the_list(seen), blueprint()
+    before, plan_ = the_list(observed), blueprint()
     learners = tuple(
         Member(
             id=ADDED + NAMES.members(7).index(name),
@@ -36,14 +38,14 @@ def added(seen: Observation, *names: str, started: bool = False) -> Observation:
         for name in names
     )
     kept = tuple(member for member in before.members if plan_.peer_url(member.name or "?") not in _urls(learners))
-    return listed(seen, MemberList(cluster_id=before.cluster_id, members=(*kept, *learners)))
+    return listed(observed, MemberList(cluster_id=before.cluster_id, members=(*kept, *learners)))
 
 
 def _urls(members: tuple[Member, ...]) -> set[str]:
     return {url for member in members for url in member.peer_urls}
 
 
-def removed(seen: Observation, name: str) -> Observation:
-    before = the_list(seen)
+def removed(observed: Observation, name: str) -> Observation:
+    before = the_list(observed)
     kept = tuple(member for member in before.members if member.name != name)
-    return listed(seen, MemberList(cluster_id=before.cluster_id, members=kept))
+    return listed(observed, MemberList(cluster_id=before.cluster_id, members=kept))

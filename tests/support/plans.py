@@ -8,24 +8,24 @@ from etcd_operator.controllers.cluster.state.observation import Observation
 from support.builders import judged, live, with_object
 
 
-def planned(seen: Observation) -> Plan:
+def planned(observed: Observation) -> Plan:
     """The plan, with the name of the rule that spoke."""
-    return plan(judged(seen))
+    return plan(judged(observed))
 
 
-def the_step(seen: Observation) -> Any:
+def the_step(observed: Observation) -> Any:
     """The only step of the plan."""
-    (step,) = planned(seen).steps
+    (step,) = planned(observed).steps
     return step
 
 
-def carried_out(seen: Observation) -> Observation:
+def carried_out(observed: Observation) -> Observation:
     """The objects after the steps that are planned now were applied, round by round."""
     for _ in range(5):
-        steps = planned(seen).steps
+        steps = planned(observed).steps
         applies = [step for step in steps if isinstance(step, Apply)]
         if not applies or len(applies) < len(steps):
-            return seen
+            return observed
         kinds = {
             "ConfigMap": "config_maps",
             "StatefulSet": "stateful_sets",
@@ -33,5 +33,5 @@ def carried_out(seen: Observation) -> Observation:
             "NetworkPolicy": "network_policies",
         }
         for step in applies:
-            seen = with_object(seen, kinds[step.manifest["kind"]], live(step.manifest))
-    return seen
+            observed = with_object(observed, kinds[step.manifest["kind"]], live(step.manifest))
+    return observed

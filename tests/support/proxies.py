@@ -11,9 +11,9 @@ from etcd_operator.controllers.cluster.resources.proxy import (
     proxy_secret,
 )
 from etcd_operator.controllers.cluster.resources.services import client_service
-from etcd_operator.controllers.cluster.state.cluster import Judged
+from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.observation import Observation
-from etcd_operator.core.kube.compare import sealed
+from etcd_operator.core.kube.compare import with_hash
 from etcd_operator.core.kube.names import Manifest, helper_labels
 from support.builders import EARLIER, LOGIN, live, observation, with_object
 
@@ -29,24 +29,24 @@ PLACES = {
 
 def proxied(*, ready: int = 2, through_proxy: bool = True, **proxy: Any) -> Observation:
     """A cluster at rest behind two proxies, of which so many are ready."""
-    seen = observation(proxy={"enabled": True, **proxy})
-    plan = Judged.of(seen).blueprint
+    observed = observation(proxy={"enabled": True, **proxy})
+    desired = ClusterState.of(observed).desired
     made = (
-        proxy_secret(plan, LOGIN),
-        proxy_config_map(plan),
-        members_service(plan),
-        proxy_deployment(plan, LOGIN),
-        proxy_disruption_budget(plan),
-        proxy_policy(plan),
-        members_policy(plan),
-        client_service(plan, through_proxy=through_proxy),
+        proxy_secret(desired, LOGIN),
+        proxy_config_map(desired),
+        members_service(desired),
+        proxy_deployment(desired, LOGIN),
+        proxy_disruption_budget(desired),
+        proxy_policy(desired),
+        members_policy(desired),
+        client_service(desired, through_proxy=through_proxy),
     )
     for manifest in made:
         if manifest is not None:
-            seen = with_object(seen, PLACES[manifest["kind"]], live(sealed(manifest)))
+            observed = with_object(observed, PLACES[manifest["kind"]], live(with_hash(manifest)))
     for number in range(2):
-        seen = with_object(seen, "other_pods", proxy_pod(number, ready=number < ready))
-    return seen
+        observed = with_object(observed, "other_pods", proxy_pod(number, ready=number < ready))
+    return observed
 
 
 def proxy_pod(number: int, *, ready: bool = True, waiting: str = "", created: str = EARLIER) -> Manifest:

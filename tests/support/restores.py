@@ -11,7 +11,7 @@ from etcd_operator.api import (
     RestoreRequest,
     RestoreSource,
 )
-from etcd_operator.controllers.restore.state import Seen, Snapshot
+from etcd_operator.controllers.restore.state import Observation, Snapshot
 from etcd_operator.core.backup.restorable import Obstacle
 from etcd_operator.core.kube.names import MADE_BY
 
@@ -79,11 +79,11 @@ def seen(
     holder: str = "",
     status: dict[str, Any] | None = None,
     **spec: Any,
-) -> Seen:
+) -> Observation:
     """One look at a restore whose status tells its backup already."""
     told = {"source": SOURCE.model_dump(by_alias=True, mode="json"), "state": "Waiting"} if status is None else status
     raw = manifest(status=told, **spec)
-    return Seen(
+    return Observation(
         restore=EtcdRestore.model_validate(raw),
         raw=raw,
         at=NOW,

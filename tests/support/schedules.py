@@ -4,7 +4,7 @@ from datetime import UTC, datetime, timedelta
 from typing import Any
 
 from etcd_operator.api import EtcdBackupSchedule
-from etcd_operator.controllers.schedule.state.observation import Made, Seen
+from etcd_operator.controllers.schedule.state.observation import Made, Observation
 
 #: A schedule of every half hour that was made at half past eight and is looked at a minute after nine.
 BORN = datetime(2026, 11, 21, 8, 30, tzinfo=UTC)
@@ -23,10 +23,10 @@ def manifest(*, status: dict[str, Any] | None = None, **spec: Any) -> dict[str, 
     }
 
 
-def seen(*backups: Made, at: datetime = NOW, status: dict[str, Any] | None = None, **spec: Any) -> Seen:
+def seen(*backups: Made, at: datetime = NOW, status: dict[str, Any] | None = None, **spec: Any) -> Observation:
     """One look at a schedule."""
     raw = manifest(status=status, **spec)
-    return Seen(schedule=EtcdBackupSchedule.model_validate(raw), raw=raw, at=at, backups=backups)
+    return Observation(schedule=EtcdBackupSchedule.model_validate(raw), raw=raw, at=at, backups=backups)
 
 
 def made(scheduled: datetime = BORN, *, state: str = "good", **other: Any) -> Made:

@@ -13,7 +13,7 @@ import pytest
 from aetcd import rpc
 
 from etcd_operator.controllers.cluster.plan.restore.rollback import reading_trouble
-from etcd_operator.controllers.cluster.resources.desired import Blueprint, Recovery, Seat
+from etcd_operator.controllers.cluster.resources.desired import DesiredCluster, MemberRecord, Recovery
 from etcd_operator.controllers.cluster.resources.helpers.recovery_pod import bump_pod
 from etcd_operator.controllers.cluster.resources.helpers.staging_pod import Place, rollback_pod
 from etcd_operator.controllers.cluster.resources.restore_records import Restore
@@ -29,7 +29,7 @@ MINE = "a-0"
 VALUE = b"a value to be found"
 
 
-def commands(plan: Blueprint, volume: Path, operation: str = "rollback") -> dict[str, list[str]]:
+def commands(plan: DesiredCluster, volume: Path, operation: str = "rollback") -> dict[str, list[str]]:
     """By container, on this machine: its folders and ports are others."""
     restore = Restore(
         id="one",
@@ -45,7 +45,7 @@ def commands(plan: Blueprint, volume: Path, operation: str = "rollback") -> dict
     pod = rollback_pod(plan, restore, plan.spec.version, Place(member=MINE, node="", image="operator:1", mark=""))
     if operation == "recovery":
         recovery = Recovery(loss="", member=MINE, state="Bumping", directory="restored", bump=RAISE)
-        pod = bump_pod(replace(plan, seats={MINE: Seat(incarnation="i1")}), recovery, "operator:1")
+        pod = bump_pod(replace(plan, member_records={MINE: MemberRecord(directory_id="i1")}), recovery, "operator:1")
     ports = dict(zip(("2379", "2380", "2381"), map(str, free_ports(3)), strict=True))
 
     def here(container: Manifest) -> list[str]:

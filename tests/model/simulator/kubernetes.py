@@ -9,7 +9,7 @@ from etcd_operator.controllers.cluster.resources.helpers.staging_pod import FINI
 from etcd_operator.controllers.cluster.resources.helpers.volume_pod import LOOK
 from etcd_operator.controllers.cluster.state.records.cluster import annotations, is_terminating, timestamp
 from etcd_operator.core.kube.names import CERTIFICATES_REFRESHED, CLEANS, FILES_REFRESHED, Manifest
-from etcd_operator.core.kube.views import content, is_ready
+from etcd_operator.core.kube.views import is_ready, secret_data
 from model.simulator.etcd import Etcd, EtcdExitedError, Process, Volume
 from model.simulator.restores import Backups, fill
 from model.simulator.store import PROTECTION, Store
@@ -312,7 +312,7 @@ class Controllers:
                 mounts[volume["name"]] = dict(found["data"]) if found else None
             elif "secret" in volume:
                 found = self.store.get("Secret", volume["secret"]["secretName"])
-                mounts[volume["name"]] = content(found) if found else None
+                mounts[volume["name"]] = secret_data(found) if found else None
         return None if None in mounts.values() else mounts
 
     def _start(self, pod: Manifest, container: Container) -> None:

@@ -19,7 +19,7 @@ from etcd_operator.controllers.backup.finalizer import Removal
 from etcd_operator.controllers.backup.observe import Observer
 from etcd_operator.controllers.backup.plan import Obstacle
 from etcd_operator.controllers.backup.resources import lookup_job, saving_job
-from etcd_operator.controllers.backup.state import Seen
+from etcd_operator.controllers.backup.state import Observation
 from etcd_operator.controllers.backup.status import Verdict, status, verdict
 from etcd_operator.core.backup.identity import backup_id_annotation, has_unreadable_id, is_recreated
 from etcd_operator.core.kube.conditions import as_json, has_changed, status_manifest
@@ -55,79 +55,81 @@ class EtcdBackupController:
 
     async def reconcile(self, key: Key, *, changed: bool) -> Result:
         """One round; raises what kept it from being carried out."""
-        seen = await self._observer.seen(key.namespace, key.name)
+        observed = await self._observer.seen(key.namespace, key.name)
         self._waiting.pop(key, None)
-        if seen is None:
+        if observed is None:
             return Result()
         try:
-            if seen.backup.metadata.deletion_timestamp:
-                return Result(requeue_after=await self._removal.go_on(seen))
-            return await self._keep(key, seen)
+            if observed.backup.metadata.deletion_timestamp:
+                return Result(requeue_after=await self._removal.go_on(observed))
+            return await self._keep(key, observed)
         except Conflict as error:
             log.info("backup.conflict", error=str(error))  # somebody was faster: look again
             return Result(requeue_after=0.2)
 
-    async def _keep(self, key: Key, seen: Seen) -> Result:
-        wanted = seen.backup.spec.deletion_policy == "Delete"
-        if await keep_finalizer(self._kube, seen.raw, STORED_BACKUP, wanted=wanted):
+    async def _keep(self, key: Key, observed: Observation) -> Result:
+        wanted = observed.backup.spec.deletion_policy == "Delete"
+        if await keep_finalizer(self._kube, observed.raw, STORED_BACKUP, wanted=wanted):
             return Result(requeue_after=0.0)
-        if seen.ended:
+        if observed.ended:
             return Result()
         stands: Obstacle | None = None
-        if seen.job is None:
-            stands = plan.obstacle(seen) or await self._begin(seen)
-        elif seen.job_state == "Complete" and seen.result is None:
+        if observed.job is None:
+            stands = plan.obstacle(observed) or await self._begin(observed)
+        elif observed.job_state == "Complete" and observed.result is None:
             # Its pod was gone before anybody read how it ended: the next one finds the backup and tells it again.
-            await self._kube.delete(JOBS, key.namespace, seen.job["metadata"]["name"], propagation="Background")
+            await self._kube.delete(JOBS, key.namespace, observed.job["metadata"]["name"], propagation="Background")
             return Result(requeue_after=SHORTEST)
         if stands is not None:
-            self._waiting[key] = Key("EtcdCluster", key.namespace, seen.backup.spec.cluster_ref.name)
-        told = verdict(seen, stands)
-        if seen.job is not None and seen.lost_node:
+            self._waiting[key] = Key("EtcdCluster", key.namespace, observed.backup.spec.cluster_ref.name)
+        told = verdict(observed, stands)
+        if observed.job is not None and observed.lost_node:
             # Else it begins anew once the node is back. It stays until its pod is gone, which may be writing still.
-            await self._kube.delete(JOBS, key.namespace, seen.job["metadata"]["name"], propagation="Foreground")
-        if told.state in ("Complete", "Failed") and not has_unreadable_id(seen.backup):
+            await self._kube.delete(JOBS, key.namespace, observed.job["metadata"]["name"], propagation="Foreground")
+        if told.state in ("Complete", "Failed") and not has_unreadable_id(observed.backup):
             # The annotation comes first, because a finished backup is not evaluated again.
-            await ensure_annotation(self._kube, seen.raw, BACKUP_ID, backup_id_annotation(seen.backup, seen.backup_id))
-        await self._tell(seen, told)
+            await ensure_annotation(
+                self._kube, observed.raw, BACKUP_ID, backup_id_annotation(observed.backup, observed.backup_id)
+            )
+        await self._tell(observed, told)
         if told.state in ("Complete", "Failed"):
             return Result()
-        return Result(requeue_after=IN_THE_WAY if stands else _next_look(seen))
+        return Result(requeue_after=IN_THE_WAY if stands else _next_look(observed))
 
-    async def _begin(self, seen: Seen) -> Obstacle | None:
+    async def _begin(self, observed: Observation) -> Obstacle | None:
         """Create the Job; what the API server has against it."""
-        if is_recreated(seen.backup):
-            job = lookup_job(seen.backup, seen.cluster, image=seen.image)
+        if is_recreated(observed.backup):
+            job = lookup_job(observed.backup, observed.cluster, image=observed.image)
             message = "looking for the stored backup of this recreated EtcdBackup"
         else:
-            assert seen.cluster is not None
-            job = saving_job(seen.backup, seen.cluster, image=seen.image)
-            message = f"saving EtcdCluster {seen.cluster.metadata.name}"
+            assert observed.cluster is not None
+            job = saving_job(observed.backup, observed.cluster, image=observed.image)
+            message = f"saving EtcdCluster {observed.cluster.metadata.name}"
         try:
             await self._kube.create(job)
         except (Forbidden, Invalid) as error:
             return Obstacle(reason="Refused", summary="Waiting: the API server refused the Job", message=error.message)
-        self._events.emit(seen.raw, "Normal", "Started", message)
+        self._events.emit(observed.raw, "Normal", "Started", message)
         return None
 
-    async def _tell(self, seen: Seen, told: Verdict) -> None:
-        new = status(seen, told)
-        if not has_changed(seen.raw, new):
+    async def _tell(self, observed: Observation, told: Verdict) -> None:
+        new = status(observed, told)
+        if not has_changed(observed.raw, new):
             return
         try:
-            await self._kube.apply_status(status_manifest(seen.raw, as_json(new)))
+            await self._kube.apply_status(status_manifest(observed.raw, as_json(new)))
         except NotFound:
             return
-        before = {each.reason for each in seen.backup.status.conditions if each.type == "Complete"}
+        before = {each.reason for each in observed.backup.status.conditions if each.type == "Complete"}
         if told.reason not in before:
             log.info("backup.status", summary=told.summary, reason=told.reason)
             if told.state == "Complete" or told.reason in ("Failed", "TryingAgain"):
                 self._events.emit(
-                    seen.raw, "Normal" if told.state == "Complete" else "Warning", told.reason, told.message
+                    observed.raw, "Normal" if told.state == "Complete" else "Warning", told.reason, told.message
                 )
 
 
-def _next_look(seen: Seen) -> float:
+def _next_look(observed: Observation) -> float:
     """Seconds until a running Job is asked again how far it is."""
-    began = datetime.fromisoformat(seen.job["metadata"]["creationTimestamp"]) if seen.job else seen.at
-    return min(max(SHARE * (seen.at - began).total_seconds(), SHORTEST), LONGEST)
+    began = datetime.fromisoformat(observed.job["metadata"]["creationTimestamp"]) if observed.job else observed.at
+    return min(max(SHARE * (observed.at - began).total_seconds(), SHORTEST), LONGEST)

@@ -11,7 +11,7 @@ from etcd_operator.clients.kube.resources import JOBS
 from etcd_operator.controllers.backup import plan
 from etcd_operator.controllers.backup.observe import Observer
 from etcd_operator.controllers.backup.resources import removing_job
-from etcd_operator.controllers.backup.state import Seen
+from etcd_operator.controllers.backup.state import Observation
 from etcd_operator.core.backup.identity import owns_stored_backup
 from etcd_operator.core.kube.names import OWNS_STORED_BACKUP, STORED_BACKUP
 
@@ -30,57 +30,57 @@ class Removal:
         self._events = events
         self._observer = observer
 
-    async def go_on(self, seen: Seen) -> float | None:
+    async def go_on(self, observed: Observation) -> float | None:
         """The next step for an EtcdBackup that is being deleted; seconds until another one is due, if any."""
-        if STORED_BACKUP not in seen.backup.metadata.finalizers:
+        if STORED_BACKUP not in observed.backup.metadata.finalizers:
             return None
-        if seen.backup.spec.deletion_policy == "Retain" or seen.job_state == "Complete":
-            await self._let_go(seen)
+        if observed.backup.spec.deletion_policy == "Retain" or observed.job_state == "Complete":
+            await self._let_go(observed)
             return None
-        if not owns_stored_backup(seen.backup):
+        if not owns_stored_backup(observed.backup):
             message = (
                 "The stored backup is kept, because this EtcdBackup was recreated and the original may still use it. "
                 "Delete it from the store if it is not needed. To let a recreated EtcdBackup delete its data, "
                 f"set annotation {OWNS_STORED_BACKUP} to its UID before you delete it."
             )
-            self._events.emit(seen.raw, "Warning", "StoredBackupKept", message)
-            await self._let_go(seen)
+            self._events.emit(observed.raw, "Warning", "StoredBackupKept", message)
+            await self._let_go(observed)
             return None
-        saving = await self._observer.job(seen, "save")
+        saving = await self._observer.job(observed, "save")
         if saving is not None:  # it could write what was just deleted
             return await self._stop(saving)
-        if seen.job is None:
-            return await self._begin(seen)
-        if seen.job_state == "Failed":
-            self._complain(seen, seen.problem or seen.job_problem)
+        if observed.job is None:
+            return await self._begin(observed)
+        if observed.job_state == "Failed":
+            self._complain(observed, observed.problem or observed.job_problem)
             # Until then it stays: that it goes is an event, and would be the next look at once.
-            pause = (_again_at(seen) - seen.at).total_seconds()
-            return pause if pause > 0 else await self._stop(seen.job)
+            pause = (_again_at(observed) - observed.at).total_seconds()
+            return pause if pause > 0 else await self._stop(observed.job)
         return SOON
 
-    async def _begin(self, seen: Seen) -> float | None:
-        if plan.no_claim(seen):
-            await self._let_go(seen)  # what was stored is gone with the volume
+    async def _begin(self, observed: Observation) -> float | None:
+        if plan.no_claim(observed):
+            await self._let_go(observed)  # what was stored is gone with the volume
             return None
-        if stands := plan.unreadable_id(seen) or plan.no_image(seen):
-            self._complain(seen, stands.message)
+        if stands := plan.unreadable_id(observed) or plan.no_image(observed):
+            self._complain(observed, stands.message)
             return LATER
-        job = removing_job(seen.backup, image=seen.image)
+        job = removing_job(observed.backup, image=observed.image)
         try:
             await self._kube.create(job)
         except Forbidden as error:
             if error.namespace_terminating:
-                await self._let_go(seen)
+                await self._let_go(observed)
                 return None
-            self._complain(seen, error.message)
+            self._complain(observed, error.message)
             return LATER
         # Not before now: where the whole namespace goes, its Secrets may be the first, and only a refusal tells that.
-        if stands := plan.no_secret(seen):
-            self._complain(seen, f"{stands.message}; Job {job['metadata']['name']} waits for it")
+        if stands := plan.no_secret(observed):
+            self._complain(observed, f"{stands.message}; Job {job['metadata']['name']} waits for it")
             return SOON
         # `kubectl delete` waits meanwhile and says nothing, and a store that is away is tried for minutes.
         doing = f"Job {job['metadata']['name']} deletes what is stored, and then the EtcdBackup goes; {_GIVE_UP}"
-        self._events.emit(seen.raw, "Normal", "DeletingStored", doing)
+        self._events.emit(observed.raw, "Normal", "DeletingStored", doing)
         return SOON
 
     async def _stop(self, job: Manifest) -> float:
@@ -90,15 +90,15 @@ class Removal:
             await self._kube.delete(JOBS, metadata["namespace"], metadata["name"], propagation="Foreground")
         return SOON
 
-    async def _let_go(self, seen: Seen) -> None:
-        await keep_finalizer(self._kube, seen.raw, STORED_BACKUP, wanted=False)
+    async def _let_go(self, observed: Observation) -> None:
+        await keep_finalizer(self._kube, observed.raw, STORED_BACKUP, wanted=False)
 
-    def _complain(self, seen: Seen, why: str) -> None:
-        self._events.emit(seen.raw, "Warning", "NotDeleted", f"the stored backup is still there: {why}; {_GIVE_UP}")
+    def _complain(self, observed: Observation, why: str) -> None:
+        self._events.emit(observed.raw, "Warning", "NotDeleted", f"the stored backup is still there: {why}; {_GIVE_UP}")
 
 
-def _again_at(seen: Seen) -> datetime:
+def _again_at(observed: Observation) -> datetime:
     """When a deletion that failed is tried again."""
-    ended, began = seen.job_ended_at, seen.backup.metadata.deletion_timestamp
+    ended, began = observed.job_ended_at, observed.backup.metadata.deletion_timestamp
     tried = ended - began if began else timedelta()
     return ended + min(max(tried / 2, AGAIN_AT_LEAST), AGAIN_AT_MOST)

@@ -18,7 +18,7 @@ from etcd_operator.clients.kube import Kube, Manifest
 from etcd_operator.clients.kube.agent_image import AgentImage
 from etcd_operator.clients.kube.resources import ETCDBACKUPS, ETCDCLUSTERS, JOBS, PODS, PVCS, SECRETS
 from etcd_operator.controllers.backup.resources import job_name
-from etcd_operator.controllers.backup.state import HowFar, Seen, saves
+from etcd_operator.controllers.backup.state import HowFar, Observation, saves
 from etcd_operator.core.backup.store_access import store_access
 from etcd_operator.core.helper.protocol import PROGRESS_PORT
 
@@ -40,35 +40,35 @@ class Observer:
         self._images = images
         self._progresses = Progresses()
 
-    async def seen(self, namespace: str, name: str) -> Seen | None:
+    async def seen(self, namespace: str, name: str) -> Observation | None:
         """The EtcdBackup and what there is of its Job, or else what a Job would need; `None` when it is gone."""
         raw = await self._kube.get(ETCDBACKUPS, namespace, name)
         if raw is None:
             return None
-        seen = Seen(backup=EtcdBackup.model_validate(raw), raw=raw, at=datetime.now(UTC))
-        if seen.backup.metadata.deletion_timestamp:
-            return await self._with_job(seen, "remove")
-        return seen if seen.ended else await self._with_job(seen, "save")
+        observed = Observation(backup=EtcdBackup.model_validate(raw), raw=raw, at=datetime.now(UTC))
+        if observed.backup.metadata.deletion_timestamp:
+            return await self._with_job(observed, "remove")
+        return observed if observed.ended else await self._with_job(observed, "save")
 
-    async def job(self, seen: Seen, purpose: str) -> Manifest | None:
+    async def job(self, observed: Observation, purpose: str) -> Manifest | None:
         """One of the EtcdBackup's Jobs."""
-        return await self._kube.get(JOBS, seen.backup.metadata.namespace, job_name(seen.backup, purpose))
+        return await self._kube.get(JOBS, observed.backup.metadata.namespace, job_name(observed.backup, purpose))
 
-    async def _with_job(self, seen: Seen, purpose: str) -> Seen:
+    async def _with_job(self, observed: Observation, purpose: str) -> Observation:
         """The same with that Job, or with what it needs where there is none."""
-        namespace = seen.backup.metadata.namespace
-        job = await self.job(seen, purpose)
+        namespace = observed.backup.metadata.namespace
+        job = await self.job(observed, purpose)
         if job is None:
-            return await self._with_needs(replace(seen, job=None, pods=(), progress=None))
+            return await self._with_needs(replace(observed, job=None, pods=(), progress=None))
         pods = await self._kube.list(PODS, namespace, labels={_JOB_NAME: job["metadata"]["name"]})
         pods.sort(key=lambda pod: (str(pod["metadata"]["creationTimestamp"]), str(pod["metadata"]["name"])))
         address = _saving_at(pods[-1]) if pods else ""
         progress = await self._progresses.at(address) if address else None
-        return replace(seen, job=job, pods=tuple(pods), progress=progress)
+        return replace(observed, job=job, pods=tuple(pods), progress=progress)
 
-    async def _with_needs(self, seen: Seen) -> Seen:
-        namespace, spec = seen.backup.metadata.namespace, seen.backup.spec
-        names = tuple(store_access(spec.store, seen.backup.metadata.name).secrets)
+    async def _with_needs(self, observed: Observation) -> Observation:
+        namespace, spec = observed.backup.metadata.namespace, observed.backup.spec
+        names = tuple(store_access(spec.store, observed.backup.metadata.name).secrets)
         image = await self._images.name()
         cluster, claim, *secrets = await asyncio.gather(
             self._kube.get(ETCDCLUSTERS, namespace, spec.cluster_ref.name),
@@ -76,7 +76,7 @@ class Observer:
             *(self._kube.get(SECRETS, namespace, name) for name in names),
         )
         return replace(
-            seen,
+            observed,
             image=image,
             cluster=EtcdCluster.model_validate(cluster) if cluster else None,
             claim=claim is not None,

@@ -6,7 +6,7 @@ Pure. All of them pass by themselves once somebody has done what the message say
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from etcd_operator.controllers.backup.state import Seen
+from etcd_operator.controllers.backup.state import Observation
 from etcd_operator.core.backup.identity import has_unreadable_id, is_recreated
 from etcd_operator.core.backup.store_access import store_access
 from etcd_operator.core.kube.names import BACKUP_ID, RECORD_UNREADABLE
@@ -21,16 +21,16 @@ class Obstacle:
     message: str
 
 
-Rule = Callable[[Seen], Obstacle | None]
+Rule = Callable[[Observation], Obstacle | None]
 
 
-def obstacle(seen: Seen) -> Obstacle | None:
+def obstacle(observed: Observation) -> Obstacle | None:
     """What is in the way of saving."""
-    rules = LOOKUP_RULES if is_recreated(seen.backup) else RULES
-    return next((found for rule in rules if (found := rule(seen))), None)
+    rules = LOOKUP_RULES if is_recreated(observed.backup) else RULES
+    return next((found for rule in rules if (found := rule(observed))), None)
 
 
-def unreadable_id(observed: Seen) -> Obstacle | None:
+def unreadable_id(observed: Observation) -> Obstacle | None:
     """Block saving and deleting while it is unknown which stored backup belongs to the object."""
     if not has_unreadable_id(observed.backup):
         return None
@@ -41,9 +41,9 @@ def unreadable_id(observed: Seen) -> Obstacle | None:
     )
 
 
-def no_image(seen: Seen) -> Obstacle | None:
+def no_image(observed: Observation) -> Obstacle | None:
     """Without an image there is no Job."""
-    if seen.image:
+    if observed.image:
         return None
     return Obstacle(
         reason="ImageUnknown",
@@ -52,11 +52,11 @@ def no_image(seen: Seen) -> Obstacle | None:
     )
 
 
-def no_cluster(seen: Seen) -> Obstacle | None:
+def no_cluster(observed: Observation) -> Obstacle | None:
     """The EtcdCluster may come later, when both are applied together."""
-    if seen.cluster is not None:
+    if observed.cluster is not None:
         return None
-    name = seen.backup.spec.cluster_ref.name
+    name = observed.backup.spec.cluster_ref.name
     return Obstacle(
         reason="ClusterNotFound",
         summary=f"Waiting: no EtcdCluster {name}",
@@ -64,13 +64,13 @@ def no_cluster(seen: Seen) -> Obstacle | None:
     )
 
 
-def not_founded(seen: Seen) -> Obstacle | None:
+def not_founded(observed: Observation) -> Obstacle | None:
     """There is nothing to be saved, or nobody knows yet where."""
-    assert seen.cluster is not None
-    status = seen.cluster.status
+    assert observed.cluster is not None
+    status = observed.cluster.status
     if status.bootstrap and status.cluster_id and status.endpoints and status.endpoints.members:
         return None
-    name = seen.cluster.metadata.name
+    name = observed.cluster.metadata.name
     return Obstacle(
         reason="ClusterNotReady",
         summary=f"Waiting: {name} is not founded yet",
@@ -78,10 +78,10 @@ def not_founded(seen: Seen) -> Obstacle | None:
     )
 
 
-def no_secret(seen: Seen) -> Obstacle | None:
+def no_secret(observed: Observation) -> Obstacle | None:
     """A pod would wait for it as well, but with words that fewer people understand."""
-    for name, needed in store_access(seen.backup.spec.store, seen.backup.metadata.name).secrets.items():
-        keys = seen.secrets.get(name)
+    for name, needed in store_access(observed.backup.spec.store, observed.backup.metadata.name).secrets.items():
+        keys = observed.secrets.get(name)
         if keys is None:
             return Obstacle(
                 reason="SecretNotFound",
@@ -97,10 +97,10 @@ def no_secret(seen: Seen) -> Obstacle | None:
     return None
 
 
-def no_claim(seen: Seen) -> Obstacle | None:
+def no_claim(observed: Observation) -> Obstacle | None:
     """Of a store on a volume."""
-    volume = seen.backup.spec.store.volume
-    if volume is None or seen.claim:
+    volume = observed.backup.spec.store.volume
+    if volume is None or observed.claim:
         return None
     return Obstacle(
         reason="ClaimNotFound",

@@ -29,7 +29,7 @@ class HowFar:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Seen:
+class Observation:
     """One observation of an EtcdBackup."""
 
     backup: EtcdBackup

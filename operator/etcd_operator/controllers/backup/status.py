@@ -11,9 +11,9 @@ from typing import Any, Literal
 
 from etcd_operator.api import EtcdBackupStatus, Quantity
 from etcd_operator.controllers.backup.plan import Obstacle
-from etcd_operator.controllers.backup.state import Seen, containers, saves, stage
+from etcd_operator.controllers.backup.state import Observation, containers, saves, stage
 from etcd_operator.core.backup.store_access import place
-from etcd_operator.core.kube.conditions import Told, conditions
+from etcd_operator.core.kube.conditions import ConditionState, conditions
 from etcd_operator.core.kube.names import CORRUPT, UNTRIED, WITHOUT_QUORUM, Manifest
 
 State = Literal["Waiting", "Running", "Complete", "Failed"]
@@ -53,17 +53,17 @@ class Verdict:
     message: str
 
 
-def verdict(seen: Seen, stands: Obstacle | None) -> Verdict:
+def verdict(observed: Observation, stands: Obstacle | None) -> Verdict:
     """What has become of the backup."""
     if stands is not None:
         return Verdict(state="Waiting", reason=stands.reason, summary=stands.summary, message=stands.message)
     # A pod says that it has ended some seconds after its program did; only a trial restore comes after that.
-    if seen.result is not None or (seen.stored is not None and seen.backup.spec.verify != "Restore"):
-        return _complete(seen)
-    if seen.job_state == "Failed" or seen.lost_node:
-        why = _why_given_up(seen)
-        if _facts(seen) and not seen.refused:
-            return _complete(seen, untried=why)
+    if observed.result is not None or (observed.stored is not None and observed.backup.spec.verify != "Restore"):
+        return _complete(observed)
+    if observed.job_state == "Failed" or observed.lost_node:
+        why = _why_given_up(observed)
+        if _facts(observed) and not observed.refused:
+            return _complete(observed, untried=why)
         return Verdict(
             state="Failed",
             reason="Failed",
@@ -71,10 +71,10 @@ def verdict(seen: Seen, stands: Obstacle | None) -> Verdict:
             message=f"{why}. What is in the store under the name of this backup, if anything, is left there, and no"
             " restore takes it. Create another EtcdBackup to try again",
         )
-    return _running(seen)
+    return _running(observed)
 
 
-def status(seen: Seen, told: Verdict) -> EtcdBackupStatus:
+def status(seen: Observation, told: Verdict) -> EtcdBackupStatus:
     """Everything that is known now."""
     backup = seen.backup
     known: dict[str, Any] = {}
@@ -87,13 +87,13 @@ def status(seen: Seen, told: Verdict) -> EtcdBackupStatus:
         url=place(backup.spec.store, backup.metadata.name, seen.backup_id),
         conditions=conditions(
             [
-                Told(
+                ConditionState(
                     type="Complete",
                     status="True" if told.state == "Complete" else "False",
                     reason=told.reason,
                     message=told.message,
                 ),
-                Told(
+                ConditionState(
                     type="Failed",
                     status="True" if told.state == "Failed" else "False",
                     reason=told.reason if told.state == "Failed" else "AsExpected",
@@ -108,16 +108,18 @@ def status(seen: Seen, told: Verdict) -> EtcdBackupStatus:
     )
 
 
-def _saved_so_far(seen: Seen) -> Quantity | None:
+def _saved_so_far(observed: Observation) -> Quantity | None:
     """How much of the snapshot is in the store, or was when that was last known."""
-    if seen.progress is None or seen.progress.phase in _BEFORE:
-        return seen.backup.status.size
-    return Quantity.from_bytes(seen.progress.total if seen.progress.phase == "Verifying" else seen.progress.done)
+    if observed.progress is None or observed.progress.phase in _BEFORE:
+        return observed.backup.status.size
+    return Quantity.from_bytes(
+        observed.progress.total if observed.progress.phase == "Verifying" else observed.progress.done
+    )
 
 
-def _complete(seen: Seen, *, untried: str = "") -> Verdict:
+def _complete(observed: Observation, *, untried: str = "") -> Verdict:
     """The backup is whole; untried: why it was not restored for a trial, where it should have been."""
-    facts, backup = _facts(seen), seen.backup
+    facts, backup = _facts(observed), observed.backup
     proof = {
         "None": "it was not read back, which only a restore will do",
         "Checksum": "all of it was read back and is what etcd sent",
@@ -127,7 +129,7 @@ def _complete(seen: Seen, *, untried: str = "") -> Verdict:
     if untried:
         reason, summary = (UNTRIED, "Complete, without a trial restore") if reason == SAVED else (reason, summary)
         doubt += f"; only its trial restore could not be done: {untried}"
-    if seen.backup_id != backup.metadata.uid:
+    if observed.backup_id != backup.metadata.uid:
         taken = f"{facts['started_at']:%Y-%m-%d %H:%M} UTC"
         summary += f" (existing backup from {taken})"
         doubt += f". An earlier EtcdBackup with this name took it at {taken}. For a new snapshot, use a different name"
@@ -136,38 +138,44 @@ def _complete(seen: Seen, *, untried: str = "") -> Verdict:
         reason=reason,
         summary=summary,
         message=f"the data of {facts['member']} at revision {facts['revision']} lies in"
-        f" {place(backup.spec.store, backup.metadata.name, seen.backup_id)}; {proof}{doubt}",
+        f" {place(backup.spec.store, backup.metadata.name, observed.backup_id)}; {proof}{doubt}",
     )
 
 
-def _why_given_up(seen: Seen) -> str:
-    if seen.lost_node:
-        return f"its pod is on node {seen.lost_node}, which does not answer"
-    return seen.problem or seen.job_problem or "its pods are gone, and nobody knows why"
+def _why_given_up(observed: Observation) -> str:
+    if observed.lost_node:
+        return f"its pod is on node {observed.lost_node}, which does not answer"
+    return observed.problem or observed.job_problem or "its pods are gone, and nobody knows why"
 
 
-def _running(seen: Seen) -> Verdict:
+def _running(observed: Observation) -> Verdict:
     """While the Job is at work, or about to be."""
-    before = f"; the try before failed: {seen.problem}" if seen.problem else ""
-    newest = seen.pods[-1] if seen.pods else None
-    if newest and saves(newest) and seen.progress is not None and seen.progress.phase not in _BEFORE:
-        share = 100 * seen.progress.done // max(seen.progress.total, 1)
-        verb = seen.progress.phase
+    before = f"; the try before failed: {observed.problem}" if observed.problem else ""
+    newest = observed.pods[-1] if observed.pods else None
+    if newest and saves(newest) and observed.progress is not None and observed.progress.phase not in _BEFORE:
+        share = 100 * observed.progress.done // max(observed.progress.total, 1)
+        verb = observed.progress.phase
         return _at_work(verb, f"{verb} {share}%", f"{verb.lower()}, {share}% is done{before}")
-    why = _why_pending(newest, seen.at) if newest and not saves(newest) else ""
-    proving = seen.backup.spec.verify == "Restore" and newest is not None and newest["status"].get("phase") != "Failed"
+    why = _why_pending(newest, observed.at) if newest and not saves(newest) else ""
+    proving = (
+        observed.backup.spec.verify == "Restore" and newest is not None and newest["status"].get("phase") != "Failed"
+    )
     if proving and newest and stage(newest) and not saves(newest) and not why:
         return _at_work("Restoring", "Restoring a copy", f"restored in an etcd of its own, to be compared{before}")
-    if seen.refused:
-        return _at_work("GivingUp", f"Failing: {seen.problem}", f"{seen.problem}; another try would end the same way")
-    if (trouble := why or seen.problem) and _facts(seen):
-        message = f"the backup is stored and was read back; its trial restore waits: {trouble}"
-        return _at_work("TryingAgain", f"Stored; its trial restore waits: {trouble}", message)
-    if seen.problem and not why:
-        return _at_work("TryingAgain", f"Trying again: {seen.problem}", f"{seen.problem}; Kubernetes tries again")
+    if observed.refused:
+        return _at_work(
+            "GivingUp", f"Failing: {observed.problem}", f"{observed.problem}; another try would end the same way"
+        )
+    if (problem := why or observed.problem) and _facts(observed):
+        message = f"the backup is stored and was read back; its trial restore waits: {problem}"
+        return _at_work("TryingAgain", f"Stored; its trial restore waits: {problem}", message)
+    if observed.problem and not why:
+        return _at_work(
+            "TryingAgain", f"Trying again: {observed.problem}", f"{observed.problem}; Kubernetes tries again"
+        )
     if newest and saves(newest):
-        doing = _BEFORE[seen.progress.phase] if seen.progress else "its pod runs"
-        return _at_work("Starting", f"Starting: {doing}" if seen.progress else "Starting", f"{doing}{before}")
+        doing = _BEFORE[observed.progress.phase] if observed.progress else "its pod runs"
+        return _at_work("Starting", f"Starting: {doing}" if observed.progress else "Starting", f"{doing}{before}")
     starts = f"its pod starts{why and f': {why}'}{before}"
     return _at_work("Starting", f"Starting: {why}" if why else "Starting", starts)
 
@@ -194,14 +202,14 @@ def _why_pending(pod: Manifest, now: datetime) -> str:
     return f"`kubectl describe pod {name}` tells why it takes so long" if late else ""
 
 
-def _facts(seen: Seen) -> dict[str, Any]:
+def _facts(observed: Observation) -> dict[str, Any]:
     """What the status tells of a backup that is whole in the store; empty while it is not.
 
     By the word of the program that saved it, or as it was told before the pods were gone.
     """
-    if result := seen.result or seen.stored:
+    if result := observed.result or observed.stored:
         return _of_manifest(result)
-    told = seen.backup.status
+    told = observed.backup.status
     known = EtcdBackupStatus.model_fields.keys() - _OF_NOW
     return {name: getattr(told, name) for name in known} if told.verified else {}
 

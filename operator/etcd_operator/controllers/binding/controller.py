@@ -24,7 +24,7 @@ from etcd_operator.controllers.binding.plan.problem import Obstacle, target_name
 from etcd_operator.controllers.binding.plan.steady_state import rests
 from etcd_operator.controllers.binding.state import client_config
 from etcd_operator.controllers.binding.state.client_config import Wiring
-from etcd_operator.controllers.binding.state.observation import Seen
+from etcd_operator.controllers.binding.state.observation import Observation
 from etcd_operator.controllers.binding.state.owners import manager_of_arguments
 from etcd_operator.controllers.binding.status import has_changed, instances, status, verdict
 from etcd_operator.core.apiserver.arguments import UnreadableArgumentsError
@@ -95,27 +95,27 @@ class ApiServerBindingController:
 
     async def reconcile(self, key: Key, *, changed: bool) -> Result:
         """One round; raises what kept it from being carried out."""
-        seen = await self._look(key, changed=changed)
-        if seen is None:
+        observed = await self._look(key, changed=changed)
+        if observed is None:
             self._at_rest.discard(key)
             for memory in (self._followed, self._given, self._in_place, self._compared, self._refused):
                 memory.pop(key, None)
             self._corrections = {each: when for each, when in self._corrections.items() if each[0] != key}
             await self._planes.forget(key.namespace, key.name)
             return Result()
-        reference = seen.binding.spec.cluster_ref
+        reference = observed.binding.spec.cluster_ref
         self._followed[key] = Key("EtcdCluster", reference.namespace or key.namespace, reference.name)
-        if seen.binding.metadata.deletion_timestamp:
-            return await self._let_go(key, seen)
-        wanted = client_config.wiring(seen)
-        stands = rules.obstacle(seen, wanted)
+        if observed.binding.metadata.deletion_timestamp:
+            return await self._let_go(key, observed)
+        wanted = client_config.wiring(observed)
+        stands = rules.obstacle(observed, wanted)
         acted, waits = False, None
         if stands is None and wanted is not None:
             try:
-                if seen.control_plane is not None:
-                    stands, acted, waits = await self._wire_nodes(key, seen, wanted)
+                if observed.control_plane is not None:
+                    stands, acted, waits = await self._wire_nodes(key, observed, wanted)
                 else:
-                    stands, acted = await self._bring_about(key, seen, wanted)
+                    stands, acted = await self._bring_about(key, observed, wanted)
             except Conflict as error:
                 log.info("binding.conflict", error=str(error))  # somebody was faster: look again
                 return Result(requeue_after=0.1)
@@ -123,125 +123,135 @@ class ApiServerBindingController:
                 stands = Obstacle(reason="NameTaken", summary="A Secret is in the way", message=str(error))
             except (Forbidden, Invalid) as error:
                 stands = Obstacle(reason="Refused", summary="The API server refused it", message=error.message)
-        await self._tell(seen, wanted, stands, pending=acted, note=waits.message if waits else "")
+        await self._tell(observed, wanted, stands, pending=acted, note=waits.message if waits else "")
         (self._at_rest.discard if acted or waits or stands else self._at_rest.add)(key)
         if waits:
             return Result(requeue_after=waits.seconds)
-        return Result(requeue_after=0.0 if acted else self._next_look(seen, wanted, stands))
+        return Result(requeue_after=0.0 if acted else self._next_look(observed, wanted, stands))
 
-    async def _look(self, key: Key, *, changed: bool) -> Seen | None:
+    async def _look(self, key: Key, *, changed: bool) -> Observation | None:
         """What there is of a binding: of one at rest it alone, unless that shows that something is to be done."""
         if key in self._at_rest and not changed:
-            seen = await self._observer.seen(key.namespace, key.name, alone=True)
-            if seen is None or rests(seen):
-                return seen
+            observed = await self._observer.seen(key.namespace, key.name, alone=True)
+            if observed is None or rests(observed):
+                return observed
         return await self._observer.seen(key.namespace, key.name)
 
-    async def _bring_about(self, key: Key, seen: Seen, wanted: Wiring) -> tuple[Obstacle | None, bool]:
+    async def _bring_about(self, key: Key, observed: Observation, wanted: Wiring) -> tuple[Obstacle | None, bool]:
         """Whatever the binding needs next: what is in the way of it, and whether something was done."""
-        if await self._hands.keep_finalizer(seen) or await self._hands.keep_copy(seen, wanted):
+        if await self._hands.keep_finalizer(observed) or await self._hands.keep_copy(observed, wanted):
             return None, True
-        if seen.workload is None:
-            answers = await self._observer.answers(seen, wanted) if _is_new(seen, wanted) else {}
-            return rules.obstacle_by_etcd(seen, wanted, answers, None), False
-        patch = client_config.wiring_patch(seen, wanted)
+        if observed.workload is None:
+            answers = await self._observer.answers(observed, wanted) if _is_new(observed, wanted) else {}
+            return rules.obstacle_by_etcd(observed, wanted, answers, None), False
+        patch = client_config.wiring_patch(observed, wanted)
         if patch is None:
-            self._in_place[key] = _place(seen), monotonic()
+            self._in_place[key] = _place(observed), monotonic()
             return None, False
-        again = "spec" in patch and (client_config.was_given(seen, wanted) or self._given.get(key) == wanted.digest)
+        again = "spec" in patch and (client_config.was_given(observed, wanted) or self._given.get(key) == wanted.digest)
         if again and (contender := self._contender(key)):
-            return rules.contested(seen, contender), False
-        answers = await self._observer.answers(seen, wanted)
-        stands = rules.obstacle_by_etcd(seen, wanted, answers, None)
-        accepts = seen.binding.spec.accept_different_data or self._was_here_lately(key, seen)
-        if stands is None and rules.needs_comparison(seen) and not accepts:
-            stands = rules.obstacle_by_etcd(seen, wanted, answers, await self._compare(key, seen, wanted))
+            return rules.contested(observed, contender), False
+        answers = await self._observer.answers(observed, wanted)
+        stands = rules.obstacle_by_etcd(observed, wanted, answers, None)
+        accepts = observed.binding.spec.accept_different_data or self._was_here_lately(key, observed)
+        if stands is None and rules.needs_comparison(observed) and not accepts:
+            stands = rules.obstacle_by_etcd(observed, wanted, answers, await self._compare(key, observed, wanted))
         # First the status tells which prefix it takes, then another look at who else tells that; see `rules`.
-        if stands is None and seen.binding.status.arguments == wanted.arguments:
-            drifted_by = manager_of_arguments(seen) if again else ""
-            await self._hands.patch(seen, patch)
+        if stands is None and observed.binding.status.arguments == wanted.arguments:
+            drifted_by = manager_of_arguments(observed) if again else ""
+            await self._hands.patch(observed, patch)
             self._given[key] = wanted.digest
-            self._note(key, seen, wanted, drifted_by)
+            self._note(key, observed, wanted, drifted_by)
         return stands, stands is None
 
-    async def _wire_nodes(self, key: Key, seen: Seen, wanted: Wiring) -> tuple[Obstacle | None, bool, Wait | None]:
+    async def _wire_nodes(
+        self, key: Key, observed: Observation, wanted: Wiring
+    ) -> tuple[Obstacle | None, bool, Wait | None]:
         """The next step on the nodes of another cluster: what is in its way, whether it was taken, what is waited for.
 
         What is told comes first here as well, see `_bring_about`.
         """
-        if await self._hands.keep_finalizer(seen):
+        if await self._hands.keep_finalizer(observed):
             return None, True, None
-        step = kubeadm.move(seen, wanted)
+        step = kubeadm.move(observed, wanted)
         match step:
             case Obstacle():
                 return step, False, None
             case Wait():
                 return None, False, step
             case None:
-                return None, await self._configure(seen, wanted), None
+                return None, await self._configure(observed, wanted), None
         node = "" if isinstance(step, DropSecret) else step.node
         if node and (contender := self._contender(key, node)):
-            return rules.contested(seen, contender), False, None
-        told = seen.binding.status
-        if told.arguments == wanted.arguments and seen.control_plane and told.cluster_uid == seen.control_plane.uid:
-            await self._node_hands.carry_out(seen, step)
-            self._note_step(key, seen, wanted, step)
+            return rules.contested(observed, contender), False, None
+        told = observed.binding.status
+        if (
+            told.arguments == wanted.arguments
+            and observed.control_plane
+            and told.cluster_uid == observed.control_plane.uid
+        ):
+            await self._node_hands.carry_out(observed, step)
+            self._note_step(key, observed, wanted, step)
         return None, True, None
 
-    async def _configure(self, seen: Seen, wanted: Wiring) -> bool:
+    async def _configure(self, observed: Observation, wanted: Wiring) -> bool:
         """Let kubeadm know which etcd its API servers use; whether it had to be told."""
-        assert seen.control_plane is not None
-        patch = configured(seen.control_plane.configuration or {}, wanted, seen.identity)
+        assert observed.control_plane is not None
+        patch = configured(observed.control_plane.configuration or {}, wanted, observed.identity)
         if patch is None:
             return False
-        await self._node_hands.configure(seen, patch)
+        await self._node_hands.configure(observed, patch)
         return True
 
-    def _was_here_lately(self, key: Key, seen: Seen) -> bool:
+    def _was_here_lately(self, key: Key, observed: Observation) -> bool:
         """Whether somebody has sent the API server elsewhere just now: its data is here, whatever there is.
 
         Not where it is the binding that wants another place by now.
         """
         place, at = self._in_place.get(key, ((), 0.0))
-        return place == _place(seen) and monotonic() - at < LATELY
+        return place == _place(observed) and monotonic() - at < LATELY
 
-    async def _compare(self, key: Key, seen: Seen, wanted: Wiring) -> Comparison:
+    async def _compare(self, key: Key, observed: Observation, wanted: Wiring) -> Comparison:
         """Both etcds, read anew where that may allow a change, and at most once a minute where it may not."""
-        stopped = rules.is_stopped(seen)
+        stopped = rules.is_stopped(observed)
         at, before, kept = self._compared.get(key, (0.0, False, None))
         fresh = kept is not None and before == stopped and monotonic() - at < AGAIN
-        if kept and fresh and rules.obstacle_by_etcd(seen, wanted, {}, kept) is not None:
+        if kept and fresh and rules.obstacle_by_etcd(observed, wanted, {}, kept) is not None:
             return kept
-        comparison = await self._observer.comparison(seen, wanted)
+        comparison = await self._observer.comparison(observed, wanted)
         self._compared[key] = (monotonic(), stopped, comparison)
         return comparison
 
-    async def _let_go(self, key: Key, seen: Seen) -> Result:
+    async def _let_go(self, key: Key, observed: Observation) -> Result:
         """The binding is deleted: put the old arguments back where that was asked for."""
-        if FINALIZER not in seen.binding.metadata.finalizers:
+        if FINALIZER not in observed.binding.metadata.finalizers:
             return Result()
         try:
-            if seen.binding.spec.on_delete == "Restore":
-                if seen.binding.spec.target.kubeadm and not await self._restore_nodes(key, seen):
+            if observed.binding.spec.on_delete == "Restore":
+                if observed.binding.spec.target.kubeadm and not await self._restore_nodes(key, observed):
                     return Result(requeue_after=UNDER_WAY)
-                patch = client_config.unwiring_patch(seen)
+                patch = client_config.unwiring_patch(observed)
                 if patch is not None:
-                    await self._hands.patch(seen, patch)
+                    await self._hands.patch(observed, patch)
                     self._events.emit(
-                        seen.raw, "Normal", "Restored", "the API server has its former etcd arguments again"
+                        observed.raw, "Normal", "Restored", "the API server has its former etcd arguments again"
                     )
         except (UnreadableArgumentsError, ValueError, Forbidden, Invalid, NotFound) as error:
             # Nothing that another try would cure; a deletion, and maybe its namespace's, is not held for that.
-            self._events.emit(seen.raw, "Warning", "NotRestored", f"the API server is left as it is: {error}")
-        await self._hands.drop_finalizer(seen)
+            self._events.emit(observed.raw, "Warning", "NotRestored", f"the API server is left as it is: {error}")
+        await self._hands.drop_finalizer(observed)
         return Result()
 
-    async def _restore_nodes(self, key: Key, seen: Seen) -> bool:
+    async def _restore_nodes(self, key: Key, observed: Observation) -> bool:
         """One step of `_restore_next_node`, which takes a cluster's word that it forbids that after a while only."""
-        if seen.unreachable is not None and seen.unreachable.reason == "KubeconfigForbidden" and self._may_pass(key):
+        if (
+            observed.unreachable is not None
+            and observed.unreachable.reason == "KubeconfigForbidden"
+            and self._may_pass(key)
+        ):
             return False
         try:
-            done = await self._restore_next_node(seen)
+            done = await self._restore_next_node(observed)
         except Forbidden:
             if self._may_pass(key):
                 return False
@@ -253,59 +263,63 @@ class ApiServerBindingController:
         """Whether a cluster that refuses may not do so a moment later."""
         return monotonic() - self._refused.setdefault(key, monotonic()) < REFUSED
 
-    async def _restore_next_node(self, seen: Seen) -> bool:
+    async def _restore_next_node(self, observed: Observation) -> bool:
         """One step of giving the nodes of another cluster their former arguments; whether none is left to take.
 
         Where that cluster cannot be reached, or a node fails, it goes on until somebody sets spec.onDelete to Keep.
         Raises ValueError where no other try would help.
         """
-        if another := another_cluster(seen, None):
+        if another := another_cluster(observed, None):
             raise ValueError(another.message)
-        if seen.unreachable is not None:
-            if not seen.unreachable.waits or seen.unreachable.reason == "KubeconfigNotFound":
-                raise ValueError(seen.unreachable.message)
-            self._events.emit(seen.raw, "Warning", "NotRestored", f"{seen.unreachable.message}; {_GIVE_UP}")
+        if observed.unreachable is not None:
+            if not observed.unreachable.waits or observed.unreachable.reason == "KubeconfigNotFound":
+                raise ValueError(observed.unreachable.message)
+            self._events.emit(observed.raw, "Warning", "NotRestored", f"{observed.unreachable.message}; {_GIVE_UP}")
             return False
-        step = kubeadm.move_back(seen)
+        step = kubeadm.move_back(observed)
         match step:
             case Obstacle():
-                self._events.emit(seen.raw, "Warning", "NotRestored", f"{step.message}; {_GIVE_UP}")
+                self._events.emit(observed.raw, "Warning", "NotRestored", f"{step.message}; {_GIVE_UP}")
                 return False
             case Wait():
                 return False
             case None:
-                assert seen.control_plane is not None
-                if patch := restored(seen.control_plane.configuration or {}, seen.identity):
-                    await self._node_hands.configure(seen, patch)
+                assert observed.control_plane is not None
+                if patch := restored(observed.control_plane.configuration or {}, observed.identity):
+                    await self._node_hands.configure(observed, patch)
                 self._events.emit(
-                    seen.raw, "Normal", "Restored", "all API servers have their former etcd arguments again"
+                    observed.raw, "Normal", "Restored", "all API servers have their former etcd arguments again"
                 )
                 return True
-        await self._node_hands.carry_out(seen, step)
+        await self._node_hands.carry_out(observed, step)
         return False
 
-    def _note_step(self, key: Key, seen: Seen, wanted: Wiring, step: StartAgent | DropAgent | DropSecret) -> None:
+    def _note_step(
+        self, key: Key, observed: Observation, wanted: Wiring, step: StartAgent | DropAgent | DropSecret
+    ) -> None:
         match step:
             case StartAgent(node=node):
                 log.info("binding.node", node=node, servers=wanted.servers)
                 told = f"node {node} gets --etcd-servers={','.join(wanted.servers)}"
-                self._events.emit(seen.raw, "Normal", "Wiring", told)
+                self._events.emit(observed.raw, "Normal", "Wiring", told)
             case DropAgent(node=node, drifted=True):
                 who = f"somebody on node {node}"
                 self._corrections.setdefault((key, node), deque(maxlen=CORRECTIONS)).append((monotonic(), who))
                 told = f"{who} had changed the etcd arguments in its manifest"
-                self._events.emit(seen.raw, "Warning", "DriftCorrected", told)
+                self._events.emit(observed.raw, "Warning", "DriftCorrected", told)
 
-    def _note(self, key: Key, seen: Seen, wanted: Wiring, drifted_by: str) -> None:
+    def _note(self, key: Key, observed: Observation, wanted: Wiring, drifted_by: str) -> None:
         log.info("binding.wired", servers=wanted.servers, drifted_by=drifted_by)
-        target = target_name(seen.binding)
+        target = target_name(observed.binding)
         if drifted_by:
             self._corrections.setdefault((key, ""), deque(maxlen=CORRECTIONS)).append((monotonic(), drifted_by))
             self._events.emit(
-                seen.raw, "Warning", "DriftCorrected", f"{drifted_by} had changed the etcd arguments of {target}"
+                observed.raw, "Warning", "DriftCorrected", f"{drifted_by} had changed the etcd arguments of {target}"
             )
         else:
-            self._events.emit(seen.raw, "Normal", "Wired", f"{target} gets --etcd-servers={','.join(wanted.servers)}")
+            self._events.emit(
+                observed.raw, "Normal", "Wired", f"{target} gets --etcd-servers={','.join(wanted.servers)}"
+            )
 
     def _contender(self, key: Key, node: str = "") -> str:
         """Who undid the last corrections, if those were too many in too short a time."""
@@ -313,39 +327,39 @@ class ApiServerBindingController:
         return lately[-1] if len(lately) >= CORRECTIONS else ""
 
     async def _tell(
-        self, seen: Seen, wanted: Wiring | None, stands: Obstacle | None, *, pending: bool, note: str
+        self, observed: Observation, wanted: Wiring | None, stands: Obstacle | None, *, pending: bool, note: str
     ) -> None:
-        pods = instances(seen, wanted)
-        told = verdict(seen, wanted, stands, pods, pending=pending, note=note)
-        new = status(seen, wanted, told, pods, allowed=stands is None, settled=not note)
-        before = seen.binding.status
-        if not has_changed(new, seen):
+        pods = instances(observed, wanted)
+        told = verdict(observed, wanted, stands, pods, pending=pending, note=note)
+        new = status(observed, wanted, told, pods, allowed=stands is None, settled=not note)
+        before = observed.binding.status
+        if not has_changed(new, observed):
             return
         try:
-            await self._kube.apply_status(status_manifest(seen.raw, as_json(new)))
+            await self._kube.apply_status(status_manifest(observed.raw, as_json(new)))
         except NotFound:
             return
         log.info("binding.status", summary=told.summary, reason=told.reason)
         if told.reason not in {each.reason for each in before.conditions if each.type == "Bound"}:
-            self._events.emit(seen.raw, "Warning" if told.needs_person else "Normal", told.reason, told.message)
+            self._events.emit(observed.raw, "Warning" if told.needs_person else "Normal", told.reason, told.message)
 
-    def _next_look(self, seen: Seen, wanted: Wiring | None, stands: Obstacle | None) -> float:
+    def _next_look(self, observed: Observation, wanted: Wiring | None, stands: Obstacle | None) -> float:
         if stands is not None:
-            return FAR_AWAY if seen.unreachable else IN_THE_WAY
-        told = verdict(seen, wanted, None, instances(seen, wanted), pending=False)
+            return FAR_AWAY if observed.unreachable else IN_THE_WAY
+        told = verdict(observed, wanted, None, instances(observed, wanted), pending=False)
         return UNDER_WAY if told.bound == "False" else max(RESTING, RESTING_PER_BINDING * len(self._followed))
 
 
-def _is_new(seen: Seen, wanted: Wiring) -> bool:
+def _is_new(observed: Observation, wanted: Wiring) -> bool:
     """Whether a person is to be told other arguments than before."""
-    return seen.binding.status.arguments != wanted.arguments
+    return observed.binding.status.arguments != wanted.arguments
 
 
-def _place(seen: Seen) -> tuple[str | None, ...]:
+def _place(observed: Observation) -> tuple[str | None, ...]:
     """Where the API server's data is as the binding wants it: a later binding, etcd or prefix is another place.
 
     So is a later workload of the name, which may be another API server, with data of its own.
     """
-    proof = seen.cluster.status.bootstrap if seen.cluster else None
-    workload = seen.workload["metadata"]["uid"] if seen.workload else None
-    return seen.identity, workload, proof.cluster_id if proof else None, seen.binding.spec.prefix
+    proof = observed.cluster.status.bootstrap if observed.cluster else None
+    workload = observed.workload["metadata"]["uid"] if observed.workload else None
+    return observed.identity, workload, proof.cluster_id if proof else None, observed.binding.spec.prefix

@@ -16,7 +16,7 @@ from etcd_operator.controllers.binding.observe.control_plane import ControlPlane
 from etcd_operator.controllers.binding.plan.kubeadm import DropAgent, DropSecret, StartAgent
 from etcd_operator.controllers.binding.resources import KUBE_SYSTEM, agent_name, agent_pod, agent_secret
 from etcd_operator.controllers.binding.state.client_config import Wiring, annotations, is_elsewhere
-from etcd_operator.controllers.binding.state.observation import Seen
+from etcd_operator.controllers.binding.state.observation import Observation
 from etcd_operator.core.kube.compare import is_satisfied
 from etcd_operator.core.kube.names import GROUP, MANAGED_BY_LABEL, MANAGER
 
@@ -38,53 +38,55 @@ class Hands:
     def __init__(self, kube: Kube) -> None:
         self._kube = kube
 
-    async def keep_finalizer(self, seen: Seen) -> bool:
+    async def keep_finalizer(self, observed: Observation) -> bool:
         """Have our finalizer on the binding just while it is to be restored; whether that was a change."""
-        wanted = seen.binding.spec.on_delete == "Restore"
-        return await keep_finalizer(self._kube, seen.raw, FINALIZER, wanted=wanted)
+        wanted = observed.binding.spec.on_delete == "Restore"
+        return await keep_finalizer(self._kube, observed.raw, FINALIZER, wanted=wanted)
 
-    async def drop_finalizer(self, seen: Seen) -> None:
+    async def drop_finalizer(self, observed: Observation) -> None:
         """Let a binding go."""
-        await keep_finalizer(self._kube, seen.raw, FINALIZER, wanted=False)
+        await keep_finalizer(self._kube, observed.raw, FINALIZER, wanted=False)
 
-    async def keep_copy(self, seen: Seen, wanted: Wiring) -> bool:
+    async def keep_copy(self, observed: Observation, wanted: Wiring) -> bool:
         """Have the client Secret of an EtcdCluster elsewhere beside the binding; whether that was a change.
 
         It outlives the binding, as the API server does: without the Secret its pods could not start any more. A later
         binding of the name does not put another EtcdCluster's in its place: the API server would lose the etcd that it
         has. Raises `NotOursError`.
         """
-        if not is_elsewhere(seen) or wanted.secret is None:
+        if not is_elsewhere(observed) or wanted.secret is None:
             return False
-        noted = annotations(seen.copy or {})
-        if seen.copy is not None and noted.get(BINDING) != seen.binding.metadata.name:
+        noted = annotations(observed.copy or {})
+        if observed.copy is not None and noted.get(BINDING) != observed.binding.metadata.name:
             raise NotOursError(f"Secret {wanted.secret} is not the operator's: delete or rename it")
-        source = noted.get(SOURCE, _source(seen))
-        if source != _source(seen):
+        source = noted.get(SOURCE, _source(observed))
+        if source != _source(observed):
             raise NotOursError(
                 f"Secret {wanted.secret} holds the certificate for EtcdCluster {source}, which an API server may still"
                 " use: give this binding another name, or delete that Secret once nothing mounts it"
             )
-        desired = _copy(seen, wanted.secret)
-        if is_satisfied(desired, seen.copy):
+        desired = _copy(observed, wanted.secret)
+        if is_satisfied(desired, observed.copy):
             return False
         await self._kube.apply(desired)
         return True
 
-    async def patch(self, seen: Seen, patch: Manifest) -> None:
+    async def patch(self, observed: Observation, patch: Manifest) -> None:
         """Patch the workload; raises `Conflict` when somebody edited it since it was read."""
-        assert seen.workload is not None
-        metadata = seen.workload["metadata"]
-        await self._kube.patch(resource_of(seen.workload), metadata["namespace"], metadata["name"], patch, kind="merge")
+        assert observed.workload is not None
+        metadata = observed.workload["metadata"]
+        await self._kube.patch(
+            resource_of(observed.workload), metadata["namespace"], metadata["name"], patch, kind="merge"
+        )
 
 
-def _source(seen: Seen) -> str:
-    reference = seen.binding.spec.cluster_ref
+def _source(observed: Observation) -> str:
+    reference = observed.binding.spec.cluster_ref
     return f"{reference.namespace}/{reference.name}"
 
 
-def _copy(seen: Seen, name: str) -> Manifest:
-    metadata = seen.binding.metadata
+def _copy(observed: Observation, name: str) -> Manifest:
+    metadata = observed.binding.metadata
     return {
         "apiVersion": "v1",
         "kind": "Secret",
@@ -92,10 +94,10 @@ def _copy(seen: Seen, name: str) -> Manifest:
             "name": name,
             "namespace": metadata.namespace,
             "labels": {MANAGED_BY_LABEL: MANAGER},
-            "annotations": {SOURCE: _source(seen), BINDING: metadata.name},
+            "annotations": {SOURCE: _source(observed), BINDING: metadata.name},
         },
         "type": "Opaque",
-        "data": {key: base64.b64encode(value).decode() for key, value in seen.access.items()},
+        "data": {key: base64.b64encode(value).decode() for key, value in observed.access.items()},
     }
 
 
@@ -105,7 +107,7 @@ class NodeHands:
     def __init__(self, planes: ControlPlanes) -> None:
         self._planes = planes
 
-    async def carry_out(self, seen: Seen, step: StartAgent | DropAgent | DropSecret) -> None:
+    async def carry_out(self, seen: Observation, step: StartAgent | DropAgent | DropSecret) -> None:
         """One step; raises `Conflict` where somebody was faster, and other `KubeError`s."""
         kube = self._kube(seen)
         match step:
@@ -121,18 +123,18 @@ class NodeHands:
             case DropSecret(name=name):
                 await kube.delete(SECRETS, KUBE_SYSTEM, name)
 
-    async def configure(self, seen: Seen, patch: Manifest) -> None:
+    async def configure(self, seen: Observation, patch: Manifest) -> None:
         """Patch what kubeadm knows; raises `Conflict` when it was edited since it was read."""
         assert seen.control_plane is not None
         assert seen.control_plane.configuration is not None
         name = seen.control_plane.configuration["metadata"]["name"]
         await self._kube(seen).patch(CONFIGMAPS, KUBE_SYSTEM, name, patch, kind="merge")
 
-    def _kube(self, seen: Seen) -> Kube:
+    def _kube(self, observed: Observation) -> Kube:
         """The cluster that was judged, and no other one that the Secret may name by now; raises `Unavailable`."""
-        assert seen.control_plane is not None
-        metadata = seen.binding.metadata
-        kube = self._planes.client_of(metadata.namespace, metadata.name, seen.control_plane.access)
+        assert observed.control_plane is not None
+        metadata = observed.binding.metadata
+        kube = self._planes.client_of(metadata.namespace, metadata.name, observed.control_plane.access)
         if kube is None:
             raise Unavailable(status=0, reason="KubeconfigChanged", message="another kubeconfig is read now")
         return kube

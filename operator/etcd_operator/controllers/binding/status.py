@@ -11,10 +11,10 @@ from etcd_operator.api import ApiServerBindingStatus, InstanceStatus
 from etcd_operator.controllers.binding.plan.problem import Obstacle, cluster_name, target_name
 from etcd_operator.controllers.binding.plan.rules import COMPARED, holds_claim
 from etcd_operator.controllers.binding.state.client_config import AUTHORITY, Wiring, was_given
-from etcd_operator.controllers.binding.state.observation import Seen
+from etcd_operator.controllers.binding.state.observation import Observation
 from etcd_operator.core.apiserver import arguments
 from etcd_operator.core.apiserver.arguments import UnreadableArgumentsError
-from etcd_operator.core.kube.conditions import Status, Told, as_json, conditions
+from etcd_operator.core.kube.conditions import ConditionState, Status, as_json, conditions
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.kube.views import is_ready
 from etcd_operator.core.pki.digests import certificate_digest
@@ -32,7 +32,7 @@ class Verdict:
 
 
 def verdict(
-    seen: Seen,
+    observed: Observation,
     wanted: Wiring | None,
     stands: Obstacle | None,
     instances: tuple[InstanceStatus, ...],
@@ -44,10 +44,10 @@ def verdict(
 
     pending: something was written in this round, or is about to be; note: what is waited for, where that is known.
     """
-    ready, total = _count(seen, instances)
+    ready, total = _count(observed, instances)
     if stands is not None:
         bound = bool(wanted and total and ready == total) and stands.reason != "TargetTaken"  # by the other binding
-        uses: Status = "Unknown" if seen.unreachable else "True" if bound else "False"
+        uses: Status = "Unknown" if observed.unreachable else "True" if bound else "False"
         return Verdict(
             bound=uses,
             reason=stands.reason,
@@ -55,7 +55,7 @@ def verdict(
             message=stands.message,
             needs_person=not stands.waits,
         )
-    if seen.binding.spec.target.manual is not None:
+    if observed.binding.spec.target.manual is not None:
         return Verdict(
             bound="Unknown",
             reason="Manual",
@@ -65,38 +65,38 @@ def verdict(
         )
     if not pending and ready == total and all(each.bound for each in instances):
         running = f"all {total} instances use" if total else "it runs no instance; each will use"
-        return Verdict(bound="True", reason="Bound", summary="Bound", message=f"{running} {cluster_name(seen)}")
-    if pending and wanted and seen.workload is not None and _is_looked_at(seen, wanted):
+        return Verdict(bound="True", reason="Bound", summary="Bound", message=f"{running} {cluster_name(observed)}")
+    if pending and wanted and observed.workload is not None and _is_looked_at(observed, wanted):
         return Verdict(
             bound="False",
             reason="Checking",
             summary="Checking",
-            message=f"{target_name(seen.binding)} is left as it is until {cluster_name(seen)} was looked at",
+            message=f"{target_name(observed.binding)} is left as it is until {cluster_name(observed)} was looked at",
         )
     return Verdict(
         bound="False",
         reason="RollingOut",
         summary=f"Rolling out: {ready} of {total}",
-        message=f"{ready} of {total} instances are ready and use {cluster_name(seen)}"
-        f"{f'; {note}' if note else _why_not(seen, instances)}",
+        message=f"{ready} of {total} instances are ready and use {cluster_name(observed)}"
+        f"{f'; {note}' if note else _why_not(observed, instances)}",
     )
 
 
-def _is_looked_at(seen: Seen, wanted: Wiring) -> bool:
+def _is_looked_at(observed: Observation, wanted: Wiring) -> bool:
     """Whether the API server was not given its wiring yet: it is as soon as its arguments stand in the status."""
-    standing = seen.binding.status
+    standing = observed.binding.status
     told = standing.arguments == wanted.arguments and all(each.reason != "Checking" for each in standing.conditions)
-    return not told and not was_given(seen, wanted)
+    return not told and not was_given(observed, wanted)
 
 
-def instances(seen: Seen, wanted: Wiring | None) -> tuple[InstanceStatus, ...]:
+def instances(observed: Observation, wanted: Wiring | None) -> tuple[InstanceStatus, ...]:
     """The API server's pods that are not ending, by name."""
-    staying = [pod for pod in seen.pods if not pod["metadata"].get("deletionTimestamp")]
-    return tuple(sorted((_instance(seen, pod, wanted) for pod in staying), key=lambda each: each.name))
+    staying = [pod for pod in observed.pods if not pod["metadata"].get("deletionTimestamp")]
+    return tuple(sorted((_instance(observed, pod, wanted) for pod in staying), key=lambda each: each.name))
 
 
 def status(
-    seen: Seen,
+    seen: Observation,
     wanted: Wiring | None,
     told: Verdict,
     pods: tuple[InstanceStatus, ...],
@@ -107,9 +107,9 @@ def status(
     """Everything that was observed. settled: nothing is waited for, on any node."""
     ready, total = _count(seen, pods)
     degraded = (
-        Told("Degraded", "True", told.reason, told.message)
+        ConditionState("Degraded", "True", told.reason, told.message)
         if told.needs_person
-        else Told("Degraded", "False", "AsExpected", "nothing needs a person")
+        else ConditionState("Degraded", "False", "AsExpected", "nothing needs a person")
     )
     return ApiServerBindingStatus(
         observed_generation=seen.binding.metadata.generation,
@@ -123,7 +123,7 @@ def status(
         arguments=_arguments(seen, wanted, allowed=allowed),
         instances=pods,
         conditions=conditions(
-            [Told("Bound", told.bound, told.reason, told.message), degraded],
+            [ConditionState("Bound", told.bound, told.reason, told.message), degraded],
             seen.binding.status.conditions,
             generation=seen.binding.metadata.generation,
             at=seen.at,
@@ -131,9 +131,9 @@ def status(
     )
 
 
-def has_changed(new: ApiServerBindingStatus, seen: Seen) -> bool:
+def has_changed(new: ApiServerBindingStatus, observed: Observation) -> bool:
     """Whether the status must be written. Revisions of an etcd that lives ride along, they do not cause a change."""
-    return _without_revisions(as_json(new)) != _without_revisions(seen.raw.get("status") or {})
+    return _without_revisions(as_json(new)) != _without_revisions(observed.raw.get("status") or {})
 
 
 def _without_revisions(told: dict[str, Any]) -> dict[str, Any]:
@@ -144,26 +144,26 @@ def _without_revisions(told: dict[str, Any]) -> dict[str, Any]:
     return {**told, "conditions": steady}
 
 
-def _arguments(seen: Seen, wanted: Wiring | None, *, allowed: bool) -> tuple[str, ...]:
+def _arguments(observed: Observation, wanted: Wiring | None, *, allowed: bool) -> tuple[str, ...]:
     """They are told once nothing forbids them, and stay told to an API server that runs with them."""
     if wanted and allowed:
         return wanted.arguments
-    return seen.binding.status.arguments if holds_claim(seen) else ()
+    return observed.binding.status.arguments if holds_claim(observed) else ()
 
 
-def _certificate(seen: Seen) -> str | None:
+def _certificate(observed: Observation) -> str | None:
     """What nodes have; pods have whatever is in their Secret."""
-    return certificate_digest(seen.access) if seen.control_plane else None
+    return certificate_digest(observed.access) if observed.control_plane else None
 
 
-def _cluster_uid(seen: Seen, *, allowed: bool) -> str | None:
+def _cluster_uid(observed: Observation, *, allowed: bool) -> str | None:
     """It is told together with the first arguments, and never changes."""
-    found = seen.control_plane.uid if seen.control_plane and allowed else None
-    return seen.binding.status.cluster_uid or found
+    found = observed.control_plane.uid if observed.control_plane and allowed else None
+    return observed.binding.status.cluster_uid or found
 
 
-def _instance(seen: Seen, pod: Manifest, wanted: Wiring | None) -> InstanceStatus:
-    container = seen.container_of(pod)
+def _instance(observed: Observation, pod: Manifest, wanted: Wiring | None) -> InstanceStatus:
+    container = observed.container_of(pod)
     try:
         flags = arguments.flags(container) if container else {}
     except UnreadableArgumentsError:
@@ -182,34 +182,34 @@ def _instance(seen: Seen, pod: Manifest, wanted: Wiring | None) -> InstanceStatu
     )
 
 
-def _count(seen: Seen, pods: tuple[InstanceStatus, ...]) -> tuple[int, int]:
+def _count(observed: Observation, pods: tuple[InstanceStatus, ...]) -> tuple[int, int]:
     """Instances that are ready and as wanted, and how many there are to be."""
-    wanted = seen.workload["spec"].get("replicas", 1) if seen.workload else len(seen.nodes)
+    wanted = observed.workload["spec"].get("replicas", 1) if observed.workload else len(observed.nodes)
     return sum(each.ready and each.bound for each in pods), int(wanted)
 
 
-def _why_not(seen: Seen, pods: tuple[InstanceStatus, ...]) -> str:
+def _why_not(observed: Observation, pods: tuple[InstanceStatus, ...]) -> str:
     """What the first pod that is not ready says of itself."""
     for each in pods:
         if each.bound and not each.ready:
-            pod = next(pod for pod in seen.pods if pod["metadata"]["name"] == each.name)
+            pod = next(pod for pod in observed.pods if pod["metadata"]["name"] == each.name)
             for container in pod.get("status", {}).get("containerStatuses") or ():
                 waiting = container.get("state", {}).get("waiting")
                 if waiting:
                     return f"; {each.name}: {waiting.get('reason', 'waiting')} {waiting.get('message', '')}".rstrip()
             return f"; {each.name} is not ready yet"
     old = [each.name for each in pods if not each.bound]
-    return f"; with other arguments run {', '.join(old)}{_held_up(seen, pods)}" if old else ""
+    return f"; with other arguments run {', '.join(old)}{_held_up(observed, pods)}" if old else ""
 
 
-def _held_up(seen: Seen, pods: tuple[InstanceStatus, ...]) -> str:
+def _held_up(observed: Observation, pods: tuple[InstanceStatus, ...]) -> str:
     """What a person has to do for a StatefulSet that replaces no pod before all are ready.
 
     So do all that are not Parallel (k8s.io/kubernetes, pkg/controller/statefulset/stateful_set_control.go), and an API
     server whose etcd is missing never is.
     """
-    in_order = (seen.workload or {}).get("spec", {}).get("podManagementPolicy") != "Parallel"
-    if seen.binding.spec.target.stateful_set is None or not in_order:
+    in_order = (observed.workload or {}).get("spec", {}).get("podManagementPolicy") != "Parallel"
+    if observed.binding.spec.target.stateful_set is None or not in_order:
         return ""
     stuck = [each.name for each in pods if not each.bound and not each.ready]
     return f"; the StatefulSet replaces none before all are ready: delete pod {', '.join(stuck)}" if stuck else ""

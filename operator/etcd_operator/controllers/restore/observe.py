@@ -17,7 +17,7 @@ from etcd_operator.api import (
 from etcd_operator.clients.kube import Kube, Manifest
 from etcd_operator.clients.kube.resources import ETCDBACKUPS, ETCDBACKUPSCHEDULES, ETCDCLUSTERS, ETCDRESTORES
 from etcd_operator.controllers.restore.state import (
-    Seen,
+    Observation,
     holder,
     is_marked_finished,
     is_over,
@@ -35,7 +35,7 @@ class Observer:
     def __init__(self, kube: Kube) -> None:
         self._kube = kube
 
-    async def seen(self, namespace: str, name: str) -> Seen | None:
+    async def seen(self, namespace: str, name: str) -> Observation | None:
         """The restore with all that it depends on; `None` when it is gone, or over."""
         raw = await self._kube.get(ETCDRESTORES, namespace, name)
         restore = EtcdRestore.model_validate(raw) if raw else None
@@ -44,7 +44,7 @@ class Observer:
         if is_over(restore) and is_marked_finished(restore) and RESTORE_FINALIZER not in restore.metadata.finalizers:
             return None
         source = await self._source(restore)
-        found = Seen(restore=restore, raw=raw, at=datetime.now(UTC), cluster=None, source=source)
+        found = Observation(restore=restore, raw=raw, at=datetime.now(UTC), cluster=None, source=source)
         cluster = await self._kube.get(ETCDCLUSTERS, namespace, found.cluster_name)
         if cluster is None:
             return found
@@ -86,21 +86,26 @@ class Observer:
         last = EtcdBackupSchedule.model_validate(raw).status.last_backup
         return LocalObjectReference(name=last.name) if last else nothing_good_yet(name)
 
-    async def _condemned(self, seen: Seen) -> Manifest | None:
+    async def _condemned(self, observed: Observation) -> Manifest | None:
         """See `Seen.condemned`. One that was made anew under the name, or lies elsewhere, has another digest."""
-        if not seen.damage or not isinstance(seen.source, RestoreSource):
+        if not observed.damage or not isinstance(observed.source, RestoreSource):
             return None
-        raw = await self._kube.get(ETCDBACKUPS, seen.restore.metadata.namespace, seen.source.location.name)
+        raw = await self._kube.get(ETCDBACKUPS, observed.restore.metadata.namespace, observed.source.location.name)
         told = EtcdBackup.model_validate(raw).status if raw else None
-        same = told and told.state == "Complete" and told.snapshot_sha256 and told.snapshot_sha256 == seen.source.sha256
+        same = (
+            told
+            and told.state == "Complete"
+            and told.snapshot_sha256
+            and told.snapshot_sha256 == observed.source.sha256
+        )
         return raw if same else None
 
-    async def _holder(self, seen: Seen) -> str:
+    async def _holder(self, observed: Observation) -> str:
         """Whose restore the EtcdCluster is busy with, in words; empty where it is not."""
-        assert seen.cluster is not None
-        others = others_of(seen.cluster, seen.id)
+        assert observed.cluster is not None
+        others = others_of(observed.cluster, observed.id)
         if not others:
             return ""
-        listed = await self._kube.list(ETCDRESTORES, seen.restore.metadata.namespace)
+        listed = await self._kube.list(ETCDRESTORES, observed.restore.metadata.namespace)
         restores = map(EtcdRestore.model_validate, listed)
-        return holder(seen.cluster, others, {restore.request_id: restore.metadata.name for restore in restores})
+        return holder(observed.cluster, others, {restore.request_id: restore.metadata.name for restore in restores})

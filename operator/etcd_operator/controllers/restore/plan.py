@@ -16,7 +16,7 @@ from etcd_operator.controllers.restore.state import (
     CANNOT_ROLL_BACK,
     OVERTAKEN,
     ROLLBACK_SKIPPED,
-    Seen,
+    Observation,
     Snapshot,
     is_marked_finished,
 )
@@ -64,18 +64,18 @@ class Withdraw:
 
 
 Move = Follow | TakeSnapshot | Ask | CreateCluster | Withdraw | Obstacle
-Rule = Callable[[Seen], Move | None]
+Rule = Callable[[Observation], Move | None]
 
 
-def move(seen: Seen) -> Move:
+def move(observed: Observation) -> Move:
     """The next step, or what is in its way."""
-    for rule in _NEW if seen.restore.spec.new_cluster else _IN_PLACE:
-        if found := rule(seen):
+    for rule in _NEW if observed.restore.spec.new_cluster else _IN_PLACE:
+        if found := rule(observed):
             return found
     return Follow()
 
 
-def _skip_finished_request(observed: Seen) -> Move | None:
+def _skip_finished_request(observed: Observation) -> Move | None:
     """Skip a request that finished before this object was created."""
     outcome = _recorded_outcome(observed)
     if not outcome or _has_started(observed):
@@ -93,7 +93,7 @@ def _skip_finished_request(observed: Seen) -> Move | None:
     )
 
 
-def _recorded_outcome(observed: Seen) -> str:
+def _recorded_outcome(observed: Observation) -> str:
     """Describe how this request ended, or return an empty string if nothing records its end."""
     request_id = observed.restore.request_id
     history = (observed.cluster.status.restore_history if observed.cluster else None) or ()
@@ -106,7 +106,7 @@ def _recorded_outcome(observed: Seen) -> str:
     return "finished" if is_marked_finished(observed.restore) else ""
 
 
-def _has_started(observed: Seen) -> bool:
+def _has_started(observed: Observation) -> bool:
     """Return whether this object has submitted its request or reported an outcome."""
     status = observed.restore.status
     if observed.request or status.completed_at or status.state in RESTORE_OVER:
@@ -116,15 +116,15 @@ def _has_started(observed: Seen) -> bool:
     return status.state == "RollingBack"
 
 
-def _without_cluster(seen: Seen) -> Move | None:
-    if seen.cluster is not None:
+def _without_cluster(observed: Observation) -> Move | None:
+    if observed.cluster is not None:
         return None
-    name = seen.cluster_name
+    name = observed.cluster_name
     message = f"there is no EtcdCluster {name} in this namespace; create it, or have spec.newCluster create one"
     return Obstacle(reason="ClusterNotFound", summary=f"No EtcdCluster {name}", message=message)
 
 
-def _cluster_blocked(observed: Seen) -> Move | None:
+def _cluster_blocked(observed: Observation) -> Move | None:
     """Wait while the cluster cannot use its records. Its restore status and history may be outdated then."""
     if observed.request and observed.request.rollback != observed.restore.spec.rollback:
         return None  # A canceled request must be withdrawn before the cluster resumes.
@@ -135,66 +135,70 @@ def _cluster_blocked(observed: Seen) -> Move | None:
     return None
 
 
-def _turn_of_another(seen: Seen) -> Move | None:
+def _turn_of_another(observed: Observation) -> Move | None:
     """One restore at a time: the annotation has room for one, and data would come and go under people's hands."""
-    if not seen.holder or (seen.request and not seen.restore.spec.rollback):
+    if not observed.holder or (observed.request and not observed.restore.spec.rollback):
         return None
-    message = f"EtcdCluster {seen.cluster_name} is being restored by {seen.holder}; delete this one if that is enough"
-    return Obstacle(reason="OtherRestore", summary=f"Waiting for {seen.holder}", message=message, waits=True)
+    message = (
+        f"EtcdCluster {observed.cluster_name} is being restored by {observed.holder}; delete this one if that is enough"
+    )
+    return Obstacle(reason="OtherRestore", summary=f"Waiting for {observed.holder}", message=message, waits=True)
 
 
-def _way_back(seen: Seen) -> Move | None:
+def _way_back(observed: Observation) -> Move | None:
     """Whether there is anything to go back to, the EtcdCluster knows: it may be changing just now.
 
     Called off, it leaves what was written since the restore, unless the members have changed already.
     """
-    if not seen.restore.spec.rollback:
-        return Withdraw() if seen.request and seen.request.rollback else None
-    if seen.request and seen.request.rollback:
-        return _refused(seen) or Follow()
-    if seen.request or seen.progress or seen.restore.status.state in RESTORE_OVER:
-        return Ask(RestoreRequest(id=seen.id, rollback=True))
+    if not observed.restore.spec.rollback:
+        return Withdraw() if observed.request and observed.request.rollback else None
+    if observed.request and observed.request.rollback:
+        return _refused(observed) or Follow()
+    if observed.request or observed.progress or observed.restore.status.state in RESTORE_OVER:
+        return Ask(RestoreRequest(id=observed.id, rollback=True))
     message = "nothing was restored, and nothing is while spec.rollback is true"
     return Obstacle(reason="Withdrawn", summary="Withdrawn: nothing was restored", message=message)
 
 
-def _refused(seen: Seen) -> Move | None:
+def _refused(observed: Observation) -> Move | None:
     """What the EtcdCluster has against a rollback; a failure that is told already was the restore's own."""
-    told = " ".join(each.message for each in seen.restore.status.conditions)
-    if seen.progress is None or seen.progress.state != "Failed" or seen.progress.message in told:
+    told = " ".join(each.message for each in observed.restore.status.conditions)
+    if observed.progress is None or observed.progress.state != "Failed" or observed.progress.message in told:
         return None
-    message = seen.progress.message
-    if seen.snapshot and seen.snapshot.state == "Good":
+    message = observed.progress.message
+    if observed.snapshot and observed.snapshot.state == "Good":
         message += (
-            f"; EtcdBackup {seen.snapshot.name} has what there was before, and another EtcdRestore brings it back"
+            f"; EtcdBackup {observed.snapshot.name} has what there was before, and another EtcdRestore brings it back"
         )
     return Obstacle(reason=CANNOT_ROLL_BACK, summary="Cannot be rolled back", message=message)
 
 
-def _under_way(seen: Seen) -> Move | None:
-    return Follow() if seen.progress or seen.request else None
+def _under_way(observed: Observation) -> Move | None:
+    return Follow() if observed.progress or observed.request else None
 
 
-def _without_backup(seen: Seen) -> Move | None:
-    return seen.source if isinstance(seen.source, Obstacle) else None
+def _without_backup(observed: Observation) -> Move | None:
+    return observed.source if isinstance(observed.source, Obstacle) else None
 
 
-def _not_founded(seen: Seen) -> Move | None:
+def _not_founded(observed: Observation) -> Move | None:
     """An etcd that still bootstraps has no data to keep, and no members to ask."""
-    assert seen.cluster is not None
-    if seen.cluster.status.bootstrap:
+    assert observed.cluster is not None
+    if observed.cluster.status.bootstrap:
         return None
-    message = f"EtcdCluster {seen.cluster_name} has no etcd yet; the restore begins when it is founded"
-    if seen.cluster.spec.bootstrap.from_:
+    message = f"EtcdCluster {observed.cluster_name} has no etcd yet; the restore begins when it is founded"
+    if observed.cluster.spec.bootstrap.from_:
         message += "; that is with the backup of its own spec.bootstrap.from, which can still be corrected"
     return Obstacle(reason="NotFounded", summary="Waiting for the etcd", message=message, waits=True)
 
 
-def _other_version(seen: Seen) -> Move | None:
+def _other_version(observed: Observation) -> Move | None:
     """etcd reads what its own minor version wrote, or the one before."""
-    found = seen.source.etcd_version if isinstance(seen.source, RestoreSource) else None
+    found = observed.source.etcd_version if isinstance(observed.source, RestoreSource) else None
     try:
-        problem = version_problem(found or "", _version(seen))  # what is not known, the program that fetches it learns
+        problem = version_problem(
+            found or "", _version(observed)
+        )  # what is not known, the program that fetches it learns
     except ValueError:  # spec.newCluster may say anything; what is no version the API server refuses, and says why
         return None
     if not problem:
@@ -202,36 +206,36 @@ def _other_version(seen: Seen) -> Move | None:
     return Obstacle(reason="OtherVersion", summary=f"Backup of etcd {minor(found or '')}", message=problem)
 
 
-def _version(seen: Seen) -> str:
-    if new := seen.restore.spec.new_cluster:
+def _version(observed: Observation) -> str:
+    if new := observed.restore.spec.new_cluster:
         return str(new.spec.get("version") or DEFAULT_VERSION)
-    assert seen.cluster is not None
-    return seen.cluster.status.version or seen.cluster.spec.version
+    assert observed.cluster is not None
+    return observed.cluster.status.version or observed.cluster.spec.version
 
 
-def _not_told(seen: Seen) -> Move | None:
+def _not_told(observed: Observation) -> Move | None:
     """First the status tells which backup it is: whatever happens, it stays that one."""
-    if seen.restore.status.source:
+    if observed.restore.status.source:
         return None
-    assert isinstance(seen.source, RestoreSource)
-    message = f"backup {seen.source.location.name} was chosen"
+    assert isinstance(observed.source, RestoreSource)
+    message = f"backup {observed.source.location.name} was chosen"
     return Obstacle(reason="BackupChosen", summary="Begins", message=message, waits=True)
 
 
-def _safety_snapshot(seen: Seen) -> Move | None:
+def _safety_snapshot(observed: Observation) -> Move | None:
     """What the etcd has now is backed up first; an answer that is not known is waited for."""
-    assert seen.cluster is not None
-    if not seen.restore.spec.safety_snapshot:
+    assert observed.cluster is not None
+    if not observed.restore.spec.safety_snapshot:
         return None
-    if seen.snapshot is None:
-        return _begin_snapshot(seen, seen.cluster)
-    name, told = seen.snapshot.name, seen.snapshot.message
-    match seen.snapshot.state:
+    if observed.snapshot is None:
+        return _begin_snapshot(observed, observed.cluster)
+    name, told = observed.snapshot.name, observed.snapshot.message
+    match observed.snapshot.state:
         case "Good":
             return None
         case "Running":
-            return _awaited(seen, seen.snapshot)
-        case "Failed" if _is_down(seen, seen.cluster):
+            return _awaited(observed, observed.snapshot)
+        case "Failed" if _is_down(observed, observed.cluster):
             return None
         case "Failed":
             again = f"delete EtcdBackup {name} to try again"
@@ -239,13 +243,13 @@ def _safety_snapshot(seen: Seen) -> Move | None:
             return Obstacle(reason="SnapshotFailed", summary="The safety snapshot failed", message=message)
 
 
-def _awaited(seen: Seen, snapshot: Snapshot) -> Obstacle:
+def _awaited(observed: Observation, snapshot: Snapshot) -> Obstacle:
     """One that gets nowhere is told with its cause, and with the way around it."""
     told = snapshotting(snapshot.name, snapshot.message)
     if snapshot.idle is None:
         return told
     since, why = snapshot.idle
-    if (left := (since + BEGINS_WITHIN - seen.at).total_seconds()) > 0:
+    if (left := (since + BEGINS_WITHIN - observed.at).total_seconds()) > 0:
         return replace(told, again=left)
     return replace(told, waits=False, message=f"EtcdBackup {snapshot.name} gets nowhere: {why}; mend that, or {_GO_ON}")
 
@@ -259,14 +263,14 @@ def snapshotting(name: str, told: str) -> Obstacle:
 _GO_ON = "set spec.safetySnapshot: false to restore without it (its volumes keep their data all the same)"
 
 
-def _begin_snapshot(seen: Seen, cluster: EtcdCluster) -> Move | None:
+def _begin_snapshot(observed: Observation, cluster: EtcdCluster) -> Move | None:
     """Without a quorum a single member that answers still has what can be saved."""
     available = _available(cluster)
     readable = available is not None and (available.status == "True" or available.reason == NO_SPACE)
     answering = any(member.version for member in cluster.status.members)
-    if readable or (answering and _is_down(seen, cluster)):
-        return TakeSnapshot(seen.snapshot_name)
-    if _is_down(seen, cluster):
+    if readable or (answering and _is_down(observed, cluster)):
+        return TakeSnapshot(observed.snapshot_name)
+    if _is_down(observed, cluster):
         return None
     message = f"whether EtcdCluster {cluster.metadata.name} can still be backed up is not known yet; {_GO_ON}"
     return Obstacle(
@@ -274,69 +278,76 @@ def _begin_snapshot(seen: Seen, cluster: EtcdCluster) -> Move | None:
     )
 
 
-def _is_down(seen: Seen, cluster: EtcdCluster) -> bool:
+def _is_down(observed: Observation, cluster: EtcdCluster) -> bool:
     """Whether clients cannot write, and not just for a moment, nor just for want of room."""
     found = _available(cluster)
     if found is None or found.status != "False" or found.reason == NO_SPACE:
         return False
-    return seen.at - found.last_transition_time >= UNAVAILABLE
+    return observed.at - found.last_transition_time >= UNAVAILABLE
 
 
 def _available(cluster: EtcdCluster) -> Condition | None:
     return next((each for each in cluster.status.conditions if each.type == "Available"), None)
 
 
-def _ask(seen: Seen) -> Move | None:
-    assert isinstance(seen.source, RestoreSource)
-    return Ask(request_for(seen.source, request=seen.id), without=_why_no_snapshot(seen))
+def _ask(observed: Observation) -> Move | None:
+    assert isinstance(observed.source, RestoreSource)
+    return Ask(request_for(observed.source, request=observed.id), without=_why_no_snapshot(observed))
 
 
-def _why_no_snapshot(seen: Seen) -> str:
+def _why_no_snapshot(observed: Observation) -> str:
     """Empty where there is one, or where none was wanted."""
-    if not seen.restore.spec.safety_snapshot or (seen.snapshot and seen.snapshot.state == "Good"):
+    if not observed.restore.spec.safety_snapshot or (observed.snapshot and observed.snapshot.state == "Good"):
         return ""
-    return seen.snapshot.message if seen.snapshot else "no member of the etcd answers"
+    return observed.snapshot.message if observed.snapshot else "no member of the etcd answers"
 
 
-def _cluster_of_another(seen: Seen) -> Move | None:
+def _cluster_of_another(observed: Observation) -> Move | None:
     """An EtcdCluster that this restore did not make is not its business, whatever it is called."""
-    if seen.cluster is None or seen.made_cluster:
+    if observed.cluster is None or observed.made_cluster:
         return None
-    name = seen.cluster_name
+    name = observed.cluster_name
     message = f"EtcdCluster {name} exists already; name another one, or restore it in place with spec.clusterRef"
-    if not seen.cluster.status.bootstrap:
+    if not observed.cluster.status.bootstrap:
         message = f"EtcdCluster {name} exists already, but has no etcd yet: delete it, and this restore makes it anew"
     return Obstacle(reason="NameTaken", summary=f"EtcdCluster {name} exists", message=message)
 
 
-def _made_and_gone(seen: Seen) -> Move | None:
-    if seen.cluster is not None or seen.restore.status.state in (None, "Waiting"):
+def _made_and_gone(observed: Observation) -> Move | None:
+    if observed.cluster is not None or observed.restore.status.state in (None, "Waiting"):
         return None
-    message = f"EtcdCluster {seen.cluster_name} was deleted; create another EtcdRestore to have it again"
-    return Obstacle(reason="ClusterDeleted", summary=f"EtcdCluster {seen.cluster_name} was deleted", message=message)
+    message = f"EtcdCluster {observed.cluster_name} was deleted; create another EtcdRestore to have it again"
+    return Obstacle(
+        reason="ClusterDeleted", summary=f"EtcdCluster {observed.cluster_name} was deleted", message=message
+    )
 
 
-def _cannot_begin(seen: Seen) -> Move | None:
+def _cannot_begin(observed: Observation) -> Move | None:
     """What keeps an etcd from being founded can be corrected in its EtcdCluster: the restore is not over with that."""
-    if seen.cluster is None or seen.cluster.status.bootstrap or not seen.progress or seen.progress.state != "Failed":
+    if (
+        observed.cluster is None
+        or observed.cluster.status.bootstrap
+        or not observed.progress
+        or observed.progress.state != "Failed"
+    ):
         return None
-    told, name = seen.progress.message, seen.cluster_name
+    told, name = observed.progress.message, observed.cluster_name
     message = f"{told}; correct that in EtcdCluster {name}, or delete it and create another EtcdRestore"
     return Obstacle(reason=CANNOT_BEGIN, summary=f"Cannot begin: {told.partition('; ')[0]}", message=message)
 
 
-def _overtaken(seen: Seen) -> Move | None:
+def _overtaken(observed: Observation) -> Move | None:
     """The EtcdCluster tells of its last restore only, which has a cluster ID once the members were switched to it."""
-    told = seen.cluster.status.restore if seen.cluster else None
-    if told is None or told.id == seen.id or told.cluster_id is None:
+    told = observed.cluster.status.restore if observed.cluster else None
+    if told is None or told.id == observed.id or told.cluster_id is None:
         return None
-    message = f"another restore took its place before all members of EtcdCluster {seen.cluster_name} had its data"
+    message = f"another restore took its place before all members of EtcdCluster {observed.cluster_name} had its data"
     return Obstacle(reason=OVERTAKEN, summary="Failed: another restore took its place", message=message)
 
 
-def _create(seen: Seen) -> Move | None:
-    assert isinstance(seen.source, RestoreSource)
-    return CreateCluster(seen.source) if seen.cluster is None else None
+def _create(observed: Observation) -> Move | None:
+    assert isinstance(observed.source, RestoreSource)
+    return CreateCluster(observed.source) if observed.cluster is None else None
 
 
 _IN_PLACE: tuple[Rule, ...] = (

@@ -46,7 +46,7 @@ class Snapshot:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Seen:
+class Observation:
     """One observation of a restore."""
 
     restore: EtcdRestore

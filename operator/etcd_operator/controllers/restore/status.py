@@ -11,10 +11,10 @@ from etcd_operator.controllers.restore.state import (
     CANNOT_ROLL_BACK,
     OVERTAKEN,
     ROLLBACK_SKIPPED,
-    Seen,
+    Observation,
 )
 from etcd_operator.core.backup.restorable import Obstacle
-from etcd_operator.core.kube.conditions import Told, conditions
+from etcd_operator.core.kube.conditions import ConditionState, conditions
 from etcd_operator.core.kube.names import COPIED_DATA, RECORD_UNREADABLE
 
 #: What the STATUS column says while the EtcdCluster is at work, and afterwards.
@@ -39,7 +39,7 @@ _STATES = {
 LONGEST_SUMMARY = 80
 
 
-def status(seen: Seen, step: Move) -> EtcdRestoreStatus:
+def status(seen: Observation, step: Move) -> EtcdRestoreStatus:
     """What has become of the restore, and what a person can do."""
     if isinstance(step, TakeSnapshot):
         step = snapshotting(step.name, "begins")
@@ -52,8 +52,10 @@ def status(seen: Seen, step: Move) -> EtcdRestoreStatus:
     held_up = not step.waits if isinstance(step, Obstacle) else bool(progress and progress.trouble)
     needs_person = state == "Failed" or (held_up and state not in ("Withdrawn", "Skipped"))
     reason = step.reason if isinstance(step, Obstacle) else state
-    restored = Told(type="Restored", status="True" if state == "Done" else "False", reason=reason, message=message)
-    degraded = Told(
+    restored = ConditionState(
+        type="Restored", status="True" if state == "Done" else "False", reason=reason, message=message
+    )
+    degraded = ConditionState(
         type="Degraded",
         status="True" if needs_person else "False",
         reason=reason if needs_person else "AsExpected",
@@ -75,34 +77,34 @@ def status(seen: Seen, step: Move) -> EtcdRestoreStatus:
     )
 
 
-def _source(seen: Seen) -> RestoreSource | None:
+def _source(observed: Observation) -> RestoreSource | None:
     """The backup that was chosen; or the one that a person has put in its place, in the EtcdCluster that was made."""
-    if seen.restore.spec.rollback:
-        return seen.restore.status.source
-    chosen = seen.source if isinstance(seen.source, RestoreSource) else seen.restore.status.source
-    if chosen is None or seen.cluster is None or not seen.made_cluster:
+    if observed.restore.spec.rollback:
+        return observed.restore.status.source
+    chosen = observed.source if isinstance(observed.source, RestoreSource) else observed.restore.status.source
+    if chosen is None or observed.cluster is None or not observed.made_cluster:
         return chosen
-    named = seen.cluster.spec.bootstrap.from_
+    named = observed.cluster.spec.bootstrap.from_
     if named is None or named.location is None or named.location == chosen.location:
         return chosen
     return RestoreSource(location=named.location)
 
 
-def _state(seen: Seen, step: Move) -> str:
+def _state(observed: Observation, step: Move) -> str:
     if isinstance(step, Obstacle):
         if step.reason in (RECORD_UNREADABLE, COPIED_DATA):
-            return seen.restore.status.state or "Waiting"
-        return _standing(seen) if step.reason == CANNOT_ROLL_BACK else _STATES.get(step.reason, "Waiting")
-    return seen.progress.state if seen.progress else "Waiting"
+            return observed.restore.status.state or "Waiting"
+        return _standing(observed) if step.reason == CANNOT_ROLL_BACK else _STATES.get(step.reason, "Waiting")
+    return observed.progress.state if observed.progress else "Waiting"
 
 
-def _standing(seen: Seen) -> str:
+def _standing(observed: Observation) -> str:
     """What a restore is whose rollback was refused: what it was before somebody asked for that.
 
     Asking may have made it "Waiting" or "RollingBack" meanwhile, with which it would never be over, and its request
     would stand in the way of all others.
     """
-    before = seen.restore.status
+    before = observed.restore.status
     if before.state in RESTORE_OVER:
         return before.state
     if before.completed_at:
@@ -110,20 +112,22 @@ def _standing(seen: Seen) -> str:
     return "Failed" if before.source else "Skipped"  # A skipped restore never selects a backup.
 
 
-def _words(seen: Seen, step: Move, state: str, snapshot: str | None) -> tuple[str, str]:
+def _words(observed: Observation, step: Move, state: str, snapshot: str | None) -> tuple[str, str]:
     """For the STATUS column, and for the conditions."""
     if isinstance(step, Obstacle):
         return _short(step.summary), step.message
-    if seen.progress is None:
-        return _SUMMARIES[state], f"EtcdCluster {seen.cluster_name} is asked for it"
-    message = seen.progress.message
-    if seen.progress.trouble:
-        return _short(f"Held up: {seen.progress.trouble}"), f"{message}; it goes on by itself once the cause is gone"
+    if observed.progress is None:
+        return _SUMMARIES[state], f"EtcdCluster {observed.cluster_name} is asked for it"
+    message = observed.progress.message
+    if observed.progress.trouble:
+        return _short(
+            f"Held up: {observed.progress.trouble}"
+        ), f"{message}; it goes on by itself once the cause is gone"
     if state in ("Filling", "RollingBack"):
         return _short(message[:1].upper() + message[1:]), message
     if state == "Failed":
         return _short(f"Failed: {message.partition('; ')[0]}"), message
-    if state == "Done" and seen.restore.spec.cluster_ref:
+    if state == "Done" and observed.restore.spec.cluster_ref:
         kept = f"; EtcdBackup {snapshot} has that as well, until you delete it" if snapshot else ""
         return _SUMMARIES[state], f"{message}; spec.rollback: true brings back what the etcd had before{kept}"
     return _SUMMARIES[state], message

@@ -16,7 +16,7 @@ from etcd_operator.clients.kube.resources import ETCDBACKUPS, ETCDBACKUPSCHEDULE
 from etcd_operator.controllers.schedule.plan.backups import backup, in_order, in_use, made_of, schedule_of
 from etcd_operator.controllers.schedule.plan.retention import expired
 from etcd_operator.controllers.schedule.plan.runs import Run, Waits, due, next_look
-from etcd_operator.controllers.schedule.state.observation import Made, Seen
+from etcd_operator.controllers.schedule.state.observation import Made, Observation
 from etcd_operator.controllers.schedule.state.timetable import Timetable, UnusableError
 from etcd_operator.controllers.schedule.status import status, unusable
 from etcd_operator.core.kube.conditions import as_json, has_changed, status_manifest
@@ -68,21 +68,21 @@ class EtcdBackupScheduleController:
             self._on_backups(key, None)
             return Result()
         self._known.add(key)
-        seen = await self._seen(raw)
+        observed = await self._seen(raw)
         try:
-            timetable = Timetable(seen.schedule.spec.schedule, seen.schedule.spec.time_zone)
+            timetable = Timetable(observed.schedule.spec.schedule, observed.schedule.spec.time_zone)
         except UnusableError as error:
-            await self._tell(key, seen, unusable(seen, str(error)))
+            await self._tell(key, observed, unusable(observed, str(error)))
             return Result()
-        run, refused = due(seen, timetable), False
+        run, refused = due(observed, timetable), False
         if isinstance(run, Run):
-            seen, run = await self._begin(seen, run)
+            observed, run = await self._begin(observed, run)
             refused = run is not None
-        await self._clean_up(seen, timetable)
-        await self._tell(key, seen, status(seen, timetable, run))
-        return Result(requeue_after=AGAIN if refused else next_look(seen, timetable))
+        await self._clean_up(observed, timetable)
+        await self._tell(key, observed, status(observed, timetable, run))
+        return Result(requeue_after=AGAIN if refused else next_look(observed, timetable))
 
-    async def _seen(self, raw: Manifest) -> Seen:
+    async def _seen(self, raw: Manifest) -> Observation:
         metadata = raw["metadata"]
         labels = {SCHEDULE_LABEL: metadata["name"]}
         listed = await self._kube.list(ETCDBACKUPS, metadata["namespace"], labels=labels)
@@ -90,25 +90,25 @@ class EtcdBackupScheduleController:
         # A former schedule of the name may have been for another EtcdCluster: those are not its own.
         own = [each for each in listed if each["spec"]["clusterRef"]["name"] == schedule.spec.cluster_ref.name]
         now = self._now()
-        return Seen(schedule=schedule, raw=raw, at=now, backups=in_order(map(made_of, own), now))
+        return Observation(schedule=schedule, raw=raw, at=now, backups=in_order(map(made_of, own), now))
 
-    async def _begin(self, seen: Seen, run: Run) -> tuple[Seen, Waits | None]:
+    async def _begin(self, observed: Observation, run: Run) -> tuple[Observation, Waits | None]:
         """Create the EtcdBackup; what is seen now, or why there is none."""
-        manifest = backup(seen.schedule, run)
+        manifest = backup(observed.schedule, run)
         name = manifest["metadata"]["name"]
-        if await self._is_switching(seen.schedule):
-            return seen, Waits("the next backup waits until the etcd has been restored")
+        if await self._is_switching(observed.schedule):
+            return observed, Waits("the next backup waits until the etcd has been restored")
         try:
             created = made_of(await self._kube.create(manifest))
         except Conflict:
-            return seen, Waits(f"EtcdBackup {name}, which is not of this schedule, has the name of the next one")
+            return observed, Waits(f"EtcdBackup {name}, which is not of this schedule, has the name of the next one")
         except (Forbidden, Invalid) as error:
-            return seen, Waits(f"the API server refused EtcdBackup {name}: {error.message}")
+            return observed, Waits(f"the API server refused EtcdBackup {name}: {error.message}")
         log.info("schedule.run", backup=name)
         for each in run.replaces:
             had = f"which waited: {each.waiting}" if each.waiting else "which still ran"
-            self._events.emit(seen.raw, "Normal", "Replaced", f"{name} takes the place of {each.name}, {had}")
-        return replace(seen, backups=(*seen.backups, created)), None
+            self._events.emit(observed.raw, "Normal", "Replaced", f"{name} takes the place of {each.name}, {had}")
+        return replace(observed, backups=(*observed.backups, created)), None
 
     async def _is_switching(self, schedule: EtcdBackupSchedule) -> bool:
         """Whether the EtcdCluster changes to restored data just now: its members are another etcd's in a moment."""
@@ -116,13 +116,15 @@ class EtcdBackupScheduleController:
         told = ((raw or {}).get("status") or {}).get("restore") or {}
         return told.get("state") in ("Stopping", "Starting", "RollingBack")
 
-    async def _clean_up(self, seen: Seen, timetable: Timetable) -> None:
+    async def _clean_up(self, observed: Observation, timetable: Timetable) -> None:
         """Delete the backups that have had their time, or whose place was taken, from the store as well."""
-        old = [each for each in expired(seen.backups, seen.schedule.spec.retention, timetable) if not each.going]
-        gone = [*seen.replaced, *old]
+        old = [
+            each for each in expired(observed.backups, observed.schedule.spec.retention, timetable) if not each.going
+        ]
+        gone = [*observed.replaced, *old]
         if not gone:
             return
-        namespace = seen.schedule.metadata.namespace
+        namespace = observed.schedule.metadata.namespace
         used = in_use(await self._kube.list(ETCDRESTORES, namespace), await self._kube.list(ETCDCLUSTERS, namespace))
         for each in gone:
             if each.name not in used:
@@ -143,18 +145,18 @@ class EtcdBackupScheduleController:
         except (Conflict, NotFound):
             pass  # somebody changed it: the next look judges anew
 
-    async def _tell(self, key: Key, seen: Seen, new: EtcdBackupScheduleStatus) -> None:
+    async def _tell(self, key: Key, observed: Observation, new: EtcdBackupScheduleStatus) -> None:
         told = {each.type: each for each in new.conditions}
         self._on_conditions(key, {name: each.status for name, each in told.items()})
         last = new.last_backup.time.timestamp() if new.last_backup else None
         # Where no backup can begin the last one gets too old unseen: nobody looks again until the spec is changed.
         self._on_backups(key, (last, told["UpToDate"].status == "False" or told["UpToDate"].reason == "InvalidSpec"))
-        if not has_changed(seen.raw, new):
+        if not has_changed(observed.raw, new):
             return
         try:
-            await self._kube.apply_status(status_manifest(seen.raw, as_json(new)))
+            await self._kube.apply_status(status_manifest(observed.raw, as_json(new)))
         except NotFound:
             return
         degraded = told["Degraded"]
-        if degraded.status == "True" and degraded.reason not in {e.reason for e in seen.schedule.status.conditions}:
-            self._events.emit(seen.raw, "Warning", degraded.reason, degraded.message)
+        if degraded.status == "True" and degraded.reason not in {e.reason for e in observed.schedule.status.conditions}:
+            self._events.emit(observed.raw, "Warning", degraded.reason, degraded.message)

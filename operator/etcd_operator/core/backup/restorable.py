@@ -10,7 +10,7 @@ from datetime import datetime
 
 from etcd_operator.api import EtcdBackup, EtcdBackupStatus, RestoreRequest, RestoreSource
 from etcd_operator.core.etcd.options import minor_number
-from etcd_operator.core.kube.conditions import Told, conditions
+from etcd_operator.core.kube.conditions import ConditionState, conditions
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -63,8 +63,8 @@ def as_damaged(backup: EtcdBackup, why: str, at: datetime) -> EtcdBackupStatus:
     """
     message = f"{why}. What is stored is left there, and no restore takes it"
     told = (
-        Told(type="Complete", status="False", reason="Damaged", message=message),
-        Told(type="Failed", status="True", reason="Damaged", message=message),
+        ConditionState(type="Complete", status="False", reason="Damaged", message=message),
+        ConditionState(type="Failed", status="True", reason="Damaged", message=message),
     )
     before, generation = backup.status, backup.metadata.generation
     update = {

@@ -45,7 +45,7 @@ def digest(manifest: Manifest) -> str:
     return hashlib.sha256(text.encode()).hexdigest()[:16]
 
 
-def sealed(manifest: Manifest) -> Manifest:
+def with_hash(manifest: Manifest) -> Manifest:
     """The same object with its own digest among the annotations."""
     metadata = manifest["metadata"]
     annotations = {**metadata.get("annotations", {}), DIGEST: digest(manifest)}

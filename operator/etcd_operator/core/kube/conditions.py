@@ -19,7 +19,7 @@ _LONGEST = 32768
 
 
 @dataclass(frozen=True, slots=True)
-class Told:
+class ConditionState:
     """What a condition says now, without since when."""
 
     type: str
@@ -29,7 +29,7 @@ class Told:
 
 
 def conditions(
-    told: Iterable[Told], before: Iterable[Condition], *, generation: int, at: datetime
+    told: Iterable[ConditionState], before: Iterable[Condition], *, generation: int, at: datetime
 ) -> tuple[Condition, ...]:
     """The conditions as the API has them: one whose status is what it was keeps the time of its last change."""
     since = {(each.type, each.status): each.last_transition_time for each in before}

@@ -5,7 +5,7 @@ import base64
 from etcd_operator.core.kube.names import Manifest
 
 
-def content(live: Manifest | None) -> dict[str, bytes]:
+def secret_data(live: Manifest | None) -> dict[str, bytes]:
     """The raw bytes of a live Secret by key; what is not base64 counts as absent, so that it is issued anew."""
     data = {}
     for key, value in ((live or {}).get("data") or {}).items():

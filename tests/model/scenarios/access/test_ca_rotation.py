@@ -8,7 +8,7 @@ import pytest
 
 from etcd_operator.api import ClientAccess, EtcdClusterSpec
 from etcd_operator.core.etcd.model import TLSIdentity
-from etcd_operator.core.kube.views import content
+from etcd_operator.core.kube.views import secret_data
 from etcd_operator.core.pki import new_authority, split_bundle
 from model.simulator.etcd import Process
 from model.simulator.operator import Operator
@@ -31,7 +31,7 @@ class Onlooker:
         self.who = self._read()
 
     def _read(self) -> TLSIdentity:
-        data = content(self.world.store.get("Secret", self.secret))
+        data = secret_data(self.world.store.get("Secret", self.secret))
         return TLSIdentity(ca=data["ca.crt"], cert=data["tls.crt"], key=data["tls.key"])
 
     def look(self) -> None:
@@ -55,7 +55,7 @@ def ask(world: World, side: str, value: str = "now") -> None:
 
 
 def authority(world: World, side: str) -> bytes:
-    return content(world.store.get("Secret", f"a-{side}-ca"))["tls.crt"]
+    return secret_data(world.store.get("Secret", f"a-{side}-ca"))["tls.crt"]
 
 
 @pytest.fixture
@@ -85,9 +85,9 @@ def rotate(
 def check_rotated(world: World, side: str, before: bytes) -> None:
     now = authority(world, side)
     assert now != before
-    assert set(content(world.store.get("Secret", f"a-{side}-ca"))) == {"tls.crt", "tls.key"}
+    assert set(secret_data(world.store.get("Secret", f"a-{side}-ca"))) == {"tls.crt", "tls.key"}
     for name in SECRETS[side]:
-        data = content(world.store.get("Secret", name))
+        data = secret_data(world.store.get("Secret", name))
         assert split_bundle(data["ca.crt"]) == (now,)
         assert is_trusted(data["tls.crt"], now)
     for process in world.etcd.processes.values():
@@ -114,7 +114,7 @@ def test_no_client_of_another_namespace_is_refused_either(world: World) -> None:
     ask(world, "client")
     rotate(world, secret=copy)
     check_rotated(world, "client", before)
-    assert split_bundle(content(world.store.get("Secret", copy))["ca.crt"]) == (authority(world, "client"),)
+    assert split_bundle(secret_data(world.store.get("Secret", copy))["ca.crt"]) == (authority(world, "client"),)
 
 
 @pytest.mark.slow
@@ -125,7 +125,7 @@ def test_both_are_rotated_one_after_the_other(world: World) -> None:
 
     def one_at_a_time(number: int) -> None:
         under_way = [
-            side for side in before if len(content(world.store.get("Secret", f"a-{side}-ca"))) > len(("crt", "key"))
+            side for side in before if len(secret_data(world.store.get("Secret", f"a-{side}-ca"))) > len(("crt", "key"))
         ]
         assert len(under_way) <= 1
 

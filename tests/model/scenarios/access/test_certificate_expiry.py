@@ -13,7 +13,7 @@ import pytest
 import model.simulator.etcd
 import model.simulator.tls
 from etcd_operator.api import EtcdClusterSpec
-from etcd_operator.core.kube.views import content
+from etcd_operator.core.kube.views import secret_data
 from etcd_operator.core.pki import inspect, new_authority, signed_by, split_bundle
 from model.simulator.etcd import Etcd, Process
 from model.simulator.world import World
@@ -146,14 +146,14 @@ def test_the_users_authority_expires_and_is_renewed_late(world: World) -> None:
 def test_an_operator_whose_clock_is_ahead_replaces_nothing(world: World) -> None:
     world.apply(spec())
     world.settle()
-    before = content(world.store.get("Secret", "a-peer-ca"))
+    before = secret_data(world.store.get("Secret", "a-peer-ca"))
     right = world.now
     world.operator.restart()
     world.now += LONG
     for _ in range(20):
         world.operator.kube.server_time = right
         world.round()
-    assert content(world.store.get("Secret", "a-peer-ca")) == before
+    assert secret_data(world.store.get("Secret", "a-peer-ca")) == before
     world.now = right
     world.operator.restart()
     check_back(world)

@@ -7,7 +7,7 @@ import pytest
 
 from etcd_operator.api import EtcdClusterSpec
 from etcd_operator.core.kube.names import ACCEPTS_CLIENTS, CLIENTS_ELSEWHERE
-from etcd_operator.core.kube.views import content
+from etcd_operator.core.kube.views import secret_data
 from model.simulator.operator import Fault
 from model.simulator.world import World
 
@@ -57,7 +57,7 @@ def run(world: World, fault: Fault, at: int) -> None:
 
 def test_a_client_elsewhere_has_the_secret_of_the_cluster_and_nothing_is_written_any_more(world: World) -> None:
     world.settle()
-    assert content(world.store.get("Secret", COPY)) == content(world.store.get("Secret", "a-client-web"))
+    assert secret_data(world.store.get("Secret", COPY)) == secret_data(world.store.get("Secret", "a-client-web"))
     assert is_held(world)
     world.operator.restart()
     assert [world.round() for _ in range(3)] == [[], [], []]

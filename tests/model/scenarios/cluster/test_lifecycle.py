@@ -7,7 +7,7 @@ import pytest
 
 from etcd_operator.controllers.cluster.state.desired.volume_sizes import requested
 from etcd_operator.core.kube.names import CLUSTER_ID, INCARNATION, MEMBER_STATE, Manifest
-from etcd_operator.core.kube.views import content
+from etcd_operator.core.kube.views import secret_data
 from model.scenarios.builders import MEMORY, go_on_until, larger, spec
 from model.simulator import kubernetes
 from model.simulator.store import Propagation
@@ -359,10 +359,10 @@ def test_volumes_of_two_clusters_are_never_served_together(world: World) -> None
 def test_a_deleted_authority_is_put_back_from_memory(world: World, name: str) -> None:
     world.apply(spec(3, tls=True))
     world.settle()
-    before = content(world.store.get("Secret", name))
+    before = secret_data(world.store.get("Secret", name))
     world.delete("Secret", name)
     world.settle()
-    assert content(world.store.get("Secret", name)) == before
+    assert secret_data(world.store.get("Secret", name)) == before
 
 
 @pytest.mark.parametrize("name", ["a-peer-ca", "a-client-ca"])

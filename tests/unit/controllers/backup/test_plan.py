@@ -33,10 +33,10 @@ def test_nothing_is_in_the_way_of_a_backup_of_a_cluster_that_runs() -> None:
     ],
 )
 def test_what_is_missing_is_waited_for_and_told(given: dict[str, Any], reason: str) -> None:
-    found = obstacle(picture := seen(**given))
+    found = obstacle(live := seen(**given))
     assert found is not None
     assert found.reason == reason
-    told = status(picture, verdict(picture, found))
+    told = status(live, verdict(live, found))
     assert told.state == "Waiting"
     assert (told.summary or "").startswith("Waiting: ")
 
@@ -195,27 +195,27 @@ def test_a_job_has_a_name_that_fits_a_label_and_is_this_backups_alone() -> None:
 
 
 def test_progress_is_told_in_percent_and_bytes() -> None:
-    picture = seen(job=job(), pods=(pod("Running"),), progress=HowFar(phase="Saving", done=10 << 20, total=25 << 20))
-    told = status(picture, verdict(picture, None))
+    live = seen(job=job(), pods=(pod("Running"),), progress=HowFar(phase="Saving", done=10 << 20, total=25 << 20))
+    told = status(live, verdict(live, None))
     assert (told.state, told.summary, str(told.size)) == ("Running", "Saving 40%", "10Mi")
 
 
 @pytest.mark.parametrize(("phase", "whom"), [("Opening", "store"), ("Connecting", "members")])
 def test_who_is_waited_for_before_the_first_byte_is_named(phase: str, whom: str) -> None:
-    picture = seen(job=job(), pods=(pod("Running"),), progress=HowFar(phase=phase, done=0, total=0))
-    told = status(picture, verdict(picture, None))
+    live = seen(job=job(), pods=(pod("Running"),), progress=HowFar(phase=phase, done=0, total=0))
+    told = status(live, verdict(live, None))
     assert (told.summary, told.size) == (f"Starting: asking the {whom}", None)
 
 
 def test_while_it_is_read_back_the_size_stays_the_whole() -> None:
-    picture = seen(job=job(), pods=(pod("Running"),), progress=HowFar(phase="Verifying", done=0, total=25 << 20))
-    told = status(picture, verdict(picture, None))
+    live = seen(job=job(), pods=(pod("Running"),), progress=HowFar(phase="Verifying", done=0, total=25 << 20))
+    told = status(live, verdict(live, None))
     assert (told.summary, str(told.size)) == ("Verifying 0%", "25Mi")
 
 
 def test_a_backup_is_complete_once_its_program_said_so() -> None:
-    picture = seen(job=job(), pods=(pod("Succeeded", json.dumps({"done": DONE})),))
-    told = status(picture, verdict(picture, None))
+    live = seen(job=job(), pods=(pod("Succeeded", json.dumps({"done": DONE})),))
+    told = status(live, verdict(live, None))
     assert (told.state, told.summary, str(told.size)) == ("Complete", "Complete", "24Mi")
     assert (told.revision, told.verified, told.took) == (118204, "Checksum", "2s")
     assert told.url == "s3://etcd/tenant-a/nightly.0a1b2c3d.db.zst"
@@ -227,8 +227,8 @@ def test_a_backup_whose_pod_has_yet_to_end_is_complete_where_no_trial_restore_fo
     failed = pod("Failed", json.dumps({"error": "no answer in time", "final": False}))
     saved = saving({"terminated": {"exitCode": 0, "message": json.dumps({"done": DONE})}})
     ending = {"metadata": {"name": "p"}, "status": {"phase": "Running", "containerStatuses": [saved]}}
-    picture = seen(job=job(), pods=(failed, ending))
-    assert verdict(picture, None).summary == "Complete"
+    live = seen(job=job(), pods=(failed, ending))
+    assert verdict(live, None).summary == "Complete"
 
 
 def test_a_backup_of_corrupt_data_says_so() -> None:
@@ -245,36 +245,36 @@ def test_a_job_whose_pods_are_gone_tells_why_it_was_given_up() -> None:
 
 def test_a_try_that_failed_is_told_while_kubernetes_tries_again() -> None:
     said = json.dumps({"error": "etcd/x: the bucket does not exist", "final": False})
-    picture = seen(job=job(), pods=(pod("Failed", said),))
-    told = status(picture, verdict(picture, None))
+    live = seen(job=job(), pods=(pod("Failed", said),))
+    told = status(live, verdict(live, None))
     assert (told.state, told.summary) == ("Running", "Trying again: etcd/x: the bucket does not exist")
     again = seen(job=job(), pods=(pod("Failed", said), pod("Pending")))
     assert "the bucket does not exist" in verdict(again, None).message
 
 
 def test_what_no_other_try_can_mend_is_told_as_such_before_kubernetes_gives_the_job_up() -> None:
-    picture = seen(job=job(), pods=(pod("Failed", json.dumps({"error": "the keys differ", "final": True})),))
-    told = verdict(picture, None)
+    live = seen(job=job(), pods=(pod("Failed", json.dumps({"error": "the keys differ", "final": True})),))
+    told = verdict(live, None)
     assert (told.state, told.reason, told.summary) == ("Running", "GivingUp", "Failing: the keys differ")
 
 
 def test_a_job_that_failed_is_a_backup_that_failed_with_the_last_reason() -> None:
     said = [json.dumps({"error": each, "final": False}) for each in ("first", "last")]
-    picture = seen(job=job("Failed"), pods=tuple(pod("Failed", each) for each in said))
-    told = status(picture, verdict(picture, None))
+    live = seen(job=job("Failed"), pods=tuple(pod("Failed", each) for each in said))
+    told = status(live, verdict(live, None))
     assert (told.state, told.summary) == ("Failed", "Failed: last")
     assert next(each for each in told.conditions if each.type == "Failed").status == "True"
 
 
 def test_an_evicted_pod_is_told_in_the_words_of_kubernetes() -> None:
-    picture = seen(job=job(), pods=(pod("Failed", message="The node was low on resource: memory."),))
-    assert "low on resource" in verdict(picture, None).summary
+    live = seen(job=job(), pods=(pod("Failed", message="The node was low on resource: memory."),))
+    assert "low on resource" in verdict(live, None).summary
 
 
 def test_a_pod_that_cannot_start_tells_why() -> None:
     waiting = [saving({"waiting": {"reason": "ImagePullBackOff", "message": "no such image"}})]
-    picture = seen(job=job(), pods=(pod("Pending", containerStatuses=waiting),))
-    assert verdict(picture, None).summary == "Starting: ImagePullBackOff no such image"
+    live = seen(job=job(), pods=(pod("Pending", containerStatuses=waiting),))
+    assert verdict(live, None).summary == "Starting: ImagePullBackOff no such image"
 
 
 def test_a_pod_that_waits_for_a_volume_is_told_with_where_to_look() -> None:
@@ -287,15 +287,15 @@ def test_a_pod_that_waits_for_a_volume_is_told_with_where_to_look() -> None:
 
 def test_an_etcd_of_its_own_that_cannot_start_tells_why() -> None:
     begun = [saving({"terminated": {"exitCode": 0}}), {"name": "restore", "state": {}}]
-    picture = seen(spec={"verify": "Restore"}, job=job(), pods=(pod("Pending", initContainerStatuses=begun),))
-    assert verdict(picture, None).summary == "Restoring a copy"
+    live = seen(spec={"verify": "Restore"}, job=job(), pods=(pod("Pending", initContainerStatuses=begun),))
+    assert verdict(live, None).summary == "Restoring a copy"
     begun[1]["state"] = {"waiting": {"reason": "ErrImagePull", "message": "no etcd here"}}
-    assert verdict(picture, None).summary == "Starting: ErrImagePull no etcd here"
+    assert verdict(live, None).summary == "Starting: ErrImagePull no etcd here"
 
 
 def test_a_backup_without_a_quorum_says_so() -> None:
-    picture = seen(job=job(), pods=(pod("Succeeded", json.dumps({"done": DONE | {"confirmed": False}})),))
-    told = verdict(picture, None)
+    live = seen(job=job(), pods=(pod("Succeeded", json.dumps({"done": DONE | {"confirmed": False}})),))
+    told = verdict(live, None)
     assert (told.state, told.summary) == ("Complete", "Complete, without a quorum")
 
 

@@ -131,7 +131,7 @@ Rounds = Callable[..., list[Result]]
 def rounds(world: World, monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest) -> Rounds:
     """Let the controller look at a binding so many times; `between` happens before each."""
 
-    async def answers(self: Observer, seen: object, wanted: client_config.Wiring) -> dict[str, str]:
+    async def answers(self: Observer, observed: object, wanted: client_config.Wiring) -> dict[str, str]:
         return dict.fromkeys(wanted.servers, "")
 
     monkeypatch.setattr(Observer, "answers", answers)

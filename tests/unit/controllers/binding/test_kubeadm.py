@@ -15,7 +15,13 @@ from etcd_operator.controllers.binding.plan.kubeadm_config import configured, re
 from etcd_operator.controllers.binding.plan.problem import Obstacle
 from etcd_operator.controllers.binding.resources import BINDING, agent_name, agent_pod, agent_secret
 from etcd_operator.controllers.binding.state import client_config
-from etcd_operator.controllers.binding.state.observation import ControlPlane, ControlPlaneNode, Rival, Seen, Unreachable
+from etcd_operator.controllers.binding.state.observation import (
+    ControlPlane,
+    ControlPlaneNode,
+    Observation,
+    Rival,
+    Unreachable,
+)
 from etcd_operator.controllers.binding.status import instances, status, verdict
 from etcd_operator.core.apiserver.task import PKI_FOLDER, Result
 from etcd_operator.core.kube.names import Manifest
@@ -52,7 +58,7 @@ def node(
     return ControlPlaneNode(name=name, ready=ready, api_server=server or static_pod(*LOCAL), agent=agent)
 
 
-def of(*nodes: ControlPlaneNode, secrets: tuple[str, ...] = (), **changes: Any) -> Seen:
+def of(*nodes: ControlPlaneNode, secrets: tuple[str, ...] = (), **changes: Any) -> Observation:
     plane = ControlPlane(
         uid="k", access=("s", "1"), is_host=False, nodes=nodes, secrets=frozenset(secrets), configuration=None
     )
@@ -61,24 +67,26 @@ def of(*nodes: ControlPlaneNode, secrets: tuple[str, ...] = (), **changes: Any) 
     return seen(**{**base, "control_plane": plane, "pods": pods, **changes})
 
 
-def wanted(at: Seen) -> client_config.Wiring:
+def wanted(at: Observation) -> client_config.Wiring:
     found = client_config.wiring(at)
     assert found is not None
     return found
 
 
-def next_move(at: Seen) -> Move | None:
+def next_move(at: Observation) -> Move | None:
     assert rules.obstacle(at, client_config.wiring(at)) is None
     return kubeadm.move(at, wanted(at))
 
 
-def started(at: Seen) -> StartAgent:
+def started(at: Observation) -> StartAgent:
     step = next_move(at)
     assert isinstance(step, StartAgent), step
     return step
 
 
-def agent(step: StartAgent, at: Seen, result: Result | None = None, *, ago: float = 3600, phase: str = "") -> Manifest:
+def agent(
+    step: StartAgent, at: Observation, result: Result | None = None, *, ago: float = 3600, phase: str = ""
+) -> Manifest:
     """The pod of a step, as it is after it ended with that result; or in that phase."""
     pod = agent_pod(step.node, step.plan, step.files, binding=at.identity, image=at.agent_image)
     pod["metadata"] |= {"uid": "u", "creationTimestamp": AT.isoformat()}
@@ -340,7 +348,7 @@ FOREIGN = static_pod(*LOCAL, annotations={client_config.BOUND_BY: "ns/other"})
         ),
     ],
 )
-def test_each_obstacle_has_its_reason(at: Seen, expected: str) -> None:
+def test_each_obstacle_has_its_reason(at: Observation, expected: str) -> None:
     found = rules.obstacle(at, client_config.wiring(at))
     assert (found.reason if found else "") == expected
 
@@ -375,7 +383,7 @@ def test_of_a_cluster_that_does_not_answer_nothing_is_claimed() -> None:
 # --- what must not happen
 
 
-def told(at: Seen, **status: Any) -> Seen:
+def told(at: Observation, **status: Any) -> Observation:
     """After the status told the wiring."""
     said = {"arguments": list(wanted(at).arguments), "clusterUID": "k", **status}
     raw = at.binding.model_dump(by_alias=True, exclude_none=True, mode="json") | {"status": said}
@@ -449,7 +457,7 @@ def test_a_later_binding_of_the_same_name_is_another_one() -> None:
         (of(node("n1")), False),
     ],
 )
-def test_a_claim_stands_while_an_api_server_may_run_with_it(at: Seen, kept: bool) -> None:
+def test_a_claim_stands_while_an_api_server_may_run_with_it(at: Observation, kept: bool) -> None:
     assert rules.holds_claim(told(at)) is kept
     assert not rules.holds_claim(at)
 
@@ -484,7 +492,7 @@ def test_several_nodes_are_given_back_to_the_etcd_that_they_use_alone() -> None:
         assert step.plan.stay is stay
 
 
-def upgraded(*, etcd: str = "  local:\n    dataDir: /var/lib/etcd\n") -> tuple[Seen, Manifest]:
+def upgraded(*, etcd: str = "  local:\n    dataDir: /var/lib/etcd\n") -> tuple[Observation, Manifest]:
     """A control plane whose manifests kubeadm wrote anew after it was bound, and what kubeadm knows."""
     at = told(of(done("n1"), done("n2")))
     knows = config_map(f"apiVersion: kubeadm.k8s.io/v1beta4\netcd:\n{etcd}")

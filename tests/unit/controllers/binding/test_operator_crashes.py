@@ -24,7 +24,7 @@ from etcd_operator.controllers.binding.resources import CONTAINER, KUBE_SYSTEM, 
 from etcd_operator.core.apiserver import static_pod as manifest
 from etcd_operator.core.apiserver.arguments import flags
 from etcd_operator.core.apiserver.task import PLAN_FILE, Plan, Result
-from etcd_operator.core.kube.views import content
+from etcd_operator.core.kube.views import secret_data
 from etcd_operator.runtime.controller import Key
 from etcd_operator.runtime.settings import Settings
 from unit.clients.kube.test_kubeconfig import kubeconfig
@@ -117,7 +117,7 @@ class Tenant(hosted.World):
         for node, pod in working.items():
             secret = self.objects.get(("Secret", KUBE_SYSTEM, agent_name(node)))
             assert secret is not None, "an agent whose plan is gone never starts"
-            given = content(secret)
+            given = secret_data(secret)
             plan = Plan.parse(given.pop(PLAN_FILE))
             assert plan.digest(given) == pod["metadata"]["annotations"][PLAN_DIGEST]
             before = self.server(node)

@@ -10,7 +10,7 @@ import pytest
 from etcd_operator.api import ApiServerBinding, ApiServerBindingStatus, EtcdCluster
 from etcd_operator.controllers.binding.plan import rules
 from etcd_operator.controllers.binding.state import client_config
-from etcd_operator.controllers.binding.state.observation import Rival, Seen
+from etcd_operator.controllers.binding.state.observation import Observation, Rival
 from etcd_operator.controllers.binding.state.owners import manager_of_arguments
 from etcd_operator.controllers.binding.status import has_changed, instances, status, verdict
 from etcd_operator.core.apiserver.files import FileSource, file_source
@@ -70,8 +70,8 @@ def pod(name: str, of: Manifest, *, ready: bool = True, ip: str = "192.0.2.1") -
     return {"metadata": {**template["metadata"], "name": name}, "spec": template["spec"], "status": told}
 
 
-def seen(**changes: Any) -> Seen:
-    made = Seen(
+def seen(**changes: Any) -> Observation:
+    made = Observation(
         binding=binding(),
         raw={},
         at=AT,
@@ -87,13 +87,13 @@ def seen(**changes: Any) -> Seen:
     return made if made.raw else replace(made, raw=as_raw(made.binding))
 
 
-def wanted_by(of: Seen) -> client_config.Wiring:
+def wanted_by(of: Observation) -> client_config.Wiring:
     found = client_config.wiring(of)
     assert found is not None
     return found
 
 
-def wired(of: Seen) -> Manifest:
+def wired(of: Observation) -> Manifest:
     """The workload once the binding has wired it."""
     before = copy.deepcopy(of.workload)
     patch = client_config.wiring_patch(of, wanted_by(of))
@@ -104,7 +104,7 @@ def wired(of: Seen) -> Manifest:
     return after
 
 
-def reason(of: Seen) -> str:
+def reason(of: Observation) -> str:
     found = rules.obstacle(of, client_config.wiring(of))
     return found.reason if found else ""
 
@@ -498,7 +498,7 @@ def test_every_endpoint_must_answer_first_and_one_is_enough_later() -> None:
 # --- what is told
 
 
-def told(of: Seen) -> dict[str, Any]:
+def told(of: Observation) -> dict[str, Any]:
     wanted = client_config.wiring(of)
     pods = instances(of, wanted)
     return as_json(
@@ -506,7 +506,7 @@ def told(of: Seen) -> dict[str, Any]:
     )
 
 
-def bound(of: Seen) -> tuple[str, str, str]:
+def bound(of: Observation) -> tuple[str, str, str]:
     said = told(of)
     condition = next(each for each in said["conditions"] if each["type"] == "Bound")
     return condition["status"], condition["reason"], said["ready"]

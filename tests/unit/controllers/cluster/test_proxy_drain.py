@@ -11,7 +11,7 @@ from aiohttp import web
 from aiohttp.test_utils import TestServer
 
 from etcd_operator.clients.kube.errors import Fenced
-from etcd_operator.controllers.cluster.execute.executor import Hands, act
+from etcd_operator.controllers.cluster.execute.executor import Executor, act
 from etcd_operator.controllers.cluster.execute.proxy_drain import Proxies, members_of, places_of
 from etcd_operator.controllers.cluster.plan.common.steps import RemoveMember
 from etcd_operator.core.etcd.model import Endpoint
@@ -51,12 +51,12 @@ def test_the_only_member_that_takes_connections_takes_them_to_the_end(other: str
 
 
 def test_only_proxies_that_are_ready_are_told() -> None:
-    seen = proxied()
-    pages = Proxies.of(judged(seen)).pages
+    observed = proxied()
+    pages = Proxies.of(judged(observed)).pages
     assert pages
     assert all(page.endswith(":9000/haproxy_stats") for page in pages)
-    name = next(iter(seen.objects.other_pods))
-    unready = edited(seen, "other_pods", name, lambda pod: pod["status"]["conditions"][0].update(status="False"))
+    name = next(iter(observed.objects.other_pods))
+    unready = edited(observed, "other_pods", name, lambda pod: pod["status"]["conditions"][0].update(status="False"))
     assert len(Proxies.of(judged(unready)).pages) == len(pages) - 1
     assert Proxies.of(judged(observation())) == Proxies()
 
@@ -88,10 +88,10 @@ async def test_a_proxy_that_is_slow_or_another_program_holds_nobody_up(page: str
 
 
 async def test_a_member_stays_out_until_it_is_gone_also_where_a_check_takes_that_back() -> None:
-    seen, orders, gone = iter(("UP", "NOLB", "UP 1/2", "NOLB", "DOWN")), 0, asyncio.Event()
+    observed, orders, gone = iter(("UP", "NOLB", "UP 1/2", "NOLB", "DOWN")), 0, asyncio.Event()
 
     async def statistics(_: web.Request) -> web.Response:
-        if (status := next(seen)) == "DOWN":
+        if (status := next(observed)) == "DOWN":
             gone.set()
         return web.Response(text=csv(f"members,member1,{status},1,10.0.0.1:2379", "members,member2,UP,1,10.0.0.2:2379"))
 
@@ -126,10 +126,10 @@ async def test_a_change_that_etcd_refuses_again_and_again_keeps_one_eye_on_the_m
 
 
 async def test_a_member_is_not_removed_by_an_operator_that_lost_its_lease_while_it_was_drained() -> None:
-    plan, kube, removed = blueprint(), SimpleNamespace(may_write=lambda: True), []
+    desired, kube, removed = blueprint(), SimpleNamespace(may_write=lambda: True), []
 
     async def status(_: Endpoint) -> Any:
-        return answer(plan, "a-0").status
+        return answer(desired, "a-0").status
 
     async def remove(_: Endpoint, member: int) -> None:
         removed.append(member)
@@ -138,9 +138,9 @@ async def test_a_member_is_not_removed_by_an_operator_that_lost_its_lease_while_
         kube.may_write = lambda: False
 
     etcd, proxies = SimpleNamespace(status=status, member_remove=remove), SimpleNamespace(drain=drain)
-    endpoints = {name: Endpoint(address="10.0.0.1:2379") for name in plan.members}
-    hands = Hands(cast(Any, kube), cast(Any, etcd), endpoints, plan.cluster_id, proxies=cast(Any, proxies))
+    endpoints = {name: Endpoint(address="10.0.0.1:2379") for name in desired.members}
+    executor = Executor(cast(Any, kube), cast(Any, etcd), endpoints, desired.cluster_id, proxies=cast(Any, proxies))
     step = RemoveMember(member="a-2", member_id=0x12, through="a-0", reason="")
     with pytest.raises(Fenced):
-        await act(hands, observation().cluster, {}, [step])
+        await act(executor, observation().cluster, {}, [step])
     assert removed == []

@@ -9,7 +9,7 @@ import pytest
 from etcd_operator.api import EtcdClusterStatus
 from etcd_operator.controllers.cluster.plan.common.steps import Apply, Delete, Operation, Outcome, Plan, RecordBootstrap
 from etcd_operator.controllers.cluster.plan.phases import plan
-from etcd_operator.controllers.cluster.state.diagnosis import Trouble
+from etcd_operator.controllers.cluster.state.diagnosis import Problem
 from etcd_operator.controllers.cluster.state.observation import Observation
 from etcd_operator.controllers.cluster.status.available import available
 from etcd_operator.controllers.cluster.status.degraded import degraded
@@ -17,7 +17,7 @@ from etcd_operator.controllers.cluster.status.events import tales_of_status, tal
 from etcd_operator.controllers.cluster.status.progressing import progressing
 from etcd_operator.controllers.cluster.status.report import has_changed, status
 from etcd_operator.controllers.cluster.status.summary import summary
-from etcd_operator.core.kube.conditions import Told
+from etcd_operator.core.kube.conditions import ConditionState
 from support.builders import (
     NOW,
     annotated,
@@ -52,28 +52,30 @@ PUBLISHED = {
 }
 
 
-def outcome(seen: Observation, error: Trouble | None = None) -> Outcome:
-    return Outcome(plan=plan(judged(seen)), error=error)
+def outcome(observed: Observation, error: Problem | None = None) -> Outcome:
+    return Outcome(plan=plan(judged(observed)), error=error)
 
 
-def shown(seen: Observation) -> dict[str, Any]:
+def shown(observed: Observation) -> dict[str, Any]:
     """The status as it is written."""
-    told: dict[str, Any] = status(judged(seen), outcome(seen)).model_dump(by_alias=True, exclude_none=True, mode="json")
+    told: dict[str, Any] = status(judged(observed), outcome(observed)).model_dump(
+        by_alias=True, exclude_none=True, mode="json"
+    )
     return told
 
 
-def standing(seen: Observation) -> Observation:
+def standing(observed: Observation) -> Observation:
     """The same cluster a minute later, with its status written."""
-    told = EtcdClusterStatus.model_validate(shown(seen))
-    later = seen.at + timedelta(minutes=1)
-    return replace(seen, at=later, cluster=seen.cluster.model_copy(update={"status": told}))
+    told = EtcdClusterStatus.model_validate(shown(observed))
+    later = observed.at + timedelta(minutes=1)
+    return replace(observed, at=later, cluster=observed.cluster.model_copy(update={"status": told}))
 
 
 def all_silent() -> Observation:
-    seen = observation()
-    for member in list(seen.answers):
-        seen = with_answer(seen, member, silent())
-    return seen
+    observed = observation()
+    for member in list(observed.answers):
+        observed = with_answer(observed, member, silent())
+    return observed
 
 
 # --- Available --------------------------------------------------------------------------------------------------------
@@ -91,9 +93,9 @@ def test_not_available_before_the_record() -> None:
 
 
 def test_not_available_while_clients_have_no_way_in() -> None:
-    seen = without(observation(), "services", "a")
-    assert (available(judged(seen)).status, available(judged(seen)).reason) == ("False", "Publishing")
-    missing = available(judged(replace(seen, cluster=etcd_cluster(status=_with_proof(PUBLISHED)))))
+    observed = without(observation(), "services", "a")
+    assert (available(judged(observed)).status, available(judged(observed)).reason) == ("False", "Publishing")
+    missing = available(judged(replace(observed, cluster=etcd_cluster(status=_with_proof(PUBLISHED)))))
     assert missing.reason == "AccessMissing"
     assert "Service a" in missing.message
 
@@ -116,17 +118,17 @@ def test_silence_is_unknown_and_said_so() -> None:
 
 
 def test_half_a_silence_is_unknown_too() -> None:
-    seen = with_answer(with_answer(observation(), "a-1", silent()), "a-0", silent())
+    observed = with_answer(with_answer(observation(), "a-1", silent()), "a-0", silent())
     leaderless = replace(answer(blueprint(), "a-2"), linearizable=False)
-    told = available(judged(with_answer(seen, "a-2", leaderless)))
+    told = available(judged(with_answer(observed, "a-2", leaderless)))
     assert (told.status, told.reason) == ("Unknown", "QuorumUnknown")
 
 
 # --- Progressing and Degraded -----------------------------------------------------------------------------------------
 
 
-def progress(seen: Observation, error: Trouble | None = None) -> Told:
-    return progressing(judged(seen), outcome(seen, error))
+def progress(observed: Observation, error: Problem | None = None) -> ConditionState:
+    return progressing(judged(observed), outcome(observed, error))
 
 
 @pytest.mark.parametrize(
@@ -179,13 +181,13 @@ def test_progressing(seen: Observation, state: str, reason: str, message: str) -
 
 
 def test_what_kubernetes_refuses_is_told_in_its_words() -> None:
-    told = progress(observation(), Trouble(reason="Forbidden", message="the operator may not do this: x"))
+    told = progress(observation(), Problem(reason="Forbidden", message="the operator may not do this: x"))
     assert (told.status, told.reason, told.message) == ("False", "Forbidden", "the operator may not do this: x")
 
 
 def test_a_quota_that_refuses_pods_is_named() -> None:
-    seen = complaining(down(observation(), "a-1"), "StatefulSet", "a", "FailedCreate", "exceeded quota: small")
-    told = progress(seen)
+    observed = complaining(down(observation(), "a-1"), "StatefulSet", "a", "FailedCreate", "exceeded quota: small")
+    told = progress(observed)
     assert (told.status, told.reason) == ("False", "PodsRefused")
     assert "exceeded quota: small" in told.message
 
@@ -205,8 +207,8 @@ def test_a_lost_authority_degrades_although_all_are_healthy() -> None:
 
 
 def test_members_that_share_a_node_are_told_without_alarm() -> None:
-    seen = with_pod(observation(), "a-1", node="node-a-0")
-    told = degraded(judged(seen), Outcome(plan=Plan()))
+    observed = with_pod(observation(), "a-1", node="node-a-0")
+    told = degraded(judged(observed), Outcome(plan=Plan()))
     assert (told.status, told.reason) == ("False", "NodeShared")
     assert "a-0 and a-1 share node node-a-0" in told.message
 
@@ -231,8 +233,8 @@ def test_summary(seen: Observation, text: str) -> None:
 
 
 def test_a_long_story_is_cut_for_the_column() -> None:
-    seen = unfounded(options={"extra": {f"no-such-key-{i}": 1 for i in range(9)}})
-    assert len(summary(judged(seen), outcome(seen))) <= 80
+    observed = unfounded(options={"extra": {f"no-such-key-{i}": 1 for i in range(9)}})
+    assert len(summary(judged(observed), outcome(observed))) <= 80
 
 
 # --- the whole status -------------------------------------------------------------------------------------------------
@@ -262,8 +264,8 @@ def test_the_status_of_a_cluster_at_rest() -> None:
 
 
 def test_the_lowest_version_counts_as_number() -> None:
-    seen = with_answer(observation(), "a-1", answer(blueprint(), "a-1", version="3.7.10"))
-    assert shown(seen)["version"] == "3.7.3"
+    observed = with_answer(observation(), "a-1", answer(blueprint(), "a-1", version="3.7.10"))
+    assert shown(observed)["version"] == "3.7.3"
 
 
 def test_health_is_left_out_while_it_is_unknown() -> None:
@@ -273,8 +275,8 @@ def test_health_is_left_out_while_it_is_unknown() -> None:
 
 
 def test_a_written_status_is_not_written_again() -> None:
-    seen = standing(observation())
-    assert not has_changed(shown(seen), shown(observation()))
+    observed = standing(observation())
+    assert not has_changed(shown(observed), shown(observation()))
 
 
 @pytest.mark.parametrize("seen", [down(observation(), "a-1"), down(observation(), "a-1", "a-2"), all_silent()])
@@ -303,8 +305,8 @@ def test_a_missing_status_is_a_reason_to_write() -> None:
 
 
 def test_a_transition_time_changes_with_the_state_alone() -> None:
-    def times(seen: Observation) -> dict[str, str]:
-        return {each["type"]: each["lastTransitionTime"] for each in shown(seen)["conditions"]}
+    def times(observed: Observation) -> dict[str, str]:
+        return {each["type"]: each["lastTransitionTime"] for each in shown(observed)["conditions"]}
 
     before = standing(observation())
     assert times(before) == times(observation())
@@ -325,15 +327,15 @@ def test_a_lost_quorum_is_told_once_and_as_a_warning() -> None:
     before = standing(observation()).cluster.status
     lost = down(standing(observation()), "a-1", "a-2")
     after = status(judged(lost), outcome(lost))
-    tales = {(tale.type, tale.reason) for tale in tales_of_status(before, after)}
-    assert ("Warning", "QuorumLost") in tales
+    events = {(event.type, event.reason) for event in tales_of_status(before, after)}
+    assert ("Warning", "QuorumLost") in events
     assert tales_of_status(after, after) == []
 
 
 def test_recovery_is_told() -> None:
     lost = standing(down(observation(), "a-1", "a-2")).cluster.status
-    tales = tales_of_status(lost, status(judged(observation()), outcome(observation())))
-    assert {("Normal", "Available"), ("Normal", "AllHealthy")} <= {(tale.type, tale.reason) for tale in tales}
+    events = tales_of_status(lost, status(judged(observation()), outcome(observation())))
+    assert {("Normal", "Available"), ("Normal", "AllHealthy")} <= {(event.type, event.reason) for event in events}
 
 
 def test_founding_is_told_by_conditions_and_repairs_by_events() -> None:
@@ -348,23 +350,23 @@ def test_record_and_deletions_are_always_told() -> None:
         RecordBootstrap(cluster_id="1", incarnation="i", recorded_at=f"{NOW}", reason="all have joined"),
         Delete(kind="Pod", name="a-0", uid="u", reason="it must"),
     )
-    tales = tales_of_steps(Plan(steps=steps), published=False)
-    assert [(tale.reason, tale.message) for tale in tales] == [
+    events = tales_of_steps(Plan(steps=steps), published=False)
+    assert [(event.reason, event.message) for event in events] == [
         ("Bootstrapped", "all have joined"),
         ("Deleting", "deleting Pod a-0: it must"),
     ]
 
 
 def test_what_the_api_server_refuses_is_no_less_than_degraded() -> None:
-    refused = Outcome(plan=Plan(), error=Trouble(reason="Refused", message="the API server refused an object: field x"))
+    refused = Outcome(plan=Plan(), error=Problem(reason="Refused", message="the API server refused an object: field x"))
     told = degraded(judged(observation()), refused)
     assert (told.status, told.reason, told.message) == ("True", "Refused", "the API server refused an object: field x")
 
 
 def test_an_answer_of_members_that_go_is_told_as_the_last_one() -> None:
-    seen = observation()
+    observed = observation()
     for member in ("a-1", "a-2"):
-        seen = without(seen, "pods", member)
-    known = judged(seen)
+        observed = without(observed, "pods", member)
+    known = judged(observed)
     assert summary(known, Outcome(plan=Plan())) == "Losing its quorum: a-1, a-2 going"
     assert "only 1 of 3 voters stay: a-1, a-2 go" in available(known).message

@@ -7,7 +7,7 @@ import pytest
 
 from etcd_operator.api import EtcdBackup, EtcdCluster, RestoreRequest
 from etcd_operator.controllers.restore.plan import Ask, CreateCluster, Follow, TakeSnapshot, Withdraw, move
-from etcd_operator.controllers.restore.state import Seen, Snapshot, is_over, others_of, snapshot_of
+from etcd_operator.controllers.restore.state import Observation, Snapshot, is_over, others_of, snapshot_of
 from etcd_operator.controllers.restore.status import status
 from etcd_operator.core.backup.restorable import Obstacle
 from support.merge_patch import merged
@@ -20,7 +20,7 @@ CONDITION = {"type": "Restored", "status": "False", "reason": "Failed", "message
 CONDITION |= {"lastTransitionTime": "2026-11-21T08:59:00Z"}
 
 
-def reason(found: Seen) -> str:
+def reason(found: Observation) -> str:
     """Of what is in the way."""
     step = move(found)
     assert isinstance(step, Obstacle), step
@@ -59,7 +59,7 @@ def test_once_it_is_asked_for_the_cluster_has_the_word(state: str) -> None:
         (seen(cluster(available="False", since="2026-11-21T08:59:50Z")), "AvailabilityUnknown"),
     ],
 )
-def test_what_stands_in_the_way(found: Seen, expected: str) -> None:
+def test_what_stands_in_the_way(found: Observation, expected: str) -> None:
     assert reason(found) == expected
     told = status(found, move(found))
     assert told.conditions[0].status == "False"
@@ -157,7 +157,7 @@ def test_a_new_cluster_is_created_and_followed() -> None:
         (seen(None, newCluster={"name": "b", "spec": {"version": "3.6.16"}}), "OtherVersion"),
     ],
 )
-def test_what_keeps_a_new_cluster_from_being_made(found: Seen, expected: str) -> None:
+def test_what_keeps_a_new_cluster_from_being_made(found: Observation, expected: str) -> None:
     assert reason(found) == expected
 
 
@@ -213,7 +213,7 @@ def test_an_etcd_of_the_name_that_never_began_is_told_with_what_to_do() -> None:
         ),
     ],
 )
-def test_the_status_says_what_happens_and_what_can_be_done(found: Seen, summary: str, words: str) -> None:
+def test_the_status_says_what_happens_and_what_can_be_done(found: Observation, summary: str, words: str) -> None:
     told = status(found, move(found))
     assert told.summary == summary
     assert told.conditions[0].message == words

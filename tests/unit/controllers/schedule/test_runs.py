@@ -10,7 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from etcd_operator.controllers.schedule.plan.runs import Run, Waits, coming, due, next_look, too_old_at
-from etcd_operator.controllers.schedule.state.observation import Made, Seen
+from etcd_operator.controllers.schedule.state.observation import Made, Observation
 from etcd_operator.controllers.schedule.state.timetable import Timetable
 from support.schedules import BORN, NOW, made, seen
 
@@ -139,7 +139,7 @@ class Life:
         self.told: datetime | None = None
         self.begun: list[datetime] = []
 
-    def look(self, at: datetime, *, status_is_written: bool) -> Seen:
+    def look(self, at: datetime, *, status_is_written: bool) -> Observation:
         told = {"lastScheduleTime": f"{self.told:%Y-%m-%dT%H:%M:%SZ}"} if self.told else None
         found = seen(*self.backups, at=at, status=told)
         if (run := due(found, HALF_HOURS)) and isinstance(run, Run):

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from etcd_operator.core.kube.compare import differences, digest, is_satisfied, sealed
+from etcd_operator.core.kube.compare import differences, digest, is_satisfied, with_hash
 
 
 def config_map(**metadata: Any) -> dict[str, Any]:
@@ -70,12 +70,12 @@ def test_it_is_not_satisfied(desired: dict[str, Any], found: dict[str, Any] | No
 
 
 def test_a_sealed_object_is_satisfied_by_itself() -> None:
-    assert is_satisfied(sealed(config_map()), sealed(config_map()))
+    assert is_satisfied(with_hash(config_map()), with_hash(config_map()))
 
 
 def test_a_field_that_is_no_longer_wanted_shows_in_the_digest() -> None:
-    before = sealed({**config_map(), "data": {"k": "v", "old": "x"}})
-    after = sealed(config_map())
+    before = with_hash({**config_map(), "data": {"k": "v", "old": "x"}})
+    after = with_hash(config_map())
     assert not is_satisfied(after, before)
 
 
@@ -85,14 +85,14 @@ def test_the_digest_does_not_hang_on_the_order_of_keys() -> None:
 
 def test_sealing_keeps_the_annotations_and_changes_no_input() -> None:
     manifest = config_map(annotations={"mine": "1"})
-    assert sealed(manifest)["metadata"]["annotations"]["mine"] == "1"
+    assert with_hash(manifest)["metadata"]["annotations"]["mine"] == "1"
     assert manifest == config_map(annotations={"mine": "1"})
 
 
 def test_what_an_apply_would_change_is_named_without_its_value() -> None:
-    wanted = sealed(config_map(annotations={"mine": "1"}))
+    wanted = with_hash(config_map(annotations={"mine": "1"}))
     changed = {**wanted, "data": {"k": "secret"}, "metadata": {**wanted["metadata"], "annotations": {"other": "2"}}}
     assert differences(wanted, changed) == ("metadata.annotations.mine", "data.k")
     assert differences(wanted, wanted) == ()
-    more = sealed({**wanted, "data": {"k": "v", "old": "v"}})
+    more = with_hash({**wanted, "data": {"k": "v", "old": "v"}})
     assert differences(wanted, more) == (), "nothing of it is wrong, but there is more"

@@ -3,13 +3,13 @@
 from datetime import UTC, datetime
 
 from etcd_operator.api import ApiServerBindingStatus, Condition
-from etcd_operator.core.kube.conditions import Told, as_json, conditions, has_changed, status_manifest
+from etcd_operator.core.kube.conditions import ConditionState, as_json, conditions, has_changed, status_manifest
 
 BEFORE, NOW = datetime(2026, 1, 1, tzinfo=UTC), datetime(2026, 1, 2, tzinfo=UTC)
 
 
-def told(status: str = "True", message: str = "all is well") -> Told:
-    return Told(type="Bound", status=status, reason="Bound", message=message)  # type: ignore[arg-type]
+def told(status: str = "True", message: str = "all is well") -> ConditionState:
+    return ConditionState(type="Bound", status=status, reason="Bound", message=message)  # type: ignore[arg-type]
 
 
 def stood(status: str = "True") -> Condition:

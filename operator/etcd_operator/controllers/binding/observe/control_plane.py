@@ -15,7 +15,7 @@ from etcd_operator.clients.kube.resources import CONFIGMAPS, NAMESPACES, NODES, 
 from etcd_operator.controllers.binding.resources import AGENT_LABELS, KUBE_SYSTEM, agent_name
 from etcd_operator.controllers.binding.state.client_config import annotations
 from etcd_operator.controllers.binding.state.observation import ControlPlane, ControlPlaneNode, Unreachable
-from etcd_operator.core.kube.views import content, is_ready
+from etcd_operator.core.kube.views import is_ready, secret_data
 
 log = structlog.get_logger(__name__)
 
@@ -61,7 +61,7 @@ class ControlPlanes:
                 message=f"there is no Secret {reference.name} in namespace {metadata.namespace}",
                 waits=True,
             )
-        text = content(secret).get(reference.key)
+        text = secret_data(secret).get(reference.key)
         if text is None:
             return Unreachable(
                 reason="KubeconfigInvalid",

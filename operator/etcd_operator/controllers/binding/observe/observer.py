@@ -28,14 +28,14 @@ from etcd_operator.clients.kube.resources import (
 from etcd_operator.controllers.binding.observe.control_plane import ControlPlanes
 from etcd_operator.controllers.binding.state import client_config
 from etcd_operator.controllers.binding.state.client_config import Wiring
-from etcd_operator.controllers.binding.state.observation import Rival, Seen, Unreachable
+from etcd_operator.controllers.binding.state.observation import Observation, Rival, Unreachable
 from etcd_operator.core.apiserver import arguments
 from etcd_operator.core.apiserver.arguments import split_servers
 from etcd_operator.core.apiserver.files import FileSource, file_source
 from etcd_operator.core.etcd.comparison import Comparison
 from etcd_operator.core.etcd.model import TLSIdentity
 from etcd_operator.core.kube.names import Names
-from etcd_operator.core.kube.views import content as secret_content
+from etcd_operator.core.kube.views import secret_data as secret_content
 
 #: The Service of Kubernetes' own API server (k8s.io/kubernetes, pkg/controlplane/controller/kubernetesservice).
 _HOST_SERVICE = {"kubernetes.io/service-name": "kubernetes"}
@@ -57,7 +57,7 @@ class Observer:
         self._etcd = etcd
         self._served: tuple[str | None, ...] = tuple(namespaces) or (None,)
 
-    async def seen(self, namespace: str, name: str, *, alone: bool = False) -> Seen | None:
+    async def seen(self, namespace: str, name: str, *, alone: bool = False) -> Observation | None:
         """What Kubernetes has of a binding and of all that it names; `None` when the binding is gone.
 
         alone: without other bindings and this Kubernetes' own API servers, which matter only before a change.
@@ -67,7 +67,7 @@ class Observer:
             return None
         binding = ApiServerBinding.model_validate(raw)
         workload, pods = await self._workload(binding)
-        base = Seen(
+        base = Observation(
             binding=binding,
             raw=raw,
             at=datetime.now(UTC),
@@ -98,38 +98,38 @@ class Observer:
             host_addresses=frozenset() if alone else await self._host_addresses(),
         )
 
-    async def answers(self, seen: Seen, wanted: Wiring) -> dict[str, str]:
+    async def answers(self, observed: Observation, wanted: Wiring) -> dict[str, str]:
         """Of each address, why the API server's certificate does not read there; empty where it does."""
-        return await keyspace.answers(self._etcd, _wanted_side(seen, wanted))
+        return await keyspace.answers(self._etcd, _wanted_side(observed, wanted))
 
-    async def comparison(self, seen: Seen, wanted: Wiring) -> Comparison:
+    async def comparison(self, observed: Observation, wanted: Wiring) -> Comparison:
         """What the API server's etcd of now holds beside what the wanted one does."""
-        assert seen.workload is not None
-        assert seen.container is not None
-        servers, prefix = arguments.current(seen.container)
+        assert observed.workload is not None
+        assert observed.container is not None
+        servers, prefix = arguments.current(observed.container)
         before = split_servers(servers)
         try:
-            identity = await self._present_identity(seen) if any("https://" in each for each in before) else None
+            identity = await self._present_identity(observed) if any("https://" in each for each in before) else None
         except _UnreadableFileError as error:
             return Comparison(servers=servers, problem=str(error))
         present = Side(servers=before, tls=identity, prefix=prefix)
         compared = await keyspace.compare(
-            self._etcd, present=present, wanted=_wanted_side(seen, wanted), longest=LONGEST_READ
+            self._etcd, present=present, wanted=_wanted_side(observed, wanted), longest=LONGEST_READ
         )
         return replace(compared, servers=servers)
 
-    async def _present_identity(self, seen: Seen) -> TLSIdentity:
+    async def _present_identity(self, observed: Observation) -> TLSIdentity:
         """The certificate that the API server uses now, by its arguments and its volumes."""
-        assert seen.workload is not None
-        assert seen.container is not None
-        told, pod = arguments.flags(seen.container), seen.workload["spec"]["template"]["spec"]
+        assert observed.workload is not None
+        assert observed.container is not None
+        told, pod = arguments.flags(observed.container), observed.workload["spec"]["template"]["spec"]
         held = {}
         for flag in ("etcd-cafile", "etcd-certfile", "etcd-keyfile"):
             path = told.get(flag, "")
-            source = file_source(pod, seen.container, path) if path else None
+            source = file_source(pod, observed.container, path) if path else None
             if source is None:
                 raise _UnreadableFileError(f"--{flag} ({path or 'not given'}) is on no Secret's or ConfigMap's volume")
-            held[flag] = await self._file(seen.binding.metadata.namespace, source)
+            held[flag] = await self._file(observed.binding.metadata.namespace, source)
         return TLSIdentity(ca=held["etcd-cafile"], cert=held["etcd-certfile"], key=held["etcd-keyfile"])
 
     async def _file(self, namespace: str, source: FileSource) -> bytes:
@@ -143,7 +143,7 @@ class Observer:
             raise _UnreadableFileError(f"{source.kind} {source.name} has no {source.key}")
         return data
 
-    async def _with_control_plane(self, base: Seen) -> Seen:
+    async def _with_control_plane(self, base: Observation) -> Observation:
         """With what there is of another cluster's API servers."""
         image, found = await asyncio.gather(self._images.name(), self._planes.seen(base.binding))
         if isinstance(found, Unreachable):
@@ -212,8 +212,8 @@ def _identity(access: Mapping[str, bytes]) -> TLSIdentity | None:
     return TLSIdentity(ca=access["ca.crt"], cert=access["tls.crt"], key=access["tls.key"])
 
 
-def _wanted_side(seen: Seen, wanted: Wiring) -> Side:
-    return Side(servers=wanted.servers, tls=_identity(seen.access), prefix=seen.binding.spec.prefix)
+def _wanted_side(observed: Observation, wanted: Wiring) -> Side:
+    return Side(servers=wanted.servers, tls=_identity(observed.access), prefix=observed.binding.spec.prefix)
 
 
 def _selector(selector: Manifest) -> str:

@@ -7,16 +7,16 @@ from etcd_operator.controllers.binding.plan.problem import Obstacle, cluster_nam
 from etcd_operator.controllers.binding.resources import BINDING
 from etcd_operator.controllers.binding.state import client_config
 from etcd_operator.controllers.binding.state.client_config import Wiring
-from etcd_operator.controllers.binding.state.observation import Seen
+from etcd_operator.controllers.binding.state.observation import Observation
 from etcd_operator.core.apiserver import arguments
 
 
-def not_exposed(seen: Seen, wanted: Wiring | None) -> Obstacle | None:
+def not_exposed(observed: Observation, wanted: Wiring | None) -> Obstacle | None:
     """Names and addresses of Services are worth nothing on nodes of other clusters, and names not even on our own."""
-    cluster = seen.cluster
-    if wanted is not None or seen.binding.spec.target.kubeadm is None or cluster is None:
+    cluster = observed.cluster
+    if wanted is not None or observed.binding.spec.target.kubeadm is None or cluster is None:
         return None
-    members = seen.binding.spec.endpoints == "Members"
+    members = observed.binding.spec.endpoints == "Members"
     if members and cluster.spec.access.members == "Internal":
         remedy = "set spec.access.members of the EtcdCluster to NodePort"
     elif not members and (not cluster.spec.proxy.enabled or cluster.spec.proxy.service.type == "ClusterIP"):
@@ -28,14 +28,14 @@ def not_exposed(seen: Seen, wanted: Wiring | None) -> Obstacle | None:
     return Obstacle(
         reason="NotExposed",
         summary="The etcd is not reached from outside",
-        message=f"{cluster_name(seen)} is reached within its own Kubernetes only, not from a node: {remedy}",
+        message=f"{cluster_name(observed)} is reached within its own Kubernetes only, not from a node: {remedy}",
     )
 
 
-def target_unreachable(seen: Seen, wanted: Wiring | None) -> Obstacle | None:
-    if seen.unreachable is None:
+def target_unreachable(observed: Observation, wanted: Wiring | None) -> Obstacle | None:
+    if observed.unreachable is None:
         return None
-    told = seen.unreachable
+    told = observed.unreachable
     summaries = {"ApiServerUnreachable": "The API server does not answer", "KubeconfigNotFound": "Kubeconfig not found"}
     return Obstacle(
         reason=told.reason,
@@ -45,32 +45,32 @@ def target_unreachable(seen: Seen, wanted: Wiring | None) -> Obstacle | None:
     )
 
 
-def another_cluster(seen: Seen, wanted: Wiring | None) -> Obstacle | None:
+def another_cluster(observed: Observation, wanted: Wiring | None) -> Obstacle | None:
     """The target is immutable, the Secret that leads there is not."""
-    bound = seen.binding.status.cluster_uid
-    if seen.control_plane is None or bound in (None, seen.control_plane.uid):
+    bound = observed.binding.status.cluster_uid
+    if observed.control_plane is None or bound in (None, observed.control_plane.uid):
         return None
     return Obstacle(
         reason="AnotherCluster",
         summary="The kubeconfig names another cluster",
         message=f"the kubeconfig leads to another cluster than the one that was bound (kube-system has the UID"
-        f" {seen.control_plane.uid}, not {bound}): put the right one back, or create another binding",
+        f" {observed.control_plane.uid}, not {bound}): put the right one back, or create another binding",
     )
 
 
-def would_split(seen: Seen, wanted: Wiring | None) -> Obstacle | None:
+def would_split(observed: Observation, wanted: Wiring | None) -> Obstacle | None:
     """Nodes change one after the other: until the last has, two etcds with different data would be written to.
 
     Each node compares the data of its own API server's etcd first. That says nothing where different data is accepted,
     or where an API server names no etcd; and a node that the binding leaves out is never asked.
     """
-    plane, cluster = seen.control_plane, seen.cluster
+    plane, cluster = observed.control_plane, observed.cluster
     if plane is None or cluster is None or len(plane.nodes) + len(plane.others) < 2:
         return None
-    every = list(containers(seen))
-    compared = not seen.binding.spec.accept_different_data and all(arguments.current(each)[0] for _, each in every)
+    every = list(containers(observed))
+    compared = not observed.binding.spec.accept_different_data and all(arguments.current(each)[0] for _, each in every)
     for named, container in () if compared else every:
-        if client_config.uses_another(container, cluster, seen.binding.spec.prefix):
+        if client_config.uses_another(container, cluster, observed.binding.spec.prefix):
             servers, _ = arguments.current(container)
             return Obstacle(
                 reason="WouldSplit",
@@ -82,29 +82,29 @@ def would_split(seen: Seen, wanted: Wiring | None) -> Obstacle | None:
     return None
 
 
-def no_nodes(seen: Seen, wanted: Wiring | None) -> Obstacle | None:
-    target = seen.binding.spec.target.kubeadm
+def no_nodes(observed: Observation, wanted: Wiring | None) -> Obstacle | None:
+    target = observed.binding.spec.target.kubeadm
     if target is None:
         return None
     labels = ",".join(f"{key}={value}" if value else key for key, value in sorted(target.node_selector.items()))
-    if not seen.nodes:
+    if not observed.nodes:
         return Obstacle(
             reason="NoControlPlane",
             summary="No control-plane nodes",
             message=f"no node of that cluster has the labels {labels}: name others in a new binding",
         )
-    if not any(node.api_server for node in seen.nodes):
+    if not any(node.api_server for node in observed.nodes):
         return Obstacle(
             reason="NoControlPlane",
             summary="No static API servers",
-            message=f"none of the nodes {', '.join(node.name for node in seen.nodes)} runs a kube-apiserver as a static"
+            message=f"none of the nodes {', '.join(node.name for node in observed.nodes)} runs a kube-apiserver as a static"
             " pod, as kubeadm makes them (labels component=kube-apiserver, tier=control-plane in kube-system)",
         )
     return None
 
 
-def no_image(seen: Seen, wanted: Wiring | None) -> Obstacle | None:
-    if seen.binding.spec.target.kubeadm is None or seen.agent_image:
+def no_image(observed: Observation, wanted: Wiring | None) -> Obstacle | None:
+    if observed.binding.spec.target.kubeadm is None or observed.agent_image:
         return None
     return Obstacle(
         reason="AgentImageUnknown",
@@ -114,10 +114,10 @@ def no_image(seen: Seen, wanted: Wiring | None) -> Obstacle | None:
     )
 
 
-def control_plane_taken(seen: Seen, wanted: Wiring | None) -> Obstacle | None:
+def control_plane_taken(observed: Observation, wanted: Wiring | None) -> Obstacle | None:
     """The same of another cluster's nodes, however two bindings may call that cluster; whoever is gone has nothing."""
-    others = {other.identity for other in seen.others}
-    for node in seen.nodes:
+    others = {other.identity for other in observed.others}
+    for node in observed.nodes:
         for holder, key in ((node.api_server, client_config.BOUND_BY), (node.agent, BINDING)):
             named = client_config.annotations(holder or {}).get(key, "")
             if named in others:

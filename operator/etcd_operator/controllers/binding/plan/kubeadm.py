@@ -22,7 +22,7 @@ from etcd_operator.controllers.binding.state.client_config import (
     noted_flags,
     told_servers,
 )
-from etcd_operator.controllers.binding.state.observation import ControlPlaneNode, Seen
+from etcd_operator.controllers.binding.state.observation import ControlPlaneNode, Observation
 from etcd_operator.core.apiserver import arguments
 from etcd_operator.core.apiserver.arguments import ETCD_FLAGS, split_servers
 from etcd_operator.core.apiserver.task import FILES, Plan, Result
@@ -85,99 +85,101 @@ class Wait:
 Move = StartAgent | DropAgent | DropSecret | Wait | Obstacle
 
 
-def move(seen: Seen, wanted: Wiring) -> Move | None:
+def move(observed: Observation, wanted: Wiring) -> Move | None:
     """The next step that wires the nodes, `None` when all are. Raises `UnreadableArgumentsError`."""
-    files = {name: seen.access[name] for name in FILES.values()} if wanted.authority else {}
-    return _next(seen, {node.name: _plan(seen, node, wanted) for node in seen.nodes}, files)
+    files = {name: observed.access[name] for name in FILES.values()} if wanted.authority else {}
+    return _next(observed, {node.name: _plan(observed, node, wanted) for node in observed.nodes}, files)
 
 
-def move_back(seen: Seen) -> Move | None:
+def move_back(observed: Observation) -> Move | None:
     """The next step that gives the nodes their former arguments again, `None` when all have them and no agent is left.
 
     Raises `UnreadableArgumentsError`, and ValueError for a note that somebody spoiled.
     """
-    former = _former_flags(seen)
+    former = _former_flags(observed)
     if len({flags.get("etcd-servers") for flags in former.values()}) > 1:
         raise ValueError("its nodes had different etcds before, which would make two clusters of one")
     plans = {
         node.name: Plan(
             flags=former[node.name],
             annotations=dict.fromkeys((ORIGINAL, BOUND_BY, AUTHORITY)),
-            before=_flags(seen, node),
+            before=_flags(observed, node),
             check=False,
-            stay=len(_api_servers(seen)) > 1,
-            patience=_patience(seen).total_seconds(),
+            stay=len(_api_servers(observed)) > 1,
+            patience=_patience(observed).total_seconds(),
         )
-        for node in seen.nodes
-        if node.name in former and not _has_back(seen, node, former[node.name])
+        for node in observed.nodes
+        if node.name in former and not _has_back(observed, node, former[node.name])
     }
-    if step := _next(seen, plans, {}):
+    if step := _next(observed, plans, {}):
         return step
-    agents = ((node, node.agent) for node in seen.nodes if node.agent is not None)
-    mine = [(node, pod) for node, pod in agents if annotations(pod).get(BINDING) == seen.identity]
+    agents = ((node, node.agent) for node in observed.nodes if node.agent is not None)
+    mine = [(node, pod) for node, pod in agents if annotations(pod).get(BINDING) == observed.identity]
     for node, pod in mine:
-        if node.name not in former and _has_just_wired(seen, pod):
+        if node.name not in former and _has_just_wired(observed, pod):
             return Wait(message=f"node {node.name} has yet to tell of its new API server")
     return next((DropAgent(node=node.name, pod=pod) for node, pod in mine), None)
 
 
-def _has_just_wired(seen: Seen, pod: Manifest) -> bool:
+def _has_just_wired(observed: Observation, pod: Manifest) -> bool:
     """Whether an agent has brought a node to this etcd a moment ago, which the node's static pod may not tell yet."""
     ended = _ended(pod)
-    return BOUND_BY in annotations(pod) and ended is not None and seen.at - ended[0] < _LAG
+    return BOUND_BY in annotations(pod) and ended is not None and observed.at - ended[0] < _LAG
 
 
-def _former_flags(seen: Seen) -> dict[str, dict[str, str | None]]:
+def _former_flags(observed: Observation) -> dict[str, dict[str, str | None]]:
     """What each node is to have again that uses this etcd because of the binding; none where it wired none."""
-    names = sorted(ETCD_FLAGS & {each.partition("=")[0].removeprefix("--") for each in seen.binding.status.arguments})
-    own = [node for node in seen.nodes if annotations(node.api_server or {}).get(BOUND_BY) == seen.identity]
-    known = seen.control_plane.configuration if seen.control_plane else None
-    if not own and original_flags(known or {}, seen.identity) is None:
+    names = sorted(
+        ETCD_FLAGS & {each.partition("=")[0].removeprefix("--") for each in observed.binding.status.arguments}
+    )
+    own = [node for node in observed.nodes if annotations(node.api_server or {}).get(BOUND_BY) == observed.identity]
+    known = observed.control_plane.configuration if observed.control_plane else None
+    if not own and original_flags(known or {}, observed.identity) is None:
         return {}
-    mine = [node for node in seen.nodes if node in own or _uses_it(seen, node)]
-    return {node.name: noted_flags(_original(seen, node, names)) for node in mine}
+    mine = [node for node in observed.nodes if node in own or _uses_it(observed, node)]
+    return {node.name: noted_flags(_original(observed, node, names)) for node in mine}
 
 
-def _has_back(seen: Seen, node: ControlPlaneNode, former: Mapping[str, str | None]) -> bool:
+def _has_back(observed: Observation, node: ControlPlaneNode, former: Mapping[str, str | None]) -> bool:
     """Whether the node has its former flags, and no note of the binding."""
-    told = _flags(seen, node)
+    told = _flags(observed, node)
     as_before = all(told.get(name) == value for name, value in former.items())
-    return as_before and annotations(node.api_server or {}).get(BOUND_BY) != seen.identity
+    return as_before and annotations(node.api_server or {}).get(BOUND_BY) != observed.identity
 
 
-def is_wired(seen: Seen, node: ControlPlaneNode, flags: Mapping[str, str | None], authority: str) -> bool:
+def is_wired(observed: Observation, node: ControlPlaneNode, flags: Mapping[str, str | None], authority: str) -> bool:
     """Whether the node's API server runs with these arguments, from this binding."""
     if node.api_server is None:
         return False
-    told, noted = _flags(seen, node), annotations(node.api_server)
+    told, noted = _flags(observed, node), annotations(node.api_server)
     as_told = all(told.get(flag) == value for flag, value in flags.items())
-    return as_told and noted.get(BOUND_BY) == seen.identity and noted.get(AUTHORITY, "") == authority
+    return as_told and noted.get(BOUND_BY) == observed.identity and noted.get(AUTHORITY, "") == authority
 
 
-def _flags(seen: Seen, node: ControlPlaneNode) -> dict[str, str]:
-    container = seen.container_of(node.api_server) if node.api_server else None
+def _flags(observed: Observation, node: ControlPlaneNode) -> dict[str, str]:
+    container = observed.container_of(node.api_server) if node.api_server else None
     return arguments.flags(container) if container else {}
 
 
-def _plan(seen: Seen, node: ControlPlaneNode, wanted: Wiring) -> Plan:
-    before = _flags(seen, node)
-    assert seen.cluster is not None
+def _plan(observed: Observation, node: ControlPlaneNode, wanted: Wiring) -> Plan:
+    before = _flags(observed, node)
+    assert observed.cluster is not None
     return Plan(
         flags=dict(wanted.flags),
         annotations={
-            ORIGINAL: _original(seen, node, list(wanted.flags)),
-            BOUND_BY: seen.identity,
+            ORIGINAL: _original(observed, node, list(wanted.flags)),
+            BOUND_BY: observed.identity,
             AUTHORITY: wanted.authority or None,
         },
         before=before,
-        ours=tuple(sorted(external_servers(seen.cluster))),
-        cluster_id=seen.cluster.status.bootstrap.cluster_id if seen.cluster.status.bootstrap else "",
-        accept_different_data=seen.binding.spec.accept_different_data,
-        patience=_patience(seen).total_seconds(),
+        ours=tuple(sorted(external_servers(observed.cluster))),
+        cluster_id=observed.cluster.status.bootstrap.cluster_id if observed.cluster.status.bootstrap else "",
+        accept_different_data=observed.binding.spec.accept_different_data,
+        patience=_patience(observed).total_seconds(),
     )
 
 
-def _original(seen: Seen, node: ControlPlaneNode, names: Sequence[str]) -> str:
+def _original(observed: Observation, node: ControlPlaneNode, names: Sequence[str]) -> str:
     """The flags that the node had before it was bound, as JSON.
 
     kubeadm writes manifests anew when it upgrades or joins a node, with the etcd that it was told of and without our
@@ -185,34 +187,34 @@ def _original(seen: Seen, node: ControlPlaneNode, names: Sequence[str]) -> str:
     yet to tell of its API server.
     """
     own = annotations(node.api_server or {})
-    if own.get(BOUND_BY) == seen.identity and ORIGINAL in own:
+    if own.get(BOUND_BY) == observed.identity and ORIGINAL in own:
         return own[ORIGINAL]
-    if node.api_server is None or _uses_it(seen, node):
-        noted = (annotations(each.api_server or {}) for each in seen.nodes)
-        others = [each[ORIGINAL] for each in noted if each.get(BOUND_BY) == seen.identity and ORIGINAL in each]
+    if node.api_server is None or _uses_it(observed, node):
+        noted = (annotations(each.api_server or {}) for each in observed.nodes)
+        others = [each[ORIGINAL] for each in noted if each.get(BOUND_BY) == observed.identity and ORIGINAL in each]
         if others:
             return others[0]
-        known = seen.control_plane.configuration if seen.control_plane else None
-        if (flags := original_flags(known or {}, seen.identity)) is not None:
+        known = observed.control_plane.configuration if observed.control_plane else None
+        if (flags := original_flags(known or {}, observed.identity)) is not None:
             return json.dumps({name: flags.get(name) for name in names}, sort_keys=True)
-    before = _flags(seen, node)
+    before = _flags(observed, node)
     return json.dumps({name: before.get(name) for name in names}, sort_keys=True)
 
 
-def _uses_it(seen: Seen, node: ControlPlaneNode) -> bool:
+def _uses_it(observed: Observation, node: ControlPlaneNode) -> bool:
     """Whether the node's API server sends its requests to this EtcdCluster and nowhere else."""
-    servers = split_servers(_flags(seen, node).get("etcd-servers", ""))
-    ours = {*told_servers(seen), *(external_servers(seen.cluster) if seen.cluster else ())}
+    servers = split_servers(_flags(observed, node).get("etcd-servers", ""))
+    ours = {*told_servers(observed), *(external_servers(observed.cluster) if observed.cluster else ())}
     return bool(servers) and set(servers) <= ours
 
 
-def _patience(seen: Seen) -> timedelta:
-    target = seen.binding.spec.target.kubeadm
+def _patience(observed: Observation) -> timedelta:
+    target = observed.binding.spec.target.kubeadm
     assert target is not None
     return timedelta(seconds=target.ready_within.total_seconds())
 
 
-def _next(seen: Seen, plans: Mapping[str, Plan], files: Mapping[str, bytes]) -> Move | None:
+def _next(observed: Observation, plans: Mapping[str, Plan], files: Mapping[str, bytes]) -> Move | None:
     """The step for whichever node is due, while all other API servers are well.
 
     A kubelet may reach its cluster by its own node's API server alone (kubeadm's ControlPlaneKubeletLocalMode). So a
@@ -222,70 +224,74 @@ def _next(seen: Seen, plans: Mapping[str, Plan], files: Mapping[str, bytes]) -> 
     became of one node's.
     """
     digests = {name: plan.digest(files) for name, plan in plans.items()}
-    sick = [name for name, well in _api_servers(seen).items() if not well]
+    sick = [name for name, well in _api_servers(observed).items() if not well]
     only_renews = {
-        node.name for node in seen.nodes if node.name in plans and _has_arguments(seen, node, plans[node.name])
+        node.name for node in observed.nodes if node.name in plans and _has_arguments(observed, node, plans[node.name])
     }
     failed: dict[str, Obstacle] = {}
-    for node in seen.nodes:
+    for node in observed.nodes:
         may_begin = node.name in only_renews or not set(sick) - {node.name}
-        step = _agent(seen, node, node.agent, digests.get(node.name, ""), may_begin=may_begin) if node.agent else None
+        step = (
+            _agent(observed, node, node.agent, digests.get(node.name, ""), may_begin=may_begin) if node.agent else None
+        )
         if isinstance(step, Obstacle) and node.name in only_renews:
             failed[node.name] = step
         elif step:
             return step
-    due = [node for node in seen.nodes if node.name in plans and node.name not in failed]
-    unsettled = [node for node in due if not _settled(seen, node, plans, digests)]
+    due = [node for node in observed.nodes if node.name in plans and node.name not in failed]
+    unsettled = [node for node in due if not _settled(observed, node, plans, digests)]
     renewing = [node for node in unsettled if node.name in only_renews and node.name not in sick]
     if failed and not renewing:
         return next(iter(failed.values()))
     for node in sorted(unsettled, key=lambda each: each.name not in sick):
         others = [name for name in sick if name != node.name]
         if node.ready and not others and not failed:
-            return _renew(seen, node, plans[node.name], files)
+            return _renew(observed, node, plans[node.name], files)
         if renewing:
-            return _renew(seen, renewing[0], plans[renewing[0].name], files)
+            return _renew(observed, renewing[0], plans[renewing[0].name], files)
         if others:
             return Wait(message=f"the API server on {others[0]} is not ready: one at a time", seconds=_LATER)
         return Wait(message=f"node {node.name} is not ready", seconds=_LATER)
     return None
 
 
-def _renew(seen: Seen, node: ControlPlaneNode, plan: Plan, files: Mapping[str, bytes]) -> Move:
+def _renew(observed: Observation, node: ControlPlaneNode, plan: Plan, files: Mapping[str, bytes]) -> Move:
     """Have an agent do what the node needs; one that did just that before is waited for, or was undone."""
     if node.agent is None:
         return StartAgent(node=node.name, plan=plan, files=files)
     did_it = annotations(node.agent).get(PLAN_DIGEST) == plan.digest(files)
     ended = _ended(node.agent)
-    if did_it and ended and seen.at - ended[0] < _LAG:
+    if did_it and ended and observed.at - ended[0] < _LAG:
         return Wait(message=f"node {node.name} has yet to tell of its new API server")
-    changed = any(_flags(seen, node).get(name) != value for name, value in plan.flags.items())
+    changed = any(_flags(observed, node).get(name) != value for name, value in plan.flags.items())
     return DropAgent(node=node.name, pod=node.agent, drifted=did_it and changed)
 
 
-def _api_servers(seen: Seen) -> dict[str, bool]:
+def _api_servers(observed: Observation) -> dict[str, bool]:
     """Whether each API server of the cluster is well, by its node; also on nodes that the binding leaves out."""
-    others = seen.control_plane.others if seen.control_plane else ()
-    mine = {node.name: node.ready and is_ready(node.api_server) for node in seen.nodes}
+    others = observed.control_plane.others if observed.control_plane else ()
+    mine = {node.name: node.ready and is_ready(node.api_server) for node in observed.nodes}
     return mine | {pod["spec"]["nodeName"]: is_ready(pod) for pod in others}
 
 
-def _agent(seen: Seen, node: ControlPlaneNode, pod: Manifest, digest: str, *, may_begin: bool) -> Move | None:
+def _agent(
+    observed: Observation, node: ControlPlaneNode, pod: Manifest, digest: str, *, may_begin: bool
+) -> Move | None:
     """What an agent that is there has to say; `None` once it is done, and nothing of it is in the way.
 
     may_begin: whether one that has not begun yet may still do so.
     """
     name, ended = agent_name(node.name), _ended(pod)
     if ended is None:
-        return _unended(seen, node, pod, digest, may_begin=may_begin)
-    if name in (seen.control_plane.secrets if seen.control_plane else ()):
+        return _unended(observed, node, pod, digest, may_begin=may_begin)
+    if name in (observed.control_plane.secrets if observed.control_plane else ()):
         return DropSecret(name=name)
     at, result = ended
     if result is not None and result.succeeded:
         return None
     reason = result.reason if result else "Failed"
-    accepted = reason in _BY_DATA and seen.binding.spec.accept_different_data
-    if accepted or _digest(pod) != digest or seen.at - at >= _AGAIN.get(reason, _MUCH_LATER):
+    accepted = reason in _BY_DATA and observed.binding.spec.accept_different_data
+    if accepted or _digest(pod) != digest or observed.at - at >= _AGAIN.get(reason, _MUCH_LATER):
         return DropAgent(node=node.name, pod=pod)
     told = result.message if result else f"pod {name} in kube-system failed: {_said(pod)}"
     return Obstacle(
@@ -296,15 +302,18 @@ def _agent(seen: Seen, node: ControlPlaneNode, pod: Manifest, digest: str, *, ma
     )
 
 
-def _unended(seen: Seen, node: ControlPlaneNode, pod: Manifest, digest: str, *, may_begin: bool) -> Move:
+def _unended(observed: Observation, node: ControlPlaneNode, pod: Manifest, digest: str, *, may_begin: bool) -> Move:
     """What becomes of an agent that is to start, or works: one that does neither well may be replaced by another."""
     name, begun = agent_name(node.name), pod.get("status", {}).get("phase") != "Pending"
-    outdated = _digest(pod) != digest or seen.agent_image not in ("", annotations(pod).get(IMAGE, seen.agent_image))
+    outdated = _digest(pod) != digest or observed.agent_image not in (
+        "",
+        annotations(pod).get(IMAGE, observed.agent_image),
+    )
     replaced = outdated and (not begun or bool(_why(pod)))
     if not pod["metadata"].get("deletionTimestamp") and (replaced or not (begun or may_begin)):
         return DropAgent(node=node.name, pod=pod)
-    longest = _STUCK + 3 * _patience(seen)
-    if seen.at - _created(pod) > longest:
+    longest = _STUCK + 3 * _patience(observed)
+    if observed.at - _created(pod) > longest:
         return Obstacle(
             reason="AgentStuck",
             summary=f"Node {node.name}: its agent does not end",
@@ -315,16 +324,18 @@ def _unended(seen: Seen, node: ControlPlaneNode, pod: Manifest, digest: str, *, 
     return Wait(message=f"pod {name} in kube-system {doing} on node {node.name}{_why(pod)}")
 
 
-def _settled(seen: Seen, node: ControlPlaneNode, plans: Mapping[str, Plan], digests: Mapping[str, str]) -> bool:
+def _settled(
+    observed: Observation, node: ControlPlaneNode, plans: Mapping[str, Plan], digests: Mapping[str, str]
+) -> bool:
     plan, pod = plans[node.name], node.agent
     if pod is None or _digest(pod) != digests[node.name]:
         return False
-    return _has_arguments(seen, node, plan)
+    return _has_arguments(observed, node, plan)
 
 
-def _has_arguments(seen: Seen, node: ControlPlaneNode, plan: Plan) -> bool:
+def _has_arguments(observed: Observation, node: ControlPlaneNode, plan: Plan) -> bool:
     """Whether nothing but the certificate's files can be missing on the node."""
-    return is_wired(seen, node, plan.flags, plan.annotations.get(AUTHORITY) or "")
+    return is_wired(observed, node, plan.flags, plan.annotations.get(AUTHORITY) or "")
 
 
 def _ended(pod: Manifest) -> tuple[datetime, Result | None] | None:

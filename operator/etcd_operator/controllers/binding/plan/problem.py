@@ -8,7 +8,7 @@ from dataclasses import dataclass
 
 from etcd_operator.api import ApiServerBinding
 from etcd_operator.controllers.binding.state import client_config
-from etcd_operator.controllers.binding.state.observation import Seen
+from etcd_operator.controllers.binding.state.observation import Observation
 from etcd_operator.core.kube.names import Manifest
 
 
@@ -32,20 +32,20 @@ def target_name(binding: ApiServerBinding) -> str:
     return f"statefulset/{target.stateful_set.name}" if target.stateful_set else "manual"
 
 
-def cluster_name(seen: Seen) -> str:
+def cluster_name(observed: Observation) -> str:
     """The EtcdCluster as a message names it."""
-    reference = seen.binding.spec.cluster_ref
-    home = f" in namespace {reference.namespace}" if client_config.is_elsewhere(seen) else ""
+    reference = observed.binding.spec.cluster_ref
+    home = f" in namespace {reference.namespace}" if client_config.is_elsewhere(observed) else ""
     return f"EtcdCluster {reference.name}{home}"
 
 
-def containers(seen: Seen) -> Iterator[tuple[str, Manifest]]:
+def containers(observed: Observation) -> Iterator[tuple[str, Manifest]]:
     """The containers of API servers, and where they are; also those on nodes that the binding leaves out."""
-    if seen.container is not None:
-        yield target_name(seen.binding), seen.container
-    for node in seen.nodes:
-        if node.api_server is not None and (container := seen.container_of(node.api_server)):
+    if observed.container is not None:
+        yield target_name(observed.binding), observed.container
+    for node in observed.nodes:
+        if node.api_server is not None and (container := observed.container_of(node.api_server)):
             yield f"node {node.name}", container
-    for pod in seen.control_plane.others if seen.control_plane else ():
-        if container := seen.container_of(pod):
+    for pod in observed.control_plane.others if observed.control_plane else ():
+        if container := observed.container_of(pod):
             yield f"node {pod['spec']['nodeName']}", container

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from urllib.parse import urlsplit
 
 from etcd_operator.api import EtcdCluster
-from etcd_operator.controllers.binding.state.observation import Seen
+from etcd_operator.controllers.binding.state.observation import Observation
 from etcd_operator.core.apiserver import arguments, task
 from etcd_operator.core.apiserver.task import PKI_FOLDER
 from etcd_operator.core.kube.compare import is_satisfied
@@ -63,34 +63,34 @@ class Wiring:
         return tuple(f"--{name}={value}" for name, value in self.flags.items() if value is not None)
 
 
-def wiring(seen: Seen) -> Wiring | None:
+def wiring(observed: Observation) -> Wiring | None:
     """What the binding asks for; `None` while the EtcdCluster cannot say where it is reached."""
-    cluster = seen.cluster
-    servers = _servers(seen) if cluster else ()
+    cluster = observed.cluster
+    servers = _servers(observed) if cluster else ()
     if cluster is None or not servers:
         return None
     encrypted = all(server.startswith("https://") for server in servers)
-    if encrypted and not {"ca.crt", "tls.crt", "tls.key"} <= set(seen.access):
+    if encrypted and not {"ca.crt", "tls.crt", "tls.key"} <= set(observed.access):
         return None
-    on_nodes = seen.binding.spec.target.kubeadm is not None
+    on_nodes = observed.binding.spec.target.kubeadm is not None
     folder = PKI_FOLDER if on_nodes else FOLDER
     return Wiring(
         servers=servers,
         flags={
             "etcd-servers": ",".join(servers),
             **{flag: f"{folder}/{file}" if encrypted else None for flag, file in _FILES.items()},
-            "etcd-prefix": seen.binding.spec.prefix,
+            "etcd-prefix": observed.binding.spec.prefix,
         },
-        secret=secret_name(seen) if encrypted and not on_nodes else None,
-        authority=authority_digest(seen.access["ca.crt"]) if encrypted else "",
-        client_of=None if on_nodes or is_elsewhere(seen) else seen.binding.spec.cluster_ref.name,
+        secret=secret_name(observed) if encrypted and not on_nodes else None,
+        authority=authority_digest(observed.access["ca.crt"]) if encrypted else "",
+        client_of=None if on_nodes or is_elsewhere(observed) else observed.binding.spec.cluster_ref.name,
     )
 
 
-def secret_name(seen: Seen) -> str:
+def secret_name(observed: Observation) -> str:
     """The Secret that the API server's pods mount: the EtcdCluster's own, or a copy beside the binding."""
-    reference, metadata = seen.binding.spec.cluster_ref, seen.binding.metadata
-    if is_elsewhere(seen):
+    reference, metadata = observed.binding.spec.cluster_ref, observed.binding.metadata
+    if is_elsewhere(observed):
         return copy_name(metadata.name)
     return Names(name=reference.name, namespace=metadata.namespace, domain="").client_access
 
@@ -100,27 +100,27 @@ def copy_name(binding: str) -> str:
     return f"{binding}-etcd-client"
 
 
-def is_elsewhere(seen: Seen) -> bool:
+def is_elsewhere(observed: Observation) -> bool:
     """Whether the EtcdCluster is in another namespace than the binding."""
-    return seen.binding.spec.cluster_ref.namespace not in (None, seen.binding.metadata.namespace)
+    return observed.binding.spec.cluster_ref.namespace not in (None, observed.binding.metadata.namespace)
 
 
-def _servers(seen: Seen) -> tuple[str, ...]:
+def _servers(observed: Observation) -> tuple[str, ...]:
     """Where the API server is to send its requests: to no member before it votes, as learners refuse them.
 
     A member that is listed stays so as long as it is one of the etcd's: one that is replaced keeps its address, and no
     API server is to restart because a member is ill, or nobody knows its role. Between its removal and its return etcd
     does not know it at all: while there are fewer members than the spec asks for, nobody leaves the list.
     """
-    cluster = seen.cluster
+    cluster = observed.cluster
     told = cluster.status.endpoints if cluster else None
     if cluster is None or told is None or cluster.status.bootstrap is None:
         return ()
-    from_outside = seen.binding.spec.target.kubeadm is not None
-    if seen.binding.spec.endpoints == "Proxy":
+    from_outside = observed.binding.spec.target.kubeadm is not None
+    if observed.binding.spec.endpoints == "Proxy":
         inside = (told.client,) if told.client else ()
         return (told.external or ()) if from_outside else inside
-    former = _listed_members(seen, cluster)
+    former = _listed_members(observed, cluster)
     voters = {member.name for member in cluster.status.members if member.role == "Voter"}
     if from_outside:
         each = [(member.external, member.name) for member in cluster.status.members if member.external]
@@ -132,16 +132,16 @@ def _servers(seen: Seen) -> tuple[str, ...]:
     return (*former, *(url for url in now if url not in former))
 
 
-def _listed_members(seen: Seen, cluster: EtcdCluster) -> tuple[str, ...]:
+def _listed_members(observed: Observation, cluster: EtcdCluster) -> tuple[str, ...]:
     """The addresses of members that the API server was told before; not those of the proxy."""
     told = cluster.status.endpoints
     proxy = {told.client, *(told.external or ())} if told else set[str | None]()
-    return tuple(url for url in told_servers(seen) if url and url not in proxy)
+    return tuple(url for url in told_servers(observed) if url and url not in proxy)
 
 
-def told_servers(seen: Seen) -> list[str]:
+def told_servers(observed: Observation) -> list[str]:
     """The addresses that the API server was told before."""
-    told = next((each for each in seen.binding.status.arguments if each.startswith("--etcd-servers=")), "")
+    told = next((each for each in observed.binding.status.arguments if each.startswith("--etcd-servers=")), "")
     return told.partition("=")[2].split(",")
 
 
@@ -191,83 +191,85 @@ def external_servers(cluster: EtcdCluster) -> frozenset[str]:
     return frozenset(url for url in (*((told and told.external) or ()), *members) if url)
 
 
-def wiring_patch(seen: Seen, wanted: Wiring) -> Manifest | None:
+def wiring_patch(observed: Observation, wanted: Wiring) -> Manifest | None:
     """The JSON merge patch that wires the workload, `None` where it is wired so. Raises `UnreadableArgumentsError`.
 
     It notes once what the arguments were, and by which binding they are set; that alone where an earlier binding has
     left all as it is wanted.
     """
-    assert seen.container is not None
-    changes = _rewired(seen, wanted.flags, wanted.secret, wanted.authority or None)
-    if wanted.client_of and _client_of(seen) != wanted.client_of:
+    assert observed.container is not None
+    changes = _rewired(observed, wanted.flags, wanted.secret, wanted.authority or None)
+    if wanted.client_of and _client_of(observed) != wanted.client_of:
         changes.setdefault("metadata", {})["labels"] = {CLIENT_OF: wanted.client_of}
-    noted = annotations(seen.workload or {})
-    mine = noted.get(BOUND_BY) == seen.identity
+    noted = annotations(observed.workload or {})
+    mine = noted.get(BOUND_BY) == observed.identity
     if not changes and mine:
         return None
-    notes: dict[str, str | None] = {BOUND_BY: seen.identity, WIRED: wanted.digest}
+    notes: dict[str, str | None] = {BOUND_BY: observed.identity, WIRED: wanted.digest}
     if not mine or ORIGINAL not in noted:
-        before = arguments.flags(seen.container)
+        before = arguments.flags(observed.container)
         notes[ORIGINAL] = json.dumps({flag: before.get(flag) for flag in wanted.flags}, sort_keys=True)
-        notes[FORMER] = _former(seen)
-    return _patch(seen, changes, notes)
+        notes[FORMER] = _former(observed)
+    return _patch(observed, changes, notes)
 
 
-def unwiring_patch(seen: Seen) -> Manifest | None:
+def unwiring_patch(observed: Observation) -> Manifest | None:
     """The JSON merge patch that puts back what the workload had before; `None` where this very binding noted nothing:
     one of its name that is gone was to leave all as it is. The label that lets it through NetworkPolicies stays where
     no earlier binding had set another: its former etcd may be the same one.
 
     Raises `UnreadableArgumentsError`, and ValueError for a note that somebody spoiled.
     """
-    noted = annotations(seen.workload or {})
-    if seen.container is None or ORIGINAL not in noted or noted.get(BOUND_BY) != seen.identity:
+    noted = annotations(observed.workload or {})
+    if observed.container is None or ORIGINAL not in noted or noted.get(BOUND_BY) != observed.identity:
         return None
     former = json.loads(noted.get(FORMER, "{}"))
     if not isinstance(former, dict):
         raise ValueError(f"annotation {FORMER} holds no object")
     secret, label = former.get("secret"), former.get("clientOf")
-    authority = annotations(seen.workload["spec"]["template"]).get(AUTHORITY) if secret and seen.workload else None
-    changes = _rewired(seen, noted_flags(noted[ORIGINAL]), secret, authority)
-    if label and label != _client_of(seen):
+    authority = (
+        annotations(observed.workload["spec"]["template"]).get(AUTHORITY) if secret and observed.workload else None
+    )
+    changes = _rewired(observed, noted_flags(noted[ORIGINAL]), secret, authority)
+    if label and label != _client_of(observed):
         changes.setdefault("metadata", {})["labels"] = {CLIENT_OF: label}
-    return _patch(seen, changes, {**dict.fromkeys((ORIGINAL, BOUND_BY, FORMER)), WIRED: former.get("wired")})
+    return _patch(observed, changes, {**dict.fromkeys((ORIGINAL, BOUND_BY, FORMER)), WIRED: former.get("wired")})
 
 
-def _former(seen: Seen) -> str | None:
+def _former(observed: Observation) -> str | None:
     """What an earlier binding has given the workload beside its arguments, see `FORMER`."""
-    pod = (seen.workload or {})["spec"]["template"]["spec"]
+    pod = (observed.workload or {})["spec"]["template"]["spec"]
     volume: Manifest = next((each for each in pod.get("volumes") or () if each["name"] == VOLUME), {})
-    wired = annotations(seen.workload or {}).get(WIRED)
+    wired = annotations(observed.workload or {}).get(WIRED)
     if wired is None:
         return None
     secret = (volume.get("secret") or {}).get("secretName")
-    return json.dumps({"secret": secret, "clientOf": _client_of(seen), "wired": wired}, sort_keys=True)
+    return json.dumps({"secret": secret, "clientOf": _client_of(observed), "wired": wired}, sort_keys=True)
 
 
-def _client_of(seen: Seen) -> str | None:
+def _client_of(observed: Observation) -> str | None:
     """The EtcdCluster whose NetworkPolicies know the workload's pods."""
-    labels = (seen.workload or {})["spec"]["template"].get("metadata", {}).get("labels") or {}
+    labels = (observed.workload or {})["spec"]["template"].get("metadata", {}).get("labels") or {}
     found: str | None = labels.get(CLIENT_OF)
     return found
 
 
-def is_wired_by_it(seen: Seen) -> bool:
+def is_wired_by_it(observed: Observation) -> bool:
     """Whether the workload has its arguments from this binding, or from a former one of its name."""
-    return wired_by(seen) == seen.binding.metadata.name
+    return wired_by(observed) == observed.binding.metadata.name
 
 
-def wired_by(seen: Seen) -> str:
+def wired_by(observed: Observation) -> str:
     """The binding that the workload has its arguments from, by name; empty where from none."""
-    _, _, named = annotations(seen.workload or {}).get(BOUND_BY, "").partition("/")
+    _, _, named = annotations(observed.workload or {}).get(BOUND_BY, "").partition("/")
     return named.partition("/")[0]
 
 
-def holds_foreign_volume(seen: Seen) -> bool:
+def holds_foreign_volume(observed: Observation) -> bool:
     """Whether the workload had a volume of our name before any binding wired it."""
-    pod = (seen.workload or {}).get("spec", {}).get("template", {}).get("spec", {})
+    pod = (observed.workload or {}).get("spec", {}).get("template", {}).get("spec", {})
     there = any(each["name"] == VOLUME for each in pod.get("volumes") or ())
-    return there and WIRED not in annotations(seen.workload or {})
+    return there and WIRED not in annotations(observed.workload or {})
 
 
 def noted_flags(noted: str) -> dict[str, str | None]:
@@ -278,27 +280,29 @@ def noted_flags(noted: str) -> dict[str, str | None]:
     return {str(name): value if value is None else str(value) for name, value in flags.items()}
 
 
-def was_given(seen: Seen, wanted: Wiring) -> bool:
+def was_given(observed: Observation, wanted: Wiring) -> bool:
     """Whether the workload was given just this wiring before, so that what differs now is somebody else's doing."""
-    return annotations(seen.workload or {}).get(WIRED) == wanted.digest
+    return annotations(observed.workload or {}).get(WIRED) == wanted.digest
 
 
-def _patch(seen: Seen, template: Manifest, annotations: Mapping[str, str | None]) -> Manifest:
+def _patch(observed: Observation, template: Manifest, annotations: Mapping[str, str | None]) -> Manifest:
     """With the version that was read, so that no edit in between is lost: a list is one value in a merge patch."""
-    assert seen.workload is not None
-    version = seen.workload["metadata"]["resourceVersion"]
+    assert observed.workload is not None
+    version = observed.workload["metadata"]["resourceVersion"]
     metadata = {"resourceVersion": version, "annotations": dict(annotations)}
     return {"metadata": metadata, **({"spec": {"template": template}} if template else {})}
 
 
-def _rewired(seen: Seen, flags: Mapping[str, str | None], secret: str | None, authority: str | None) -> Manifest:
+def _rewired(
+    observed: Observation, flags: Mapping[str, str | None], secret: str | None, authority: str | None
+) -> Manifest:
     """What differs in the workload's template once the API server's container has these arguments and files."""
-    assert seen.workload is not None
-    assert seen.container is not None
-    template = seen.workload["spec"]["template"]
+    assert observed.workload is not None
+    assert observed.container is not None
+    template = observed.workload["spec"]["template"]
     mount = {"name": VOLUME, "mountPath": FOLDER, "readOnly": True}
-    container = _with_element(arguments.changed(seen.container, flags), "volumeMounts", mount if secret else None)
-    containers = [container if each is seen.container else each for each in template["spec"]["containers"]]
+    container = _with_element(arguments.changed(observed.container, flags), "volumeMounts", mount if secret else None)
+    containers = [container if each is observed.container else each for each in template["spec"]["containers"]]
     volume = {"name": VOLUME, "secret": {"secretName": secret}}
     pod = _with_element({**template["spec"], "containers": containers}, "volumes", volume if secret else None)
     changes: Manifest = {}

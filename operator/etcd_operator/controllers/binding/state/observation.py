@@ -101,7 +101,7 @@ class Unreachable:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Seen:
+class Observation:
     """One observation of a binding, by Kubernetes alone."""
 
     binding: ApiServerBinding

@@ -3,18 +3,18 @@
 Pure. Source: Kubernetes, Server-Side Apply, "Field management" (metadata.managedFields).
 """
 
-from etcd_operator.controllers.binding.state.observation import Seen
+from etcd_operator.controllers.binding.state.observation import Observation
 from etcd_operator.core.kube.names import MANAGER, Manifest
 
 
-def manager_of_arguments(seen: Seen) -> str:
+def manager_of_arguments(observed: Observation) -> str:
     """The field manager, other than the operator, that wrote the container's arguments last; for a message."""
-    if seen.workload is None or seen.target is None:
+    if observed.workload is None or observed.target is None:
         return "somebody"
     entries = [
         entry
-        for entry in seen.workload["metadata"].get("managedFields") or ()
-        if entry.get("manager") != MANAGER and _owns_arguments(entry, seen.target.container)
+        for entry in observed.workload["metadata"].get("managedFields") or ()
+        if entry.get("manager") != MANAGER and _owns_arguments(entry, observed.target.container)
     ]
     newest = max(entries, key=lambda entry: str(entry.get("time", "")), default=None)
     return str(newest["manager"]) if newest else "somebody"

@@ -15,7 +15,7 @@ from etcd_operator.clients.kube.errors import Fenced
 from etcd_operator.clients.kube.finalizers import set_finalizers
 from etcd_operator.clients.kube.resources import ETCDCLUSTERS, SECRETS
 from etcd_operator.controllers.cluster.observe.clients import ClientObserver
-from etcd_operator.controllers.cluster.state.observation import Spot
+from etcd_operator.controllers.cluster.state.observation import NamespacedName
 from etcd_operator.core.kube.names import CLIENT_UID, CLIENTS_ELSEWHERE, Manifest
 
 log = structlog.get_logger(__name__)
@@ -63,7 +63,7 @@ class Farewell:
         blind = [f"Secrets with the annotation {CLIENT_UID}: {uid} ({unlisted})"] if unlisted else []
         return [*filter(None, outcomes), *blind]
 
-    async def _delete(self, spot: Spot, live: Manifest) -> str:
+    async def _delete(self, spot: NamespacedName, live: Manifest) -> str:
         try:
             await self._kube.delete(SECRETS, *spot, uid=live["metadata"]["uid"])
         except Fenced:

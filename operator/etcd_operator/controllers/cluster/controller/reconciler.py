@@ -23,10 +23,10 @@ from etcd_operator.clients.kube.resources import ETCDCLUSTERS
 from etcd_operator.controllers.cluster.controller.etcd_requests import RecentRequests
 from etcd_operator.controllers.cluster.controller.finalizer import Farewell
 from etcd_operator.controllers.cluster.execute.admission import run_check
-from etcd_operator.controllers.cluster.execute.executor import Accepted, Hands, NameTakenError, act
+from etcd_operator.controllers.cluster.execute.executor import Accepted, Executor, NameTakenError, act
 from etcd_operator.controllers.cluster.execute.proxy_drain import Proxies
 from etcd_operator.controllers.cluster.observe.clients import ClientObserver
-from etcd_operator.controllers.cluster.observe.objects import Picture
+from etcd_operator.controllers.cluster.observe.objects import ObservedObjects
 from etcd_operator.controllers.cluster.observe.observer import Observer
 from etcd_operator.controllers.cluster.observe.restore import awaited_backup
 from etcd_operator.controllers.cluster.observe.template_check import TemplateCheck
@@ -42,12 +42,12 @@ from etcd_operator.controllers.cluster.plan.common.rejections import (
 from etcd_operator.controllers.cluster.plan.common.steps import Operation, Outcome, Plan, Step
 from etcd_operator.controllers.cluster.plan.phases import decide
 from etcd_operator.controllers.cluster.plan.revert import POD_CREATION_TIMEOUT_SECONDS, awaited_pods
-from etcd_operator.controllers.cluster.state.cluster import Judged
-from etcd_operator.controllers.cluster.state.diagnosis import MAX_CAUSE_CHARACTERS, Trouble, is_running
+from etcd_operator.controllers.cluster.state.cluster import ClusterState
+from etcd_operator.controllers.cluster.state.diagnosis import MAX_CAUSE_CHARACTERS, Problem, is_running
 from etcd_operator.controllers.cluster.state.members import Quorum
 from etcd_operator.controllers.cluster.state.observation import ResizeRefusal
 from etcd_operator.controllers.cluster.status.etcd_errors import explain_etcd_error
-from etcd_operator.controllers.cluster.status.events import Tale, tales_of_status, tales_of_steps
+from etcd_operator.controllers.cluster.status.events import Event, tales_of_status, tales_of_steps
 from etcd_operator.controllers.cluster.status.report import has_changed, status
 from etcd_operator.core.etcd.errors import EtcdError
 from etcd_operator.core.etcd.model import Answer
@@ -113,7 +113,7 @@ class EtcdClusterController:
         self._farewell = Farewell(kube, events, self._clients)
         self._templates = TemplateCheck(kube)
         self._told = on_conditions
-        self._pictures: dict[Key, tuple[float, Picture]] = {}
+        self._pictures: dict[Key, tuple[float, ObservedObjects]] = {}
         #: The EtcdBackup that each etcd which has not begun yet is to begin with.
         self._awaited: dict[Key, Key] = {}
         self._at_rest: set[Key] = set()
@@ -139,54 +139,54 @@ class EtcdClusterController:
         if changed:
             self._quiet_since.pop(key, None)
         kept = None if changed else self._kept(key)
-        picture = kept or await self._look(key)
-        if picture is None:
+        live = kept or await self._look(key)
+        if live is None:
             return await self._see_off(key)
-        if self._going.get(key) == picture.cluster.metadata.uid:
+        if self._going.get(key) == live.cluster.metadata.uid:
             return Result()
-        judged, decided = await self._judge(key, picture, anew=kept is None)
-        if kept and (decided.steps or self._differs(picture, judged, self._outcome(key, decided))):
-            picture = await self._look(key)
-            if picture is None:
+        state, plan = await self._judge(key, live, anew=kept is None)
+        if kept and (plan.steps or self._differs(live, state, self._outcome(key, plan))):
+            live = await self._look(key)
+            if live is None:
                 return await self._see_off(key)
             # Kubernetes may have changed meanwhile; what the members just said has not: to ask a silent one again would
             # only tell of it later.
-            judged, decided = await self._judge(key, picture, _still_true(judged.seen.answers, kept, picture))
-        if not await self._passes_checks(key, picture, judged, decided):
-            return await self._report_rejection(key, picture, judged)
-        return await self._carry_out(key, picture, judged, decided)
+            state, plan = await self._judge(key, live, _still_true(state.observed.answers, kept, live))
+        if not await self._passes_checks(key, live, state, plan):
+            return await self._report_rejection(key, live, state)
+        return await self._carry_out(key, live, state, plan)
 
-    async def _passes_checks(self, key: Key, picture: Picture, state: Judged, decided: Plan) -> bool:
+    async def _passes_checks(self, key: Key, live: ObservedObjects, state: ClusterState, plan: Plan) -> bool:
         """Run the plan's admission checks. Raises KubeError for a failure that may be transient."""
-        for check in decided.checks:
-            write = write_of(decided.rule, check)
+        for check in plan.checks:
+            write = write_of(plan.rule, check)
             started_at = monotonic()
             try:
                 await run_check(self._kube, check)
             except Fenced:
                 raise
             except KubeError as error:
-                if self._record_failure(key, picture, write, error, started_at):
+                if self._record_failure(key, live, write, error, started_at):
                     return False
-                await self._write_status(key, picture, state, self._outcome(key, decided))
+                await self._write_status(key, live, state, self._outcome(key, plan))
                 raise
             self._failed_writes[key].forget(write)
         return True
 
-    async def _carry_out(self, key: Key, picture: Picture, judged: Judged, decided: Plan) -> Result:
-        structlog.contextvars.bind_contextvars(step=decided.rule)
-        confirmed = self._etcd_requests[key].pop_confirmed(judged.membership)
-        self._tell_done(key, picture, judged, Plan(), confirmed)
-        if decided.steps:
-            log.info("cluster.acting", reasons=list(dict.fromkeys(step.reason for step in decided.steps)))
-            hands = self._hands(key, picture, judged)
+    async def _carry_out(self, key: Key, live: ObservedObjects, state: ClusterState, plan: Plan) -> Result:
+        structlog.contextvars.bind_contextvars(step=plan.rule)
+        confirmed = self._etcd_requests[key].pop_confirmed(state.membership)
+        self._tell_done(key, live, state, Plan(), confirmed)
+        if plan.steps:
+            log.info("cluster.acting", reasons=list(dict.fromkeys(step.reason for step in plan.steps)))
+            executor = self._hands(key, live, state)
             started_at = monotonic()
             try:
-                await act(hands, picture.cluster, picture.raw, decided.steps, self._accepted.setdefault(key, {}))
+                await act(executor, live.cluster, live.raw, plan.steps, self._accepted.setdefault(key, {}))
             except Fenced:
                 raise
             except EtcdError:
-                return await self._continue_after_etcd_error(key, picture, judged, decided, hands, started_at)
+                return await self._continue_after_etcd_error(key, live, state, plan, executor, started_at)
             except Conflict as error:
                 log.info("cluster.conflict", error=str(error))  # somebody was faster: look again
                 return self._look_again(key, after=SOON)
@@ -194,94 +194,104 @@ class EtcdClusterController:
                 if isinstance(error, Forbidden) and error.namespace_terminating:
                     # The EtcdCluster goes with its namespace; what was taken away before it is not to be put back.
                     log.info("cluster.namespace_terminating")
-                    self._going[key] = picture.cluster.metadata.uid
+                    self._going[key] = live.cluster.metadata.uid
                     return Result()
-                if not self._record_attempt(key, picture, decided, hands, started_at):
-                    await self._write_status(key, picture, judged, self._outcome(key, decided))
+                if not self._record_attempt(key, live, plan, executor, started_at):
+                    await self._write_status(key, live, state, self._outcome(key, plan))
                     raise
-                return await self._continue_after_rejection(key, picture, judged, decided, hands)
+                return await self._continue_after_rejection(key, live, state, plan, executor)
             else:
-                self._record_attempt(key, picture, decided, hands, started_at)
-                done = tuple(step for step in decided.steps if getattr(step, "spot", None) not in hands.refusals)
-                self._tell_done(key, picture, judged, decided, done)
-                if not await self._follow_up(key, picture, hands, judged, decided):
+                self._record_attempt(key, live, plan, executor, started_at)
+                done = tuple(step for step in plan.steps if getattr(step, "spot", None) not in executor.refusals)
+                self._tell_done(key, live, state, plan, done)
+                if not await self._follow_up(key, live, executor, state, plan):
                     return self._look_again(key)
-        await self._write_status(key, picture, judged, self._outcome(key, decided))
-        return self._next_look(key, judged, decided)
+        await self._write_status(key, live, state, self._outcome(key, plan))
+        return self._next_look(key, state, plan)
 
     async def _continue_after_rejection(
-        self, key: Key, picture: Picture, state: Judged, attempted: Plan, hands: Hands
+        self, key: Key, live: ObservedObjects, state: ClusterState, attempted: Plan, executor: Executor
     ) -> Result:
         """Report the rejection. Other work continues from a new observation, as some steps may have taken effect."""
-        self._tell_done(key, picture, state, attempted, _succeeded(attempted, hands))
-        return await self._report_rejection(key, picture, state)
+        self._tell_done(key, live, state, attempted, _succeeded(attempted, executor))
+        return await self._report_rejection(key, live, state)
 
-    async def _report_rejection(self, key: Key, picture: Picture, state: Judged) -> Result:
-        await self._write_status(key, picture, state, self._outcome(key, self._plan(key, state)))
+    async def _report_rejection(self, key: Key, live: ObservedObjects, state: ClusterState) -> Result:
+        await self._write_status(key, live, state, self._outcome(key, self._plan(key, state)))
         self._at_rest.discard(key)
         return self._look_again(key)
 
-    def _record_attempt(self, key: Key, picture: Picture, attempted: Plan, hands: Hands, started_at: float) -> bool:
+    def _record_attempt(
+        self, key: Key, live: ObservedObjects, attempted: Plan, executor: Executor, started_at: float
+    ) -> bool:
         """Record the result of each step, and return whether any write was rejected."""
         rejected = False
         for step in attempted.steps:
             write = write_of(attempted.rule, step)
-            error = next((error for failed, error in hands.failures if failed is step), None)
+            error = next((error for failed, error in executor.failures if failed is step), None)
             if error is None:
                 self._failed_writes[key].forget(write)
             elif isinstance(error, WriteError):
-                rejected |= self._record_failure(key, picture, write, error, started_at)
+                rejected |= self._record_failure(key, live, write, error, started_at)
         return rejected
 
-    def _record_failure(self, key: Key, picture: Picture, write: Write, error: WriteError, started_at: float) -> bool:
+    def _record_failure(
+        self, key: Key, live: ObservedObjects, write: Write, error: WriteError, started_at: float
+    ) -> bool:
         """Record a failed write, and return whether it counts as a rejection."""
         failed_writes = self._failed_writes[key]
         is_new = write not in failed_writes.rejections(started_at)
-        trouble = _as_trouble(picture, write, error)
+        problem = _as_trouble(live, write, error)
         grace = _grace_seconds(error)
-        if not failed_writes.record(write, trouble, grace_seconds=grace, started_at=started_at, now=monotonic()):
+        if not failed_writes.record(write, problem, grace_seconds=grace, started_at=started_at, now=monotonic()):
             return False
         log.warning("cluster.write_rejected", action=write.action, error=str(error))
         if is_new:
-            self._events.emit(picture.raw, "Warning", trouble.reason, trouble.message)
+            self._events.emit(live.raw, "Warning", problem.reason, problem.message)
         return True
 
-    def _plan(self, key: Key, state: Judged) -> Plan:
+    def _plan(self, key: Key, state: ClusterState) -> Plan:
         """Plan around the rejected writes. A change of the spec may fix them, so it ends their backoff."""
-        metadata = state.seen.cluster.metadata
+        metadata = state.observed.cluster.metadata
         failed_writes = self._failed_writes.get(key)
         if failed_writes is None or failed_writes.spec_version != (metadata.uid, metadata.generation):
             failed_writes = FailedWrites(metadata.uid, metadata.generation)
             self._failed_writes[key] = failed_writes
         decision = decide(state, failed_writes.rejections(monotonic()))
         # While requests to etcd are paused, the rules do not propose them even if they are still needed.
-        if not state.seen.refusal:
+        if not state.observed.refusal:
             for write in decision.obsolete:
                 failed_writes.forget(write)
         return decision.plan
 
-    def _outcome(self, key: Key, decided: Plan) -> Outcome:
-        trouble = summarize(self._failed_writes[key].rejections(monotonic()))
-        if decided.steps or decided.waiting:
-            return Outcome(plan=decided, around=trouble)
-        return Outcome(plan=decided, error=trouble)
+    def _outcome(self, key: Key, plan: Plan) -> Outcome:
+        problem = summarize(self._failed_writes[key].rejections(monotonic()))
+        if plan.steps or plan.waiting:
+            return Outcome(plan=plan, around=problem)
+        return Outcome(plan=plan, error=problem)
 
-    def _hands(self, key: Key, picture: Picture, judged: Judged) -> Hands:
+    def _hands(self, key: Key, live: ObservedObjects, state: ClusterState) -> Executor:
         resizes, refusals = self._resizes.setdefault(key, {}), self._clients.refusals(key.namespace, key.name)
-        endpoints = self._observer.endpoints(picture)
-        cluster_id, proxies = judged.blueprint.cluster_id, Proxies.of(judged)
-        return Hands(self._kube, self._etcd, endpoints, cluster_id, resizes, refusals, proxies)
+        endpoints = self._observer.endpoints(live)
+        cluster_id, proxies = state.desired.cluster_id, Proxies.of(state)
+        return Executor(self._kube, self._etcd, endpoints, cluster_id, resizes, refusals, proxies)
 
     async def _continue_after_etcd_error(
-        self, key: Key, picture: Picture, state: Judged, attempted: Plan, hands: Hands, started_at: float
+        self,
+        key: Key,
+        live: ObservedObjects,
+        state: ClusterState,
+        attempted: Plan,
+        executor: Executor,
+        started_at: float,
     ) -> Result:
         """Report a lasting refusal. After any other error, observe again: the request may have taken effect."""
-        error = next(error for _, error in hands.failures if isinstance(error, EtcdError))
+        error = next(error for _, error in executor.failures if isinstance(error, EtcdError))
         log.info("cluster.etcd_refused", kind=error.kind, error=error.message, detail=error.detail)
-        self._etcd_requests[key].record_failures(hands.failures, monotonic())
-        if self._record_attempt(key, picture, attempted, hands, started_at):
-            return await self._continue_after_rejection(key, picture, state, attempted, hands)
-        self._tell_done(key, picture, state, attempted, _succeeded(attempted, hands))
+        self._etcd_requests[key].record_failures(executor.failures, monotonic())
+        if self._record_attempt(key, live, attempted, executor, started_at):
+            return await self._continue_after_rejection(key, live, state, attempted, executor)
+        self._tell_done(key, live, state, attempted, _succeeded(attempted, executor))
         self._etcd_requests[key].pause(error, monotonic())
         return self._look_again(key)
 
@@ -290,63 +300,67 @@ class EtcdClusterController:
         self._pictures[key] = (0.0, self._pictures[key][1])
         return Result(requeue_after=after)
 
-    def _tell_done(self, key: Key, picture: Picture, judged: Judged, decided: Plan, done: tuple[Step, ...]) -> None:
+    def _tell_done(
+        self, key: Key, live: ObservedObjects, state: ClusterState, plan: Plan, done: tuple[Step, ...]
+    ) -> None:
         self._etcd_requests[key].record_success(done, monotonic())
-        self._tell(picture, tales_of_steps(replace(decided, steps=done), published=judged.published))
+        self._tell(live, tales_of_steps(replace(plan, steps=done), published=state.published))
 
-    async def _follow_up(self, key: Key, picture: Picture, hands: Hands, judged: Judged, decided: Plan) -> bool:
+    async def _follow_up(
+        self, key: Key, live: ObservedObjects, executor: Executor, state: ClusterState, plan: Plan
+    ) -> bool:
         """What follows at once from what was done, and whether it was; if not, the next look asks for the rest."""
-        for steps in decided.then:
-            followed = tales_of_steps(replace(decided, steps=steps), published=judged.published)
+        for steps in plan.then:
+            followed = tales_of_steps(replace(plan, steps=steps), published=state.published)
             try:
-                await act(hands, picture.cluster, picture.raw, steps, self._accepted.setdefault(key, {}))
+                await act(executor, live.cluster, live.raw, steps, self._accepted.setdefault(key, {}))
             except Fenced:
                 raise
             except (NameTakenError, KubeError, EtcdError) as error:
                 log.info("cluster.not_followed_up", error=str(error))
-                self._etcd_requests[key].record_failures(hands.failures, monotonic())
+                self._etcd_requests[key].record_failures(executor.failures, monotonic())
                 return False
-            self._tell(picture, followed)
+            self._tell(live, followed)
         return True
 
     async def _judge(
-        self, key: Key, picture: Picture, answers: Mapping[str, Answer] | None = None, *, anew: bool = True
-    ) -> tuple[Judged, Plan]:
+        self, key: Key, live: ObservedObjects, answers: Mapping[str, Answer] | None = None, *, anew: bool = True
+    ) -> tuple[ClusterState, Plan]:
         started_at = monotonic()
-        seen, elsewhere = await asyncio.gather(
-            self._observer.observation(picture, answers, anew=anew),
-            self._clients.elsewhere(picture.cluster, picture.objects.secrets, anew=anew),
+        observed, elsewhere = await asyncio.gather(
+            self._observer.observation(live, answers, anew=anew),
+            self._clients.elsewhere(live.cluster, live.objects.secrets, anew=anew),
         )
         accepted, resizes = self._accepted.get(key, {}), dict(self._resizes.get(key, {}))
-        seen = replace(seen, elsewhere=elsewhere, accepted=accepted, resizes=resizes)
-        seen = self._etcd_requests[key].add_to(seen, started_at)
-        judged = Judged.of(seen)
-        if refused := await self._templates.refusals(judged):
-            judged = Judged.of(replace(seen, refused_pods=refused))
-        judged = self._with_overdue_pods(key, judged)
-        return judged, self._plan(key, judged)
+        observed = replace(observed, elsewhere=elsewhere, accepted=accepted, resizes=resizes)
+        observed = self._etcd_requests[key].add_to(observed, started_at)
+        state = ClusterState.of(observed)
+        if refused := await self._templates.refusals(state):
+            state = ClusterState.of(replace(observed, refused_pods=refused))
+        state = self._with_overdue_pods(key, state)
+        return state, self._plan(key, state)
 
-    def _with_overdue_pods(self, key: Key, state: Judged) -> Judged:
+    def _with_overdue_pods(self, key: Key, state: ClusterState) -> ClusterState:
         now = monotonic()
         previous = self._pods_awaited_since.get(key, {})
         awaited = {name: previous.get(name, now) for name in awaited_pods(state)}
         self._pods_awaited_since[key] = awaited
         overdue = frozenset(name for name, since in awaited.items() if now - since >= POD_CREATION_TIMEOUT_SECONDS)
-        return replace(state, seen=replace(state.seen, overdue_pods=overdue))
+        return replace(state, observed=replace(state.observed, overdue_pods=overdue))
 
-    async def _look(self, key: Key) -> Picture | None:
+    async def _look(self, key: Key) -> ObservedObjects | None:
         _, before = self._pictures.get(key, (0.0, None))
         try:
-            picture = await self._observer.picture(key.namespace, key.name, before)
+            live = await self._observer.picture(key.namespace, key.name, before)
         except ValidationError as error:
             await self._report_unreadable(key, error)
             raise
         self._awaited.pop(key, None)
-        if picture is not None:
-            self._pictures[key] = (monotonic(), picture)
-            if backup := awaited_backup(picture.cluster):
+        if live is not None:
+            self._pictures[key] = (monotonic(), live)
+            if backup := awaited_backup(live.cluster):
                 self._awaited[key] = Key("EtcdBackup", key.namespace, backup)
-        return picture
+        return live
 
     async def _report_unreadable(self, key: Key, error: ValidationError) -> None:
         """Report an EtcdCluster that cannot be parsed. An event is used, because writing the status would erase it."""
@@ -358,12 +372,12 @@ class EtcdClusterController:
         if raw := await self._kube.get(ETCDCLUSTERS, key.namespace, key.name):
             self._events.emit(raw, "Warning", RECORD_UNREADABLE, message)
 
-    def _kept(self, key: Key) -> Picture | None:
+    def _kept(self, key: Key) -> ObservedObjects | None:
         """The last picture, while no watch event has come since and it is fresh enough for the cluster's state."""
-        taken_at, picture = self._pictures.get(key, (0.0, None))
+        taken_at, live = self._pictures.get(key, (0.0, None))
         stale_after = max(PICTURE_IN_TROUBLE[0], min(PICTURE_IN_TROUBLE[1], self._quiet(key) / 5))
         fresh = key in self._at_rest or monotonic() - taken_at < stale_after
-        return picture if fresh else None
+        return live if fresh else None
 
     async def _see_off(self, key: Key) -> Result:
         """Of an EtcdCluster that is gone, or going: what it has in other namespaces goes first."""
@@ -390,20 +404,20 @@ class EtcdClusterController:
         self._told(key, None)
         return Result()
 
-    def _next_look(self, key: Key, judged: Judged, decided: Plan) -> Result:
-        rests = not decided.steps and not decided.waiting and judged.blueprint.bootstrapped
+    def _next_look(self, key: Key, state: ClusterState, plan: Plan) -> Result:
+        rests = not plan.steps and not plan.waiting and state.desired.bootstrapped
         rests = rests and not self._failed_writes[key].rejections(monotonic())
         (self._at_rest.add if rests else self._at_rest.discard)(key)
-        repeated = bool(decided.steps) and decided.steps == self._last_steps.get(key)
-        self._last_steps[key] = decided.steps
-        if decided.steps:
+        repeated = bool(plan.steps) and plan.steps == self._last_steps.get(key)
+        self._last_steps[key] = plan.steps
+        if plan.steps:
             self._quiet_since.pop(key, None)
             return self._look_again(key, after=REPEATED if repeated else 0.0)
-        if rests or judged.seen.cluster.spec.paused:
+        if rests or state.observed.cluster.spec.paused:
             return Result(requeue_after=max(RESTING, RESTING_PER_CLUSTER * len(self._pictures)))
-        running = [member for member in judged.membership.members if member.pod and is_running(member.pod)]
-        about_to = any(not member.healthy for member in running) or not judged.blueprint.bootstrapped
-        about_to |= bool(judged.membership.learners) or decided.operation is Operation.AWAIT_MEMBERSHIP
+        running = [member for member in state.membership.members if member.pod and is_running(member.pod)]
+        about_to = any(not member.healthy for member in running) or not state.desired.bootstrapped
+        about_to |= bool(state.membership.learners) or plan.operation is Operation.AWAIT_MEMBERSHIP
         base = SOON if running and about_to else AILING
         return Result(requeue_after=min(RESTING, max(base, PATIENCE * self._quiet(key))))
 
@@ -412,11 +426,11 @@ class EtcdClusterController:
         now = monotonic()
         return now - self._quiet_since.setdefault(key, now)
 
-    def _differs(self, picture: Picture, judged: Judged, outcome: Outcome) -> bool:
-        return has_changed(as_json(status(judged, outcome)), picture.raw.get("status"))
+    def _differs(self, live: ObservedObjects, state: ClusterState, outcome: Outcome) -> bool:
+        return has_changed(as_json(status(state, outcome)), live.raw.get("status"))
 
-    async def _write_status(self, key: Key, picture: Picture, judged: Judged, outcome: Outcome) -> None:
-        new = status(judged, outcome)
+    async def _write_status(self, key: Key, live: ObservedObjects, state: ClusterState, outcome: Outcome) -> None:
+        new = status(state, outcome)
         self._told(key, {condition.type: condition.status for condition in new.conditions})
         told = as_json(new)
         if outcome.plan.operation is Operation.RECORD_BOOTSTRAP:
@@ -424,30 +438,30 @@ class EtcdClusterController:
         started_at = monotonic()
         rejection = self._failed_writes[key].rejections(started_at).get(STATUS_WRITE)
         # A rejected update is retried even without a change, because only a success unblocks restores.
-        is_due = rejection.retry_due if rejection else has_changed(told, picture.raw.get("status"))
+        is_due = rejection.retry_due if rejection else has_changed(told, live.raw.get("status"))
         if not is_due:
             return
         try:
-            raw = await self._kube.apply_status(status_manifest(picture.raw, told))
+            raw = await self._kube.apply_status(status_manifest(live.raw, told))
         except NotFound:
             return
         except KubeError as error:
-            if isinstance(error, Fenced) or not self._record_failure(key, picture, STATUS_WRITE, error, started_at):
+            if isinstance(error, Fenced) or not self._record_failure(key, live, STATUS_WRITE, error, started_at):
                 raise
             return
         self._failed_writes[key].forget(STATUS_WRITE)
         self._quiet_since.pop(key, None)
-        self._tell(picture, tales_of_status(picture.cluster.status, new))
-        well = judged.membership.quorum is Quorum.HEALTHY or not judged.published
+        self._tell(live, tales_of_status(live.cluster.status, new))
+        well = state.membership.quorum is Quorum.HEALTHY or not state.published
         (log.info if well else log.warning)("cluster.status", summary=new.summary, quorum=new.quorum)
-        self._pictures[key] = (self._pictures[key][0], picture.with_raw(raw))
+        self._pictures[key] = (self._pictures[key][0], live.with_raw(raw))
 
-    def _tell(self, picture: Picture, tales: list[Tale]) -> None:
-        for tale in tales:
-            self._events.emit(picture.raw, tale.type, tale.reason, tale.message)
+    def _tell(self, live: ObservedObjects, events: list[Event]) -> None:
+        for event in events:
+            self._events.emit(live.raw, event.type, event.reason, event.message)
 
 
-def _still_true(answers: Mapping[str, Answer], before: Picture, now: Picture) -> dict[str, Answer]:
+def _still_true(answers: Mapping[str, Answer], before: ObservedObjects, now: ObservedObjects) -> dict[str, Answer]:
     """What members answered whose pods are still the same ones and run."""
     old, new = before.objects.pods, now.objects.pods
     return {
@@ -461,8 +475,8 @@ def _uid(manifest: Manifest) -> str:
     return str(manifest["metadata"]["uid"])
 
 
-def _succeeded(attempted: Plan, hands: Hands) -> tuple[Step, ...]:
-    failed = [step for step, _ in hands.failures]
+def _succeeded(attempted: Plan, executor: Executor) -> tuple[Step, ...]:
+    failed = [step for step, _ in executor.failures]
     return tuple(step for step in attempted.steps if step not in failed)
 
 
@@ -477,18 +491,18 @@ def _grace_seconds(error: WriteError) -> float:
             return 0.0
 
 
-def _as_trouble(picture: Picture, write: Write, error: WriteError) -> Trouble:
+def _as_trouble(live: ObservedObjects, write: Write, error: WriteError) -> Problem:
     """Describe a failed write for conditions and events."""
     match error:
         case EtcdError():
-            return explain_etcd_error(picture.cluster, write.action, error)
+            return explain_etcd_error(live.cluster, write.action, error)
         case NameTakenError():
-            return Trouble(reason="NameTaken", message=str(error))
+            return Problem(reason="NameTaken", message=str(error))
         case PKIError():
-            return Trouble(reason="AuthorityUnusable", message=f"no certificate can be issued: {error}")
+            return Problem(reason="AuthorityUnusable", message=f"no certificate can be issued: {error}")
         case _:
             cause = shorten(error.message, MAX_CAUSE_CHARACTERS) if error.status else "the API server did not answer"
-            return Trouble(
+            return Problem(
                 reason="Forbidden" if isinstance(error, Forbidden) else "Refused",
                 message=f"Cannot {write.action}: {cause.rstrip('.')}. Remove the cause; the operator keeps retrying.",
             )

@@ -60,7 +60,7 @@ from etcd_operator.controllers.cluster.plan.common.steps import (
 )
 from etcd_operator.controllers.cluster.resources.secrets import authority_name, rotate_annotation, secret
 from etcd_operator.controllers.cluster.state.ca import HeldAuthority
-from etcd_operator.controllers.cluster.state.observation import DeliveryRefusal, ResizeRefusal, Spot, state_of
+from etcd_operator.controllers.cluster.state.observation import DeliveryRefusal, NamespacedName, ResizeRefusal, state_of
 from etcd_operator.controllers.cluster.state.records.cluster import annotations
 from etcd_operator.core.etcd.errors import EtcdError
 from etcd_operator.core.etcd.model import Endpoint, hex_id
@@ -104,7 +104,7 @@ class NotAskedError(EtcdError):
 
 
 @dataclass(frozen=True, slots=True)
-class Hands:
+class Executor:
     """What steps are carried out with: both clients, and where the members of one cluster are reached."""
 
     kube: Kube
@@ -114,7 +114,7 @@ class Hands:
     #: What the API server answered to claims that were to grow, by the claim's UID; see `Observation.resizes`.
     resizes: dict[str, ResizeRefusal] = field(default_factory=dict)
     #: What it answered when clients' Secrets were to be written, or removed, elsewhere; see `Elsewhere.refusals`.
-    refusals: dict[Spot, DeliveryRefusal] = field(default_factory=dict)
+    refusals: dict[NamespacedName, DeliveryRefusal] = field(default_factory=dict)
     proxies: Proxies = field(default_factory=Proxies)
     #: The steps that failed, each with its error.
     failures: list[tuple[Step, BaseException]] = field(default_factory=list)
@@ -125,7 +125,7 @@ Accepted = dict[tuple[str, str], tuple[str, str]]
 
 
 async def act(
-    hands: Hands, cluster: EtcdCluster, raw: Manifest, steps: Sequence[Step], accepted: Accepted | None = None
+    executor: Executor, cluster: EtcdCluster, raw: Manifest, steps: Sequence[Step], accepted: Accepted | None = None
 ) -> None:
     """Carry the steps out, side by side; raises the first error after all have ended.
 
@@ -133,16 +133,16 @@ async def act(
     """
     memory: Accepted = {} if accepted is None else accepted
     outcomes = await asyncio.gather(
-        *(_step(hands, cluster, raw, step, memory) for step in steps), return_exceptions=True
+        *(_step(executor, cluster, raw, step, memory) for step in steps), return_exceptions=True
     )
     failures = [(step, error) for step, error in zip(steps, outcomes, strict=True) if error is not None]
-    hands.failures.extend(failures)
+    executor.failures.extend(failures)
     for _, error in failures:
         raise error
 
 
-async def _step(hands: Hands, cluster: EtcdCluster, raw: Manifest, step: Step, accepted: Accepted) -> None:
-    namespace, kube = cluster.metadata.namespace, hands.kube
+async def _step(executor: Executor, cluster: EtcdCluster, raw: Manifest, step: Step, accepted: Accepted) -> None:
+    namespace, kube = cluster.metadata.namespace, executor.kube
     match step:
         case Apply():
             live = await _apply(kube, step.manifest, absent=step.absent)
@@ -158,64 +158,64 @@ async def _step(hands: Hands, cluster: EtcdCluster, raw: Manifest, step: Step, a
         case SetOwner():
             await _set_owner(kube, namespace, step)
         case Delete():
-            await _delete(hands, namespace, step)
+            await _delete(executor, namespace, step)
         case GrowVolume():
-            await _grow(hands, namespace, step)
+            await _grow(executor, namespace, step)
         case RetainVolume():
             spec = {"metadata": {"uid": step.uid}, "spec": {"persistentVolumeReclaimPolicy": "Retain"}}
             await kube.patch(PVS, None, step.volume, spec, kind="merge")
         case Deliver() | TakeBack() | SetFinalizers():
-            await _serve_clients(hands, raw, step)
+            await _serve_clients(executor, raw, step)
         case AddMember() | RemoveMember() | PromoteMember() | MoveLeader():
-            await _tell_etcd(hands, step)
+            await _tell_etcd(executor, step)
         case DisarmAlarm() | Defragment() | CommitDatabase() | FillLog():
-            await _tell_etcd(hands, step)
+            await _tell_etcd(executor, step)
         case _:
             assert_never(step)
 
 
-async def _tell_etcd(hands: Hands, step: EtcdStep) -> None:
+async def _tell_etcd(executor: Executor, step: EtcdStep) -> None:
     """One change of etcd's members, told to a member that proves first that it is of this cluster.
 
     Pod addresses are used again: without TLS another cluster's member may answer there.
     """
     if isinstance(step, RemoveMember):
-        await hands.proxies.drain(hands.endpoints.get(step.member))  # before the proof, which does not keep
-    endpoint = await _proven(hands, step.through)
-    if not hands.kube.may_write():
+        await executor.proxies.drain(executor.endpoints.get(step.member))  # before the proof, which does not keep
+    endpoint = await _proven(executor, step.through)
+    if not executor.kube.may_write():
         raise Fenced(f"{type(step).__name__} {step.member}")
     match step:
         case AddMember():
-            await hands.etcd.member_add(endpoint, (step.peer_url,), learner=True)
+            await executor.etcd.member_add(endpoint, (step.peer_url,), learner=True)
         case RemoveMember():
-            await hands.etcd.member_remove(endpoint, step.member_id)
+            await executor.etcd.member_remove(endpoint, step.member_id)
         case PromoteMember():
-            await hands.etcd.member_promote(endpoint, step.member_id)
+            await executor.etcd.member_promote(endpoint, step.member_id)
         case MoveLeader():
-            await hands.etcd.move_leader(endpoint, step.member_id)
+            await executor.etcd.move_leader(endpoint, step.member_id)
         case DisarmAlarm():
-            await hands.etcd.disarm(endpoint, step.alarm)
+            await executor.etcd.disarm(endpoint, step.alarm)
         case Defragment():
-            await hands.etcd.defragment(endpoint)
+            await executor.etcd.defragment(endpoint)
         case CommitDatabase():
-            await hands.etcd.commit(endpoint)
+            await executor.etcd.commit(endpoint)
         case FillLog():
             for _ in range(step.entries):
-                await hands.etcd.write_nothing(endpoint)
+                await executor.etcd.write_nothing(endpoint)
         case _:
             assert_never(step)
 
 
-async def _proven(hands: Hands, member: str) -> Endpoint:
+async def _proven(executor: Executor, member: str) -> Endpoint:
     """Where the member is reached, once it has answered as one of this cluster; raises NotAskedError."""
-    endpoint = hands.endpoints.get(member)
+    endpoint = executor.endpoints.get(member)
     if endpoint is None:
         raise NotAskedError("unavailable", f"{member} does not run any more")
     try:
-        report = await hands.etcd.status(endpoint)
+        report = await executor.etcd.status(endpoint)
     except EtcdError as error:
         raise NotAskedError(error.kind, error.message, detail=error.detail) from error
-    if hex_id(report.cluster_id) != hands.cluster_id:
+    if hex_id(report.cluster_id) != executor.cluster_id:
         raise NotAskedError("unavailable", f"{member} serves another etcd cluster")
     return endpoint
 
@@ -302,10 +302,10 @@ async def _record(kube: Kube, raw: Manifest, step: RecordBootstrap) -> None:
     await kube.apply_status(status_manifest(raw, {**(raw.get("status") or {}), "bootstrap": proof}))
 
 
-async def _delete(hands: Hands, namespace: str, step: Delete) -> None:
+async def _delete(executor: Executor, namespace: str, step: Delete) -> None:
     if step.drained:
-        await hands.proxies.drain(hands.endpoints.get(step.name))
-    await hands.kube.delete(
+        await executor.proxies.drain(executor.endpoints.get(step.name))
+    await executor.kube.delete(
         RESOURCES[step.kind], namespace, step.name, uid=step.uid, propagation=step.propagation, grace=step.grace
     )
 
@@ -321,26 +321,26 @@ async def _set_owner(kube: Kube, namespace: str, step: SetOwner) -> None:
     await kube.patch(PVCS, namespace, step.claim, {"metadata": metadata}, kind="merge")
 
 
-async def _grow(hands: Hands, namespace: str, step: GrowVolume) -> None:
+async def _grow(executor: Executor, namespace: str, step: GrowVolume) -> None:
     """Raise what a claim asks for; only the API server knows whether its StorageClass can, so its answer is kept."""
     grown = {"metadata": {"uid": step.uid}, "spec": {"resources": {"requests": {"storage": step.size}}}}
     try:
-        await hands.kube.patch(PVCS, namespace, step.claim, grown, kind="merge")
+        await executor.kube.patch(PVCS, namespace, step.claim, grown, kind="merge")
     except (Forbidden, Invalid) as error:
         if isinstance(error, Forbidden) and error.namespace_terminating:
             raise
         log.info("claim.not_grown", claim=step.claim, size=step.size, error=error.message)
-        hands.resizes[step.uid] = ResizeRefusal(size=step.size, message=error.message, at=datetime.now(UTC))
+        executor.resizes[step.uid] = ResizeRefusal(size=step.size, message=error.message, at=datetime.now(UTC))
     else:
-        hands.resizes.pop(step.uid, None)
+        executor.resizes.pop(step.uid, None)
 
 
-async def _serve_clients(hands: Hands, raw: Manifest, step: ClientStep) -> None:
+async def _serve_clients(executor: Executor, raw: Manifest, step: ClientStep) -> None:
     """What is refused in another namespace is kept and told, as nothing else is to wait for it."""
-    kube = hands.kube
+    kube = executor.kube
     if isinstance(step, SetFinalizers):
-        judged = {**raw["metadata"], "uid": step.uid, "resourceVersion": step.resource_version}
-        await set_finalizers(kube, ETCDCLUSTERS, judged, step.finalizers)
+        state = {**raw["metadata"], "uid": step.uid, "resourceVersion": step.resource_version}
+        await set_finalizers(kube, ETCDCLUSTERS, state, step.finalizers)
         return
     try:
         match step:
@@ -357,6 +357,6 @@ async def _serve_clients(hands: Hands, raw: Manifest, step: ClientStep) -> None:
         log.info("clients.refused", namespace=step.spot[0], secret=step.spot[1], error=str(error))
         pause = AGAIN_SOON if error.retryable else AGAIN
         message = "the API server did not answer" if error.retryable else error.message
-        hands.refusals[step.spot] = DeliveryRefusal(message=message, again_at=datetime.now(UTC) + pause)
+        executor.refusals[step.spot] = DeliveryRefusal(message=message, again_at=datetime.now(UTC) + pause)
     else:
-        hands.refusals.pop(step.spot, None)
+        executor.refusals.pop(step.spot, None)

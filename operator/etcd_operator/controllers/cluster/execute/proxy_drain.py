@@ -19,10 +19,10 @@ import aiohttp
 import structlog
 
 from etcd_operator.controllers.cluster.resources.haproxy import BACKENDS, STATS_PATH, STATS_PORT
-from etcd_operator.controllers.cluster.state.cluster import Judged
+from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.proxies import ready_proxies
 from etcd_operator.core.etcd.model import Endpoint
-from etcd_operator.core.kube.views import content
+from etcd_operator.core.kube.views import secret_data
 
 log = structlog.get_logger(__name__)
 
@@ -43,12 +43,12 @@ class Proxies:
     authorization: str = ""
 
     @classmethod
-    def of(cls, judged: Judged) -> Self:
+    def of(cls, state: ClusterState) -> Self:
         """Those of one cluster, as they were seen."""
-        login = content(judged.seen.objects.secrets.get(judged.blueprint.names.proxy))
+        login = secret_data(state.observed.objects.secrets.get(state.desired.names.proxy))
         if "username" not in login or "password" not in login:
             return cls()
-        addresses = [pod["status"]["podIP"] for pod in ready_proxies(judged)]
+        addresses = [pod["status"]["podIP"] for pod in ready_proxies(state)]
         pages = tuple(f"http://{f'[{ip}]' if ':' in ip else ip}:{STATS_PORT}{STATS_PATH}" for ip in addresses)
         return cls(pages, f"Basic {b64encode(login['username'] + b':' + login['password']).decode()}")
 

@@ -16,7 +16,7 @@ from etcd_operator.api import EtcdCluster
 from etcd_operator.clients.kube import Forbidden, Kube, KubeError
 from etcd_operator.clients.kube.resources import NAMESPACES, SECRETS, Resource
 from etcd_operator.controllers.cluster.state.clients import accepts
-from etcd_operator.controllers.cluster.state.observation import DeliveryRefusal, Elsewhere, Named, Spot
+from etcd_operator.controllers.cluster.state.observation import DeliveryRefusal, Elsewhere, Named, NamespacedName
 from etcd_operator.controllers.cluster.state.records.cluster import owner_uids
 from etcd_operator.core.kube.names import CLIENT_CLUSTER, CLIENT_NAMESPACE, CLIENTS_ELSEWHERE, Manifest, Names
 
@@ -35,11 +35,11 @@ class ClientObserver:
         self._kube = kube
         self._listed: tuple[str | None, ...] = namespaces or (None,)
         self._kept: dict[Key, Elsewhere] = {}
-        self._refusals: dict[Key, dict[Spot, DeliveryRefusal]] = {}
+        self._refusals: dict[Key, dict[NamespacedName, DeliveryRefusal]] = {}
         #: When a single object was read, and what came of it.
         self._read: dict[tuple[str, str | None, str], tuple[float, Manifest | KubeError | None]] = {}
 
-    def refusals(self, namespace: str, name: str) -> dict[Spot, DeliveryRefusal]:
+    def refusals(self, namespace: str, name: str) -> dict[NamespacedName, DeliveryRefusal]:
         """What the API server refused of one cluster's; whoever acts writes into it."""
         return self._refusals.setdefault((namespace, name), {})
 
@@ -66,10 +66,10 @@ class ClientObserver:
         self._kept[key] = found
         return replace(found, refusals=self._current(key, found, wanted))
 
-    async def copies(self, namespace: str, name: str) -> tuple[dict[Spot, Manifest], str]:
+    async def copies(self, namespace: str, name: str) -> tuple[dict[NamespacedName, Manifest], str]:
         """The Secrets with labels of that EtcdCluster's copies; and why some are not known, empty where all are."""
         labels = _copy_labels(namespace, name)
-        copies: dict[Spot, Manifest] = {}
+        copies: dict[NamespacedName, Manifest] = {}
         unlisted = ""
         for listed in self._listed:
             if listed == namespace:
@@ -82,7 +82,9 @@ class ClientObserver:
                 copies |= {_spot(each): each for each in found}
         return copies, unlisted
 
-    async def _in_namespaces(self, found: Elsewhere, wanted: Iterable[Spot], names: Names, *, anew: bool) -> Elsewhere:
+    async def _in_namespaces(
+        self, found: Elsewhere, wanted: Iterable[NamespacedName], names: Names, *, anew: bool
+    ) -> Elsewhere:
         """With the namespaces that the spec names, and what else is there where a copy is to be."""
         named = {namespace for namespace, _ in wanted}
         served = sorted(named if self._listed == (None,) else named.intersection(self._listed))
@@ -131,7 +133,9 @@ class ClientObserver:
         self._read[key] = (now, found)
         return found
 
-    def _current(self, key: Key, found: Elsewhere, wanted: Iterable[Spot]) -> dict[Spot, DeliveryRefusal]:
+    def _current(
+        self, key: Key, found: Elsewhere, wanted: Iterable[NamespacedName]
+    ) -> dict[NamespacedName, DeliveryRefusal]:
         """What was refused where there still is something to do."""
         refusals = self._refusals.get(key, {})
         for spot in set(refusals) - set(wanted) - set(found.copies):
@@ -139,7 +143,7 @@ class ClientObserver:
         return dict(refusals)
 
 
-def _spots(cluster: EtcdCluster, names: Names) -> list[Spot]:
+def _spots(cluster: EtcdCluster, names: Names) -> list[NamespacedName]:
     return [
         (namespace, names.client_copy(each.name))
         for each in cluster.spec.clients
@@ -148,7 +152,7 @@ def _spots(cluster: EtcdCluster, names: Names) -> list[Spot]:
     ]
 
 
-def _spot(live: Manifest) -> Spot:
+def _spot(live: Manifest) -> NamespacedName:
     return live["metadata"]["namespace"], live["metadata"]["name"]
 
 

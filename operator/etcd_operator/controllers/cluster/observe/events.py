@@ -9,12 +9,12 @@ import re
 from etcd_operator.clients.kube import Kube
 from etcd_operator.clients.kube.resources import EVENTS
 from etcd_operator.controllers.cluster.state.diagnosis import is_running, told_change
-from etcd_operator.controllers.cluster.state.observation import Complaint, Named, Objects
+from etcd_operator.controllers.cluster.state.observation import Named, Objects, WarningEvent
 from etcd_operator.controllers.cluster.state.records.cluster import is_terminating
 from etcd_operator.core.kube.names import Manifest
 
 
-async def complaints(kube: Kube, namespace: str, name: str, objects: Objects) -> tuple[Complaint, ...]:
+async def complaints(kube: Kube, namespace: str, name: str, objects: Objects) -> tuple[WarningEvent, ...]:
     """What Kubernetes says of the cluster's StatefulSet, pods and claims that are not as they are to be."""
     stateful_set = objects.stateful_sets.get(name)
     wanted = [stateful_set] if stateful_set and _lacks_pods(stateful_set, objects.pods) else []
@@ -29,14 +29,14 @@ async def complaints(kube: Kube, namespace: str, name: str, objects: Objects) ->
     return tuple(each for some in told for each in some if not _is_overcome(each, objects.claims))
 
 
-async def _about(kube: Kube, namespace: str, about: Manifest, since: str) -> list[Complaint]:
+async def _about(kube: Kube, namespace: str, about: Manifest, since: str) -> list[WarningEvent]:
     """Newest first, of this very object: one of the same name before it may have had other troubles."""
     kind, metadata = about["kind"], about["metadata"]
     fields = f"involvedObject.kind={kind},involvedObject.uid={metadata['uid']},type=Warning"
     events = await kube.list(EVENTS, namespace, fields=fields)
     dated = sorted(((_event_time(event), event) for event in events), key=lambda pair: pair[0], reverse=True)
     return [
-        Complaint(kind=kind, name=metadata["name"], reason=event.get("reason", ""), message=event.get("message", ""))
+        WarningEvent(kind=kind, name=metadata["name"], reason=event.get("reason", ""), message=event.get("message", ""))
         for at, event in dated
         if at >= since
     ]
@@ -46,7 +46,7 @@ async def _about(kube: Kube, namespace: str, about: Manifest, since: str) -> lis
 _SOON_READ = re.compile(r"failed to sync (secret|configmap) cache")
 
 
-def _is_overcome(complaint: Complaint, claims: Named) -> bool:
+def _is_overcome(complaint: WarningEvent, claims: Named) -> bool:
     """Whether it passes by itself, or tells of a claim that was being deleted when a pod was to be made."""
     if _SOON_READ.search(complaint.message):
         return True

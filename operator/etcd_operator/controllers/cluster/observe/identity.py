@@ -14,7 +14,7 @@ from etcd_operator.controllers.cluster.state.ca import has_expired, held
 from etcd_operator.controllers.cluster.state.observation import Named
 from etcd_operator.core.etcd.model import ROOT_USER, TLSIdentity
 from etcd_operator.core.kube.names import Names
-from etcd_operator.core.kube.views import content
+from etcd_operator.core.kube.views import secret_data
 from etcd_operator.core.pki import Authority, issue
 
 #: How long a certificate of the operator's own is used before it makes a new one.
@@ -29,11 +29,11 @@ class Identities:
 
     def identity(self, names: Names, secrets: Named, now: datetime) -> TLSIdentity | None:
         """The identity for a cluster, from its live Secrets; `None` while there is nothing to make it from."""
-        authority = held("client", content(secrets.get(names.client_authority)))
+        authority = held("client", secret_data(secrets.get(names.client_authority)))
         if authority and not has_expired(authority.signer.cert_pem, now):
             return self.signed(authority.signer, authority.trusted, now)
         for name in (names.client_access, names.server_certificate):
-            leaf = content(secrets.get(name))
+            leaf = secret_data(secrets.get(name))
             if {"ca.crt", "tls.crt", "tls.key"} <= leaf.keys():
                 return TLSIdentity(ca=leaf["ca.crt"], cert=leaf["tls.crt"], key=leaf["tls.key"])
         return None

@@ -15,7 +15,7 @@ import structlog
 
 from etcd_operator.clients.kube import Forbidden, Kube, KubeError
 from etcd_operator.clients.kube.resources import NODES, PVS
-from etcd_operator.controllers.cluster.state.observation import MOST_NAMED, Node, Nodes, Objects, Place
+from etcd_operator.controllers.cluster.state.observation import MOST_NAMED, Node, Nodes, Objects, Placement
 from etcd_operator.controllers.cluster.state.records.cluster import annotations, is_terminating
 from etcd_operator.core.kube.names import ABANDONED, Manifest, Names
 from etcd_operator.core.kube.views import is_ready
@@ -47,7 +47,7 @@ class Places:
         self._forbidden_until = float("-inf")
         self._read: dict[tuple[str, str], tuple[float, list[Manifest]]] = {}
 
-    async def of(self, names: Names, objects: Objects, *, anew: bool) -> dict[str, Place]:
+    async def of(self, names: Names, objects: Objects, *, anew: bool) -> dict[str, Placement]:
         """The places of the members that are not well, by member; `anew`: read now."""
         members = _in_question(names, objects) if self._may_read() else []
         found = await asyncio.gather(*(self._place(names, objects, member, anew=anew) for member in members))
@@ -75,7 +75,7 @@ class Places:
         log.info("places.forbidden", error=error.message)
         self._forbidden_until = monotonic() + FORBIDDEN_FOR
 
-    async def _place(self, names: Names, objects: Objects, member: str, *, anew: bool) -> Place | None:
+    async def _place(self, names: Names, objects: Objects, member: str, *, anew: bool) -> Placement | None:
         pod, claim = objects.pods.get(member), objects.claims.get(names.claim(member))
         node = (pod or {}).get("spec", {}).get("nodeName")
         volume = (claim or {}).get("spec", {}).get("volumeName")
@@ -83,7 +83,7 @@ class Places:
             of_pod = await self._node(node, anew=anew) if node else None
             live = await self._volume(volume, anew=anew) if volume else None
             if live is None:
-                return Place(node=of_pod)
+                return Placement(node=of_pod)
             home, homes = await self._home(live, anew=anew)
         except Forbidden as error:
             self._forbid(error)
@@ -91,7 +91,7 @@ class Places:
         except KubeError as error:
             log.info("places.unknown", member=member, error=str(error))
             return None
-        return Place(
+        return Placement(
             volume=live["metadata"]["name"],
             uid=live["metadata"]["uid"],
             retained=live["spec"].get("persistentVolumeReclaimPolicy") == "Retain",

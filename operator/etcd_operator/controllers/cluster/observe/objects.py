@@ -29,12 +29,12 @@ from etcd_operator.controllers.cluster.observe.nodes import Places
 from etcd_operator.controllers.cluster.resources.secrets import Side
 from etcd_operator.controllers.cluster.state.ca import authority_problem, has_expired, is_successor
 from etcd_operator.controllers.cluster.state.external_addresses import needs_nodes
-from etcd_operator.controllers.cluster.state.observation import Complaint, Named, Node, Objects
+from etcd_operator.controllers.cluster.state.observation import Named, Node, Objects, WarningEvent
 from etcd_operator.controllers.cluster.state.ownership import CLAIM, belongs_to_cluster, derived_names, member_ordinal
 from etcd_operator.controllers.cluster.state.records.cluster import owner_uids
 from etcd_operator.controllers.cluster.state.records.members import seats_on
 from etcd_operator.core.kube.names import CLUSTER_LABEL, MOST_MEMBERS, Manifest, Names
-from etcd_operator.core.kube.views import content
+from etcd_operator.core.kube.views import secret_data
 
 #: The kinds of objects that a cluster consists of.
 _RESOURCES = {
@@ -44,19 +44,19 @@ _RESOURCES = {
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Picture:
+class ObservedObjects:
     """What Kubernetes has of one cluster at one moment; it stays right until a watch event says otherwise."""
 
     raw: Manifest
     cluster: EtcdCluster
     names: Names
     objects: Objects
-    complaints: tuple[Complaint, ...]
+    complaints: tuple[WarningEvent, ...]
     remembered: Named
     provided: Mapping[Side, Manifest]
     nodes: tuple[Node, ...] | None
 
-    def with_raw(self, raw: Manifest) -> "Picture":
+    def with_raw(self, raw: Manifest) -> "ObservedObjects":
         """The same picture with the EtcdCluster as it is after its status was written."""
         return replace(self, raw=raw, cluster=EtcdCluster.model_validate(raw))
 
@@ -69,7 +69,7 @@ class ObjectObserver:
         self._places = places
         self._domain = domain
 
-    async def picture(self, namespace: str, name: str, before: Picture | None) -> Picture | None:
+    async def picture(self, namespace: str, name: str, before: ObservedObjects | None) -> ObservedObjects | None:
         """Everything that Kubernetes has of the cluster; `None` when there is no such EtcdCluster, or it is going."""
         raw, objects = await asyncio.gather(
             self._kube.get(ETCDCLUSTERS, namespace, name), self._objects(namespace, name)
@@ -80,7 +80,7 @@ class ObjectObserver:
         cluster = EtcdCluster.model_validate(raw)
         objects = await self._with_unlabelled(cluster, names, objects)
         objects = await self._with_own_pods(raw, names, objects)
-        return Picture(
+        return ObservedObjects(
             raw=raw,
             cluster=cluster,
             names=names,
@@ -206,22 +206,22 @@ def _own_pods(
     return own
 
 
-def _remembered(raw: Manifest, names: Names, objects: Objects, before: Picture | None) -> Named:
+def _remembered(raw: Manifest, names: Names, objects: Objects, before: ObservedObjects | None) -> Named:
     """The authorities of this EtcdCluster as they were first seen, and as a rotation changed them since.
 
     What a stray hand does to them is undone; one that has expired may be replaced by any other.
     """
     known = before.remembered if before and before.raw["metadata"]["uid"] == raw["metadata"]["uid"] else {}
     now = datetime.now(UTC)
-    known = {name: each for name, each in known.items() if not has_expired(content(each)["tls.crt"], now)}
+    known = {name: each for name, each in known.items() if not has_expired(secret_data(each)["tls.crt"], now)}
     sound = {
         name: secret
         for name in (names.peer_authority, names.client_authority)
-        if (secret := objects.secrets.get(name)) is not None and not authority_problem(content(secret))
+        if (secret := objects.secrets.get(name)) is not None and not authority_problem(secret_data(secret))
     }
     followed = {
         name: secret
         for name, secret in sound.items()
-        if name in known and is_successor(content(known[name]), content(secret))
+        if name in known and is_successor(secret_data(known[name]), secret_data(secret))
     }
     return {**sound, **known, **followed}

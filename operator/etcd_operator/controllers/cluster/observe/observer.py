@@ -17,17 +17,17 @@ from etcd_operator.clients.kube.agent_image import AgentImage
 from etcd_operator.controllers.cluster.observe import bindings
 from etcd_operator.controllers.cluster.observe.members import MemberObserver
 from etcd_operator.controllers.cluster.observe.nodes import Places
-from etcd_operator.controllers.cluster.observe.objects import ObjectObserver, Picture
+from etcd_operator.controllers.cluster.observe.objects import ObjectObserver, ObservedObjects
 from etcd_operator.controllers.cluster.observe.restore import RestoreObserver, concerns_restore
 from etcd_operator.controllers.cluster.resources.proxy import Login
 from etcd_operator.controllers.cluster.state.ca import Phase, held
 from etcd_operator.controllers.cluster.state.diagnosis import unschedulable
-from etcd_operator.controllers.cluster.state.observation import Node, Observation, Place
+from etcd_operator.controllers.cluster.state.observation import Node, Observation, Placement
 from etcd_operator.controllers.cluster.state.records.cluster import annotations
 from etcd_operator.core.etcd.errors import EtcdError
 from etcd_operator.core.etcd.model import Answer, Endpoint
 from etcd_operator.core.kube.names import OLD_DATA
-from etcd_operator.core.kube.views import content
+from etcd_operator.core.kube.views import secret_data
 
 #: Seconds until bindings are asked again whether they still list a member that is gone, while nothing else happens.
 LISTED_ANEW = 30.0
@@ -54,16 +54,16 @@ class Observer:
         #: When bindings were last asked for what they list, and what they said.
         self._listed: tuple[float, frozenset[str] | None] = (float("-inf"), None)
 
-    async def picture(self, namespace: str, name: str, before: Picture | None) -> Picture | None:
+    async def picture(self, namespace: str, name: str, before: ObservedObjects | None) -> ObservedObjects | None:
         """Everything that Kubernetes has of the cluster; `None` when there is no such EtcdCluster, or it is going."""
         return await self._objects.picture(namespace, name, before)
 
-    def endpoints(self, picture: Picture) -> dict[str, Endpoint]:
+    def endpoints(self, live: ObservedObjects) -> dict[str, Endpoint]:
         """Where the members whose etcd runs are reached, by name."""
-        return self._members.endpoints(picture)
+        return self._members.endpoints(live)
 
     async def observation(
-        self, picture: Picture, answers: Mapping[str, Answer] | None = None, *, anew: bool = True
+        self, picture: ObservedObjects, answers: Mapping[str, Answer] | None = None, *, anew: bool = True
     ) -> Observation:
         """The picture together with what the members answer now, or with `answers` that they gave a moment ago.
 
@@ -103,45 +103,45 @@ class Observer:
         )
         return await self._with_hashes(picture, observed)
 
-    async def _with_hashes(self, picture: Picture, observed: Observation) -> Observation:
+    async def _with_hashes(self, live: ObservedObjects, observed: Observation) -> Observation:
         """Add the hashes that a corruption alarm or a restore needs, or etcd's refusal to compute them."""
         try:
-            hashes = await self._members.hashes(picture, observed.answers)
+            hashes = await self._members.hashes(live, observed.answers)
             restored_keys = await self._restores.restored_keys(
-                picture.cluster, picture.objects, observed.answers, lambda: self.endpoints(picture)
+                live.cluster, live.objects, observed.answers, lambda: self.endpoints(live)
             )
         except EtcdError as error:
             return replace(observed, hashes=None, hash_denial=error)
         return replace(observed, hashes=hashes, restored_keys=restored_keys)
 
-    async def _look_up(self, picture: Picture, *, anew: bool) -> Mapping[str, Place]:
+    async def _look_up(self, live: ObservedObjects, *, anew: bool) -> Mapping[str, Placement]:
         """Where the members that are not well could run.
 
         While the cluster is being made nobody asks, unless a pod finds no node: its volume may be tied to a lost one.
         """
-        pods = picture.objects.pods.items()
-        if picture.cluster.status.bootstrap is None and not any(unschedulable(name, pod) for name, pod in pods):
+        pods = live.objects.pods.items()
+        if live.cluster.status.bootstrap is None and not any(unschedulable(name, pod) for name, pod in pods):
             return {}
-        return await self._places.of(picture.names, picture.objects, anew=anew)
+        return await self._places.of(live.names, live.objects, anew=anew)
 
-    async def _told(self, picture: Picture, answers: Mapping[str, Answer] | None) -> Mapping[str, Answer]:
-        return await self._members.answers(picture) if answers is None else answers
+    async def _told(self, live: ObservedObjects, answers: Mapping[str, Answer] | None) -> Mapping[str, Answer]:
+        return await self._members.answers(live) if answers is None else answers
 
-    async def _api_servers_behind(self, picture: Picture) -> tuple[str, ...]:
-        authority = held("client", content(picture.objects.secrets.get(picture.names.client_authority)))
+    async def _api_servers_behind(self, live: ObservedObjects) -> tuple[str, ...]:
+        authority = held("client", secret_data(live.objects.secrets.get(live.names.client_authority)))
         if authority is None or authority.phase not in (Phase.TRUST, Phase.REISSUE):
             return ()
-        access = content(picture.objects.secrets.get(picture.names.client_access))
-        return await bindings.behind(self._kube, self._served, picture.raw, trusted=authority.trusted, access=access)
+        access = secret_data(live.objects.secrets.get(live.names.client_access))
+        return await bindings.behind(self._kube, self._served, live.raw, trusted=authority.trusted, access=access)
 
-    async def _nodes(self, picture: Picture) -> tuple[Node, ...] | None:
+    async def _nodes(self, live: ObservedObjects) -> tuple[Node, ...] | None:
         """As they were when the picture was taken; what was not known then may be now."""
-        return await self._places.nodes() if picture.nodes is None else picture.nodes
+        return await self._places.nodes() if live.nodes is None else live.nodes
 
-    async def _listed_servers(self, picture: Picture, *, anew: bool) -> frozenset[str] | None:
+    async def _listed_servers(self, live: ObservedObjects, *, anew: bool) -> frozenset[str] | None:
         """What bindings list, for a Service whose member may be gone; asked seldom where nothing is to be changed."""
-        access, objects = picture.cluster.spec.access, picture.objects
-        members = {member for service in objects.services if (member := picture.names.member_of_service(service))}
+        access, objects = live.cluster.spec.access, live.objects
+        members = {member for service in objects.services if (member := live.names.member_of_service(service))}
         if not members or (access.members == "NodePort" and members <= objects.pods.keys()):
             return None
         if anew or monotonic() - self._listed[0] >= LISTED_ANEW:
@@ -149,8 +149,8 @@ class Observer:
         return self._listed[1]
 
 
-def _needs_agent(picture: Picture) -> bool:
+def _needs_agent(live: ObservedObjects) -> bool:
     """Whether the agent's programs may have something to do: old data to delete, a rebuild, or a restore."""
-    old_data = any(annotations(claim).get(OLD_DATA) for claim in picture.objects.claims.values())
-    lost = picture.cluster.status.quorum_lost is not None
-    return old_data or lost or concerns_restore(picture.cluster, picture.objects)
+    old_data = any(annotations(claim).get(OLD_DATA) for claim in live.objects.claims.values())
+    lost = live.cluster.status.quorum_lost is not None
+    return old_data or lost or concerns_restore(live.cluster, live.objects)

@@ -11,7 +11,7 @@ from time import monotonic
 from etcd_operator.clients.kube import Forbidden, Kube, KubeError
 from etcd_operator.clients.kube.errors import Invalid
 from etcd_operator.controllers.cluster.resources.stateful_set import stateful_set
-from etcd_operator.controllers.cluster.state.cluster import Judged
+from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.records.cluster import annotations
 from etcd_operator.core.kube.names import REVISION, Manifest
 
@@ -29,15 +29,15 @@ class TemplateCheck:
         #: The revision that was asked for last, what was said against it, and until when that counts.
         self._said: dict[tuple[str, str], tuple[str, str, float]] = {}
 
-    async def refusals(self, judged: Judged) -> Mapping[str, str]:
+    async def refusals(self, state: ClusterState) -> Mapping[str, str]:
         """What is said against the pods that members are to restart for, by revision: `Observation.refused_pods`."""
-        revision = _untried(judged)
+        revision = _untried(state)
         if not revision:
             return {}
-        key = judged.seen.cluster.metadata.namespace, judged.seen.cluster.metadata.name
+        key = state.observed.cluster.metadata.namespace, state.observed.cluster.metadata.name
         asked, refusal, until = self._said.get(key, ("", "", 0.0))
         if asked != revision or monotonic() >= until:
-            said = await self._try(stateful_set(replace(judged.blueprint, template_revision=revision)))
+            said = await self._try(stateful_set(replace(state.desired, template_revision=revision)))
             if said is None:
                 return {}
             refusal = said
@@ -59,8 +59,12 @@ class TemplateCheck:
         return ""
 
 
-def _untried(judged: Judged) -> str:
+def _untried(state: ClusterState) -> str:
     """The revision that members are to restart for, while no pod was made from it yet; empty where there is none."""
-    plan = judged.blueprint
-    made = {annotations(pod).get(REVISION) for pod in judged.seen.objects.pods.values()}
-    return "" if not plan.bootstrapped or plan.target_revision in {plan.revision, *made} else plan.target_revision
+    desired = state.desired
+    made = {annotations(pod).get(REVISION) for pod in state.observed.objects.pods.values()}
+    return (
+        ""
+        if not desired.bootstrapped or desired.target_revision in {desired.revision, *made}
+        else desired.target_revision
+    )

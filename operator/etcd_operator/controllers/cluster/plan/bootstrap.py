@@ -9,7 +9,7 @@ from datetime import datetime, timedelta
 
 from etcd_operator.controllers.cluster.plan.common.steps import Apply, Delete, Plan, RecordBootstrap, Step
 from etcd_operator.controllers.cluster.resources.config_map import config_map
-from etcd_operator.controllers.cluster.state.cluster import Judged
+from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.desired.cluster import refounded
 from etcd_operator.controllers.cluster.state.desired.revision import settled_json
 from etcd_operator.controllers.cluster.state.diagnosis import etcd_container
@@ -20,7 +20,7 @@ from etcd_operator.controllers.cluster.state.records.cluster import (
     timestamp,
 )
 from etcd_operator.core.etcd.model import hex_id
-from etcd_operator.core.kube.compare import sealed
+from etcd_operator.core.kube.compare import with_hash
 from etcd_operator.core.kube.names import INCARNATION
 
 #: All members run and still have no leader after this long: etcd elects one within seconds of the last start.
@@ -29,74 +29,74 @@ STUCK_AFTER = timedelta(seconds=30)
 HOPELESS = {"DataMissing", "DataCorrupt", "ForeignData"}
 
 
-def refuse_to_found_on_bad_input(judged: Judged) -> Plan | None:
+def refuse_to_found_on_bad_input(state: ClusterState) -> Plan | None:
     """Nothing is founded on a spec that cannot work; what was founded before goes on as it was."""
-    if judged.problems and not judged.founded:
-        return Plan(waiting="; ".join(judged.problems))
+    if state.problems and not state.initialized:
+        return Plan(waiting="; ".join(state.problems))
     return None
 
 
-def record_bootstrap(judged: Judged) -> Plan | None:
+def record_bootstrap(state: ClusterState) -> Plan | None:
     """Record the cluster ID once a quorum confirmed the member list and every member published its client URLs.
 
     Both are needed: until they are published, a member may not have started at all, which the fuse would then
     forbid for good, and one whose directory is emptied would bootstrap again under its old identity. Names prove
     nothing: founders bear theirs from the first entry on (seen on 3.7; etcd's isMemberBootstrapped asks for URLs).
     """
-    plan, members = judged.blueprint, judged.membership
-    if plan.bootstrapped or plan.awaits_backup or members.list is None or not members.confirmed:
+    desired, members = state.desired, state.membership
+    if desired.bootstrapped or desired.awaits_backup or members.list is None or not members.confirmed:
         return None
     published = {member.name for member in members.list.members if member.client_urls}
-    if published != set(plan.members) or len(members.list.members) != len(plan.members):
+    if published != set(desired.members) or len(members.list.members) != len(desired.members):
         return None
     cluster_id = hex_id(members.list.cluster_id)
-    live = judged.seen.objects.stateful_sets.get(plan.names.stateful_set)
-    if cluster_id != plan.founding_id or annotations(live).get(INCARNATION) != plan.incarnation:
+    live = state.observed.objects.stateful_sets.get(desired.names.stateful_set)
+    if cluster_id != desired.founding_id or annotations(live).get(INCARNATION) != desired.bootstrap_id:
         return None  # what answers, or what runs it, is of a bootstrap that was given up
     step = RecordBootstrap(
         cluster_id=cluster_id,
-        incarnation=plan.incarnation,
-        recorded_at=timestamp(judged.seen.at),
-        reason=f"all {len(plan.members)} members have joined etcd cluster {cluster_id}",
+        incarnation=desired.bootstrap_id,
+        recorded_at=timestamp(state.observed.at),
+        reason=f"all {len(desired.members)} members have joined etcd cluster {cluster_id}",
     )
     return Plan(steps=(step,))
 
 
-def refound_after_change(judged: Judged) -> Plan | None:
+def refound_after_change(state: ClusterState) -> Plan | None:
     """Start over with the spec as it is now, when it changed before bootstrap was recorded."""
-    plan = judged.blueprint
-    if plan.bootstrapped or judged.problems or not judged.founded:
+    desired = state.desired
+    if desired.bootstrapped or state.problems or not state.initialized:
         return None
-    if plan.applied_spec == settled_json(judged.seen.cluster.spec):
+    if desired.applied_spec == settled_json(state.observed.cluster.spec):
         return None
-    return _refound(judged, f"{', '.join(judged.pending)} changed before the bootstrap was complete")
+    return _refound(state, f"{', '.join(state.pending)} changed before the bootstrap was complete")
 
 
-def refound_when_stuck(judged: Judged) -> Plan | None:
+def refound_when_stuck(state: ClusterState) -> Plan | None:
     """Start over when etcd itself shows that this bootstrap cannot succeed.
 
     Seen when a member is killed within milliseconds of its first write: it comes back with an empty log, and
     the members wait for each other for good.
     """
-    plan = judged.blueprint
-    if plan.bootstrapped or plan.awaits_backup:
+    desired = state.desired
+    if desired.bootstrapped or desired.awaits_backup:
         return None
-    for member in judged.membership.members:
-        if member.cannot_start and member.trouble and member.trouble.reason in HOPELESS:
-            return _refound(judged, f"the bootstrap cannot succeed: {member.trouble.message}")
-    if _all_run_without_a_leader(judged):
-        return _refound(judged, f"no leader after {STUCK_AFTER.seconds} s with all members running")
+    for member in state.membership.members:
+        if member.cannot_start and member.problem and member.problem.reason in HOPELESS:
+            return _refound(state, f"the bootstrap cannot succeed: {member.problem.message}")
+    if _all_run_without_a_leader(state):
+        return _refound(state, f"no leader after {STUCK_AFTER.seconds} s with all members running")
     return None
 
 
-def remove_abandoned_members(judged: Judged) -> Plan | None:
+def remove_abandoned_members(state: ClusterState) -> Plan | None:
     """Take away what still runs of an abandoned bootstrap, volumes that never existed included."""
-    seen, plan = judged.seen, judged.blueprint
-    live = seen.objects.stateful_sets.get(plan.names.stateful_set)
-    if plan.bootstrapped:
+    observed, desired = state.observed, state.desired
+    live = observed.objects.stateful_sets.get(desired.names.stateful_set)
+    if desired.bootstrapped:
         return None
-    if live is None or annotations(live).get(INCARNATION) == plan.incarnation:
-        return _remove_abandoned_pods(judged)
+    if live is None or annotations(live).get(INCARNATION) == desired.bootstrap_id:
+        return _remove_abandoned_pods(state)
     if foundation_on(live) is None:  # stripped of its annotations by a stray hand: the next apply puts them back
         return None
     steps: list[Step] = [
@@ -108,7 +108,7 @@ def remove_abandoned_members(judged: Judged) -> Plan | None:
             claim,
             "it was never bound to a volume, and the bootstrap that wanted it was given up",
         )
-        for claim in seen.objects.claims.values()
+        for claim in observed.objects.claims.values()
         if claim.get("status", {}).get("phase") == "Pending"
         and not claim.get("spec", {}).get("volumeName")
         and not is_terminating(claim)
@@ -116,41 +116,39 @@ def remove_abandoned_members(judged: Judged) -> Plan | None:
     return Plan(steps=tuple(steps))
 
 
-def _remove_abandoned_pods(judged: Judged) -> Plan | None:
+def _remove_abandoned_pods(state: ClusterState) -> Plan | None:
     """Pods that outlived their StatefulSet (`kubectl delete --cascade=orphan`), and that the new one adopted."""
     steps = tuple(
         Delete.of("Pod", member.pod, "it takes part in a bootstrap that was given up")
-        for member in judged.membership.members
+        for member in state.membership.members
         if member.pod is not None
         and not is_terminating(member.pod)
         and member.answer is not None
         and member.answer.status is not None
-        and hex_id(member.answer.status.cluster_id) != judged.blueprint.founding_id
+        and hex_id(member.answer.status.cluster_id) != state.desired.founding_id
     )
     return Plan(steps=steps) if steps else None
 
 
-def wait_for_bootstrap(judged: Judged) -> Plan | None:
+def wait_for_bootstrap(state: ClusterState) -> Plan | None:
     """Say how far the members are."""
-    if judged.blueprint.bootstrapped:
+    if state.desired.bootstrapped:
         return None
-    return Plan(
-        waiting=f"Bootstrapping: {judged.membership.answering} of {len(judged.blueprint.members)} members answer"
-    )
+    return Plan(waiting=f"Bootstrapping: {state.membership.answering} of {len(state.desired.members)} members answer")
 
 
-def _refound(judged: Judged, reason: str) -> Plan:
+def _refound(state: ClusterState, reason: str) -> Plan:
     """The new incarnation is written down first: from there on every later round knows what to take away."""
-    manifest = sealed(config_map(refounded(judged.seen)))
+    manifest = with_hash(config_map(refounded(state.observed)))
     return Plan(steps=(Apply(manifest=manifest, absent=True, reason=f"bootstrap starts over: {reason}"),))
 
 
-def _all_run_without_a_leader(judged: Judged) -> bool:
+def _all_run_without_a_leader(state: ClusterState) -> bool:
     latest: datetime | None = None
-    for member in judged.membership.members:
+    for member in state.membership.members:
         running = etcd_container(member.pod).get("state", {}).get("running") if member.pod else None
         if not running or member.answer is None or member.answer.status is None or member.answer.status.leader_id:
             return False
         started = datetime.fromisoformat(running["startedAt"])
         latest = max(latest or started, started)
-    return latest is not None and judged.seen.at - latest > STUCK_AFTER
+    return latest is not None and state.observed.at - latest > STUCK_AFTER

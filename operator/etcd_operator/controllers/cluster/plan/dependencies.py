@@ -16,10 +16,10 @@ from etcd_operator.controllers.cluster.plan.restore import cutover, staging
 from etcd_operator.controllers.cluster.plan.storage import claims, cluster_id, expansion, retention
 from etcd_operator.controllers.cluster.plan.tls import ca_rotation, reload
 from etcd_operator.controllers.cluster.plan.tls.issuance import has_usable_member_certificates
-from etcd_operator.controllers.cluster.state.cluster import Judged
+from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.preflight import Scope
 
-Rule = Callable[[Judged], Plan | None]
+Rule = Callable[[ClusterState], Plan | None]
 
 #: These rules report progress. A blocked operation makes none, so the status reports the rejection instead.
 _PROGRESS: Set[Rule] = {
@@ -121,10 +121,10 @@ _DEPENDENTS: Mapping[Rule, Set[Rule]] = {
 }
 
 
-def blocked_by_rule(state: Judged, rule: Rule, later: Set[Rule]) -> Set[Rule]:
+def blocked_by_rule(state: ClusterState, rule: Rule, later: Set[Rule]) -> Set[Rule]:
     """Return the rules that must wait while a write of `rule` is rejected. `later` are all rules after it."""
     if _leaves_pods_unable_to_start(state, rule):
-        blocked = later - _INDEPENDENT_OF_PODS if state.blueprint.bootstrapped else later
+        blocked = later - _INDEPENDENT_OF_PODS if state.desired.bootstrapped else later
     elif rule in _DEPENDENTS:
         blocked = _DEPENDENTS[rule]
     elif workload.lay_foundation in {rule, *later}:
@@ -135,7 +135,7 @@ def blocked_by_rule(state: Judged, rule: Rule, later: Set[Rule]) -> Set[Rule]:
     return _with_defragmentation(state, blocked)
 
 
-def blocked_by_status(state: Judged) -> Set[Rule]:
+def blocked_by_status(state: ClusterState) -> Set[Rule]:
     """Return the rules that must wait while status updates are rejected.
 
     A restore stops all members, and starts them only after the status records the new cluster ID.
@@ -143,21 +143,21 @@ def blocked_by_status(state: Judged) -> Set[Rule]:
     return _with_defragmentation(state, _RESTORE - _PROGRESS)
 
 
-def blocked_by_preflight(state: Judged) -> Set[Rule]:
+def blocked_by_preflight(state: ClusterState) -> Set[Rule]:
     """Return the rules that must wait while a restore, recovery or volume record is unreadable."""
     return _DATA_OPERATIONS if state.is_blocked(Scope.DATA_OPERATIONS) else set()
 
 
-def _leaves_pods_unable_to_start(state: Judged, rule: Rule) -> bool:
+def _leaves_pods_unable_to_start(state: ClusterState, rule: Rule) -> bool:
     if rule is reload.issue_certificates:
-        return not has_usable_member_certificates(state.seen, state.blueprint)
+        return not has_usable_member_certificates(state.observed, state.desired)
     if rule is workload.keep_objects_right:
         return not workload.is_pod_configuration_current(state)
     return False
 
 
-def _with_defragmentation(state: Judged, blocked: Set[Rule]) -> Set[Rule]:
+def _with_defragmentation(state: ClusterState, blocked: Set[Rule]) -> Set[Rule]:
     """Prevent defragmentation during a restore, as `wait_for_restore` does when it is not blocked."""
-    if staging.wait_for_restore in blocked and state.blueprint.restore is not None:
+    if staging.wait_for_restore in blocked and state.desired.restore is not None:
         return {*blocked, quota.make_room}
     return blocked

@@ -23,7 +23,7 @@ from etcd_operator.controllers.cluster.plan.recovery import force_new_cluster
 from etcd_operator.controllers.cluster.plan.restore import cutover, staging
 from etcd_operator.controllers.cluster.plan.storage import claims, cluster_id, expansion, retention
 from etcd_operator.controllers.cluster.plan.tls import ca_rotation, reload
-from etcd_operator.controllers.cluster.state.cluster import Judged
+from etcd_operator.controllers.cluster.state.cluster import ClusterState
 
 Phase = tuple[Rule, ...]
 
@@ -173,12 +173,12 @@ class Decision:
     obsolete: frozenset[Write]
 
 
-def plan(judged: Judged) -> Plan:
+def plan(judged: ClusterState) -> Plan:
     """Return the next steps for a cluster without rejected writes."""
     return decide(judged, {}).plan
 
 
-def decide(state: Judged, rejections: Rejections) -> Decision:
+def decide(state: ClusterState, rejections: Rejections) -> Decision:
     """Return the plan of the first rule that can proceed.
 
     A rejected write is left out until its retry is due. A rule that has no other step, or whose check has failed, is

@@ -10,10 +10,10 @@ from textwrap import shorten
 from etcd_operator.controllers.cluster.plan.common.shutdown import record
 from etcd_operator.controllers.cluster.plan.common.steps import Plan
 from etcd_operator.controllers.cluster.resources.desired import RevertedRollout
-from etcd_operator.controllers.cluster.state.cluster import Judged
+from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.desired.cluster import requested_revision
 from etcd_operator.controllers.cluster.state.desired.upgrade import no_way_back
-from etcd_operator.controllers.cluster.state.diagnosis import MAX_CAUSE_CHARACTERS, Trouble, refused_pods
+from etcd_operator.controllers.cluster.state.diagnosis import MAX_CAUSE_CHARACTERS, Problem, refused_pods
 from etcd_operator.controllers.cluster.state.records.cluster import annotations, is_terminating
 from etcd_operator.core.kube.names import RESTART, REVISION
 
@@ -21,10 +21,10 @@ from etcd_operator.core.kube.names import RESTART, REVISION
 POD_CREATION_TIMEOUT_SECONDS = 30
 
 
-def awaited_pods(state: Judged) -> list[str]:
+def awaited_pods(state: ClusterState) -> list[str]:
     """Return the members whose pod the StatefulSet controller should now create from a template that is rolled out."""
-    desired = state.blueprint
-    objects = state.seen.objects
+    desired = state.desired
+    objects = state.observed.objects
     stateful_set = objects.stateful_sets.get(desired.names.stateful_set)
     if stateful_set is None or is_terminating(stateful_set):
         return []
@@ -40,30 +40,30 @@ def awaited_pods(state: Judged) -> list[str]:
     ]
 
 
-def revert_rejected_rollout(state: Judged) -> Plan | None:
+def revert_rejected_rollout(state: ClusterState) -> Plan | None:
     """Stop the rollout, and return the members without a pod to the applied spec. Running members are not touched."""
-    desired = state.blueprint
-    overdue = [name for name in awaited_pods(state) if name in state.seen.overdue_pods]
-    if not overdue or no_way_back(state.seen, desired, desired.spec):
+    desired = state.desired
+    overdue = [name for name in awaited_pods(state) if name in state.observed.overdue_pods]
+    if not overdue or no_way_back(state.observed, desired, desired.spec):
         return None
     cause = f"Pod {overdue[0]} was not created within {POD_CREATION_TIMEOUT_SECONDS} s"
-    if rejection := refused_pods(state.seen.complaints):
+    if rejection := refused_pods(state.observed.complaints):
         cause += f" ({shorten(rejection.message, MAX_CAUSE_CHARACTERS)})"
-    seats = {name: replace(desired.seat(name), revision="") for name in overdue}
+    seats = {name: replace(desired.member_record(name), revision="") for name in overdue}
     reverted = replace(
         desired,
-        seats={**desired.seats, **seats},
-        reverted=RevertedRollout(revision=requested_revision(state.seen, desired), cause=cause),
+        member_records={**desired.member_records, **seats},
+        reverted=RevertedRollout(revision=requested_revision(state.observed, desired), cause=cause),
     )
     return record(reverted, f"Returning {', '.join(overdue)} to the last working pod template. {cause}.")
 
 
-def reverted_rollout(state: Judged) -> Trouble | None:
+def reverted_rollout(state: ClusterState) -> Problem | None:
     """Describe a stopped rollout for the status. It is not retried automatically, as each attempt stops a member."""
-    reverted = state.blueprint.reverted
+    reverted = state.desired.reverted
     if reverted is None:
         return None
-    return Trouble(
+    return Problem(
         reason="RolloutReverted",
         message=f"The rollout is stopped, and the member uses the last working pod template. {reverted.cause}. "
         f"Correct the spec, or remove the cause and set the annotation {RESTART} to a new value.",

@@ -9,7 +9,7 @@ with a backup's data has the fuse from the start: its members refuse until their
 """
 
 from etcd_operator.api import EtcdClusterSpec
-from etcd_operator.controllers.cluster.resources.desired import Blueprint, foundation_annotations, owned_metadata
+from etcd_operator.controllers.cluster.resources.desired import DesiredCluster, foundation_annotations, owned_metadata
 from etcd_operator.core.etcd.config import Options, member_file, recovery_file
 from etcd_operator.core.kube.names import Manifest
 
@@ -17,51 +17,49 @@ from etcd_operator.core.kube.names import Manifest
 RECOVERY_FILE = "recovery.yaml"
 
 
-def config_map(blueprint: Blueprint) -> Manifest:
+def config_map(desired: DesiredCluster) -> Manifest:
     return {
         "apiVersion": "v1",
         "kind": "ConfigMap",
-        "metadata": owned_metadata(
-            blueprint, blueprint.names.config_map, foundation_annotations(blueprint, "ConfigMap")
-        ),
-        "data": {f"{member}.yaml": _file(blueprint, member) for member in blueprint.members} | _recovery(blueprint),
+        "metadata": owned_metadata(desired, desired.names.config_map, foundation_annotations(desired, "ConfigMap")),
+        "data": {f"{member}.yaml": _file(desired, member) for member in desired.members} | _recovery(desired),
     }
 
 
-def _recovery(blueprint: Blueprint) -> dict[str, str]:
+def _recovery(desired: DesiredCluster) -> dict[str, str]:
     """The file that makes a member the only one, for just as long as that is done; no member's pod reads it."""
-    recovery = blueprint.recovery
+    recovery = desired.recovery
     if recovery is None or recovery.state != "Forcing":
         return {}
     member = recovery.member
     text = recovery_file(
         name=member,
-        data_dir=blueprint.names.data_directory(blueprint.seat(member).incarnation),
-        version=blueprint.as_of(blueprint.revision_of(member)).spec.version,
-        peer_url=blueprint.peer_url(member),
-        client_url=blueprint.client_url(member),
-        token=blueprint.token,
-        options=options(blueprint.as_of(blueprint.revision_of(member)).spec),
+        data_dir=desired.names.data_directory(desired.member_record(member).directory_id),
+        version=desired.as_of(desired.revision_of(member)).spec.version,
+        peer_url=desired.peer_url(member),
+        client_url=desired.client_url(member),
+        token=desired.token,
+        options=options(desired.as_of(desired.revision_of(member)).spec),
     )
     return {RECOVERY_FILE: text}
 
 
-def _file(blueprint: Blueprint, member: str) -> str:
-    seat, blueprint = blueprint.seat(member), blueprint.as_of(blueprint.revision_of(member))
-    fused = blueprint.awaits_backup or (blueprint.bootstrapped and not seat.joining)
-    listed = (member,) if fused else blueprint.members
+def _file(desired: DesiredCluster, member: str) -> str:
+    seat, desired = desired.member_record(member), desired.as_of(desired.revision_of(member))
+    fused = desired.awaits_backup or (desired.bootstrapped and not seat.joining)
+    listed = (member,) if fused else desired.members
     return member_file(
         name=member,
-        data_dir=blueprint.names.data_directory(seat.incarnation),
-        version=blueprint.spec.version,
-        peer_url=blueprint.peer_url(member),
-        client_url=blueprint.client_url(member),
-        initial_cluster={name: blueprint.peer_url(name) for name in listed},
-        state="existing" if blueprint.bootstrapped or blueprint.awaits_backup else "new",
-        token=blueprint.token,
-        tls_peer=blueprint.peer_tls,
-        tls_client=blueprint.client_tls,
-        options=options(blueprint.spec),
+        data_dir=desired.names.data_directory(seat.directory_id),
+        version=desired.spec.version,
+        peer_url=desired.peer_url(member),
+        client_url=desired.client_url(member),
+        initial_cluster={name: desired.peer_url(name) for name in listed},
+        state="existing" if desired.bootstrapped or desired.awaits_backup else "new",
+        token=desired.token,
+        tls_peer=desired.peer_tls,
+        tls_client=desired.client_tls,
+        options=options(desired.spec),
     )
 
 

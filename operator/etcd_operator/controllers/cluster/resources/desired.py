@@ -41,7 +41,7 @@ from etcd_operator.core.kube.names import (
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Seat:
+class MemberRecord:
     """One member of the etcd as the objects record it.
 
     `incarnation` names its data directory: the founding's for a founder, its own member ID in hex for a member that
@@ -51,7 +51,7 @@ class Seat:
     file was last changed, and that another one is to replace.
     """
 
-    incarnation: str
+    directory_id: str
     member_id: str = ""
     joining: bool = False
     revision: str = ""
@@ -106,7 +106,7 @@ class Recovery:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Blueprint:
+class DesiredCluster:
     """One EtcdCluster as it is to stand.
 
     `spec` is the settled spec: what the members run, which is not what the user wrote last while a change
@@ -124,7 +124,7 @@ class Blueprint:
     spec: EtcdClusterSpec
     applied_spec: str
     members: tuple[str, ...]
-    incarnation: str
+    bootstrap_id: str
     #: The member that is to be added next, where its pod and volume are made already; no member of etcd has its name.
     upcoming: str = ""
     revision: str = ""
@@ -141,7 +141,7 @@ class Blueprint:
     #: The index up to which all members have to apply their logs before they have saved snapshots of all that it wrote;
     #: 0 while that is not known.
     log_index: int = 0
-    seats: Mapping[str, Seat] = field(default_factory=dict)
+    member_records: Mapping[str, MemberRecord] = field(default_factory=dict)
     cluster_id: str = ""
     recorded_at: str = ""
     recovery: Recovery | None = None
@@ -210,7 +210,7 @@ class Blueprint:
     @property
     def token(self) -> str:
         """`initial-cluster-token`: no two bootstraps share one, so their members can never mix."""
-        return f"{self.names.name}-{self.incarnation}"
+        return f"{self.names.name}-{self.bootstrap_id}"
 
     @property
     def founding_id(self) -> str:
@@ -240,8 +240,8 @@ class Blueprint:
             return 0
         return max((self.names.ordinal(member) or 0 for member in self.with_upcoming), default=-1) + 1
 
-    def seat(self, member: str) -> Seat:
-        return self.seats.get(member, Seat(incarnation=self.incarnation))
+    def member_record(self, member: str) -> MemberRecord:
+        return self.member_records.get(member, MemberRecord(directory_id=self.bootstrap_id))
 
     def as_of(self, revision: str) -> Self:
         """The same cluster as the spec of that revision has it; the applied one where it is not known."""
@@ -258,12 +258,12 @@ class Blueprint:
         return {self.target_revision, *(self.revision_of(member) for member in self.members)}
 
     def revision_of(self, member: str) -> str:
-        return self.seat(member).revision or self.revision
+        return self.member_record(member).revision or self.revision
 
     def refreshed(self, member: str) -> str:
         """What a pod carries once its file is this member's fuse; empty while there is none."""
-        seat = self.seat(member)
-        return "" if seat.joining or not self.bootstrapped else f"{self.cluster_id}.{seat.incarnation}"
+        seat = self.member_record(member)
+        return "" if seat.joining or not self.bootstrapped else f"{self.cluster_id}.{seat.directory_id}"
 
     def peer_url(self, member: str) -> str:
         return f"{'https' if self.peer_tls else 'http'}://{self.names.host(member)}:2380"
@@ -291,39 +291,39 @@ def owner_reference(names: Names, uid: str) -> Manifest:
     }
 
 
-def owned_metadata(blueprint: Blueprint, name: str, annotations: Mapping[str, str] | None = None) -> Manifest:
+def owned_metadata(desired: DesiredCluster, name: str, annotations: Mapping[str, str] | None = None) -> Manifest:
     """Metadata of an object that goes with the EtcdCluster."""
     metadata: Manifest = {
         "name": name,
-        "namespace": blueprint.names.namespace,
-        "labels": object_labels(blueprint.names.name),
-        "ownerReferences": [owner_reference(blueprint.names, blueprint.uid)],
+        "namespace": desired.names.namespace,
+        "labels": object_labels(desired.names.name),
+        "ownerReferences": [owner_reference(desired.names, desired.uid)],
     }
     if annotations:
         metadata["annotations"] = dict(annotations)
     return metadata
 
 
-def foundation_annotations(blueprint: Blueprint, kind: Literal["ConfigMap", "StatefulSet"]) -> dict[str, str]:
+def foundation_annotations(desired: DesiredCluster, kind: Literal["ConfigMap", "StatefulSet"]) -> dict[str, str]:
     """What StatefulSet and ConfigMap both record, so that either can be rebuilt from the other."""
-    recorded = {CLUSTER_ID: blueprint.cluster_id, RECORDED_AT: blueprint.recorded_at} if blueprint.bootstrapped else {}
+    recorded = {CLUSTER_ID: desired.cluster_id, RECORDED_AT: desired.recorded_at} if desired.bootstrapped else {}
     return {
-        ORIGIN: blueprint.names.origin,
-        INCARNATION: blueprint.incarnation,
-        APPLIED_SPEC: blueprint.applied_spec,
-        REVISION: blueprint.revision,
-        **({RESTART: blueprint.restart} if blueprint.restart else {}),
-        **({LOG_VERSION: blueprint.log_version} if blueprint.log_version else {}),
-        **({LOG_INDEX: str(blueprint.log_index)} if blueprint.log_index else {}),
-        ROSTER: _roster(blueprint),
-        **_revisions(blueprint),
-        **_reverted(blueprint.reverted),
-        **({RECOVERY: _json(blueprint.recovery)} if blueprint.recovery else {}),
-        **({RESTORE: _json(blueprint.restore)} if blueprint.restore else {}),
-        **({RESTORED: _json(blueprint.restored)} if blueprint.restored else {}),
-        **({RESTORES: format_history(blueprint.restore_history)} if blueprint.restore_history else {}),
+        ORIGIN: desired.names.origin,
+        INCARNATION: desired.bootstrap_id,
+        APPLIED_SPEC: desired.applied_spec,
+        REVISION: desired.revision,
+        **({RESTART: desired.restart} if desired.restart else {}),
+        **({LOG_VERSION: desired.log_version} if desired.log_version else {}),
+        **({LOG_INDEX: str(desired.log_index)} if desired.log_index else {}),
+        ROSTER: _roster(desired),
+        **_revisions(desired),
+        **_reverted(desired.reverted),
+        **({RECOVERY: _json(desired.recovery)} if desired.recovery else {}),
+        **({RESTORE: _json(desired.restore)} if desired.restore else {}),
+        **({RESTORED: _json(desired.restored)} if desired.restored else {}),
+        **({RESTORES: format_history(desired.restore_history)} if desired.restore_history else {}),
         **recorded,
-        **blueprint.preserved_records.get(kind, {}),
+        **desired.preserved_records.get(kind, {}),
     }
 
 
@@ -335,25 +335,25 @@ def _reverted(rollout: RevertedRollout | None) -> dict[str, str]:
     return {REVERTED_REVISION: rollout.revision, REVERTED_CAUSE: rollout.cause} if rollout else {}
 
 
-def _revisions(blueprint: Blueprint) -> dict[str, str]:
+def _revisions(desired: DesiredCluster) -> dict[str, str]:
     """The specs that members run beside the applied one; none at rest."""
-    used = {blueprint.revision_of(member) for member in blueprint.members} - {blueprint.revision}
+    used = {desired.revision_of(member) for member in desired.members} - {desired.revision}
     specs = {
         revision: spec.model_dump(by_alias=True, exclude_none=True, mode="json")
-        for revision, spec in blueprint.revisions.items()
+        for revision, spec in desired.revisions.items()
         if revision in used
     }
     return {REVISIONS: json.dumps(specs, separators=(",", ":"), sort_keys=True)} if specs else {}
 
 
-def _roster(blueprint: Blueprint) -> str:
+def _roster(desired: DesiredCluster) -> str:
     seats = {}
-    for member in blueprint.members:
-        seat = blueprint.seat(member)
-        seats[member] = {"incarnation": seat.incarnation}
+    for member in desired.members:
+        seat = desired.member_record(member)
+        seats[member] = {"incarnation": seat.directory_id}
         seats[member] |= {"id": seat.member_id} if seat.member_id else {}
         seats[member] |= {"state": "joining"} if seat.joining else {}
-        seats[member] |= {"revision": blueprint.revision_of(member)}
+        seats[member] |= {"revision": desired.revision_of(member)}
         seats[member] |= {"outdatedPod": seat.outdated_pod} if seat.outdated_pod else {}
         seats[member] |= {"pod": seat.pod} if seat.pod else {}
     return json.dumps(seats, separators=(",", ":"), sort_keys=True)

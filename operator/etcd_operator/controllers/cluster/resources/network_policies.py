@@ -6,52 +6,52 @@ Pure. Kubelets need not be named: a node always reaches its own pods.
 from collections.abc import Sequence
 
 from etcd_operator.api import NetworkPolicyPeer
-from etcd_operator.controllers.cluster.resources.desired import Blueprint, owned_metadata
+from etcd_operator.controllers.cluster.resources.desired import DesiredCluster, owned_metadata
 from etcd_operator.core.kube.names import CLIENT_OF, Manifest, helper_labels, proxy_selector, selector_labels
 
 #: Set by Kubernetes on every namespace.
 NAMESPACE_NAME = "kubernetes.io/metadata.name"
 
 
-def members_policy(blueprint: Blueprint) -> Manifest | None:
+def members_policy(desired: DesiredCluster) -> Manifest | None:
     """Members reach each other, proxies all that clients use and their health, and the operator all.
 
     Clients may come to them in any case: they are led there while no proxy is ready, and what is closed behind them
     when one is may cut connections that stand (on some networks).
     """
-    own, proxies = selector_labels(blueprint.names.name), proxy_selector(blueprint.names.name)
+    own, proxies = selector_labels(desired.names.name), proxy_selector(desired.names.name)
     rules = [
         _rule([_pods(own)], "peer"),
         _rule([_pods(proxies)], "client", "http", "metrics"),
-        _rule([_operator(blueprint)], "client", "http", "metrics", "peer"),
-        _clients(blueprint),
-        *_metrics(blueprint, "metrics"),
+        _rule([_operator(desired)], "client", "http", "metrics", "peer"),
+        _clients(desired),
+        *_metrics(desired, "metrics"),
     ]
-    return _policy(blueprint, blueprint.names.members_policy, own, rules)
+    return _policy(desired, desired.names.members_policy, own, rules)
 
 
-def proxy_policy(blueprint: Blueprint) -> Manifest | None:
+def proxy_policy(desired: DesiredCluster) -> Manifest | None:
     """Clients may come to the proxies, and the operator to where it tells them who is about to stop."""
-    if not blueprint.proxy.enabled:
+    if not desired.proxy.enabled:
         return None
-    selector = proxy_selector(blueprint.names.name)
-    rules = [_clients(blueprint), _rule([_operator(blueprint)], "stats"), *_metrics(blueprint, "stats")]
-    return _policy(blueprint, blueprint.names.proxy, selector, rules)
+    selector = proxy_selector(desired.names.name)
+    rules = [_clients(desired), _rule([_operator(desired)], "stats"), *_metrics(desired, "stats")]
+    return _policy(desired, desired.names.proxy, selector, rules)
 
 
-def relay_policy(blueprint: Blueprint) -> Manifest | None:
+def relay_policy(desired: DesiredCluster) -> Manifest | None:
     """Only the pods that fill this etcd's volumes come to the relay of a backup."""
-    fillers, relay = (helper_labels(blueprint.names.name, purpose) for purpose in ("restore", "relay"))
-    return _policy(blueprint, blueprint.names.relay, relay, [_rule([_pods(fillers)], "relay")])
+    fillers, relay = (helper_labels(desired.names.name, purpose) for purpose in ("restore", "relay"))
+    return _policy(desired, desired.names.relay, relay, [_rule([_pods(fillers)], "relay")])
 
 
-def _policy(blueprint: Blueprint, name: str, selector: dict[str, str], rules: list[Manifest]) -> Manifest | None:
-    if blueprint.spec.access.network_policy == "Off":
+def _policy(desired: DesiredCluster, name: str, selector: dict[str, str], rules: list[Manifest]) -> Manifest | None:
+    if desired.spec.access.network_policy == "Off":
         return None
     return {
         "apiVersion": "networking.k8s.io/v1",
         "kind": "NetworkPolicy",
-        "metadata": owned_metadata(blueprint, name),
+        "metadata": owned_metadata(desired, name),
         "spec": {"podSelector": {"matchLabels": selector}, "policyTypes": ["Ingress"], "ingress": rules},
     }
 
@@ -62,15 +62,15 @@ def _rule(peers: Sequence[Manifest], *ports: str) -> Manifest:
     return {"from": list(peers), "ports": reached} if peers else {"ports": reached}
 
 
-def _metrics(blueprint: Blueprint, port: str) -> list[Manifest]:
-    peers = _peers(blueprint.spec.access.metrics_from)
+def _metrics(desired: DesiredCluster, port: str) -> list[Manifest]:
+    peers = _peers(desired.spec.access.metrics_from)
     return [_rule(peers, port)] if peers else []
 
 
-def _clients(blueprint: Blueprint) -> Manifest:
+def _clients(desired: DesiredCluster) -> Manifest:
     """Whom the user names, clients beside the etcd by their label, and namespaces whose API servers may be bound."""
-    access = blueprint.spec.access
-    beside = _pods({CLIENT_OF: blueprint.names.name})
+    access = desired.spec.access
+    beside = _pods({CLIENT_OF: desired.names.name})
     bound = [{"namespaceSelector": {"matchLabels": {NAMESPACE_NAME: each}}} for each in sorted(access.bindings)]
     return _rule([*_peers(access.from_), beside, *bound] if access.from_ else [], "client", "http")
 
@@ -79,9 +79,9 @@ def _pods(labels: dict[str, str]) -> Manifest:
     return {"podSelector": {"matchLabels": labels}}
 
 
-def _operator(blueprint: Blueprint) -> Manifest:
+def _operator(desired: DesiredCluster) -> Manifest:
     """The operator's namespace: how its pods are labelled is for whoever installs it to say."""
-    return {"namespaceSelector": {"matchLabels": {NAMESPACE_NAME: blueprint.operator_namespace}}}
+    return {"namespaceSelector": {"matchLabels": {NAMESPACE_NAME: desired.operator_namespace}}}
 
 
 def _peers(peers: Sequence[NetworkPolicyPeer]) -> list[Manifest]:

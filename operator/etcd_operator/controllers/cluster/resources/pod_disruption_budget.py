@@ -3,17 +3,17 @@
 Pure.
 """
 
-from etcd_operator.controllers.cluster.resources.desired import Blueprint, owned_metadata
+from etcd_operator.controllers.cluster.resources.desired import DesiredCluster, owned_metadata
 from etcd_operator.core.kube.names import Manifest, selector_labels
 
 
-def pod_disruption_budget(blueprint: Blueprint, at_once: int = 1) -> Manifest | None:
+def pod_disruption_budget(desired: DesiredCluster, at_once: int = 1) -> Manifest | None:
     """A budget that lets so many members go at once; `None` for a single member, which has no spare."""
-    if len(blueprint.members) == 1:
+    if len(desired.members) == 1:
         return None
     return {
         "apiVersion": "policy/v1",
         "kind": "PodDisruptionBudget",
-        "metadata": owned_metadata(blueprint, blueprint.names.disruption_budget),
-        "spec": {"maxUnavailable": at_once, "selector": {"matchLabels": selector_labels(blueprint.names.name)}},
+        "metadata": owned_metadata(desired, desired.names.disruption_budget),
+        "spec": {"maxUnavailable": at_once, "selector": {"matchLabels": selector_labels(desired.names.name)}},
     }

@@ -6,7 +6,7 @@ Pure. See `haproxy` for what the proxy does.
 import base64
 from typing import NamedTuple
 
-from etcd_operator.controllers.cluster.resources.desired import Blueprint, owned_metadata
+from etcd_operator.controllers.cluster.resources.desired import DesiredCluster, owned_metadata
 from etcd_operator.controllers.cluster.resources.haproxy import (
     HARD_STOP_AFTER,
     STATS_PASSWORD,
@@ -42,117 +42,117 @@ class Login(NamedTuple):
     password: str
 
 
-def proxy_secret(blueprint: Blueprint, login: Login) -> Manifest | None:
+def proxy_secret(desired: DesiredCluster, login: Login) -> Manifest | None:
     """User and password of the statistics page."""
-    if not blueprint.proxy.enabled:
+    if not desired.proxy.enabled:
         return None
     return {
         "apiVersion": "v1",
         "kind": "Secret",
-        "metadata": owned_metadata(blueprint, blueprint.names.proxy),
+        "metadata": owned_metadata(desired, desired.names.proxy),
         "type": "kubernetes.io/basic-auth",
         "data": {key: base64.b64encode(value.encode()).decode() for key, value in login._asdict().items()},
     }
 
 
-def proxy_config_map(blueprint: Blueprint) -> Manifest | None:
+def proxy_config_map(desired: DesiredCluster) -> Manifest | None:
     """The proxy's configuration file."""
-    if not blueprint.proxy.enabled:
+    if not desired.proxy.enabled:
         return None
     return {
         "apiVersion": "v1",
         "kind": "ConfigMap",
-        "metadata": owned_metadata(blueprint, blueprint.names.proxy),
-        "data": {"haproxy.cfg": haproxy_config(blueprint.names, blueprint.proxy)},
+        "metadata": owned_metadata(desired, desired.names.proxy),
+        "data": {"haproxy.cfg": haproxy_config(desired.names, desired.proxy)},
     }
 
 
-def members_service(blueprint: Blueprint) -> Manifest | None:
+def members_service(desired: DesiredCluster) -> Manifest | None:
     """Headless: whom the proxy asks whether they are ready. Never a member that serves another cluster's data."""
-    if not blueprint.proxy.enabled:
+    if not desired.proxy.enabled:
         return None
     return {
         "apiVersion": "v1",
         "kind": "Service",
-        "metadata": owned_metadata(blueprint, blueprint.names.members_service),
+        "metadata": owned_metadata(desired, desired.names.members_service),
         "spec": {
             "clusterIP": "None",
             # The proxy's own checks see within a second what the kubelet's tell after several.
             "publishNotReadyAddresses": True,
-            "selector": {**selector_labels(blueprint.names.name), SERVING_LABEL: "true"},
+            "selector": {**selector_labels(desired.names.name), SERVING_LABEL: "true"},
             "ports": [service_port("client", CLIENT_PORT), service_port("http", HTTP_PORT)],
         },
     }
 
 
-def proxy_disruption_budget(blueprint: Blueprint) -> Manifest | None:
+def proxy_disruption_budget(desired: DesiredCluster) -> Manifest | None:
     """A budget that lets one proxy go at a time; `None` for a single one, which would never let a node be drained."""
-    if not blueprint.proxy.enabled or blueprint.proxy.replicas == 1:
+    if not desired.proxy.enabled or desired.proxy.replicas == 1:
         return None
     return {
         "apiVersion": "policy/v1",
         "kind": "PodDisruptionBudget",
-        "metadata": owned_metadata(blueprint, blueprint.names.proxy),
-        "spec": {"maxUnavailable": 1, "selector": {"matchLabels": proxy_selector(blueprint.names.name)}},
+        "metadata": owned_metadata(desired, desired.names.proxy),
+        "spec": {"maxUnavailable": 1, "selector": {"matchLabels": proxy_selector(desired.names.name)}},
     }
 
 
-def proxy_deployment(blueprint: Blueprint, login: Login) -> Manifest | None:
+def proxy_deployment(desired: DesiredCluster, login: Login) -> Manifest | None:
     """The proxies: a new one is ready before an old one goes, and each lingers until nobody is sent to it any more.
 
     login: that of the Secret, which HAProxy reads when it starts, as it does its file.
     """
-    config = proxy_config_map(blueprint)
+    config = proxy_config_map(desired)
     if config is None:
         return None
     return {
         "apiVersion": "apps/v1",
         "kind": "Deployment",
-        "metadata": owned_metadata(blueprint, blueprint.names.proxy),
+        "metadata": owned_metadata(desired, desired.names.proxy),
         "spec": {
-            "replicas": blueprint.proxy.replicas,
+            "replicas": desired.proxy.replicas,
             "revisionHistoryLimit": 2,
             "strategy": {"type": "RollingUpdate", "rollingUpdate": {"maxUnavailable": 0, "maxSurge": 1}},
-            "selector": {"matchLabels": proxy_selector(blueprint.names.name)},
+            "selector": {"matchLabels": proxy_selector(desired.names.name)},
             "template": {
                 "metadata": {
-                    "labels": helper_labels(blueprint.names.name, "proxy"),
+                    "labels": helper_labels(desired.names.name, "proxy"),
                     # Another file is another pod, and so is another login, of which this says next to nothing.
                     "annotations": {CONFIG_DIGEST: f"{digest(config['data'])}-{digest(login._asdict())[:4]}"},
                 },
-                "spec": _pod(blueprint),
+                "spec": _pod(desired),
             },
         },
     }
 
 
-def _pod(blueprint: Blueprint) -> Manifest:
+def _pod(desired: DesiredCluster) -> Manifest:
     return {
         "automountServiceAccountToken": False,
         "enableServiceLinks": False,
         "terminationGracePeriodSeconds": LINGER + HARD_STOP_AFTER + 5,
-        "imagePullSecrets": [{"name": secret.name} for secret in blueprint.spec.image.pull_secrets],
+        "imagePullSecrets": [{"name": secret.name} for secret in desired.spec.image.pull_secrets],
         "securityContext": {
             "runAsNonRoot": True,
             "runAsUser": USER,
             "runAsGroup": USER,
             "seccompProfile": {"type": "RuntimeDefault"},
         },
-        "affinity": apart(proxy_selector(blueprint.names.name)),
-        "containers": [_container(blueprint)],
-        "volumes": [{"name": "config", "configMap": {"name": blueprint.names.proxy}}],
+        "affinity": apart(proxy_selector(desired.names.name)),
+        "containers": [_container(desired)],
+        "volumes": [{"name": "config", "configMap": {"name": desired.names.proxy}}],
     }
 
 
-def _container(blueprint: Blueprint) -> Manifest:
+def _container(desired: DesiredCluster) -> Manifest:
     return {
         "name": "haproxy",
-        "image": blueprint.proxy.image,
-        "imagePullPolicy": blueprint.proxy.pull_policy,
+        "image": desired.proxy.image,
+        "imagePullPolicy": desired.proxy.pull_policy,
         "command": ["haproxy", "-W", "-db", "-f", f"{_FOLDER}/haproxy.cfg"],
         "env": [
-            _from_secret(blueprint, STATS_USER, "username"),
-            _from_secret(blueprint, STATS_PASSWORD, "password"),
+            _from_secret(desired, STATS_USER, "username"),
+            _from_secret(desired, STATS_PASSWORD, "password"),
         ],
         "ports": [
             {"name": "client", "containerPort": CLIENT_PORT},
@@ -169,7 +169,7 @@ def _container(blueprint: Blueprint) -> Manifest:
         "startupProbe": _probe("/livez", period=1, failures=30),
         "livenessProbe": _probe("/livez", period=10, failures=3),
         "readinessProbe": _probe("/readyz", period=2, failures=2),
-        "resources": dict(blueprint.proxy.resources),
+        "resources": dict(desired.proxy.resources),
         "volumeMounts": [{"name": "config", "mountPath": _FOLDER, "readOnly": True}],
     }
 
@@ -183,6 +183,6 @@ def _probe(path: str, *, period: int, failures: int) -> Manifest:
     }
 
 
-def _from_secret(blueprint: Blueprint, variable: str, key: str) -> Manifest:
-    reference = {"name": blueprint.names.proxy, "key": key}
+def _from_secret(desired: DesiredCluster, variable: str, key: str) -> Manifest:
+    reference = {"name": desired.names.proxy, "key": key}
     return {"name": variable, "valueFrom": {"secretKeyRef": reference}}

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from types import MappingProxyType
 from typing import Literal
 
-from etcd_operator.controllers.cluster.resources.desired import Blueprint, owned_metadata
+from etcd_operator.controllers.cluster.resources.desired import DesiredCluster, owned_metadata
 from etcd_operator.core.etcd.model import ROOT_USER
 from etcd_operator.core.etcd.options import minor_number
 from etcd_operator.core.kube.names import (
@@ -49,29 +49,29 @@ class LeafRequest:
     server: bool = True
 
 
-def authority_name(blueprint: Blueprint, side: Side) -> str:
-    return blueprint.names.peer_authority if side == "peer" else blueprint.names.client_authority
+def authority_name(desired: DesiredCluster, side: Side) -> str:
+    return desired.names.peer_authority if side == "peer" else desired.names.client_authority
 
 
 def rotate_annotation(side: Side) -> str:
     return ROTATE_PEER if side == "peer" else ROTATE_CLIENT
 
 
-def wanted_authorities(blueprint: Blueprint) -> tuple[Side, ...]:
-    wanted: list[tuple[Side, bool]] = [("peer", blueprint.peer_tls), ("client", blueprint.client_tls)]
+def wanted_authorities(desired: DesiredCluster) -> tuple[Side, ...]:
+    wanted: list[tuple[Side, bool]] = [("peer", desired.peer_tls), ("client", desired.client_tls)]
     return tuple(side for side, on in wanted if on)
 
 
-def peer_leaf(blueprint: Blueprint) -> LeafRequest:
-    names = blueprint.names
-    checked = minor_number(blueprint.oldest_version) <= LAST_MINOR_WITH_SAN_CHECK
-    hosts = tuple(names.host(member) for member in blueprint.members) if checked else (f"*.{names.peer_domain}",)
+def peer_leaf(desired: DesiredCluster) -> LeafRequest:
+    names = desired.names
+    checked = minor_number(desired.oldest_version) <= LAST_MINOR_WITH_SAN_CHECK
+    hosts = tuple(names.host(member) for member in desired.members) if checked else (f"*.{names.peer_domain}",)
     return LeafRequest(secret=names.peer_certificate, side="peer", common_name=f"{names.name} peer", dns_names=hosts)
 
 
-def server_leaf(blueprint: Blueprint) -> LeafRequest:
-    names = blueprint.names
-    extra = dict.fromkeys((*blueprint.spec.tls.client.extra_sans, *blueprint.outside))
+def server_leaf(desired: DesiredCluster) -> LeafRequest:
+    names = desired.names
+    extra = dict.fromkeys((*desired.spec.tls.client.extra_sans, *desired.outside))
     addresses = tuple(san for san in extra if is_address(san))
     service = (names.client_service, f"{names.client_service}.{names.namespace}", names.client_host())
     return LeafRequest(
@@ -89,34 +89,34 @@ def server_leaf(blueprint: Blueprint) -> LeafRequest:
     )
 
 
-def client_leaf(blueprint: Blueprint) -> LeafRequest:
+def client_leaf(desired: DesiredCluster) -> LeafRequest:
     """What applications present. Its common name is fit to be etcd's all-powerful user, as that is what it is."""
     return LeafRequest(
-        secret=blueprint.names.client_access, side="client", common_name=ROOT_USER, dns_names=("root",), server=False
+        secret=desired.names.client_access, side="client", common_name=ROOT_USER, dns_names=("root",), server=False
     )
 
 
-def named_client_leaf(blueprint: Blueprint, client: str) -> LeafRequest:
+def named_client_leaf(desired: DesiredCluster, client: str) -> LeafRequest:
     """What one of `spec.clients` presents: it is an etcd user of that name, should etcd be told to have users."""
-    name = blueprint.names.client_secret(client)
+    name = desired.names.client_secret(client)
     return LeafRequest(secret=name, side="client", common_name=client, dns_names=(client,), server=False)
 
 
-def client_copy(blueprint: Blueprint, client: str, namespace: str, data: Mapping[str, bytes]) -> Manifest:
+def client_copy(desired: DesiredCluster, client: str, namespace: str, data: Mapping[str, bytes]) -> Manifest:
     """The copy of a client's Secret in another namespace: no owner reference reaches there, labels tell whose it is."""
     labels = {
         MANAGED_BY_LABEL: MANAGER,
-        CLIENT_CLUSTER: blueprint.names.name,
-        CLIENT_NAMESPACE: blueprint.names.namespace,
+        CLIENT_CLUSTER: desired.names.name,
+        CLIENT_NAMESPACE: desired.names.namespace,
     }
     return {
         "apiVersion": "v1",
         "kind": "Secret",
         "metadata": {
-            "name": blueprint.names.client_copy(client),
+            "name": desired.names.client_copy(client),
             "namespace": namespace,
             "labels": labels,
-            "annotations": {CLIENT_UID: blueprint.uid},
+            "annotations": {CLIENT_UID: desired.uid},
         },
         "type": "Opaque",
         "data": {key: base64.b64encode(value).decode() for key, value in data.items()},
@@ -132,17 +132,17 @@ def is_address(name: str) -> bool:
 
 
 def secret(
-    blueprint: Blueprint, name: str, data: Mapping[str, bytes], *, issued_at: str, rotation: Mapping[str, str] = NONE
+    desired: DesiredCluster, name: str, data: Mapping[str, bytes], *, issued_at: str, rotation: Mapping[str, str] = NONE
 ) -> Manifest:
     """A Secret of the cluster; `data` maps keys to raw bytes, `rotation` is what the annotations tell beside."""
     return {
         "apiVersion": "v1",
         "kind": "Secret",
-        "metadata": owned_metadata(blueprint, name, {ISSUED_AT: issued_at, **rotation}),
+        "metadata": owned_metadata(desired, name, {ISSUED_AT: issued_at, **rotation}),
         "type": "Opaque",
         "data": {key: base64.b64encode(value).decode() for key, value in data.items()},
     }
 
 
-def client_endpoints(blueprint: Blueprint) -> str:
-    return f"{blueprint.client_scheme}://{blueprint.names.client_host()}:{CLIENT_PORT}"
+def client_endpoints(desired: DesiredCluster) -> str:
+    return f"{desired.client_scheme}://{desired.names.client_host()}:{CLIENT_PORT}"

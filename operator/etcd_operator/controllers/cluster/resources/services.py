@@ -4,7 +4,7 @@ Pure.
 """
 
 from etcd_operator.api import ProxyService
-from etcd_operator.controllers.cluster.resources.desired import Blueprint, owned_metadata
+from etcd_operator.controllers.cluster.resources.desired import DesiredCluster, owned_metadata
 from etcd_operator.core.kube.names import (
     CLIENT_PORT,
     HTTP_PORT,
@@ -18,16 +18,16 @@ from etcd_operator.core.kube.names import (
 )
 
 
-def peer_service(blueprint: Blueprint) -> Manifest:
+def peer_service(desired: DesiredCluster) -> Manifest:
     """Headless; names members before they are ready, as they must find each other to become so."""
     return {
         "apiVersion": "v1",
         "kind": "Service",
-        "metadata": owned_metadata(blueprint, blueprint.names.peer_service),
+        "metadata": owned_metadata(desired, desired.names.peer_service),
         "spec": {
             "clusterIP": "None",
             "publishNotReadyAddresses": True,
-            "selector": selector_labels(blueprint.names.name),
+            "selector": selector_labels(desired.names.name),
             "ports": [
                 service_port("client", CLIENT_PORT),
                 service_port("peer", PEER_PORT),
@@ -38,19 +38,19 @@ def peer_service(blueprint: Blueprint) -> Manifest:
     }
 
 
-def client_service(blueprint: Blueprint, *, through_proxy: bool = False) -> Manifest | None:
+def client_service(desired: DesiredCluster, *, through_proxy: bool = False) -> Manifest | None:
     """The proxies, or the members, that are ready.
 
     `None` until bootstrap was recorded, so that no client writes into an abandoned one.
     """
-    if not blueprint.bootstrapped:
+    if not desired.bootstrapped:
         return None
-    name, wanted = blueprint.names.name, blueprint.proxy.service if blueprint.proxy.enabled else ProxyService()
+    name, wanted = desired.names.name, desired.proxy.service if desired.proxy.enabled else ProxyService()
     ranges = {"loadBalancerSourceRanges": list(wanted.load_balancer_source_ranges)}
     return {
         "apiVersion": "v1",
         "kind": "Service",
-        "metadata": owned_metadata(blueprint, blueprint.names.client_service, wanted.annotations),
+        "metadata": owned_metadata(desired, desired.names.client_service, wanted.annotations),
         "spec": {
             "type": wanted.type,
             "selector": proxy_selector(name) if through_proxy else {**selector_labels(name), SERVING_LABEL: "true"},
@@ -63,23 +63,23 @@ def client_service(blueprint: Blueprint, *, through_proxy: bool = False) -> Mani
     }
 
 
-def member_services(blueprint: Blueprint) -> list[Manifest]:
+def member_services(desired: DesiredCluster) -> list[Manifest]:
     """One for each member, by which it is reached at a port of every node, where the user wants that."""
-    names = blueprint.names
-    if not blueprint.bootstrapped or blueprint.spec.access.members != "NodePort":
+    names = desired.names
+    if not desired.bootstrapped or desired.spec.access.members != "NodePort":
         return []
     return [
         {
             "apiVersion": "v1",
             "kind": "Service",
-            "metadata": owned_metadata(blueprint, names.member_service(member)),
+            "metadata": owned_metadata(desired, names.member_service(member)),
             "spec": {
                 "type": "NodePort",
                 "selector": {**selector_labels(names.name), SERVING_LABEL: "true", POD_NAME: member},
                 "ports": [service_port("client", CLIENT_PORT)],
             },
         }
-        for member in blueprint.members
+        for member in desired.members
     ]
 
 

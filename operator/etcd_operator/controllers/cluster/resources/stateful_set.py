@@ -4,7 +4,7 @@ Pure. The operator orders restarts (`OnDelete`), members start side by side (`Pa
 the StatefulSet whatever happens to it (`Retain`, always).
 """
 
-from etcd_operator.controllers.cluster.resources.desired import Blueprint, foundation_annotations, owned_metadata
+from etcd_operator.controllers.cluster.resources.desired import DesiredCluster, foundation_annotations, owned_metadata
 from etcd_operator.controllers.cluster.resources.overlay import merge
 from etcd_operator.controllers.cluster.resources.spreading import apart
 from etcd_operator.core.kube.names import (
@@ -29,32 +29,30 @@ READABLE = "/readyz?exclude=data_corruption"
 _CONTROLLER_LABELS = ("statefulset.kubernetes.io/pod-name", "apps.kubernetes.io/pod-index", "controller-revision-hash")
 
 
-def stateful_set(blueprint: Blueprint) -> Manifest:
+def stateful_set(desired: DesiredCluster) -> Manifest:
     # The same whatever the members run: it is immutable.
-    claims = [] if blueprint.in_memory else [_volume_claim(blueprint)]
-    blueprint = blueprint.as_of(blueprint.template_revision)
-    overlay = blueprint.spec.pod_template.model_dump(by_alias=True, exclude_none=True, mode="json")
+    claims = [] if desired.in_memory else [_volume_claim(desired)]
+    desired = desired.as_of(desired.template_revision)
+    overlay = desired.spec.pod_template.model_dump(by_alias=True, exclude_none=True, mode="json")
     return {
         "apiVersion": "apps/v1",
         "kind": "StatefulSet",
-        "metadata": owned_metadata(
-            blueprint, blueprint.names.stateful_set, foundation_annotations(blueprint, "StatefulSet")
-        ),
+        "metadata": owned_metadata(desired, desired.names.stateful_set, foundation_annotations(desired, "StatefulSet")),
         "spec": {
-            "serviceName": blueprint.names.peer_service,
-            "replicas": blueprint.replicas,
+            "serviceName": desired.names.peer_service,
+            "replicas": desired.replicas,
             "podManagementPolicy": "Parallel",
             "updateStrategy": {"type": "OnDelete"},
             "persistentVolumeClaimRetentionPolicy": {"whenScaled": "Retain", "whenDeleted": "Retain"},
             "revisionHistoryLimit": 2,
-            "selector": {"matchLabels": selector_labels(blueprint.names.name)},
-            "template": merge(_pod_template(blueprint), overlay),
+            "selector": {"matchLabels": selector_labels(desired.names.name)},
+            "template": merge(_pod_template(desired), overlay),
             **({"volumeClaimTemplates": claims} if claims else {}),
         },
     }
 
 
-def member_pod(desired: Blueprint, old: Manifest) -> Manifest:
+def member_pod(desired: DesiredCluster, old: Manifest) -> Manifest:
     """Return the pod that the StatefulSet controller would create in place of `old`, for a dry run.
 
     This follows newStatefulSetPod in Kubernetes (pkg/controller/statefulset).
@@ -82,12 +80,12 @@ def member_pod(desired: Blueprint, old: Manifest) -> Manifest:
     }
 
 
-def _pod_template(blueprint: Blueprint) -> Manifest:
-    image = blueprint.spec.image
+def _pod_template(desired: DesiredCluster) -> Manifest:
+    image = desired.spec.image
     return {
         "metadata": {
-            "labels": {**object_labels(blueprint.names.name), SERVING_LABEL: "true"},
-            "annotations": {REVISION: blueprint.template_revision, **blueprint.authority_annotations},
+            "labels": {**object_labels(desired.names.name), SERVING_LABEL: "true"},
+            "annotations": {REVISION: desired.template_revision, **desired.authority_annotations},
         },
         "spec": {
             "automountServiceAccountToken": False,
@@ -101,15 +99,15 @@ def _pod_template(blueprint: Blueprint) -> Manifest:
                 "fsGroupChangePolicy": "OnRootMismatch",
                 "seccompProfile": {"type": "RuntimeDefault"},
             },
-            "affinity": apart(selector_labels(blueprint.names.name)),
-            "containers": [_etcd_container(blueprint)],
-            "volumes": _volumes(blueprint),
+            "affinity": apart(selector_labels(desired.names.name)),
+            "containers": [_etcd_container(desired)],
+            "volumes": _volumes(desired),
         },
     }
 
 
-def _etcd_container(blueprint: Blueprint) -> Manifest:
-    spec = blueprint.spec
+def _etcd_container(desired: DesiredCluster) -> Manifest:
+    spec = desired.spec
     return {
         "name": "etcd",
         "image": f"{spec.image.repository}:v{spec.version}",
@@ -134,7 +132,7 @@ def _etcd_container(blueprint: Blueprint) -> Manifest:
         },
         **_probes(),
         "resources": dict(spec.resources),
-        "volumeMounts": _volume_mounts(blueprint),
+        "volumeMounts": _volume_mounts(desired),
     }
 
 
@@ -162,39 +160,39 @@ def _probe(path: str, *, period: int, failures: int) -> Manifest:
     }
 
 
-def _volume_mounts(blueprint: Blueprint) -> list[Manifest]:
+def _volume_mounts(desired: DesiredCluster) -> list[Manifest]:
     mounts = [
         {"name": "data", "mountPath": DATA_MOUNT_PATH},
-        {"name": "config", "mountPath": blueprint.names.config_mount_path},
+        {"name": "config", "mountPath": desired.names.config_mount_path},
     ]
-    if blueprint.client_tls:
+    if desired.client_tls:
         mounts.append({"name": "server", "mountPath": "/tls/server"})
-    if blueprint.peer_tls:
+    if desired.peer_tls:
         mounts.append({"name": "peer", "mountPath": "/tls/peer"})
     return mounts
 
 
-def _volumes(blueprint: Blueprint) -> list[Manifest]:
-    names = blueprint.names
+def _volumes(desired: DesiredCluster) -> list[Manifest]:
+    names = desired.names
     volumes: list[Manifest] = [{"name": "config", "configMap": {"name": names.config_map}}]
-    if blueprint.in_memory:
-        tmpfs = {"medium": "Memory", "sizeLimit": str(blueprint.spec.storage.size)}
+    if desired.in_memory:
+        tmpfs = {"medium": "Memory", "sizeLimit": str(desired.spec.storage.size)}
         volumes.append({"name": "data", "emptyDir": tmpfs})
-    if blueprint.client_tls:
+    if desired.client_tls:
         volumes.append({"name": "server", "secret": {"secretName": names.server_certificate}})
-    if blueprint.peer_tls:
+    if desired.peer_tls:
         volumes.append({"name": "peer", "secret": {"secretName": names.peer_certificate}})
     return volumes
 
 
-def _volume_claim(blueprint: Blueprint) -> Manifest:
-    storage = blueprint.spec.storage
+def _volume_claim(desired: DesiredCluster) -> Manifest:
+    storage = desired.spec.storage
     spec: Manifest = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": str(storage.size)}}}
     if storage.storage_class_name is not None:
         spec["storageClassName"] = storage.storage_class_name
     return {
         "apiVersion": "v1",
         "kind": "PersistentVolumeClaim",
-        "metadata": {"name": "data", "labels": object_labels(blueprint.names.name)},
+        "metadata": {"name": "data", "labels": object_labels(desired.names.name)},
         "spec": spec,
     }

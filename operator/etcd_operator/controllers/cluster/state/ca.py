@@ -16,7 +16,7 @@ from enum import Enum
 from functools import lru_cache
 from typing import Self
 
-from etcd_operator.controllers.cluster.resources.desired import Blueprint
+from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
 from etcd_operator.controllers.cluster.resources.secrets import Side
 from etcd_operator.core.kube.names import CLIENT_AUTHORITY, PEER_AUTHORITY, Manifest
 from etcd_operator.core.pki import Authority, PKIError, bundle, inspect, key_matches, split_bundle
@@ -140,12 +140,12 @@ def _digest(certificates: bytes) -> str:
     return ".".join(hashlib.sha256(one).hexdigest()[:16] for one in each)
 
 
-def sides_to_restart_for(plan: Blueprint, pod: Manifest) -> tuple[Side, ...]:
+def sides_to_restart_for(desired: DesiredCluster, pod: Manifest) -> tuple[Side, ...]:
     """The sides of which the pod's etcd trusts other authorities than one that starts now, though some are the same.
 
     Where none is the same, or it is not known which it trusts, no restart in order mends that.
     """
-    return tuple(side for side, trusts, wanted in _trust(plan, pod) if trusts != wanted and trusts & wanted)
+    return tuple(side for side, trusts, wanted in _trust(desired, pod) if trusts != wanted and trusts & wanted)
 
 
 def trusts_only(pod: Manifest, side: Side, certificate: bytes) -> bool:
@@ -154,16 +154,16 @@ def trusts_only(pod: Manifest, side: Side, certificate: bytes) -> bool:
     return (pod["metadata"].get("annotations") or {}).get(key) == trust_digest(certificate)
 
 
-def trusts_strangers(plan: Blueprint, pod: Manifest) -> bool:
+def trusts_strangers(desired: DesiredCluster, pod: Manifest) -> bool:
     """Whether the pod's etcd trusts no authority of a side that one that starts now would."""
-    return any(not trusts & wanted for _, trusts, wanted in _trust(plan, pod))
+    return any(not trusts & wanted for _, trusts, wanted in _trust(desired, pod))
 
 
-def _trust(plan: Blueprint, pod: Manifest) -> list[tuple[Side, set[str], set[str]]]:
+def _trust(desired: DesiredCluster, pod: Manifest) -> list[tuple[Side, set[str], set[str]]]:
     found = pod["metadata"].get("annotations") or {}
     sides: tuple[tuple[Side, str, str], ...] = (
-        ("peer", PEER_AUTHORITY, plan.peer_authority),
-        ("client", CLIENT_AUTHORITY, plan.client_authority),
+        ("peer", PEER_AUTHORITY, desired.peer_authority),
+        ("client", CLIENT_AUTHORITY, desired.client_authority),
     )
     return [(side, set(found.get(key, "").split(".")), set(wanted.split("."))) for side, key, wanted in sides if wanted]
 

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import Self
 
 from etcd_operator.api import EtcdClusterSpec
-from etcd_operator.controllers.cluster.resources.desired import Blueprint
+from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
 from etcd_operator.controllers.cluster.resources.secrets import wanted_authorities
 from etcd_operator.controllers.cluster.state.ca import HeldAuthority, Phase
 from etcd_operator.controllers.cluster.state.desired.cluster import blueprint
@@ -27,7 +27,7 @@ BEFORE_ACCESS = {"Bootstrapping", "Publishing", "Starting", "InvalidSpec", COPIE
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Judged:
+class ClusterState:
     """One observation and what it amounts to.
 
     `problems` and `pending` speak of the user's spec: sentences that say what is wrong with it, and the fields in
@@ -36,14 +36,14 @@ class Judged:
     were let in. `rotating` is the authority that is being replaced.
     """
 
-    seen: Observation
+    observed: Observation
     proof: Proof
-    blueprint: Blueprint
+    desired: DesiredCluster
     membership: Membership
     problems: tuple[str, ...]
     refused: str
     pending: tuple[str, ...]
-    founded: bool
+    initialized: bool
     published: bool
     rotating: HeldAuthority | None
     blocker: Blocker | None
@@ -53,41 +53,46 @@ class Judged:
         return self.blocker is not None and self.blocker.scope >= scope
 
     @classmethod
-    def of(cls, seen: Observation) -> Self:
-        proven = proof(seen)
-        desired = blueprint(seen, proven)
-        blocker = find_blocker(seen, desired)
-        seen = limit_scale_up(seen, desired)
-        plan, spec = with_upcoming(seen, desired), seen.cluster.spec
+    def of(cls, observed: Observation) -> Self:
+        proven = proof(observed)
+        desired = blueprint(observed, proven)
+        blocker = find_blocker(observed, desired)
+        observed = limit_scale_up(observed, desired)
+        plan, spec = with_upcoming(observed, desired), observed.cluster.spec
         return cls(
-            seen=seen,
+            observed=observed,
             proof=proven,
-            blueprint=plan,
-            membership=membership(seen, plan),
-            problems=(*problems(spec), *(_refused_pods(seen) if proven.cluster_id else provided_problems(seen))),
-            refused=no_way_back(seen, plan, spec) if plan.target_revision else upgrade_problem(seen, plan.spec, spec),
-            pending=pending(_awaited(seen, plan), plan.spec),
-            founded=foundation(seen) is not None,
-            published=_was_published(seen),
-            rotating=_rotating(seen, plan),
+            desired=plan,
+            membership=membership(observed, plan),
+            problems=(
+                *problems(spec),
+                *(_refused_pods(observed) if proven.cluster_id else provided_problems(observed)),
+            ),
+            refused=no_way_back(observed, plan, spec)
+            if plan.target_revision
+            else upgrade_problem(observed, plan.spec, spec),
+            pending=pending(_awaited(observed, plan), plan.spec),
+            initialized=foundation(observed) is not None,
+            published=_was_published(observed),
+            rotating=_rotating(observed, plan),
             blocker=blocker,
         )
 
 
-def _refused_pods(seen: Observation) -> list[str]:
-    return [f"the API server refuses such pods: {refusal}" for refusal in seen.refused_pods.values()]
+def _refused_pods(observed: Observation) -> list[str]:
+    return [f"the API server refuses such pods: {refusal}" for refusal in observed.refused_pods.values()]
 
 
-def _awaited(seen: Observation, plan: Blueprint) -> EtcdClusterSpec:
+def _awaited(observed: Observation, desired: DesiredCluster) -> EtcdClusterSpec:
     """The user's spec, of a founded cluster as far as members restart for it: volumes grow without that."""
-    return target_spec(seen.cluster.spec, plan.spec) if plan.bootstrapped else seen.cluster.spec
+    return target_spec(observed.cluster.spec, desired.spec) if desired.bootstrapped else observed.cluster.spec
 
 
-def _was_published(seen: Observation) -> bool:
-    standing = seen.cluster.status.conditions if seen.cluster.status else ()
+def _was_published(observed: Observation) -> bool:
+    standing = observed.cluster.status.conditions if observed.cluster.status else ()
     return any(each.type == "Available" and each.reason not in BEFORE_ACCESS for each in standing)
 
 
-def _rotating(seen: Observation, plan: Blueprint) -> HeldAuthority | None:
-    found = (authority(seen, plan, side) for side in wanted_authorities(plan))
+def _rotating(observed: Observation, desired: DesiredCluster) -> HeldAuthority | None:
+    found = (authority(observed, desired, side) for side in wanted_authorities(desired))
     return next((each for each in found if each and each.phase is not Phase.REST), None)

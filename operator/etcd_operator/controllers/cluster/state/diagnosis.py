@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import Any
 
-from etcd_operator.controllers.cluster.state.observation import Complaint
+from etcd_operator.controllers.cluster.state.observation import WarningEvent
 from etcd_operator.core.etcd.failures import judge
 from etcd_operator.core.kube.names import Manifest
 
@@ -35,7 +35,7 @@ MAX_CAUSE_CHARACTERS = 800
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Trouble:
+class Problem:
     """What keeps an object from working: a CamelCase reason for machines and a sentence for people."""
 
     reason: str
@@ -82,36 +82,36 @@ def ready_changed(pod: Manifest) -> datetime | None:
     return datetime.fromisoformat(told) if told else None
 
 
-def pod_trouble(pod: Manifest, complaints: tuple[Complaint, ...], now: datetime) -> Trouble | None:
+def pod_trouble(pod: Manifest, complaints: tuple[WarningEvent, ...], now: datetime) -> Problem | None:
     """The first reason in the order in which a pod comes up; `None` while it runs or simply starts."""
     name = pod["metadata"]["name"]
-    if age(pod, now) > SCHEDULED_WITHIN and (trouble := unschedulable(name, pod)):
-        return trouble
+    if age(pod, now) > SCHEDULED_WITHIN and (problem := unschedulable(name, pod)):
+        return problem
     for judgement in (_held_up, _unusable_image, _uncreatable, _crashed):
-        if trouble := judgement(name, pod):
-            return trouble
+        if problem := judgement(name, pod):
+            return problem
     if not is_running(pod) and age(pod, now) > PATIENCE:
         overcome = {"FailedScheduling"} if has_place(pod) else set[str]()
         return _complained(name, tuple(each for each in complaints if each.reason not in overcome))
     return None
 
 
-def claim_trouble(claim: Manifest, complaints: tuple[Complaint, ...], now: datetime) -> Trouble | None:
+def claim_trouble(claim: Manifest, complaints: tuple[WarningEvent, ...], now: datetime) -> Problem | None:
     """Why a volume is not there yet."""
     if claim.get("status", {}).get("phase") == "Bound" or age(claim, now) < PATIENCE:
         return None
     name = claim["metadata"]["name"]
     for complaint in complaints:
         if complaint.kind == "PersistentVolumeClaim" and complaint.name == name:
-            return Trouble(reason="VolumeUnavailable", message=f"PersistentVolumeClaim {name}: {complaint.message}")
+            return Problem(reason="VolumeUnavailable", message=f"PersistentVolumeClaim {name}: {complaint.message}")
     return None
 
 
-def refused_pods(complaints: tuple[Complaint, ...]) -> Trouble | None:
+def refused_pods(complaints: tuple[WarningEvent, ...]) -> Problem | None:
     """Why the StatefulSet controller cannot make pods: a quota, Pod Security, a missing service account."""
     for complaint in complaints:
         if complaint.kind == "StatefulSet" and complaint.reason == "FailedCreate":
-            return Trouble(reason="PodsRefused", message=f"StatefulSet {complaint.name}: {complaint.message}")
+            return Problem(reason="PodsRefused", message=f"StatefulSet {complaint.name}: {complaint.message}")
     return None
 
 
@@ -120,27 +120,27 @@ def has_place(pod: Manifest) -> bool:
     return bool(pod.get("status", {}).get("nominatedNodeName"))
 
 
-def unschedulable(name: str, pod: Manifest) -> Trouble | None:
+def unschedulable(name: str, pod: Manifest) -> Problem | None:
     """What the scheduler says of a pod that it finds no place for."""
     if has_place(pod):
         return None
     for condition in pod.get("status", {}).get("conditions") or []:
         if condition["type"] == "PodScheduled" and condition["status"] == "False":
-            return Trouble(reason="Unschedulable", message=f"{name} cannot be placed: {condition.get('message', '')}")
+            return Problem(reason="Unschedulable", message=f"{name} cannot be placed: {condition.get('message', '')}")
     return None
 
 
-def _held_up(name: str, pod: Manifest) -> Trouble | None:
+def _held_up(name: str, pod: Manifest) -> Problem | None:
     """What keeps a container from its end that has to run before etcd."""
     if _waiting(pod).get("reason") != "PodInitializing":
         return None
     for status in pod["status"].get("initContainerStatuses") or []:
         program, state = status["name"], status.get("state") or {}
-        if trouble := unusable_image(name, pod, program) or _uncreatable(name, pod, program):
-            return trouble
+        if problem := unusable_image(name, pod, program) or _uncreatable(name, pod, program):
+            return problem
         ended = {} if "running" in state else state.get("terminated") or status.get("lastState", {}).get("terminated")
         if ended and ended.get("exitCode"):
-            return Trouble(reason="InitFailed", message=f"{name}: {program}: {last_words(ended)[0]}")
+            return Problem(reason="InitFailed", message=f"{name}: {program}: {last_words(ended)[0]}")
     return None
 
 
@@ -158,11 +158,11 @@ def last_words(ended: Manifest) -> tuple[str, bool]:
         return last or str(ended.get("reason") or f"exit code {ended.get('exitCode')}"), False
 
 
-def _unusable_image(name: str, pod: Manifest) -> Trouble | None:
+def _unusable_image(name: str, pod: Manifest) -> Problem | None:
     return unusable_image(name, pod, "etcd")
 
 
-def unusable_image(name: str, pod: Manifest, container: str) -> Trouble | None:
+def unusable_image(name: str, pod: Manifest, container: str) -> Problem | None:
     """Why the image of one of the pod's containers cannot be had; `None` where it can."""
     waiting = _waiting(pod, container)
     if waiting.get("reason") not in IMAGE_REASONS:
@@ -170,17 +170,17 @@ def unusable_image(name: str, pod: Manifest, container: str) -> Trouble | None:
     containers = (*pod["spec"].get("initContainers", ()), *pod["spec"]["containers"])
     image = next((c["image"] for c in containers if c["name"] == container), "?")
     told = _said(waiting)
-    return Trouble(reason="ImageUnavailable", message=f"{name}: image {image} cannot be used: {told}")
+    return Problem(reason="ImageUnavailable", message=f"{name}: image {image} cannot be used: {told}")
 
 
-def _uncreatable(name: str, pod: Manifest, container: str = "etcd") -> Trouble | None:
+def _uncreatable(name: str, pod: Manifest, container: str = "etcd") -> Problem | None:
     waiting = _waiting(pod, container)
     if waiting.get("reason") not in CREATE_REASONS:
         return None
-    return Trouble(reason="ContainerRefused", message=f"{name} cannot start: {_said(waiting)}")
+    return Problem(reason="ContainerRefused", message=f"{name} cannot start: {_said(waiting)}")
 
 
-def _crashed(name: str, pod: Manifest) -> Trouble | None:
+def _crashed(name: str, pod: Manifest) -> Problem | None:
     """How it ended the last time, until it has come up again: what crashes on each start runs for a moment as well."""
     status = etcd_container(pod)
     if "running" in status.get("state", {}) and status.get("started"):
@@ -189,11 +189,11 @@ def _crashed(name: str, pod: Manifest) -> Trouble | None:
     if not ended:
         return None
     if ended.get("reason") == "OOMKilled":
-        return Trouble(reason="OutOfMemory", message=f"{name} was killed for using more memory than its limit")
+        return Problem(reason="OutOfMemory", message=f"{name} was killed for using more memory than its limit")
     if ended.get("exitCode", 0) == 0:
         return None
     failure = judge(ended.get("message", ""), ended.get("exitCode", 0))
-    return Trouble(reason=_CRASH_REASONS.get(failure.kind, "EtcdExited"), message=f"{name}: {failure.sentence}")
+    return Problem(reason=_CRASH_REASONS.get(failure.kind, "EtcdExited"), message=f"{name}: {failure.sentence}")
 
 
 def backs_off_without_file(pod: Manifest) -> bool:
@@ -220,11 +220,11 @@ _CRASH_REASONS = {
 }
 
 
-def _complained(name: str, complaints: tuple[Complaint, ...]) -> Trouble | None:
+def _complained(name: str, complaints: tuple[WarningEvent, ...]) -> Problem | None:
     for complaint in complaints:
         # A failed probe tells of the container that ran before, not of why none runs now.
         if complaint.kind == "Pod" and complaint.name == name and complaint.reason != "Unhealthy":
-            return Trouble(reason=complaint.reason, message=f"{name}: {complaint.message}")
+            return Problem(reason=complaint.reason, message=f"{name}: {complaint.message}")
     return None
 
 

@@ -10,12 +10,12 @@ from datetime import timedelta
 from enum import Enum
 from typing import Literal
 
-from etcd_operator.controllers.cluster.resources.desired import Blueprint
+from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
 from etcd_operator.controllers.cluster.state.diagnosis import (
     DATA_MISSING,
     DISK_FULL,
     NO_FILE,
-    Trouble,
+    Problem,
     claim_trouble,
     is_running,
     is_unready_for_others,
@@ -39,7 +39,7 @@ SILENCE = timedelta(seconds=5)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class SeenMember:
+class MemberState:
     """One member. `why` tells in a few words why it is not healthy; `listed` is its entry in etcd's member list."""
 
     name: str
@@ -50,7 +50,7 @@ class SeenMember:
     down: bool
     foreign: bool
     why: str
-    trouble: Trouble | None
+    problem: Problem | None
 
     @property
     def role(self) -> Role:
@@ -59,7 +59,7 @@ class SeenMember:
     @property
     def cannot_start(self) -> bool:
         """Whether what is told of it keeps its process from running now; not while that tries once more."""
-        return self.trouble is not None and not is_running(self.pod or {})
+        return self.problem is not None and not is_running(self.pod or {})
 
     @property
     def cannot_run(self) -> bool:
@@ -69,7 +69,7 @@ class SeenMember:
     @property
     def is_full(self) -> bool:
         """Whether etcd ended as its volume has no room."""
-        return self.cannot_run and self.trouble is not None and self.trouble.reason == DISK_FULL
+        return self.cannot_run and self.problem is not None and self.problem.reason == DISK_FULL
 
     @property
     def node(self) -> str | None:
@@ -89,13 +89,13 @@ class Quorum(Enum):
 class Membership:
     """All members of one cluster in one round; `list` is etcd's own, from a quorum where one answered."""
 
-    members: tuple[SeenMember, ...]
+    members: tuple[MemberState, ...]
     list: MemberList | None
     confirmed: bool
     cluster_id: str
 
     @property
-    def voters(self) -> tuple[SeenMember, ...]:
+    def voters(self) -> tuple[MemberState, ...]:
         return tuple(member for member in self.members if member.role == "Voter")
 
     @property
@@ -106,34 +106,34 @@ class Membership:
         return len(self.voters)
 
     @property
-    def healthy(self) -> tuple[SeenMember, ...]:
+    def healthy(self) -> tuple[MemberState, ...]:
         return tuple(member for member in self.voters if member.healthy)
 
     @property
-    def ailing(self) -> tuple[SeenMember, ...]:
+    def unhealthy(self) -> tuple[MemberState, ...]:
         """Members that should be well and are not; a learner that simply comes up is none of them."""
         return tuple(
             m
             for m in self.members
-            if not m.healthy and (m.role == "Voter" or (m.trouble is not None and not is_terminating(m.pod)))
+            if not m.healthy and (m.role == "Voter" or (m.problem is not None and not is_terminating(m.pod)))
         )
 
     @property
-    def learners(self) -> tuple[SeenMember, ...]:
+    def learners(self) -> tuple[MemberState, ...]:
         return tuple(member for member in self.members if member.role == "Learner")
 
     @property
-    def connected(self) -> SeenMember | None:
+    def connected(self) -> MemberState | None:
         """The member to tell etcd anything through: the leader, or any other that a quorum answers."""
         sound = [member for member in self.healthy if member.answer and member.answer.linearizable]
         return self.leader if self.leader in sound else next(iter(sound), None)
 
-    def survives_without(self, gone: SeenMember) -> bool:
+    def survives_without(self, gone: MemberState) -> bool:
         """Whether the voters that remain would hold a quorum of healthy ones (invariant 1)."""
         remaining = self.voter_count - 1
         return sum(member.healthy for member in self.voters if member is not gone) >= remaining // 2 + 1
 
-    def survives_with(self, promoted: SeenMember) -> bool:
+    def survives_with(self, promoted: MemberState) -> bool:
         """Whether a quorum of the voters, this learner among them, would be healthy (invariant 1)."""
         return promoted.healthy and len(self.healthy) + 1 >= (self.voter_count + 1) // 2 + 1
 
@@ -172,7 +172,7 @@ class Membership:
         return max(0, len(self.healthy) - self.needed)
 
     @property
-    def leader(self) -> SeenMember | None:
+    def leader(self) -> MemberState | None:
         """The member that a healthy member names as leader, of the newest term if they differ."""
         reports = [m.answer.status for m in self.members if m.healthy and m.answer and m.answer.status]
         for report in sorted(reports, key=lambda report: report.raft_term, reverse=True):
@@ -182,58 +182,61 @@ class Membership:
         return None
 
 
-def membership(seen: Observation, plan: Blueprint) -> Membership:
+def membership(observed: Observation, desired: DesiredCluster) -> Membership:
     """The members of `plan`, each with what was seen of it."""
-    listed, confirmed = member_list(seen, plan.cluster_id)
+    listed, confirmed = member_list(observed, desired.cluster_id)
     by_name = {member.name: member for member in listed.members} if listed else {}
     by_url = {url: member for member in (listed.members if listed else ()) for url in member.peer_urls}
     members = tuple(
-        _seen_member(seen, plan, name, by_url.get(plan.peer_url(name)) or by_name.get(name)) for name in plan.members
+        _seen_member(observed, desired, name, by_url.get(desired.peer_url(name)) or by_name.get(name))
+        for name in desired.members
     )
     return Membership(
         members=members, list=listed, confirmed=confirmed, cluster_id=hex_id(listed.cluster_id) if listed else ""
     )
 
 
-def _seen_member(seen: Observation, plan: Blueprint, name: str, listed: Member | None) -> SeenMember:
-    pod, answer = seen.objects.pods.get(name), seen.answers.get(name)
-    foreign = _is_foreign(answer, plan.cluster_id)
-    trouble = _foreign_volume(seen, plan, name) or _trouble(seen, name, pod)
-    if trouble and trouble.reason == NO_FILE and plan.seat(name).joining:
-        trouble = None  # its pod was made ahead, and starts again with the file that it has now
-    if trouble and plan.awaits_backup and trouble.reason == DATA_MISSING:
-        trouble = None  # it refuses until its volume is filled
-    why = _why(pod, answer, foreign=foreign, listed=listed, plan=plan, trouble=trouble)
-    return SeenMember(
+def _seen_member(observed: Observation, desired: DesiredCluster, name: str, listed: Member | None) -> MemberState:
+    pod, answer = observed.objects.pods.get(name), observed.answers.get(name)
+    foreign = _is_foreign(answer, desired.cluster_id)
+    problem = _foreign_volume(observed, desired, name) or _trouble(observed, name, pod)
+    if problem and problem.reason == NO_FILE and desired.member_record(name).joining:
+        problem = None  # its pod was made ahead, and starts again with the file that it has now
+    if problem and desired.awaits_backup and problem.reason == DATA_MISSING:
+        problem = None  # it refuses until its volume is filled
+    why = _why(pod, answer, foreign=foreign, listed=listed, plan=desired, trouble=problem)
+    return MemberState(
         name=name,
         pod=pod,
         answer=answer,
         listed=listed,
         healthy=not why,
-        down=bool(why) and _is_down(seen, name, pod, answer),
+        down=bool(why) and _is_down(observed, name, pod, answer),
         foreign=foreign,
         why=why,
-        trouble=trouble,
+        problem=problem,
     )
 
 
-def _foreign_volume(seen: Observation, plan: Blueprint, name: str) -> Trouble | None:
+def _foreign_volume(observed: Observation, desired: DesiredCluster, name: str) -> Problem | None:
     """A volume that another etcd cluster's data is recorded on; this cluster's directory is not there."""
-    claim = seen.objects.claims.get(seen.names.claim(name))
+    claim = observed.objects.claims.get(observed.names.claim(name))
     record = volume_record(claim, name) if claim else None
-    if record is None or not plan.cluster_id or record.cluster_id == plan.cluster_id:
+    if record is None or not desired.cluster_id or record.cluster_id == desired.cluster_id:
         return None
-    return Trouble(
+    return Problem(
         reason="ForeignVolume",
-        message=f"{name}: PersistentVolumeClaim {seen.names.claim(name)} holds the data of etcd cluster "
+        message=f"{name}: PersistentVolumeClaim {observed.names.claim(name)} holds the data of etcd cluster "
         f"{record.cluster_id}, not of this one; put the right volume in its place",
     )
 
 
-def _trouble(seen: Observation, name: str, pod: Manifest | None) -> Trouble | None:
-    claim = seen.objects.claims.get(seen.names.claim(name))
-    from_claim = claim_trouble(claim, seen.complaints, seen.at) if claim else None
-    return from_claim or (pod_trouble(pod, seen.complaints, seen.at) if pod else refused_pods(seen.complaints))
+def _trouble(observed: Observation, name: str, pod: Manifest | None) -> Problem | None:
+    claim = observed.objects.claims.get(observed.names.claim(name))
+    from_claim = claim_trouble(claim, observed.complaints, observed.at) if claim else None
+    return from_claim or (
+        pod_trouble(pod, observed.complaints, observed.at) if pod else refused_pods(observed.complaints)
+    )
 
 
 def _is_foreign(answer: Answer | None, cluster_id: str) -> bool:
@@ -246,8 +249,8 @@ def _why(
     *,
     foreign: bool,
     listed: Member | None,
-    plan: Blueprint,
-    trouble: Trouble | None,
+    plan: DesiredCluster,
+    trouble: Problem | None,
 ) -> str:
     """Why a member is not healthy; empty when it is."""
     if pod is None:
@@ -278,16 +281,16 @@ def _is_corrupt(alarm: Alarm, member_id: int) -> bool:
     return alarm.kind is AlarmKind.CORRUPT and alarm.member_id == member_id
 
 
-def _is_down(seen: Observation, name: str, pod: Manifest | None, answer: Answer | None) -> bool:
+def _is_down(observed: Observation, name: str, pod: Manifest | None, answer: Answer | None) -> bool:
     """Proof: see the module's docstring. etcd's own readiness, the kubelet's probe, takes a quorum."""
     if pod is None or is_terminating(pod) or not is_running(pod):
         return True
     if answer and answer.error and answer.error.kind == "refused":
         return True
-    place = seen.places.get(name)
+    place = observed.places.get(name)
     stale = place is not None and place.node in AWAY  # what the kubelet said last of its containers
     if is_ready(pod) or (is_unready_for_others(pod) and not stale):
         return False
     changed = ready_changed(pod)
     # A time to come is that of a node whose clock is ahead: it says nothing about how long.
-    return changed is None or not timedelta(0) <= seen.at - changed < SILENCE
+    return changed is None or not timedelta(0) <= observed.at - changed < SILENCE

@@ -55,7 +55,7 @@ class Objects:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Complaint:
+class WarningEvent:
     """A Warning event that Kubernetes wrote about an object of the cluster, such as a volume that cannot be made."""
 
     kind: str
@@ -77,7 +77,7 @@ AWAY = frozenset({Nodes.GONE, Nodes.NOT_READY})
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Place:
+class Placement:
     """Where a member's volume can be mounted (`home`), and where its pod is (`node`); `None`: not known.
 
     `volume` and `uid` are those of the PersistentVolume, `homes` names the nodes that it is tied to, `retained` tells
@@ -115,7 +115,7 @@ class Node:
 
 
 #: A Secret outside the cluster's namespace: namespace and name.
-Spot = tuple[str, str]
+NamespacedName = tuple[str, str]
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -131,7 +131,7 @@ class Elsewhere:
     """What there is of, or for, `spec.clients` beside the cluster's own objects; read only where it matters."""
 
     #: Secrets with the labels of this EtcdCluster's copies, and whatever stands where a copy is to be.
-    copies: Mapping[Spot, Manifest] = field(default_factory=dict)
+    copies: Mapping[NamespacedName, Manifest] = field(default_factory=dict)
     #: Namespaces that the spec names, `None` for one that does not exist.
     namespaces: Mapping[str, Manifest | None] = field(default_factory=dict)
     #: Namespaces that could not be read, or in which Secrets could not, and why.
@@ -140,7 +140,7 @@ class Elsewhere:
     unlisted: str = ""
     #: Secrets of others in the cluster's own namespace that have the names of clients'.
     taken: frozenset[str] = frozenset()
-    refusals: Mapping[Spot, DeliveryRefusal] = field(default_factory=dict)
+    refusals: Mapping[NamespacedName, DeliveryRefusal] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -165,9 +165,9 @@ class Observation:
     names: Names
     objects: Objects
     answers: Mapping[str, Answer] = field(default_factory=dict)
-    complaints: tuple[Complaint, ...] = ()
+    complaints: tuple[WarningEvent, ...] = ()
     #: By member, of those whose pods are not well; empty where the operator may not read nodes and volumes.
-    places: Mapping[str, Place] = field(default_factory=dict)
+    places: Mapping[str, Placement] = field(default_factory=dict)
     operator_namespace: str = ""
     #: All of them, where a Service is of type NodePort: more than `MOST_NAMED`, and there are others beside; `None`
     #: where they are not known.

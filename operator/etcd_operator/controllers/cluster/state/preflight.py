@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from enum import IntEnum
 
-from etcd_operator.controllers.cluster.resources.desired import Blueprint
+from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
 from etcd_operator.controllers.cluster.state.observation import Observation
 from etcd_operator.controllers.cluster.state.ownership import CLAIM, is_copy, member_ordinal
 from etcd_operator.controllers.cluster.state.records.cluster import (
@@ -46,13 +46,13 @@ class Blocker:
     scope: Scope
 
 
-def find_blocker(observed: Observation, desired: Blueprint) -> Blocker | None:
+def find_blocker(observed: Observation, desired: DesiredCluster) -> Blocker | None:
     """The most severe problem, or `None` if the cluster can be reconciled."""
     blockers = (*_unreadable_records(observed, desired), *_copied_records(observed), *_conflicts(observed, desired))
     return max(blockers, key=lambda blocker: blocker.scope, default=None)
 
 
-def limit_scale_up(observed: Observation, desired: Blueprint) -> Observation:
+def limit_scale_up(observed: Observation, desired: DesiredCluster) -> Observation:
     """Lower `spec.members` to the largest odd size that needs no pod or claim name of another application.
 
     The StatefulSet controller mounts any claim with a matching name. The limit never removes a member.
@@ -69,7 +69,7 @@ def limit_scale_up(observed: Observation, desired: Blueprint) -> Observation:
     return replace(observed, cluster=observed.cluster.model_copy(update={"spec": limited}))
 
 
-def _current_size(desired: Blueprint) -> int:
+def _current_size(desired: DesiredCluster) -> int:
     """The number of ordinals that the members span, also while they are stopped or a restore is staged."""
     members = (*desired.members, *(desired.restore.members if desired.restore else ()))
     return max((desired.names.ordinal(member) or 0 for member in members), default=-1) + 1
@@ -80,7 +80,7 @@ def _has_replicas(observed: Observation) -> bool:
     return stateful_set is not None and bool(stateful_set["spec"].get("replicas"))
 
 
-def _unreadable_records(observed: Observation, desired: Blueprint) -> Iterator[Blocker]:
+def _unreadable_records(observed: Observation, desired: DesiredCluster) -> Iterator[Blocker]:
     carriers = [manifest for manifest in foundation_objects(observed) if manifest is not None]
     claims = [claim for claim in observed.objects.claims.values() if not is_terminating(claim)]
     is_initialized = foundation(observed) is not None
@@ -148,7 +148,7 @@ def _copied(manifest: n.Manifest, names: n.Names, scope: Scope) -> Blocker:
     return Blocker(reason=n.COPIED_DATA, message=message, scope=scope)
 
 
-def _conflicts(observed: Observation, desired: Blueprint) -> Iterator[Blocker]:
+def _conflicts(observed: Observation, desired: DesiredCluster) -> Iterator[Blocker]:
     for manifest in observed.objects.foreign:
         scope = _conflict_scope(observed, desired, manifest)
         if scope is None:
@@ -159,7 +159,7 @@ def _conflicts(observed: Observation, desired: Blueprint) -> Iterator[Blocker]:
             yield Blocker(reason=n.NAME_TAKEN, message=_conflict_message(desired, manifest, scope), scope=scope)
 
 
-def _conflict_scope(observed: Observation, desired: Blueprint, manifest: n.Manifest) -> Scope | None:
+def _conflict_scope(observed: Observation, desired: DesiredCluster, manifest: n.Manifest) -> Scope | None:
     """What a foreign object stops, or `None` if the cluster does not need its name."""
     ordinal = member_ordinal(manifest, observed.names)
     size = _current_size(desired)
@@ -173,7 +173,7 @@ def _conflict_scope(observed: Observation, desired: Blueprint, manifest: n.Manif
     return Scope.EVERYTHING
 
 
-def _conflict_message(desired: Blueprint, manifest: n.Manifest, scope: Scope) -> str:
+def _conflict_message(desired: DesiredCluster, manifest: n.Manifest, scope: Scope) -> str:
     sentences = [f"{_describe(manifest)} exists and does not belong to this EtcdCluster."]
     if not desired.bootstrapped:
         sentences.append("The operator does not change it. Create the EtcdCluster with another name or namespace.")

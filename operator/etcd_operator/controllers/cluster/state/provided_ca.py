@@ -10,42 +10,42 @@ from datetime import timedelta
 from etcd_operator.controllers.cluster.resources.secrets import Side
 from etcd_operator.controllers.cluster.state.ca import pair_problem
 from etcd_operator.controllers.cluster.state.observation import Observation
-from etcd_operator.core.kube.views import content
+from etcd_operator.core.kube.views import secret_data
 from etcd_operator.core.pki import Authority, PKIError, inspect, signed_by, split_bundle
 
 #: An authority must be valid for so long still: it takes two restarts of all members to replace it.
 AT_LEAST = timedelta(hours=1)
 
 
-def secret_of(seen: Observation, side: Side) -> str:
+def secret_of(observed: Observation, side: Side) -> str:
     """The Secret that the user's spec names for that side; empty where the operator's own authority is wanted."""
-    tls = seen.cluster.spec.tls.peer if side == "peer" else seen.cluster.spec.tls.client
+    tls = observed.cluster.spec.tls.peer if side == "peer" else observed.cluster.spec.tls.client
     return tls.secret_ref.name if tls.mode == "Provided" and tls.secret_ref else ""
 
 
-def provided(seen: Observation, side: Side) -> Authority | None:
+def provided(observed: Observation, side: Side) -> Authority | None:
     """The user's authority; `None` where there is none that can be used."""
-    if not secret_of(seen, side) or _problem(seen, side):
+    if not secret_of(observed, side) or _problem(observed, side):
         return None
-    data = content(seen.provided.get(side))
+    data = secret_data(observed.provided.get(side))
     return Authority(cert_pem=split_bundle(data["tls.crt"])[0], key_pem=data["tls.key"])
 
 
-def provided_problems(seen: Observation) -> list[str]:
+def provided_problems(observed: Observation) -> list[str]:
     """What is wrong with the user's authorities, and what to do, one sentence each."""
     sides: tuple[Side, ...] = ("client", "peer")
     return [
-        f"Secret {secret_of(seen, side)} (spec.tls.{side}.secretRef): {problem}"
+        f"Secret {secret_of(observed, side)} (spec.tls.{side}.secretRef): {problem}"
         for side in sides
-        if secret_of(seen, side) and (problem := _problem(seen, side))
+        if secret_of(observed, side) and (problem := _problem(observed, side))
     ]
 
 
-def _problem(seen: Observation, side: Side) -> str:
-    live = seen.provided.get(side)
+def _problem(observed: Observation, side: Side) -> str:
+    live = observed.provided.get(side)
     if live is None:
-        return f"it does not exist; create it in namespace {seen.names.namespace}"
-    data = content(live)
+        return f"it does not exist; create it in namespace {observed.names.namespace}"
+    data = secret_data(live)
     for key in ("tls.crt", "tls.key"):
         if not data.get(key):
             return f"{key} is missing; put the authority's {'certificate' if key == 'tls.crt' else 'key'} there, PEM"
@@ -60,8 +60,8 @@ def _problem(seen: Observation, side: Side) -> str:
         return "tls.crt: it is signed by another authority; put a self-signed one there"
     if info.limited:  # members are also `localhost`, and clients have names without a domain
         return "tls.crt: it may not sign for every name (name constraints); put one there that may"
-    if seen.at < info.not_before:
+    if observed.at < info.not_before:
         return f"tls.crt: it is not valid before {info.not_before:%Y-%m-%d %H:%M} UTC"
-    if seen.at > info.not_after - AT_LEAST:
+    if observed.at > info.not_after - AT_LEAST:
         return f"tls.crt: it is valid until {info.not_after:%Y-%m-%d %H:%M} UTC only; put one there that lasts longer"
     return ""

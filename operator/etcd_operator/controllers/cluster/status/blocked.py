@@ -6,29 +6,31 @@ from etcd_operator.api import EtcdClusterStatus
 from etcd_operator.controllers.cluster.plan.membership.changes import change_of_membership
 from etcd_operator.controllers.cluster.plan.rollout import restart_under_way
 from etcd_operator.controllers.cluster.plan.tls.ca_rotation import rotation_under_way
-from etcd_operator.controllers.cluster.state.cluster import Judged
+from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.members import Quorum
 from etcd_operator.controllers.cluster.state.preflight import Scope
-from etcd_operator.core.kube.conditions import Told
+from etcd_operator.core.kube.conditions import ConditionState
 
 
-def blocked_conditions(state: Judged, available: Told, progressing: Told, degraded: Told) -> tuple[Told, Told, Told]:
+def blocked_conditions(
+    state: ClusterState, available: ConditionState, progressing: ConditionState, degraded: ConditionState
+) -> tuple[ConditionState, ConditionState, ConditionState]:
     """The three conditions with the problem added. They are returned unchanged if there is no problem."""
     blocker = state.blocker
     if blocker is None:
         return available, progressing, degraded
     if _never_started(state):
-        available = Told("Available", "False", blocker.reason, blocker.message)
+        available = ConditionState("Available", "False", blocker.reason, blocker.message)
     if state.is_blocked(Scope.EVERYTHING) or not _is_changing_members(state):
-        progressing = Told("Progressing", "False", blocker.reason, blocker.message)
+        progressing = ConditionState("Progressing", "False", blocker.reason, blocker.message)
     if degraded.status == "True" and not _never_started(state):
         degraded = replace(degraded, message=f"{degraded.message.rstrip('.')}. {blocker.message}")
     else:
-        degraded = Told("Degraded", "True", blocker.reason, blocker.message)
+        degraded = ConditionState("Degraded", "True", blocker.reason, blocker.message)
     return available, progressing, degraded
 
 
-def blocked_fields(state: Judged, status: EtcdClusterStatus) -> EtcdClusterStatus:
+def blocked_fields(state: ClusterState, status: EtcdClusterStatus) -> EtcdClusterStatus:
     """The status with the previous value of each field that would be derived from unreadable or copied records."""
     if state.blocker is None:
         return status
@@ -37,7 +39,7 @@ def blocked_fields(state: Judged, status: EtcdClusterStatus) -> EtcdClusterStatu
         frozen += ["restore", "restore_history", "recovery"]
     if state.is_blocked(Scope.EVERYTHING):
         frozen += ["bootstrap", "cluster_id", "endpoints", "quorum_lost"]
-    update = {name: getattr(state.seen.cluster.status, name) for name in frozen}
+    update = {name: getattr(state.observed.cluster.status, name) for name in frozen}
     if _never_started(state):
         update["summary"] = f"Blocked: {state.blocker.reason}"
     else:
@@ -45,11 +47,11 @@ def blocked_fields(state: Judged, status: EtcdClusterStatus) -> EtcdClusterStatu
     return status.model_copy(update=update)
 
 
-def _never_started(state: Judged) -> bool:
+def _never_started(state: ClusterState) -> bool:
     """Whether the problem has blocked this EtcdCluster since its creation, and no quorum serves clients."""
-    has_run = state.published and state.seen.cluster.status.bootstrap is not None
+    has_run = state.published and state.observed.cluster.status.bootstrap is not None
     return state.is_blocked(Scope.EVERYTHING) and not has_run and state.membership.quorum is not Quorum.HEALTHY
 
 
-def _is_changing_members(state: Judged) -> bool:
+def _is_changing_members(state: ClusterState) -> bool:
     return bool(change_of_membership(state) or restart_under_way(state) or rotation_under_way(state))

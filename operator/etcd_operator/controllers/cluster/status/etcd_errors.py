@@ -2,8 +2,8 @@
 
 from etcd_operator.api import EtcdCluster
 from etcd_operator.controllers.cluster.plan.common.steps import Outcome
-from etcd_operator.controllers.cluster.state.cluster import Judged
-from etcd_operator.controllers.cluster.state.diagnosis import Trouble
+from etcd_operator.controllers.cluster.state.cluster import ClusterState
+from etcd_operator.controllers.cluster.state.diagnosis import Problem
 from etcd_operator.core.etcd.errors import EtcdError, Kind
 
 ACCESS_DENIED = "EtcdAccessDenied"
@@ -22,30 +22,30 @@ _REMEDIES: dict[Kind, str] = {
 }
 
 
-def explain_etcd_error(cluster: EtcdCluster, action: str, error: EtcdError) -> Trouble:
+def explain_etcd_error(cluster: EtcdCluster, action: str, error: EtcdError) -> Problem:
     """Describe a failed request for the status. `action` is a phrase that can follow "Cannot"."""
     cause = f"Cannot {action}: {error.original_message}."
     if error.kind == "auth":
-        return Trouble(reason=ACCESS_DENIED, message=f"{cause} {_access_remedy(cluster)}")
-    return Trouble(reason=REQUEST_FAILING, message=f"{cause} {_REMEDIES.get(error.kind, _CHECK_LOGS)}")
+        return Problem(reason=ACCESS_DENIED, message=f"{cause} {_access_remedy(cluster)}")
+    return Problem(reason=REQUEST_FAILING, message=f"{cause} {_REMEDIES.get(error.kind, _CHECK_LOGS)}")
 
 
-def etcd_refusal(state: Judged, outcome: Outcome) -> Trouble | None:
+def etcd_refusal(state: ClusterState, outcome: Outcome) -> Problem | None:
     """Return the read or write that etcd keeps refusing, if there is one."""
     problem = denied_read(state) or outcome.rejection
     return problem if problem and problem.reason in (ACCESS_DENIED, REQUEST_FAILING) else None
 
 
-def denied_read(state: Judged) -> Trouble | None:
+def denied_read(state: ClusterState) -> Problem | None:
     """Return the problem if etcd denied the operator a part of this observation."""
-    if state.seen.hash_denial:
-        return explain_etcd_error(state.seen.cluster, "compare the members' data", state.seen.hash_denial)
+    if state.observed.hash_denial:
+        return explain_etcd_error(state.observed.cluster, "compare the members' data", state.observed.hash_denial)
     if state.membership.confirmed:
         return None  # A single member can lag behind a change of the authentication settings.
     for member in state.membership.voters:
         error = member.answer.error if member.answer else None
         if error and error.kind == "auth":
-            return explain_etcd_error(state.seen.cluster, "monitor or heal the cluster", error)
+            return explain_etcd_error(state.observed.cluster, "monitor or heal the cluster", error)
     return None
 
 

@@ -13,9 +13,9 @@ from etcd_operator.controllers.cluster.plan.healing.grace_period import unwell
 from etcd_operator.controllers.cluster.plan.recovery.preconditions import named_loss, told_recovery
 from etcd_operator.controllers.cluster.plan.storage.cluster_id import is_marked
 from etcd_operator.controllers.cluster.resources.secrets import client_endpoints
-from etcd_operator.controllers.cluster.state.cluster import Judged
+from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.external_addresses import external_member_urls, external_urls
-from etcd_operator.controllers.cluster.state.members import SeenMember
+from etcd_operator.controllers.cluster.state.members import MemberState
 from etcd_operator.controllers.cluster.status.available import available
 from etcd_operator.controllers.cluster.status.blocked import blocked_conditions, blocked_fields
 from etcd_operator.controllers.cluster.status.degraded import degraded
@@ -31,19 +31,19 @@ from etcd_operator.core.kube.names import CLUSTER_LABEL
 DRIFTING = ("dbSize", "dbInUse")
 
 
-def status(judged: Judged, outcome: Outcome) -> EtcdClusterStatus:
+def status(judged: ClusterState, outcome: Outcome) -> EtcdClusterStatus:
     """Everything that was observed; times of conditions are carried over from the status that stands."""
-    seen, plan, members = judged.seen, judged.blueprint, judged.membership
+    observed, desired, members = judged.observed, judged.desired, judged.membership
     told = blocked_conditions(judged, available(judged), progressing(judged, outcome), degraded(judged, outcome))
     leader = members.leader
     voters = members.voter_count
-    external = external_member_urls(seen, plan.client_scheme, [member.name for member in members.members])
+    external = external_member_urls(observed, desired.client_scheme, [member.name for member in members.members])
     derived = EtcdClusterStatus(
-        observed_generation=seen.cluster.metadata.generation,
+        observed_generation=observed.cluster.metadata.generation,
         ready_members=len(members.healthy),
-        selector=f"{CLUSTER_LABEL}={plan.names.name}",
+        selector=f"{CLUSTER_LABEL}={desired.names.name}",
         summary=summary(judged, outcome),
-        cluster_id=plan.cluster_id or None,
+        cluster_id=desired.cluster_id or None,
         version=_version(judged),
         leader=leader.name if leader else None,
         quorum=f"{len(members.healthy)}/{voters}",
@@ -57,13 +57,13 @@ def status(judged: Judged, outcome: Outcome) -> EtcdClusterStatus:
         restore=_restore(judged, outcome),
         restore_history=reported_history(judged),
         conditions=conditions(
-            told, seen.cluster.status.conditions, generation=seen.cluster.metadata.generation, at=seen.at
+            told, observed.cluster.status.conditions, generation=observed.cluster.metadata.generation, at=observed.at
         ),
     )
     return blocked_fields(judged, derived)
 
 
-def _restore(state: Judged, outcome: Outcome) -> RestoreProgress | None:
+def _restore(state: ClusterState, outcome: Outcome) -> RestoreProgress | None:
     """Return the progress of the restore, with the rejected write that blocks it."""
     restore = progress(state)
     if restore is None or outcome.error is None or restore.state in ("Done", "Failed", "RolledBack"):
@@ -83,9 +83,9 @@ def _without_drift(told: dict[str, Any]) -> dict[str, Any]:
     return {**told, "members": members}
 
 
-def _member(judged: Judged, member: SeenMember, external: str | None) -> MemberStatus:
+def _member(state: ClusterState, member: MemberState, external: str | None) -> MemberStatus:
     report = member.answer.status if member.answer else None
-    leader, count = judged.membership.leader, unwell(judged, member)
+    leader, count = state.membership.leader, unwell(state, member)
     return MemberStatus(
         name=member.name,
         id=hex_id(member.listed.id) if member.listed else None,
@@ -103,31 +103,33 @@ def _member(judged: Judged, member: SeenMember, external: str | None) -> MemberS
     )
 
 
-def _version(judged: Judged) -> str | None:
+def _version(state: ClusterState) -> str | None:
     """The lowest version that runs; what the members were last seen to run where none answers now."""
-    running = [m.answer.status.version for m in judged.membership.members if m.answer and m.answer.status]
+    running = [m.answer.status.version for m in state.membership.members if m.answer and m.answer.status]
     if running:
         return min(running, key=version_number)
-    standing = judged.seen.cluster.status
+    standing = state.observed.cluster.status
     return standing.version if standing else None
 
 
-def _endpoints(judged: Judged) -> Endpoints | None:
-    plan = judged.blueprint
-    if not plan.bootstrapped:
+def _endpoints(state: ClusterState) -> Endpoints | None:
+    desired = state.desired
+    if not desired.bootstrapped:
         return None
     return Endpoints(
-        client=client_endpoints(plan),
-        members=tuple(plan.client_url(member) for member in plan.members),
-        external=external_urls(judged.seen, plan.client_scheme) or None,
+        client=client_endpoints(desired),
+        members=tuple(desired.client_url(member) for member in desired.members),
+        external=external_urls(state.observed, desired.client_scheme) or None,
     )
 
 
-def _bootstrap(judged: Judged) -> Bootstrap | None:
-    plan = judged.blueprint
-    if not plan.bootstrapped:
+def _bootstrap(state: ClusterState) -> Bootstrap | None:
+    desired = state.desired
+    if not desired.bootstrapped:
         return None
-    if plan.is_switched and not is_marked(judged):
-        return judged.seen.cluster.status.bootstrap  # volumes tell it first: of what is lost later, they are the last
-    at = datetime.fromisoformat(plan.recorded_at) if plan.recorded_at else None
-    return Bootstrap(cluster_id=plan.cluster_id, incarnation=plan.incarnation, recorded_at=at)
+    if desired.is_switched and not is_marked(state):
+        return (
+            state.observed.cluster.status.bootstrap
+        )  # volumes tell it first: of what is lost later, they are the last
+    at = datetime.fromisoformat(desired.recorded_at) if desired.recorded_at else None
+    return Bootstrap(cluster_id=desired.cluster_id, incarnation=desired.bootstrap_id, recorded_at=at)

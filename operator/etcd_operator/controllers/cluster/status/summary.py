@@ -9,7 +9,7 @@ from etcd_operator.controllers.cluster.plan.membership.data_loss import data_los
 from etcd_operator.controllers.cluster.plan.recovery.preconditions import is_rebuilding
 from etcd_operator.controllers.cluster.plan.rollout import RESTARTING
 from etcd_operator.controllers.cluster.plan.storage.expansion import in_lower
-from etcd_operator.controllers.cluster.state.cluster import Judged
+from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.members import Quorum
 from etcd_operator.controllers.cluster.status.available import is_losing_quorum, is_starting, leaving, missing_access
 from etcd_operator.controllers.cluster.status.etcd_errors import denied_read, etcd_refusal
@@ -17,46 +17,46 @@ from etcd_operator.controllers.cluster.status.progressing import progressing
 from etcd_operator.controllers.cluster.status.restore import is_switching, stuck
 
 
-def summary(judged: Judged, outcome: Outcome) -> str:
+def summary(state: ClusterState, outcome: Outcome) -> str:
     """The STATUS column: the most pressing thing, in a few words."""
-    seen, members = judged.seen, judged.membership
-    told = progressing(judged, outcome)
-    if not judged.blueprint.bootstrapped:
+    observed, members = state.observed, state.membership
+    told = progressing(state, outcome)
+    if not state.desired.bootstrapped:
         return _shortened(told.message if told.status == "False" else outcome.plan.waiting or "Creating")
-    if judged.blueprint.recovery is not None and is_rebuilding(judged):
-        return _shortened(f"Rebuilding from {judged.blueprint.recovery.member}")
-    if members.quorum is Quorum.UNKNOWN and denied_read(judged):
+    if state.desired.recovery is not None and is_rebuilding(state):
+        return _shortened(f"Rebuilding from {state.desired.recovery.member}")
+    if members.quorum is Quorum.UNKNOWN and denied_read(state):
         return "Unknown: etcd denies the operator access"
-    if is_switching(judged):
-        return _shortened(f"Restoring: {stuck(judged) or 'the members start again'}")
-    down = ", ".join(member.name for member in members.ailing)
-    if is_starting(judged):
+    if is_switching(state):
+        return _shortened(f"Restoring: {stuck(state) or 'the members start again'}")
+    down = ", ".join(member.name for member in members.unhealthy)
+    if is_starting(state):
         return f"Starting on kept volumes: {members.answering} of {len(members.members)} members answer"
     match members.quorum:
         case Quorum.LOST:
-            if data_lost(judged):
-                return f"Data lost with the pods of {', '.join(m.name for m in members_without_data(judged))}"
-            silent = ", ".join(m.name for m in members.ailing if m.answer is None or m.answer.status is None)
+            if data_lost(state):
+                return f"Data lost with the pods of {', '.join(m.name for m in members_without_data(state))}"
+            silent = ", ".join(m.name for m in members.unhealthy if m.answer is None or m.answer.status is None)
             return f"Quorum lost: {silent} down" if silent else f"No leader among {down}"
         case Quorum.UNKNOWN:
             return f"Unknown: {down} silent"
     if members.alarmed:
         return "No writes: the members' data differs"
-    if no_space(judged):
-        return f"No writes: the quota of {judged.blueprint.spec.options.quota_backend_bytes} is used up"
-    if is_losing_quorum(judged):
+    if no_space(state):
+        return f"No writes: the quota of {state.desired.spec.options.quota_backend_bytes} is used up"
+    if is_losing_quorum(state):
         return f"Losing its quorum: {', '.join(leaving(members))} going"
-    if missing := missing_access(judged):
-        return f"{' and '.join(missing)} missing" if judged.published else "Giving clients access"
-    if seen.cluster.spec.paused:
+    if missing := missing_access(state):
+        return f"{' and '.join(missing)} missing" if state.published else "Giving clients access"
+    if observed.cluster.spec.paused:
         return "Available; paused"
-    if refusal := etcd_refusal(judged, outcome):
+    if refusal := etcd_refusal(state, outcome):
         return _shortened(f"Available; {in_lower(refusal.message)}")
     if told.reason in ("ChangingMembers", RESTARTING, "GrowingVolumes", "RotatingAuthority", "Restoring"):
         return _shortened(f"Available; {in_lower(told.message)}")
     if down:
         return f"Available; {down} down"
-    if at_risk := irreplaceable(judged):
+    if at_risk := irreplaceable(state):
         return f"Available; the volume of {at_risk[0].name} was deleted"
     if told.status == "False" and told.reason == "ChangePending":
         return "Available; change pending"

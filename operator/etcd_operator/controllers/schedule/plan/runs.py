@@ -7,7 +7,7 @@ that the status told.
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 
-from etcd_operator.controllers.schedule.state.observation import CLOCKS_DIFFER, Made, Seen
+from etcd_operator.controllers.schedule.state.observation import CLOCKS_DIFFER, Made, Observation
 from etcd_operator.controllers.schedule.state.timetable import Timetable
 
 #: So many runs in a row without a good backup are too many, where the user set no limit.
@@ -31,15 +31,15 @@ class Waits:
     why: str
 
 
-def due(seen: Seen, timetable: Timetable) -> Run | Waits | None:
+def due(observed: Observation, timetable: Timetable) -> Run | Waits | None:
     """What is to begin now: one run however many were missed, for the last of their moments."""
-    spec, until = seen.schedule.spec, seen.at - seen.delay
-    moment = None if spec.suspend else timetable.last(_handled(seen), until)
+    spec, until = observed.schedule.spec, observed.at - observed.delay
+    moment = None if spec.suspend else timetable.last(_handled(observed), until)
     if moment is None:
         return None
     if spec.starting_deadline and (until - moment).total_seconds() > spec.starting_deadline.total_seconds():
         return Waits(f"the run of {moment:%Y-%m-%d %H:%M} UTC was left out: spec.startingDeadline was over")
-    return _beside(seen.running, moment, spec.concurrency_policy)
+    return _beside(observed.running, moment, spec.concurrency_policy)
 
 
 def _beside(running: tuple[Made, ...], moment: datetime, policy: str) -> Run | Waits:
@@ -59,42 +59,50 @@ def _beside(running: tuple[Made, ...], moment: datetime, policy: str) -> Run | W
     return Run(moment=moment, replaces=running)
 
 
-def _handled(seen: Seen) -> datetime:
+def _handled(observed: Observation) -> datetime:
     """Up to when nothing is missed. Times that are yet to come are a wrong clock's, and count for nothing."""
-    begun = seen.schedule.metadata.creation_timestamp or seen.at
-    if begun > seen.at + CLOCKS_DIFFER:  # the operator's clock is behind, and may stay so: that is no reason to wait
-        begun = seen.at - A_YEAR
-    known = (begun, seen.schedule.status.last_schedule_time, *(each.scheduled for each in seen.backups))
-    return max((each for each in known if each is not None and each <= seen.at), default=seen.at)
+    begun = observed.schedule.metadata.creation_timestamp or observed.at
+    if (
+        begun > observed.at + CLOCKS_DIFFER
+    ):  # the operator's clock is behind, and may stay so: that is no reason to wait
+        begun = observed.at - A_YEAR
+    known = (begun, observed.schedule.status.last_schedule_time, *(each.scheduled for each in observed.backups))
+    return max((each for each in known if each is not None and each <= observed.at), default=observed.at)
 
 
-def too_old_at(seen: Seen, timetable: Timetable) -> datetime | None:
+def too_old_at(observed: Observation, timetable: Timetable) -> datetime | None:
     """When the last good backup is, or was, older than it may be; the schedule's own age counts where there is none.
 
     How old one is whose time is yet to come nobody knows: the last before it counts. Where the user set no limit, a run
     that has neither failed nor succeeded counts as one in vain when the next one is due.
     """
-    times = [each.created for each in seen.good if each.created <= seen.at + CLOCKS_DIFFER]
-    begun = times[-1] if times else seen.schedule.metadata.creation_timestamp or seen.at
-    if limit := seen.schedule.spec.max_backup_age:
+    times = [each.created for each in observed.good if each.created <= observed.at + CLOCKS_DIFFER]
+    begun = times[-1] if times else observed.schedule.metadata.creation_timestamp or observed.at
+    if limit := observed.schedule.spec.max_backup_age:
         return begun + timedelta(seconds=limit.total_seconds())
-    since = [each for each in seen.backups if begun < each.created <= seen.at + CLOCKS_DIFFER and not each.going]
+    since = [
+        each for each in observed.backups if begun < each.created <= observed.at + CLOCKS_DIFFER and not each.going
+    ]
     if sum(not each.running for each in since) >= MOST_IN_VAIN:
-        return seen.at
+        return observed.at
     moment: datetime | None = begun
     for _ in range(MOST_IN_VAIN + 1):
         moment = timetable.next(moment) if moment else None
     return moment
 
 
-def coming(seen: Seen, timetable: Timetable) -> datetime | None:
+def coming(observed: Observation, timetable: Timetable) -> datetime | None:
     """The moment of the next run; `None` where none is to come."""
-    return None if seen.schedule.spec.suspend else timetable.next(max(_handled(seen), seen.at - seen.delay))
+    return (
+        None
+        if observed.schedule.spec.suspend
+        else timetable.next(max(_handled(observed), observed.at - observed.delay))
+    )
 
 
-def next_look(seen: Seen, timetable: Timetable) -> float | None:
+def next_look(observed: Observation, timetable: Timetable) -> float | None:
     """Seconds until time alone changes something; `None` where it never does."""
-    moment, old = coming(seen, timetable), too_old_at(seen, timetable)
-    moments = [each for each in (moment and moment + seen.delay, old) if each is not None and each > seen.at]
+    moment, old = coming(observed, timetable), too_old_at(observed, timetable)
+    moments = [each for each in (moment and moment + observed.delay, old) if each is not None and each > observed.at]
     # A little later, as a moment is over only then.
-    return (min(moments) - seen.at).total_seconds() + 0.01 if moments else None
+    return (min(moments) - observed.at).total_seconds() + 0.01 if moments else None

@@ -50,7 +50,7 @@ class Made:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Seen:
+class Observation:
     """One observation of a schedule."""
 
     schedule: EtcdBackupSchedule

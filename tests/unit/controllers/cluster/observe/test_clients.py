@@ -13,12 +13,12 @@ from etcd_operator.controllers.cluster.controller import finalizer
 from etcd_operator.controllers.cluster.controller.finalizer import PATIENCE, Farewell
 from etcd_operator.controllers.cluster.observe import clients as client_observe
 from etcd_operator.controllers.cluster.observe.clients import FRESH, ClientObserver
-from etcd_operator.controllers.cluster.state.observation import DeliveryRefusal, Elsewhere, Spot
+from etcd_operator.controllers.cluster.state.observation import DeliveryRefusal, Elsewhere, NamespacedName
 from etcd_operator.core.kube import names as n
 from etcd_operator.core.kube.names import Manifest
 from support.builders import NOW, UID, etcd_cluster
 
-SPOT: Spot = ("shop", "ns.a-client-web")
+SPOT: NamespacedName = ("shop", "ns.a-client-web")
 FORBIDDEN = Forbidden(status=403, reason="Forbidden", message="no right to")
 AWAY = Unavailable(status=0, reason="Timeout", message="no answer")
 LABELS = {n.CLIENT_CLUSTER: "a", n.CLIENT_NAMESPACE: "ns"}
@@ -126,9 +126,9 @@ def test_what_stands_in_the_way_of_a_secret_is_found_but_for_what_is_ours() -> N
 
 def test_namespaces_and_copies_are_seen_and_what_stands_in_the_way_of_a_copy() -> None:
     (stub := Stub(shop="ns", other="")).put_copy()
-    seen = look(stub, cluster("shop", "other", "none", "ns"))
-    assert (set(seen.namespaces), seen.namespaces["none"]) == ({"shop", "other", "none"}, None)
-    assert set(seen.copies) == {SPOT}
+    observed = look(stub, cluster("shop", "other", "none", "ns"))
+    assert (set(observed.namespaces), observed.namespaces["none"]) == ({"shop", "other", "none"}, None)
+    assert set(observed.copies) == {SPOT}
     assert "Secret ns.a-client-web" not in stub.asked
     stub.put("Secret", *SPOT)
     assert set(look(stub, cluster("shop")).copies) == {SPOT}
@@ -154,10 +154,10 @@ def test_at_rest_namespaces_alone_are_read_and_only_from_time_to_time(clock: Clo
     assert stub.asked == []
     stub.put("Namespace", None, "shop", labels={})
     clock.now += FRESH
-    seen = look(stub, cluster("shop"), seen_by, anew=False, own=own)
+    observed = look(stub, cluster("shop"), seen_by, anew=False, own=own)
     assert stub.asked == ["Namespace shop"]
-    assert seen.namespaces["shop"] == stub.objects["Namespace", None, "shop"]
-    assert set(seen.copies) == {SPOT}
+    assert observed.namespaces["shop"] == stub.objects["Namespace", None, "shop"]
+    assert set(observed.copies) == {SPOT}
 
 
 def test_a_strangers_secret_that_went_is_noticed_at_rest(clock: Clock) -> None:
@@ -171,9 +171,9 @@ def test_a_strangers_secret_that_went_is_noticed_at_rest(clock: Clock) -> None:
 
 def test_a_namespace_that_may_not_be_read_is_told_and_others_are_served() -> None:
     (stub := Stub(shop="ns")).objects["Namespace", None, "far"] = FORBIDDEN
-    seen = look(stub, cluster("shop", "far"))
-    assert seen.unreadable == {"far": "no right to"}
-    assert set(seen.namespaces) == {"shop"}
+    observed = look(stub, cluster("shop", "far"))
+    assert observed.unreadable == {"far": "no right to"}
+    assert set(observed.namespaces) == {"shop"}
 
 
 def test_an_api_server_that_is_away_changes_nothing_that_was_known(clock: Clock) -> None:
@@ -194,9 +194,9 @@ def test_an_operator_of_some_namespaces_looks_for_copies_in_those_alone() -> Non
 
 def test_a_namespace_that_the_operator_does_not_serve_is_not_asked_and_told() -> None:
     stub = Stub(shop="ns", far="ns")
-    seen = look(stub, cluster("shop", "far"), observer(stub, "ns", "shop"))
-    assert seen.unreadable == {"far": "its WATCH_NAMESPACES does not name it"}
-    assert set(seen.namespaces) == {"shop"}
+    observed = look(stub, cluster("shop", "far"), observer(stub, "ns", "shop"))
+    assert observed.unreadable == {"far": "its WATCH_NAMESPACES does not name it"}
+    assert set(observed.namespaces) == {"shop"}
     assert not [each for each in stub.asked if "far" in each]
 
 

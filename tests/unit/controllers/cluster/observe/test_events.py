@@ -36,10 +36,12 @@ def test_a_claim_that_is_not_being_deleted_any_more_keeps_no_pod_away(going: boo
             event = {"reason": "FailedCreate", "message": said, "lastTimestamp": "2999-01-01T00:00:00Z"}
             return [{"metadata": {}, **event}]
 
-    seen = without(observation(), "pods", "a-0")
+    observed = without(observation(), "pods", "a-0")
     if going:
-        seen = edited(seen, "claims", "data-a-0", lambda claim: claim["metadata"].update(deletionTimestamp=EARLIER))
-    told = asyncio.run(complaints(cast(Kube, Events()), "ns", "a", seen.objects))
+        observed = edited(
+            observed, "claims", "data-a-0", lambda claim: claim["metadata"].update(deletionTimestamp=EARLIER)
+        )
+    told = asyncio.run(complaints(cast(Kube, Events()), "ns", "a", observed.objects))
     assert [complaint.message for complaint in told] == ([said] if going else [])
 
 

@@ -8,7 +8,7 @@ import pytest
 from etcd_operator.clients.kube import Forbidden, Kube, Unavailable
 from etcd_operator.clients.kube.resources import Resource
 from etcd_operator.controllers.cluster.observe.nodes import FORBIDDEN_FOR, Places
-from etcd_operator.controllers.cluster.state.observation import MOST_NAMED, Nodes, Objects, Observation, Place
+from etcd_operator.controllers.cluster.state.observation import MOST_NAMED, Nodes, Objects, Observation, Placement
 from etcd_operator.core.kube.names import Manifest
 from support.builders import annotated, observation, with_pod, without
 
@@ -79,8 +79,8 @@ def tied(*values: str, key: str = HOSTNAME, operator: str = "In") -> Manifest:
 ILL = with_pod(observation(), "a-1", ready=False, node="n1")
 
 
-async def place(stub: Stub, seen: Observation = ILL) -> Place:
-    found = await places(stub).of(seen.names, seen.objects, anew=True)
+async def place(stub: Stub, observed: Observation = ILL) -> Placement:
+    found = await places(stub).of(observed.names, observed.objects, anew=True)
     assert set(found) == {"a-1"}
     return found["a-1"]
 
@@ -92,12 +92,14 @@ async def test_nothing_is_asked_about_members_that_are_well() -> None:
 
 
 async def test_a_volume_that_is_kept_of_a_member_scaled_away_is_not_asked_about() -> None:
-    seen, bigger = observation(), observation(members=5)
-    objects = Objects(pods=seen.objects.pods, stateful_sets=seen.objects.stateful_sets, claims=bigger.objects.claims)
-    assert await places(Stub({})).of(seen.names, objects, anew=True) == {}
+    observed, bigger = observation(), observation(members=5)
+    objects = Objects(
+        pods=observed.objects.pods, stateful_sets=observed.objects.stateful_sets, claims=bigger.objects.claims
+    )
+    assert await places(Stub({})).of(observed.names, objects, anew=True) == {}
     marked = annotated(bigger, "claims", "data-a-4", abandoned="ab/c").objects.claims
-    objects = Objects(pods=seen.objects.pods, stateful_sets=seen.objects.stateful_sets, claims=marked)
-    assert set(await places(Stub({})).of(seen.names, objects, anew=True)) == {"a-4"}
+    objects = Objects(pods=observed.objects.pods, stateful_sets=observed.objects.stateful_sets, claims=marked)
+    assert set(await places(Stub({})).of(observed.names, objects, anew=True)) == {"a-4"}
 
 
 @pytest.mark.parametrize(
@@ -105,7 +107,7 @@ async def test_a_volume_that_is_kept_of_a_member_scaled_away_is_not_asked_about(
 )
 async def test_a_local_volume_and_its_node(ready: str, home: Nodes) -> None:
     found = await place(Stub({"n1": ready, "n2": "True"}, volume(tied("n1"))))
-    assert found == Place(volume="pv-a-1", uid="u", retained=False, home=home, homes="n1", node=home)
+    assert found == Placement(volume="pv-a-1", uid="u", retained=False, home=home, homes="n1", node=home)
 
 
 async def test_a_node_that_was_deleted() -> None:
@@ -150,9 +152,9 @@ async def test_what_is_said_in_another_way_proves_nothing(term: Manifest) -> Non
 
 
 async def test_no_volume_is_no_proof_either() -> None:
-    assert (await place(Stub({"n1": "True"}))) == Place(node=Nodes.READY)
-    seen = without(ILL, "pods", "a-1")
-    assert (await place(Stub({}), seen)) == Place()
+    assert (await place(Stub({"n1": "True"}))) == Placement(node=Nodes.READY)
+    observed = without(ILL, "pods", "a-1")
+    assert (await place(Stub({}), observed)) == Placement()
 
 
 async def test_one_answer_serves_many_looks_but_not_one_that_changes_something() -> None:

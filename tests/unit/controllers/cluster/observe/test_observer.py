@@ -52,9 +52,9 @@ class ReadsSideBySide:
 def test_pods_that_were_orphaned_while_they_were_read_are_still_the_clusters() -> None:
     kube = ReadsSideBySide()
     observer = observer_with(kube)
-    picture = asyncio.run(observer.picture("ns", "a", None))
-    assert picture is not None
-    assert sorted(picture.objects.pods) == ["a-0", "a-1", "a-2"]
+    live = asyncio.run(observer.picture("ns", "a", None))
+    assert live is not None
+    assert sorted(live.objects.pods) == ["a-0", "a-1", "a-2"]
     assert kube.lists_of_pods == 2
 
 
@@ -71,9 +71,9 @@ def test_a_pod_without_its_label_is_not_gone_where_that_would_prove_its_data_los
     kube = Unlabelled(medium)
     kube.unlabelled = {"a-1"}
     observer = observer_with(kube)
-    picture = asyncio.run(observer.picture("ns", "a", None))
-    assert picture is not None
-    assert sorted(picture.objects.pods) == seen
+    live = asyncio.run(observer.picture("ns", "a", None))
+    assert live is not None
+    assert sorted(live.objects.pods) == seen
 
 
 class Stopped(Unlabelled):
@@ -90,9 +90,9 @@ class Stopped(Unlabelled):
 def test_a_pod_without_its_label_is_not_gone_where_that_would_prove_that_nobody_runs() -> None:
     kube = Stopped()
     kube.unlabelled = {"a-1"}
-    picture = asyncio.run(observer_with(kube).picture("ns", "a", None))
-    assert picture is not None
-    assert sorted(picture.objects.pods) == ["a-0", "a-1", "a-2"]
+    live = asyncio.run(observer_with(kube).picture("ns", "a", None))
+    assert live is not None
+    assert sorted(live.objects.pods) == ["a-0", "a-1", "a-2"]
 
 
 class Outside(ReadsSideBySide):
@@ -123,10 +123,10 @@ class Outside(ReadsSideBySide):
 
 async def looks(kube: Outside, *anew: bool) -> list[Observation]:
     observer = observer_with(kube)
-    picture = await observer.picture("ns", "a", None)
-    assert picture is not None
+    live = await observer.picture("ns", "a", None)
+    assert live is not None
     kube.unreadable = False
-    return [await observer.observation(picture, {}, anew=each) for each in anew]
+    return [await observer.observation(live, {}, anew=each) for each in anew]
 
 
 @pytest.mark.parametrize(

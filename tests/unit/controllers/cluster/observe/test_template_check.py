@@ -24,8 +24,8 @@ def changed() -> Observation:
     return with_spec(observation(), resources=TOO_MUCH)
 
 
-def refused(seen: Observation) -> Observation:
-    return replace(seen, refused_pods={judged(seen).blueprint.target_revision: SAID})
+def refused(observed: Observation) -> Observation:
+    return replace(observed, refused_pods={judged(observed).desired.target_revision: SAID})
 
 
 def error(kind: type[KubeError], message: str = SAID) -> KubeError:
@@ -59,11 +59,13 @@ async def test_the_api_server_is_asked_once_for_a_change_before_it_begins() -> N
 
 
 async def test_a_change_that_some_pod_runs_is_not_asked_for() -> None:
-    seen = changed()
-    revision = judged(seen).blueprint.target_revision
-    seen = edited(seen, "pods", "a-1", lambda pod: pod["metadata"]["annotations"].update({n.REVISION: revision}))
+    observed = changed()
+    revision = judged(observed).desired.target_revision
+    observed = edited(
+        observed, "pods", "a-1", lambda pod: pod["metadata"]["annotations"].update({n.REVISION: revision})
+    )
     api = Api(error(Invalid))
-    assert await TemplateCheck(cast(Kube, api)).refusals(judged(seen)) == {}
+    assert await TemplateCheck(cast(Kube, api)).refusals(judged(observed)) == {}
     assert api.asked == []
 
 
@@ -71,12 +73,12 @@ async def test_a_refusal_is_tried_again_after_a_while(monkeypatch: pytest.Monkey
     clock = SimpleNamespace(now=0.0)
     monkeypatch.setattr("etcd_operator.controllers.cluster.observe.template_check.monotonic", lambda: clock.now)
     api = Api(error(Invalid))
-    check, seen = TemplateCheck(cast(Kube, api)), changed()
+    check, observed = TemplateCheck(cast(Kube, api)), changed()
     for clock.now in (1.0, 2.0):
-        assert await check.refusals(judged(seen)) == {judged(seen).blueprint.target_revision: SAID}
+        assert await check.refusals(judged(observed)) == {judged(observed).desired.target_revision: SAID}
     assert len(api.asked) == 1
     api.answer, clock.now = None, 100.0
-    assert await check.refusals(judged(seen)) == {}
+    assert await check.refusals(judged(observed)) == {}
 
 
 async def test_an_api_server_that_could_not_say_is_asked_again() -> None:
@@ -100,9 +102,9 @@ async def test_only_what_is_said_against_the_pods_counts(answer: KubeError, coun
 
 
 def test_a_change_whose_pods_are_refused_restarts_nobody_and_says_why() -> None:
-    seen = refused(changed())
-    assert planned(seen).steps == ()
-    told = progressing(judged(seen), Outcome(plan=planned(seen)))
+    observed = refused(changed())
+    assert planned(observed).steps == ()
+    told = progressing(judged(observed), Outcome(plan=planned(observed)))
     assert told.reason == "InvalidSpec"
     assert SAID in told.message
 
@@ -110,9 +112,9 @@ def test_a_change_whose_pods_are_refused_restarts_nobody_and_says_why() -> None:
 def test_a_file_that_was_changed_for_refused_pods_is_changed_back() -> None:
     step = the_step(changed())
     assert "a-1 is next" in step.reason
-    seen = carried_out(refused(with_object(changed(), "config_maps", live(step.manifest))))
-    assert judged(seen).blueprint.revision_of("a-1") == judged(seen).blueprint.revision
-    step = the_step(seen)
+    observed = carried_out(refused(with_object(changed(), "config_maps", live(step.manifest))))
+    assert judged(observed).desired.revision_of("a-1") == judged(observed).desired.revision
+    step = the_step(observed)
     assert isinstance(step, Delete), "it may have read the changed file"
-    seen = edited(seen, "pods", "a-1", lambda pod: pod["metadata"].update(uid="new"))
-    assert planned(seen).steps == ()
+    observed = edited(observed, "pods", "a-1", lambda pod: pod["metadata"].update(uid="new"))
+    assert planned(observed).steps == ()

@@ -11,13 +11,13 @@ from support.plans import planned
 
 def placed(*nodes: str, budget: int = 1) -> Observation:
     """Members on these nodes; the empty one is none yet."""
-    seen = observation(members=len(nodes))
+    observed = observation(members=len(nodes))
     for number, node in enumerate(nodes):
-        pod = seen.objects.pods[f"a-{number}"]
+        pod = observed.objects.pods[f"a-{number}"]
         spec = {key: value for key, value in pod["spec"].items() if key != "nodeName"}
-        seen = with_object(seen, "pods", {**pod, "spec": {**spec, **({"nodeName": node} if node else {})}})
-    live = seen.objects.disruption_budgets["a"]
-    return with_object(seen, "disruption_budgets", {**live, "spec": {**live["spec"], "maxUnavailable": budget}})
+        observed = with_object(observed, "pods", {**pod, "spec": {**spec, **({"nodeName": node} if node else {})}})
+    live = observed.objects.disruption_budgets["a"]
+    return with_object(observed, "disruption_budgets", {**live, "spec": {**live["spec"], "maxUnavailable": budget}})
 
 
 @pytest.mark.parametrize(
@@ -41,8 +41,8 @@ def test_who_waits_for_a_node_that_is_drained_does_not_hold_up_its_drain(budget:
 
 
 def test_without_a_budget_one_goes_at_a_time() -> None:
-    seen = without(placed("", "x", "y"), "disruption_budgets")
-    assert evicted_at_once(judged(seen)) == 1
+    observed = without(placed("", "x", "y"), "disruption_budgets")
+    assert evicted_at_once(judged(observed)) == 1
 
 
 def test_a_drain_may_take_less_before_members_are_removed() -> None:
@@ -52,7 +52,7 @@ def test_a_drain_may_take_less_before_members_are_removed() -> None:
 
 
 def test_a_budget_that_somebody_wrote_as_a_share_counts_for_nothing() -> None:
-    seen = placed("", "x", "x", "y", "z")
-    live = seen.objects.disruption_budgets["a"]
-    seen = with_object(seen, "disruption_budgets", {**live, "spec": {**live["spec"], "maxUnavailable": "50%"}})
-    assert evicted_at_once(judged(seen)) == 2
+    observed = placed("", "x", "x", "y", "z")
+    live = observed.objects.disruption_budgets["a"]
+    observed = with_object(observed, "disruption_budgets", {**live, "spec": {**live["spec"], "maxUnavailable": "50%"}})
+    assert evicted_at_once(judged(observed)) == 2

@@ -124,19 +124,19 @@ def test_nothing_is_founded_on_a_bad_spec_and_what_runs_is_still_kept_right() ->
 
 
 def test_a_new_cluster_gets_what_pods_mount_before_it_gets_pods() -> None:
-    seen = replace(
+    observed = replace(
         unfounded(), objects=replace(unfounded().objects, secrets=observation(recorded=False).objects.secrets)
     )
-    made = planned(seen)
+    made = planned(observed)
     assert (made.rule, applied(made)) == ("lay_foundation", ["ConfigMap a-config"])
     assert all(step.absent for step in made.steps if isinstance(step, Apply))
     made = planned(replace(without(observation(recorded=False), "services", "a-peers"), answers={}))
     assert (made.rule, applied(made)) == ("keep_objects_right", ["Service a-peers"])
     assert all(step.absent for step in made.steps if isinstance(step, Apply))
-    seen = replace(without(observation(recorded=False), "stateful_sets", "a"), answers={})
-    assert applied(planned(without(seen, "disruption_budgets"))) == ["StatefulSet a"]
-    seen = replace(without(observation(recorded=False), "disruption_budgets"), answers={})
-    assert applied(planned(seen)) == ["PodDisruptionBudget a"]
+    observed = replace(without(observation(recorded=False), "stateful_sets", "a"), answers={})
+    assert applied(planned(without(observed, "disruption_budgets"))) == ["StatefulSet a"]
+    observed = replace(without(observation(recorded=False), "disruption_budgets"), answers={})
+    assert applied(planned(observed)) == ["PodDisruptionBudget a"]
 
 
 def test_bootstrap_is_recorded_when_all_have_joined() -> None:
@@ -148,49 +148,51 @@ def test_bootstrap_is_recorded_when_all_have_joined() -> None:
     assert step.recorded_at == "2026-11-21T12:00:00Z"
 
 
-def answering(seen: Observation, **changes: Any) -> Observation:
+def answering(observed: Observation, **changes: Any) -> Observation:
     """All members answer; with a list or report that differs."""
-    for member in list(seen.answers):
-        seen = with_answer(seen, member, answer(NEW, member, **changes))
-    return seen
+    for member in list(observed.answers):
+        observed = with_answer(observed, member, answer(NEW, member, **changes))
+    return observed
 
 
 def test_a_member_that_was_named_but_never_started_has_not_joined() -> None:
     """Founders bear their names from the first entry on; the fuse would keep out one that never ran."""
-    seen = answering(observation(recorded=False), listed=member_list(NEW, unpublished=["a-2"]))
-    assert planned(seen).rule == "wait_for_bootstrap"
+    observed = answering(observation(recorded=False), listed=member_list(NEW, unpublished=["a-2"]))
+    assert planned(observed).rule == "wait_for_bootstrap"
 
 
 def test_a_list_that_no_quorum_confirmed_proves_nothing() -> None:
-    seen = observation(recorded=False)
-    for member, answered in seen.answers.items():
-        seen = with_answer(seen, member, replace(answered, linearizable=False))
-    assert planned(seen).rule == "wait_for_bootstrap"
+    observed = observation(recorded=False)
+    for member, answered in observed.answers.items():
+        observed = with_answer(observed, member, replace(answered, linearizable=False))
+    assert planned(observed).rule == "wait_for_bootstrap"
 
 
 def test_a_quorum_of_too_many_members_is_not_ours() -> None:
-    seen = answering(observation(recorded=False), listed=member_list(blueprint(members=5, cluster_id=None)))
-    assert planned(seen).rule != "record_bootstrap"
+    observed = answering(observation(recorded=False), listed=member_list(blueprint(members=5, cluster_id=None)))
+    assert planned(observed).rule != "record_bootstrap"
 
 
 def test_what_answers_from_a_bootstrap_that_was_given_up_is_never_recorded() -> None:
     """Orphaned pods that the new StatefulSet adopted still run the etcd of the old one."""
-    seen = annotated(observation(recorded=False), "config_maps", "a-config", incarnation="second")
-    seen = annotated(seen, "stateful_sets", "a", incarnation="second")
-    made = planned(seen)
+    observed = annotated(observation(recorded=False), "config_maps", "a-config", incarnation="second")
+    observed = annotated(observed, "stateful_sets", "a", incarnation="second")
+    made = planned(observed)
     assert made.rule == "remove_abandoned_members"
     assert deleted(made) == ["Pod a-0", "Pod a-1", "Pod a-2"]
 
 
 def test_nothing_is_recorded_while_the_stateful_set_is_of_a_bootstrap_that_was_given_up() -> None:
     """Its pods may have taken the new files, yet it was made from another spec and cannot become what is wanted."""
-    seen = annotated(observation(recorded=False), "stateful_sets", "a", incarnation="zeroth")
-    assert deleted(planned(seen)) == ["StatefulSet a"]
+    observed = annotated(observation(recorded=False), "stateful_sets", "a", incarnation="zeroth")
+    assert deleted(planned(observed)) == ["StatefulSet a"]
 
 
 def test_a_change_before_the_record_starts_over() -> None:
-    seen = with_spec(answering(observation(recorded=False), listed=member_list(NEW, unpublished=["a-2"])), members=5)
-    made = planned(seen)
+    observed = with_spec(
+        answering(observation(recorded=False), listed=member_list(NEW, unpublished=["a-2"])), members=5
+    )
+    made = planned(observed)
     assert made.rule == "refound_after_change"
     (step,) = made.steps
     assert isinstance(step, Apply)
@@ -204,12 +206,12 @@ def test_a_bootstrap_that_is_complete_is_recorded_even_if_the_spec_changed() -> 
 
 
 def stuck(seconds: float) -> Observation:
-    seen = observation(recorded=False)
+    observed = observation(recorded=False)
     started = (NOW - timedelta(seconds=seconds)).isoformat()
-    for member, answered in seen.answers.items():
-        seen = with_answer(seen, member, replace(leaderless(answered), members=None))
-        seen = with_pod(seen, member, state={"running": {"startedAt": started}})
-    return seen
+    for member, answered in observed.answers.items():
+        observed = with_answer(observed, member, replace(leaderless(answered), members=None))
+        observed = with_pod(observed, member, state={"running": {"startedAt": started}})
+    return observed
 
 
 def test_members_that_all_run_without_a_leader_start_over_after_a_while() -> None:
@@ -219,8 +221,8 @@ def test_members_that_all_run_without_a_leader_start_over_after_a_while() -> Non
 
 def test_the_wait_counts_from_the_last_start() -> None:
     started = (NOW - timedelta(seconds=5)).isoformat()
-    seen = with_pod(stuck(300), "a-1", state={"running": {"startedAt": started}})
-    assert planned(seen).rule == "wait_for_bootstrap"
+    observed = with_pod(stuck(300), "a-1", state={"running": {"startedAt": started}})
+    assert planned(observed).rule == "wait_for_bootstrap"
 
 
 def test_members_that_do_not_all_run_are_waited_for() -> None:
@@ -229,9 +231,9 @@ def test_members_that_do_not_all_run_are_waited_for() -> None:
     assert made.waiting == "Bootstrapping: 2 of 3 members answer"
 
 
-def crashed(seen: Observation, member: str, error: str) -> Observation:
+def crashed(observed: Observation, member: str, error: str) -> Observation:
     state = terminated(f'{{"level":"fatal","msg":"m","error":"{error}"}}')
-    return with_answer(with_pod(seen, member, state=state, ready=False), member, None)
+    return with_answer(with_pod(observed, member, state=state, ready=False), member, None)
 
 
 def test_a_directory_that_can_never_join_starts_over_before_the_record_only() -> None:
@@ -242,9 +244,9 @@ def test_a_directory_that_can_never_join_starts_over_before_the_record_only() ->
 
 
 def test_an_abandoned_bootstrap_is_taken_away_and_not_given_up_again() -> None:
-    seen = annotated(stuck(300), "config_maps", "a-config", incarnation="second")
-    seen = with_object(seen, "claims", claim(NEW, "a-1", phase="Pending"))
-    made = planned(seen)
+    observed = annotated(stuck(300), "config_maps", "a-config", incarnation="second")
+    observed = with_object(observed, "claims", claim(NEW, "a-1", phase="Pending"))
+    made = planned(observed)
     assert made.rule == "remove_abandoned_members"
     assert deleted(made) == ["StatefulSet a", "PersistentVolumeClaim data-a-1"]
     first = made.steps[0]
@@ -254,13 +256,13 @@ def test_an_abandoned_bootstrap_is_taken_away_and_not_given_up_again() -> None:
 
 
 def test_after_the_record_nothing_is_ever_founded_again() -> None:
-    for seen in (
+    for observed in (
         with_spec(observation(), members=5),
         annotated(observation(), "config_maps", "a-config", incarnation="second", cluster_id=None),
         down(observation(), "a-0", "a-1", "a-2"),
         crashed(crashed(observation(), "a-0", "cannot fetch cluster info from peer urls"), "a-1", "x"),
     ):
-        made = planned(seen)
+        made = planned(observed)
         files = [step.manifest["data"] for step in made.steps if isinstance(step, Apply) and "data" in step.manifest]
         assert not any('"new"' in text for data in files for text in data.values())
         assert not any(isinstance(step, RecordBootstrap) for step in made.steps)
@@ -272,11 +274,11 @@ def test_after_the_record_nothing_is_ever_founded_again() -> None:
 
 def test_the_record_is_told_to_the_volumes_first_and_then_turns_files_into_fuses() -> None:
     """Right after the record: the status knows, nothing else does. The volumes outlive all else that can be deleted."""
-    seen = observation(recorded=False)
-    seen = replace(seen, cluster=observation().cluster)
-    made = planned(seen)
+    observed = observation(recorded=False)
+    observed = replace(observed, cluster=observation().cluster)
+    made = planned(observed)
     assert (made.rule, annotated_by(made)) == ("record_volumes", ["data-a-0", "data-a-1", "data-a-2"])
-    made = planned(replace(seen, objects=replace(seen.objects, claims=observation().objects.claims)))
+    made = planned(replace(observed, objects=replace(observed.objects, claims=observation().objects.claims)))
     assert applied(made) == ["ConfigMap a-config"]
     step = made.steps[0]
     assert isinstance(step, Apply)
@@ -284,8 +286,8 @@ def test_the_record_is_told_to_the_volumes_first_and_then_turns_files_into_fuses
 
 
 def test_volumes_are_told_whose_data_they_hold() -> None:
-    seen = annotated(observation(), "claims", "data-a-1", cluster_id=None)
-    made = planned(seen)
+    observed = annotated(observation(), "claims", "data-a-1", cluster_id=None)
+    made = planned(observed)
     assert (made.rule, annotated_by(made)) == ("record_volumes", ["data-a-1"])
     (step,) = made.steps
     assert isinstance(step, Annotate)
@@ -296,31 +298,31 @@ def test_volumes_are_told_whose_data_they_hold() -> None:
 
 def test_only_a_member_that_answers_as_one_of_ours_is_recorded_on_its_volume() -> None:
     for unsure in (None, silent(), answer(blueprint(incarnation="other"), "a-1")):
-        seen = annotated(observation(), "claims", "data-a-1", cluster_id=None)
-        assert planned(with_answer(seen, "a-1", unsure)).rule != "record_volumes"
+        observed = annotated(observation(), "claims", "data-a-1", cluster_id=None)
+        assert planned(with_answer(observed, "a-1", unsure)).rule != "record_volumes"
 
 
 def test_clients_get_in_after_a_volume_knows() -> None:
-    seen = without(observation(), "services", "a")
-    made = planned(seen)
+    observed = without(observation(), "services", "a")
+    made = planned(observed)
     assert (made.rule, applied(made)) == ("publish_access", ["Service a"])
-    for name in list(seen.objects.claims):
-        seen = annotated(seen, "claims", name, cluster_id=None)
-    for member in list(seen.answers):
-        seen = with_answer(seen, member, silent())
-    assert planned(seen).rule == "wait_for_members"
+    for name in list(observed.objects.claims):
+        observed = annotated(observed, "claims", name, cluster_id=None)
+    for member in list(observed.answers):
+        observed = with_answer(observed, member, silent())
+    assert planned(observed).rule == "wait_for_members"
 
 
 def test_before_the_record_nobody_gets_in() -> None:
-    seen = without(observation(recorded=False), "pods")
-    for member in list(seen.answers):
-        seen = with_answer(seen, member, None)
-    assert planned(seen).waiting == "Bootstrapping: 0 of 3 members answer"
+    observed = without(observation(recorded=False), "pods")
+    for member in list(observed.answers):
+        observed = with_answer(observed, member, None)
+    assert planned(observed).waiting == "Bootstrapping: 0 of 3 members answer"
 
 
 def test_pods_from_before_the_record_get_their_fuse_at_once() -> None:
-    seen = with_pod(observation(), "a-1", annotations={})
-    made = planned(seen)
+    observed = with_pod(observation(), "a-1", annotations={})
+    made = planned(observed)
     assert (made.rule, annotated_by(made)) == ("refresh_mounted_files", ["a-1"])
     assert planned(with_pod(observation(recorded=False), "a-1", annotations={})).rule != "refresh_mounted_files"
 
@@ -367,16 +369,16 @@ def test_a_secret_without_its_label_gets_it_back_with_its_content() -> None:
     def edit(manifest: Manifest) -> None:
         del manifest["metadata"]["labels"]
 
-    seen = edited(observation(), "secrets", "a-server", edit)
-    made = planned(seen)
+    observed = edited(observation(), "secrets", "a-server", edit)
+    made = planned(observed)
     assert applied(made) == ["Secret a-server"]
     assert isinstance(made.steps[0], Apply)
-    assert made.steps[0].manifest["data"] == seen.objects.secrets["a-server"]["data"]
+    assert made.steps[0].manifest["data"] == observed.objects.secrets["a-server"]["data"]
 
 
 def test_a_foreign_member_is_taken_out_of_the_clients_service_and_put_back() -> None:
-    seen = with_answer(observation(), "a-1", answer(blueprint(incarnation="other"), "a-1"))
-    made = planned(seen)
+    observed = with_answer(observation(), "a-1", answer(blueprint(incarnation="other"), "a-1"))
+    made = planned(observed)
     assert made.rule == "shield_from_foreign_members"
     assert [dict(step.labels) for step in made.steps if isinstance(step, Annotate)] == [
         {"externaletcd.io/serving": "false"}
@@ -408,9 +410,9 @@ def test_volumes_are_released_even_while_paused() -> None:
 
 
 def test_a_volume_with_another_clusters_data_is_never_owned() -> None:
-    seen = with_spec(down(observation(), "a-1"), storage={"deletionPolicy": "Delete"})
-    seen = annotated(seen, "claims", "data-a-1", cluster_id="beef")
-    assert [step.claim for step in planned(seen).steps if isinstance(step, SetOwner)] == ["data-a-0", "data-a-2"]
+    observed = with_spec(down(observation(), "a-1"), storage={"deletionPolicy": "Delete"})
+    observed = annotated(observed, "claims", "data-a-1", cluster_id="beef")
+    assert [step.claim for step in planned(observed).steps if isinstance(step, SetOwner)] == ["data-a-0", "data-a-2"]
 
 
 def test_members_are_restarted_for_a_new_authority_only_when_they_cannot_hear_each_other() -> None:
@@ -419,28 +421,28 @@ def test_members_are_restarted_for_a_new_authority_only_when_they_cannot_hear_ea
         "externaletcd.io/peer-authority": "old",
         "externaletcd.io/files-refreshed": blueprint().refreshed("a-0"),
     }
-    seen = observation()
+    observed = observation()
     for member in ("a-0", "a-1", "a-2"):
-        seen = with_pod(seen, member, annotations=old)
-    assert planned(seen).rule == "at_rest"
-    silent_ = seen
-    for member in seen.answers:
+        observed = with_pod(observed, member, annotations=old)
+    assert planned(observed).rule == "at_rest"
+    silent_ = observed
+    for member in observed.answers:
         silent_ = with_answer(silent_, member, silent())
     assert planned(silent_).steps == (), "silence proves nothing"
-    for member, answered in seen.answers.items():
-        seen = with_answer(seen, member, leaderless(answered))
-    assert planned(seen).steps == (), "an election proves nothing"
-    for member in seen.answers:
-        seen = with_pod(seen, member, annotations=old, ready=False)
-    made = planned(seen)
+    for member, answered in observed.answers.items():
+        observed = with_answer(observed, member, leaderless(answered))
+    assert planned(observed).steps == (), "an election proves nothing"
+    for member in observed.answers:
+        observed = with_pod(observed, member, annotations=old, ready=False)
+    made = planned(observed)
     assert made.rule == "restart_members_of_a_lost_authority"
     assert deleted(made) == ["Pod a-0", "Pod a-1", "Pod a-2"]
 
 
 def test_a_member_gets_the_labels_back_by_which_its_stateful_set_knows_it_while_nobody_is_to_run() -> None:
-    seen = with_pod(observation(), "a-1", labels={})
-    assert planned(seen).rule != "put_labels_back"
-    (step,) = planned(edited(seen, "stateful_sets", "a", lambda live: live["spec"].update(replicas=0))).steps
+    observed = with_pod(observation(), "a-1", labels={})
+    assert planned(observed).rule != "put_labels_back"
+    (step,) = planned(edited(observed, "stateful_sets", "a", lambda live: live["spec"].update(replicas=0))).steps
     assert isinstance(step, Annotate)
     assert (step.name, dict(step.labels)) == ("a-1", selector_labels("a"))
 
@@ -457,11 +459,13 @@ def test_losing_the_whole_status_changes_nothing_else() -> None:
 
 def test_a_new_client_certificate_waits_for_its_authority() -> None:
     plan_ = blueprint()
-    seen = without(observation(), "secrets", "a-client-ca", "a-client")
-    assert not any(isinstance(step, IssueLeaf) for step in planned(seen).steps)
-    seen = with_object(with_object(seen, "secrets", authority_secret(plan_, "client")), "secrets", _server(plan_))
-    assert [type(step).__name__ for step in planned(seen).steps] == ["IssueLeaf"]
-    assert planned(with_object(seen, "secrets", leaf_secret(plan_, client_leaf(plan_)))).rule == "at_rest"
+    observed = without(observation(), "secrets", "a-client-ca", "a-client")
+    assert not any(isinstance(step, IssueLeaf) for step in planned(observed).steps)
+    observed = with_object(
+        with_object(observed, "secrets", authority_secret(plan_, "client")), "secrets", _server(plan_)
+    )
+    assert [type(step).__name__ for step in planned(observed).steps] == ["IssueLeaf"]
+    assert planned(with_object(observed, "secrets", leaf_secret(plan_, client_leaf(plan_)))).rule == "at_rest"
 
 
 def _server(plan_: Any) -> Manifest:
@@ -475,10 +479,10 @@ def degraded_for(seconds: int, *, nudged: int | None = None) -> Observation:
     """a-1 has no pod since `seconds`, and the controller was last nudged `nudged` seconds ago."""
     since = (NOW - timedelta(seconds=seconds)).isoformat()
     condition = {"type": "Degraded", "status": "True", "reason": "MembersUnhealthy", "message": "a-1"}
-    seen = observation(status={"conditions": [{**condition, "lastTransitionTime": since}]})
+    observed = observation(status={"conditions": [{**condition, "lastTransitionTime": since}]})
     if nudged is not None:
-        seen = annotated(seen, "stateful_sets", "a", nudged_at=(NOW - timedelta(seconds=nudged)).isoformat())
-    return with_answer(without(seen, "pods", "a-1"), "a-1", None)
+        observed = annotated(observed, "stateful_sets", "a", nudged_at=(NOW - timedelta(seconds=nudged)).isoformat())
+    return with_answer(without(observed, "pods", "a-1"), "a-1", None)
 
 
 @pytest.mark.parametrize(
@@ -510,12 +514,12 @@ def missing_for(seconds: float, *, nudged: float | None = None) -> Observation:
     """A cluster that was told as degraded so many seconds ago, as the pod of a-1 is missing."""
     since = (NOW - timedelta(seconds=seconds)).isoformat()
     told = {"type": "Degraded", "status": "True", "reason": "x", "message": "x", "lastTransitionTime": since}
-    seen = observation()
-    status = {"bootstrap": seen.cluster.status.bootstrap, "conditions": [told]}
-    seen = replace(down(seen, "a-1"), cluster=etcd_cluster(status=status))
+    observed = observation()
+    status = {"bootstrap": observed.cluster.status.bootstrap, "conditions": [told]}
+    observed = replace(down(observed, "a-1"), cluster=etcd_cluster(status=status))
     if nudged is None:
-        return seen
-    return annotated(seen, "stateful_sets", "a", nudged_at=(NOW - timedelta(seconds=nudged)).isoformat())
+        return observed
+    return annotated(observed, "stateful_sets", "a", nudged_at=(NOW - timedelta(seconds=nudged)).isoformat())
 
 
 @pytest.mark.parametrize(
@@ -540,9 +544,9 @@ def test_the_controller_of_missing_pods_is_nudged_less_and_less_often(
 
 
 def test_nobody_is_nudged_about_pods_that_are_there() -> None:
-    seen = with_answer(missing_for(100), "a-1", silent())
-    seen = with_object(seen, "pods", observation().objects.pods["a-1"])
-    assert planned(seen).steps == ()
+    observed = with_answer(missing_for(100), "a-1", silent())
+    observed = with_object(observed, "pods", observation().objects.pods["a-1"])
+    assert planned(observed).steps == ()
 
 
 # --- authorities that were made anew ----------------------------------------------------------------------------------
@@ -550,10 +554,10 @@ def test_nobody_is_nudged_about_pods_that_are_there() -> None:
 
 def refusing(*members: str) -> Observation:
     """These trust a client authority that is gone, and refuse whoever has a certificate of the new one."""
-    seen = observation()
+    observed = observation()
     for member in members:
-        seen = with_answer(annotated(seen, "pods", member, client_authority="another"), member, silent("tls"))
-    return seen
+        observed = with_answer(annotated(observed, "pods", member, client_authority="another"), member, silent("tls"))
+    return observed
 
 
 def test_members_that_all_refuse_the_operator_are_restarted_at_once() -> None:

@@ -18,7 +18,7 @@ from etcd_operator.controllers.cluster.state.observation import Observation
 from etcd_operator.controllers.cluster.status.degraded import degraded
 from etcd_operator.controllers.cluster.status.progressing import progressing
 from etcd_operator.core.kube import names as n
-from etcd_operator.core.kube.conditions import Told
+from etcd_operator.core.kube.conditions import ConditionState
 from support.builders import (
     NAMES,
     NOW,
@@ -49,36 +49,36 @@ def changed() -> Observation:
     return with_spec(observation(), options=OPTIONS)
 
 
-def applied(seen: Observation) -> Observation:
+def applied(observed: Observation) -> Observation:
     """What is applied next stands."""
     kinds = {"ConfigMap": "config_maps", "StatefulSet": "stateful_sets"}
-    for step in planned(seen).steps:
+    for step in planned(observed).steps:
         assert isinstance(step, Apply), step
-        seen = with_object(seen, kinds[step.manifest["kind"]], live(step.manifest))
-    return seen
+        observed = with_object(observed, kinds[step.manifest["kind"]], live(step.manifest))
+    return observed
 
 
-def template(seen: Observation) -> dict[str, str]:
-    found: dict[str, str] = seen.objects.stateful_sets["a"]["spec"]["template"]["metadata"]["annotations"]
+def template(observed: Observation) -> dict[str, str]:
+    found: dict[str, str] = observed.objects.stateful_sets["a"]["spec"]["template"]["metadata"]["annotations"]
     return found
 
 
-def recreated(seen: Observation, member: str) -> Observation:
+def recreated(observed: Observation, member: str) -> Observation:
     """The member's pod was deleted, and a new one was made from the template of now."""
-    before = seen.objects.pods[member]["metadata"]["annotations"]
-    made = pod(member, uid=f"new-{member}", annotations={**before, **template(seen)})
-    return with_object(seen, "pods", made)
+    before = observed.objects.pods[member]["metadata"]["annotations"]
+    made = pod(member, uid=f"new-{member}", annotations={**before, **template(observed)})
+    return with_object(observed, "pods", made)
 
 
-def restarted(seen: Observation, member: str) -> Observation:
+def restarted(observed: Observation, member: str) -> Observation:
     """The whole restart of one member, which is next."""
     for _ in range(4):
-        if isinstance(planned(seen).steps[0], Apply):
-            seen = applied(seen)
-    step = the_step(seen)
+        if isinstance(planned(observed).steps[0], Apply):
+            observed = applied(observed)
+    step = the_step(observed)
     assert isinstance(step, Delete)
     assert (step.kind, step.name) == ("Pod", member)
-    return recreated(seen, member)
+    return recreated(observed, member)
 
 
 def settled(seen: Observation) -> Observation:
@@ -89,79 +89,81 @@ def settled(seen: Observation) -> Observation:
     return seen
 
 
-def led_by(seen: Observation, leader: str) -> Observation:
+def led_by(observed: Observation, leader: str) -> Observation:
     number = 0x10 + NAMES.members(7).index(leader)
-    for member in list(seen.answers):
-        seen = with_answer(seen, member, answer(blueprint(), member, leader_id=number))
-    return seen
+    for member in list(observed.answers):
+        observed = with_answer(observed, member, answer(blueprint(), member, leader_id=number))
+    return observed
 
 
 def test_a_followers_file_changes_first_then_the_template_then_its_pod_goes() -> None:
-    seen = changed()
-    first = the_step(seen)
+    observed = changed()
+    first = the_step(observed)
     assert isinstance(first, Apply)
     files = first.manifest["data"]
     assert "snapshot-count: 5000" in files["a-1.yaml"]
     assert "snapshot-count: 5000" not in files["a-0.yaml"] + files["a-2.yaml"], "one member at a time"
-    seen = applied(seen)
-    step = the_step(seen)
+    observed = applied(observed)
+    step = the_step(observed)
     assert step.manifest["kind"] == "StatefulSet"
-    seen = applied(seen)
-    step = the_step(seen)
+    observed = applied(observed)
+    step = the_step(observed)
     assert isinstance(step, Delete)
     assert (step.kind, step.name) == ("Pod", "a-1")
 
 
 def test_the_leader_comes_last_and_hands_over_first() -> None:
-    seen = settled(restarted(changed(), "a-1"))
-    seen = settled(restarted(seen, "a-2"))
-    step = the_step(seen)
+    observed = settled(restarted(changed(), "a-1"))
+    observed = settled(restarted(observed, "a-2"))
+    step = the_step(observed)
     assert isinstance(step, MoveLeader)
     assert step.through == "a-0"
-    seen = settled(restarted(led_by(seen, step.member), "a-0"))
-    assert planned(seen).rule == "at_rest"
-    assert n.REVISIONS not in seen.objects.config_maps["a-config"]["metadata"]["annotations"], "nothing is left over"
-    assert judged(seen).pending == ()
+    observed = settled(restarted(led_by(observed, step.member), "a-0"))
+    assert planned(observed).rule == "at_rest"
+    assert n.REVISIONS not in observed.objects.config_maps["a-config"]["metadata"]["annotations"], (
+        "nothing is left over"
+    )
+    assert judged(observed).pending == ()
 
 
 def test_between_two_restarts_new_pods_are_made_as_those_that_work() -> None:
-    seen = restarted(changed(), "a-1")
+    observed = restarted(changed(), "a-1")
     old = blueprint().revision
-    assert template(seen)[n.REVISION] != old
-    step = the_step(seen)
+    assert template(observed)[n.REVISION] != old
+    step = the_step(observed)
     assert step.manifest["spec"]["template"]["metadata"]["annotations"][n.REVISION] == old
 
 
 @pytest.mark.parametrize("why", ["ill", "behind"])
 def test_the_next_waits_until_the_one_before_is_back(why: str) -> None:
-    seen = settled(restarted(changed(), "a-1"))
-    found = seen.answers["a-1"].status
+    observed = settled(restarted(changed(), "a-1"))
+    found = observed.answers["a-1"].status
     assert found is not None
-    late = replace(seen.answers["a-1"], status=replace(found, raft_applied_index=1))
+    late = replace(observed.answers["a-1"], status=replace(found, raft_applied_index=1))
     ahead = {
         member: replace(each, status=replace(each.status, raft_index=5000, raft_applied_index=5000))
-        for member, each in seen.answers.items()
+        for member, each in observed.answers.items()
         if each.status
     }
-    seen = replace(seen, answers={**ahead, "a-1": late if why == "behind" else silent()})
-    made = planned(seen)
+    observed = replace(observed, answers={**ahead, "a-1": late if why == "behind" else silent()})
+    made = planned(observed)
     assert made.steps == ()
     assert made.rule == "wait_for_restart"
     assert ("a-2 waits: a-1 is catching up" if why == "behind" else "a-1 comes back: no answer in time") in made.waiting
 
 
 def test_a_restart_that_fails_stops_and_says_why_and_goes_on_when_corrected() -> None:
-    seen = settled(restarted(changed(), "a-1"))
-    broken = seen.objects.pods["a-1"]["metadata"]
+    observed = settled(restarted(changed(), "a-1"))
+    broken = observed.objects.pods["a-1"]["metadata"]
     failing = pod("a-1", state=terminated(BAD_FILE), ready=False, uid=broken["uid"], annotations=broken["annotations"])
-    seen = with_answer(with_object(seen, "pods", failing), "a-1", None)
-    assert planned(seen).steps == ()
-    told = progressing(judged(seen), Outcome(plan=planned(seen)))
+    observed = with_answer(with_object(observed, "pods", failing), "a-1", None)
+    assert planned(observed).steps == ()
+    told = progressing(judged(observed), Outcome(plan=planned(observed)))
     assert (told.status, told.reason) == ("False", "InvalidOption")
     assert "no other member is restarted until it is back" in told.message
     edits: tuple[dict[str, Any], ...] = ({"options": {"snapshotCount": 7000}}, {"options": {}})
     for spec in edits:
-        step = the_step(with_spec(seen, **spec))
+        step = the_step(with_spec(observed, **spec))
         assert isinstance(step, Apply), "the member that is down goes first"
         value = spec["options"].get("snapshotCount")
         assert ("snapshot-count: 5000" in step.manifest["data"]["a-1.yaml"]) is False
@@ -169,15 +171,15 @@ def test_a_restart_that_fails_stops_and_says_why_and_goes_on_when_corrected() ->
 
 
 def test_the_restarts_for_a_change_that_is_taken_back_are_planned_as_any() -> None:
-    seen = with_spec(settled(restarted(changed(), "a-1")), options={})
-    assert the_step(seen).reason == "a-1 is next: a change was taken back"
-    told = progressing(judged(seen), Outcome(plan=planned(seen)))
+    observed = with_spec(settled(restarted(changed(), "a-1")), options={})
+    assert the_step(observed).reason == "a-1 is next: a change was taken back"
+    told = progressing(judged(observed), Outcome(plan=planned(observed)))
     assert told.reason == RESTARTING
     standing = {"type": "Progressing", "status": "True", "reason": RESTARTING, "message": told.message}
     moment = "2026-11-21T11:59:59Z"
     conditions = etcd_cluster(status={"conditions": [{**standing, "lastTransitionTime": moment}]}).status.conditions
-    status = seen.cluster.status.model_copy(update={"conditions": conditions})
-    back = restarted(seen, "a-1")
+    status = observed.cluster.status.model_copy(update={"conditions": conditions})
+    back = restarted(observed, "a-1")
     annotations = back.objects.pods["a-1"]["metadata"]["annotations"]
     starting = pod("a-1", ready=False, uid="new", created=moment, annotations=annotations)
     back = with_answer(with_object(back, "pods", starting), "a-1", silent("refused"))
@@ -188,18 +190,18 @@ def test_the_restarts_for_a_change_that_is_taken_back_are_planned_as_any() -> No
 
 def test_what_is_told_of_restarts_does_not_keep_others_from_being_replaced() -> None:
     """Every seat names the pod of its last restart for good; what hangs now was not restarted for this."""
-    seen = settled(restarted(settled(restarted(changed(), "a-1")), "a-2"))
-    seen = with_spec(seen, options={})
+    observed = settled(restarted(settled(restarted(changed(), "a-1")), "a-2"))
+    observed = with_spec(observed, options={})
     for name in ("a-1", "a-2"):
-        again = edited(restarted(seen, name), "pods", name, lambda made: made["metadata"].update(uid="a third"))
-        seen = settled(again)
-    assert planned(seen).rule == "at_rest"
+        again = edited(restarted(observed, name), "pods", name, lambda made: made["metadata"].update(uid="a third"))
+        observed = settled(again)
+    assert planned(observed).rule == "at_rest"
     standing = {"type": "Progressing", "status": "True", "reason": RESTARTING, "message": "", "lastTransitionTime": NOW}
     conditions = etcd_cluster(status={"conditions": [standing]}).status.conditions
-    status = seen.cluster.status.model_copy(update={"conditions": conditions})
-    seen = replace(seen, cluster=seen.cluster.model_copy(update={"status": status}))
-    assert judged(seen).blueprint.seat("a-1").outdated_pod
-    hung = with_pod(with_answer(seen, "a-1", silent()), "a-1", ready=False)
+    status = observed.cluster.status.model_copy(update={"conditions": conditions})
+    observed = replace(observed, cluster=observed.cluster.model_copy(update={"status": status}))
+    assert judged(observed).desired.member_record("a-1").outdated_pod
+    hung = with_pod(with_answer(observed, "a-1", silent()), "a-1", ready=False)
     known = judged(hung)
     member = next(each for each in known.membership.members if each.name == "a-1")
     assert not is_restarting(known, member)
@@ -207,8 +209,8 @@ def test_what_is_told_of_restarts_does_not_keep_others_from_being_replaced() -> 
     assert restart_under_way(known) == ""
 
 
-def condition_of(seen: Observation) -> Told:
-    return degraded(judged(seen), Outcome(plan=planned(seen)))
+def condition_of(observed: Observation) -> ConditionState:
+    return degraded(judged(observed), Outcome(plan=planned(observed)))
 
 
 def test_what_needs_no_restart_causes_none() -> None:
@@ -217,40 +219,40 @@ def test_what_needs_no_restart_causes_none() -> None:
 
 
 def test_a_restart_can_be_asked_for() -> None:
-    seen = observation()
-    metadata = seen.cluster.metadata.model_copy(update={"annotations": {n.RESTART: "now"}})
-    seen = replace(seen, cluster=seen.cluster.model_copy(update={"metadata": metadata}))
-    step = the_step(seen)
+    observed = observation()
+    metadata = observed.cluster.metadata.model_copy(update={"annotations": {n.RESTART: "now"}})
+    observed = replace(observed, cluster=observed.cluster.model_copy(update={"metadata": metadata}))
+    step = the_step(observed)
     assert step.reason == "a-1 is next: a restart was asked for"
 
 
 def test_a_pod_made_from_another_spec_than_its_file_is_made_anew() -> None:
-    seen = observation()
-    before = seen.objects.pods["a-2"]["metadata"]["annotations"]
-    seen = with_object(seen, "pods", pod("a-2", annotations={**before, n.REVISION: "other"}))
-    step = the_step(seen)
+    observed = observation()
+    before = observed.objects.pods["a-2"]["metadata"]["annotations"]
+    observed = with_object(observed, "pods", pod("a-2", annotations={**before, n.REVISION: "other"}))
+    step = the_step(observed)
     assert isinstance(step, Delete)
     assert step.name == "a-2"
 
 
 def test_a_bad_spec_restarts_nobody() -> None:
-    seen = with_spec(observation(), options={"extra": {"no-such-thing": 1}})
-    assert planned(seen).steps == ()
+    observed = with_spec(observation(), options={"extra": {"no-such-thing": 1}})
+    assert planned(observed).steps == ()
 
 
 def test_a_member_that_runs_a_change_is_made_anew_with_it_while_the_spec_is_bad() -> None:
     """From the template of before it would be outdated again, and restart for ever."""
-    seen = with_spec(settled(restarted(changed(), "a-1")), options={"extra": {"no-such-thing": 1}})
-    gone = applied(without(seen, "pods", "a-1"))
-    seen = applied(recreated(with_object(gone, "pods", seen.objects.pods["a-1"]), "a-1"))
-    assert planned(seen).rule == "at_rest"
+    observed = with_spec(settled(restarted(changed(), "a-1")), options={"extra": {"no-such-thing": 1}})
+    gone = applied(without(observed, "pods", "a-1"))
+    observed = applied(recreated(with_object(gone, "pods", observed.objects.pods["a-1"]), "a-1"))
+    assert planned(observed).rule == "at_rest"
 
 
 def test_seats_that_cannot_be_read_are_none() -> None:
-    seen = changed()
-    roster = json.loads(seen.objects.config_maps["a-config"]["metadata"]["annotations"][n.ROSTER])
+    observed = changed()
+    roster = json.loads(observed.objects.config_maps["a-config"]["metadata"]["annotations"][n.ROSTER])
     assert set(roster) == set(NAMES.members(3))
-    assert judged(without(seen, "config_maps")).blueprint.members == NAMES.members(3)
+    assert judged(without(observed, "config_maps")).desired.members == NAMES.members(3)
 
 
 # --- versions ---------------------------------------------------------------------------------------------------------
@@ -270,37 +272,37 @@ def test_seats_that_cannot_be_read_are_none() -> None:
     ],
 )
 def test_which_version_may_follow(running: str, wanted: str, words: str) -> None:
-    seen = with_spec(observation(version=running), version=wanted)
+    observed = with_spec(observation(version=running), version=wanted)
     for member in NAMES.members(3):
-        seen = with_answer(seen, member, answer(blueprint(version=running), member))
-    refused = judged(seen).refused
+        observed = with_answer(observed, member, answer(blueprint(version=running), member))
+    refused = judged(observed).refused
     assert words in refused
     assert bool(refused) == bool(words)
-    assert bool(planned(seen).steps) == (not words)
+    assert bool(planned(observed).steps) == (not words)
     if words:
-        told = progressing(judged(seen), Outcome(plan=planned(seen)))
+        told = progressing(judged(observed), Outcome(plan=planned(observed)))
         assert (told.status, told.reason) == ("False", "UpgradeRefused")
 
 
 def test_going_back_is_possible_while_one_member_runs_the_older_version() -> None:
-    seen = with_spec(observation(version="3.7.3"), version="3.6.16")
-    seen = with_answer(seen, "a-2", answer(blueprint(), "a-2", version="3.6.16"))
-    assert judged(seen).refused == ""
+    observed = with_spec(observation(version="3.7.3"), version="3.6.16")
+    observed = with_answer(observed, "a-2", answer(blueprint(), "a-2", version="3.6.16"))
+    assert judged(observed).refused == ""
 
 
 def downgrading(target: str, *storage: str) -> Observation:
     """The user wants 3.6 where all run 3.7; etcd's downgrade to the target is enabled, the storage of each as told."""
-    seen = with_spec(observation(version="3.7.3"), version="3.6.16")
+    observed = with_spec(observation(version="3.7.3"), version="3.6.16")
     for member, version in zip(NAMES.members(3), storage, strict=True):
         told = answer(blueprint(version="3.7.3"), member, downgrade_target=target, storage_version=version)
-        seen = with_answer(seen, member, told)
-    return seen
+        observed = with_answer(observed, member, told)
+    return observed
 
 
 def test_going_back_is_possible_once_etcds_downgrade_has_reached_all_members() -> None:
-    seen = downgrading("3.6.0", "3.6.0", "3.6.0", "3.6.0")
-    assert judged(seen).refused == ""
-    assert the_step(seen).reason == "a-1 is next: spec.version changed"
+    observed = downgrading("3.6.0", "3.6.0", "3.6.0", "3.6.0")
+    assert judged(observed).refused == ""
+    assert the_step(observed).reason == "a-1 is next: spec.version changed"
     begun = downgrading("3.6.0", "3.6.0", "3.6.0", "3.7.0")
     assert "once etcd has taken the storage of all of them to 3.6" in judged(begun).refused
     assert planned(begun).steps == ()

@@ -7,7 +7,7 @@ import pytest
 import yaml
 
 from etcd_operator.controllers.cluster.resources.config_map import config_map
-from etcd_operator.controllers.cluster.resources.desired import Blueprint, Seat
+from etcd_operator.controllers.cluster.resources.desired import DesiredCluster, MemberRecord
 from etcd_operator.controllers.cluster.resources.pod_disruption_budget import pod_disruption_budget
 from etcd_operator.controllers.cluster.resources.secrets import (
     client_endpoints,
@@ -20,12 +20,12 @@ from etcd_operator.controllers.cluster.resources.secrets import (
 from etcd_operator.controllers.cluster.resources.services import client_service, peer_service
 from etcd_operator.controllers.cluster.resources.stateful_set import stateful_set
 from etcd_operator.core.kube.names import Manifest, selector_labels
-from etcd_operator.core.kube.views import content
+from etcd_operator.core.kube.views import secret_data
 from support.builders import NAMES, TLS_OFF, UID, blueprint
 
 
-def file_of(plan: Blueprint, member: str) -> dict[str, Any]:
-    loaded: dict[str, Any] = yaml.safe_load(config_map(plan)["data"][f"{member}.yaml"])
+def file_of(desired: DesiredCluster, member: str) -> dict[str, Any]:
+    loaded: dict[str, Any] = yaml.safe_load(config_map(desired)["data"][f"{member}.yaml"])
     return loaded
 
 
@@ -58,7 +58,7 @@ def test_data_lives_in_a_directory_of_its_incarnation_and_so_does_the_token() ->
 
 
 def test_a_member_may_have_an_incarnation_of_its_own() -> None:
-    plan = replace(blueprint(), seats={"a-1": Seat(incarnation="later")})
+    plan = replace(blueprint(), member_records={"a-1": MemberRecord(directory_id="later")})
     assert file_of(plan, "a-1")["data-dir"] == "/var/lib/etcd/a-peers.ns.svc.cluster.local/later"
     assert file_of(plan, "a-0")["data-dir"] == "/var/lib/etcd/a-peers.ns.svc.cluster.local/first"
 
@@ -93,12 +93,12 @@ def test_without_auto_compaction_nothing_is_said_of_it() -> None:
 
 
 def test_files_and_stateful_set_both_record_the_foundation() -> None:
-    plan = blueprint()
-    for manifest in (config_map(plan), stateful_set(plan)):
+    desired = blueprint()
+    for manifest in (config_map(desired), stateful_set(desired)):
         recorded = manifest["metadata"]["annotations"]
         assert recorded["externaletcd.io/incarnation"] == "first"
-        assert recorded["externaletcd.io/cluster-id"] == plan.cluster_id
-        assert recorded["externaletcd.io/applied-spec"] == plan.applied_spec
+        assert recorded["externaletcd.io/cluster-id"] == desired.cluster_id
+        assert recorded["externaletcd.io/applied-spec"] == desired.applied_spec
 
 
 def test_nothing_claims_a_proof_before_there_is_one() -> None:
@@ -221,18 +221,18 @@ OFF, MANAGED = {"mode": "Off"}, {"mode": "Managed"}
 def test_only_certificates_that_are_used_are_made_and_mounted(
     tls: dict[str, Any], mounted: set[str], authorities: tuple[str, ...]
 ) -> None:
-    plan = blueprint(tls=tls)
-    template = stateful_set(plan)["spec"]["template"]["spec"]
+    desired = blueprint(tls=tls)
+    template = stateful_set(desired)["spec"]["template"]["spec"]
     assert {volume["name"] for volume in template["volumes"]} == {"config", *mounted}
-    assert {mount["name"] for mount in etcd_of(stateful_set(plan))["volumeMounts"]} == {"data", "config", *mounted}
-    assert wanted_authorities(plan) == authorities
+    assert {mount["name"] for mount in etcd_of(stateful_set(desired))["volumeMounts"]} == {"data", "config", *mounted}
+    assert wanted_authorities(desired) == authorities
 
 
 def test_addresses_say_whether_there_is_tls() -> None:
     assert client_endpoints(blueprint()) == "https://a.ns.svc:2379"
-    plan = blueprint(tls=TLS_OFF)
-    assert client_endpoints(plan) == "http://a.ns.svc:2379"
-    assert plan.peer_url("a-0").startswith("http://a-0.")
+    desired = blueprint(tls=TLS_OFF)
+    assert client_endpoints(desired) == "http://a.ns.svc:2379"
+    assert desired.peer_url("a-0").startswith("http://a-0.")
 
 
 def test_from_3_6_on_a_wildcard_names_all_peers() -> None:
@@ -262,8 +262,8 @@ def test_applications_get_a_certificate_that_serves_nothing() -> None:
 def test_a_secret_gives_back_what_was_put_in_and_drops_what_is_garbled() -> None:
     made = secret(blueprint(), "s", {"tls.crt": b"\x00\xff"}, issued_at="now")
     made["data"]["tls.key"] = "not base64!"
-    assert content(made) == {"tls.crt": b"\x00\xff"}
-    assert content(None) == {}
+    assert secret_data(made) == {"tls.crt": b"\x00\xff"}
+    assert secret_data(None) == {}
 
 
 # --- the rest ---------------------------------------------------------------------------------------------------------
@@ -280,9 +280,15 @@ def test_a_single_member_has_no_budget_as_it_has_no_spare() -> None:
 
 
 def test_everything_belongs_to_the_etcd_cluster() -> None:
-    plan = blueprint()
-    made = [config_map(plan), peer_service(plan), client_service(plan), stateful_set(plan), pod_disruption_budget(plan)]
-    for manifest in [*made, secret(plan, "s", {}, issued_at="")]:
+    desired = blueprint()
+    made = [
+        config_map(desired),
+        peer_service(desired),
+        client_service(desired),
+        stateful_set(desired),
+        pod_disruption_budget(desired),
+    ]
+    for manifest in [*made, secret(desired, "s", {}, issued_at="")]:
         assert manifest is not None
         assert [owner["uid"] for owner in manifest["metadata"]["ownerReferences"]] == [UID]
         assert manifest["metadata"]["labels"]["externaletcd.io/cluster"] == NAMES.name

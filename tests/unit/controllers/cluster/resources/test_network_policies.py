@@ -4,7 +4,7 @@ from dataclasses import replace
 from typing import Any
 
 from etcd_operator.controllers.backup.resources import saving_job
-from etcd_operator.controllers.cluster.resources.desired import Blueprint
+from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
 from etcd_operator.controllers.cluster.resources.network_policies import members_policy, proxy_policy
 from etcd_operator.core.kube.names import Manifest
 from support.backups import seen
@@ -36,7 +36,7 @@ def _name(peer: Manifest) -> Any:
     return peer
 
 
-def plan(**spec: Any) -> Blueprint:
+def plan(**spec: Any) -> DesiredCluster:
     return replace(blueprint(**spec), operator_namespace="operators")
 
 

@@ -17,8 +17,8 @@ from support.builders import NAMES, blueprint
 
 
 def config(**proxy: Any) -> list[str]:
-    plan = blueprint(proxy={"enabled": True, **proxy})
-    return [line.strip() for line in haproxy_config(NAMES, plan.proxy).splitlines()]
+    desired = blueprint(proxy={"enabled": True, **proxy})
+    return [line.strip() for line in haproxy_config(NAMES, desired.proxy).splitlines()]
 
 
 def pod(password: str = "known", **proxy: Any) -> Any:
@@ -105,8 +105,12 @@ def test_a_load_balancer_lets_in_only_whom_the_user_names() -> None:
 
 
 def test_there_is_nothing_while_it_is_switched_off() -> None:
-    plan = blueprint()
-    assert (proxy_config_map(plan), proxy_deployment(plan, Login("x", "y")), proxy_disruption_budget(plan)) == (
+    desired = blueprint()
+    assert (
+        proxy_config_map(desired),
+        proxy_deployment(desired, Login("x", "y")),
+        proxy_disruption_budget(desired),
+    ) == (
         None,
         None,
         None,

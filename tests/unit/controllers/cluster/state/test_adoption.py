@@ -6,79 +6,79 @@ from etcd_operator.controllers.cluster.state.observation import Observation
 from support.builders import annotated, blueprint, judged, observation, with_answer, with_spec, without, without_status
 
 
-def adopted(seen: Observation) -> Observation:
+def adopted(observed: Observation) -> Observation:
     """Nothing is left but the volumes, and the EtcdCluster was applied anew."""
     for kind in ("stateful_sets", "config_maps", "pods", "services", "secrets", "disruption_budgets"):
-        seen = without(seen, kind)
-    for member in list(seen.answers):
-        seen = with_answer(seen, member, None)
-    return without_status(seen)
+        observed = without(observed, kind)
+    for member in list(observed.answers):
+        observed = with_answer(observed, member, None)
+    return without_status(observed)
 
 
 @pytest.mark.parametrize("members", [1, 3, 5])
 def test_adoption_starts_the_recorded_members_whatever_the_spec_says(members: int) -> None:
-    plan = judged(with_spec(adopted(observation()), members=members)).blueprint
-    assert plan.members == ("a-0", "a-1", "a-2")
-    assert plan.incarnation == "first"
-    assert plan.cluster_id == blueprint().cluster_id
-    assert plan.replicas == 3
+    desired = judged(with_spec(adopted(observation()), members=members)).desired
+    assert desired.members == ("a-0", "a-1", "a-2")
+    assert desired.bootstrap_id == "first"
+    assert desired.cluster_id == blueprint().cluster_id
+    assert desired.replicas == 3
 
 
 def test_adoption_starts_the_recorded_version() -> None:
-    plan = judged(with_spec(adopted(observation()), version="3.6.16")).blueprint
-    assert plan.spec.version == "3.7.3"
+    desired = judged(with_spec(adopted(observation()), version="3.6.16")).desired
+    assert desired.spec.version == "3.7.3"
 
 
 @pytest.mark.parametrize(("version", "older"), [("3.7.3", ""), ("3.6.16", "3.5"), ("3.5.35", "")])
 def test_what_was_logged_before_an_adoption_is_not_known(version: str, older: str) -> None:
-    assert judged(adopted(observation(version=version))).blueprint.log_version == older
-    assert judged(observation(version=version)).blueprint.log_version == ""
+    assert judged(adopted(observation(version=version))).desired.log_version == older
+    assert judged(observation(version=version)).desired.log_version == ""
 
 
 def test_adoption_takes_each_members_own_incarnation() -> None:
-    plan = judged(adopted(annotated(observation(), "claims", "data-a-1", incarnation="later"))).blueprint
-    assert plan.seat("a-1").incarnation == "later"
-    assert plan.seat("a-0").incarnation == "first"
+    desired = judged(adopted(annotated(observation(), "claims", "data-a-1", incarnation="later"))).desired
+    assert desired.member_record("a-1").directory_id == "later"
+    assert desired.member_record("a-0").directory_id == "first"
 
 
 def test_a_member_whose_volume_is_gone_is_still_one() -> None:
-    plan = judged(adopted(without(observation(), "claims", "data-a-2"))).blueprint
-    assert plan.members == ("a-0", "a-1", "a-2")
+    desired = judged(adopted(without(observation(), "claims", "data-a-2"))).desired
+    assert desired.members == ("a-0", "a-1", "a-2")
 
 
 def test_a_founder_that_was_removed_since_is_none() -> None:
     """A rebuild from a-2 marked the other volumes, and ConfigMap and StatefulSet were lost before all had joined."""
-    seen = annotated(observation(), "claims", "data-a-2", members="a-2")
+    observed = annotated(observation(), "claims", "data-a-2", members="a-2")
     for claim in ("data-a-0", "data-a-1"):
-        seen = annotated(seen, "claims", claim, member_state="removed")
-    assert judged(adopted(seen)).blueprint.members == ("a-2",)
+        observed = annotated(observed, "claims", claim, member_state="removed")
+    assert judged(adopted(observed)).desired.members == ("a-2",)
 
 
 def test_a_foreign_volume_lends_no_incarnation() -> None:
-    seen = annotated(observation(), "claims", "data-a-1", cluster_id="beef", incarnation="theirs")
-    assert judged(seen).blueprint.seat("a-1").incarnation == "first"
+    observed = annotated(observation(), "claims", "data-a-1", cluster_id="beef", incarnation="theirs")
+    assert judged(observed).desired.member_record("a-1").directory_id == "first"
 
 
 def test_a_status_alone_tells_incarnation_size_and_version() -> None:
     """Right after the record no other object has it, and StatefulSet and ConfigMap may be deleted then."""
     members = [{"name": f"a-{i}"} for i in range(3)]
-    seen = observation(status={"members": members, "version": "3.7.2"})
+    observed = observation(status={"members": members, "version": "3.7.2"})
     for kind in ("stateful_sets", "config_maps", "claims"):
-        seen = without(seen, kind)
-    for member in list(seen.answers):
-        seen = with_answer(seen, member, None)
-    plan = judged(with_spec(seen, members=5)).blueprint
-    assert plan.incarnation == "first"
-    assert plan.members == ("a-0", "a-1", "a-2")
-    assert plan.spec.version == "3.7.2"
-    assert plan.bootstrapped
+        observed = without(observed, kind)
+    for member in list(observed.answers):
+        observed = with_answer(observed, member, None)
+    desired = judged(with_spec(observed, members=5)).desired
+    assert desired.bootstrap_id == "first"
+    assert desired.members == ("a-0", "a-1", "a-2")
+    assert desired.spec.version == "3.7.2"
+    assert desired.bootstrapped
 
 
 def test_a_status_with_the_proof_alone_tells_how_many_founded() -> None:
-    seen = observation()
+    observed = observation()
     for kind in ("stateful_sets", "config_maps", "claims", "pods"):
-        seen = without(seen, kind)
-    for member in list(seen.answers):
-        seen = with_answer(seen, member, None)
+        observed = without(observed, kind)
+    for member in list(observed.answers):
+        observed = with_answer(observed, member, None)
     for members in (1, 5):
-        assert judged(with_spec(seen, members=members)).blueprint.members == ("a-0", "a-1", "a-2")
+        assert judged(with_spec(observed, members=members)).desired.members == ("a-0", "a-1", "a-2")

@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from etcd_operator.controllers.cluster.state.diagnosis import claim_trouble, pod_trouble, refused_pods
-from etcd_operator.controllers.cluster.state.observation import Complaint
+from etcd_operator.controllers.cluster.state.observation import WarningEvent
 from support.builders import NOW, blueprint, claim, pod, terminated
 
 
@@ -28,11 +28,11 @@ def log(error: str, message: str = "discovery failed") -> str:
     ],
 )
 def test_a_container_that_does_not_run(state: dict[str, Any], reason: str, told: str) -> None:
-    trouble = pod_trouble(pod("a-1", state=state, ready=False), (), NOW)
-    assert trouble is not None
-    assert trouble.reason == reason
-    assert told in trouble.message
-    assert trouble.message.startswith("a-1")
+    problem = pod_trouble(pod("a-1", state=state, ready=False), (), NOW)
+    assert problem is not None
+    assert problem.reason == reason
+    assert told in problem.message
+    assert problem.message.startswith("a-1")
 
 
 @pytest.mark.parametrize(
@@ -60,8 +60,8 @@ def test_a_container_that_has_to_run_before_etcd(program: dict[str, Any], told: 
     held = pod("a-1", state={"waiting": {"reason": "PodInitializing"}}, ready=False)
     held["spec"]["initContainers"] = [{"name": "commit", "image": "operator:1"}]
     held["status"]["initContainerStatuses"] = [{"name": "commit", **program}]
-    trouble = pod_trouble(held, (), NOW)
-    assert (trouble.message if trouble else "") == told
+    problem = pod_trouble(held, (), NOW)
+    assert (problem.message if problem else "") == told
 
 
 @pytest.mark.parametrize("started", [False, True])
@@ -78,50 +78,50 @@ def test_a_pod_without_a_place() -> None:
     condition = {"type": "PodScheduled", "status": "False", "message": "0/3 nodes are available"}
     new = pod("a-1", state={"waiting": {}}, conditions=[condition], created="2026-11-21T11:59:58Z")
     assert pod_trouble(new, (), NOW) is None
-    trouble = pod_trouble(pod("a-1", state={"waiting": {}}, conditions=[condition]), (), NOW)
-    assert trouble is not None
-    assert (trouble.reason, trouble.message) == ("Unschedulable", "a-1 cannot be placed: 0/3 nodes are available")
+    problem = pod_trouble(pod("a-1", state={"waiting": {}}, conditions=[condition]), (), NOW)
+    assert problem is not None
+    assert (problem.reason, problem.message) == ("Unschedulable", "a-1 cannot be placed: 0/3 nodes are available")
 
 
 def test_a_pod_that_waits_for_its_volume_on_the_node_that_it_was_given_has_a_place() -> None:
     """The scheduler takes back what it said only with the binding, and a disk of a cloud takes a while to be made."""
     condition = {"type": "PodScheduled", "status": "False", "message": 'persistentvolumeclaim "data-a-1" not found'}
-    told = Complaint(kind="Pod", name="a-1", reason="FailedScheduling", message=condition["message"])
+    told = WarningEvent(kind="Pod", name="a-1", reason="FailedScheduling", message=condition["message"])
     waits = pod("a-1", state={"waiting": {}}, conditions=[condition])
     assert pod_trouble(waits, (told,), NOW) is not None
     waits["status"]["nominatedNodeName"] = "n1"
     assert pod_trouble(waits, (told,), NOW) is None
-    refused = Complaint(kind="Pod", name="a-1", reason="FailedMount", message="no such secret")
+    refused = WarningEvent(kind="Pod", name="a-1", reason="FailedMount", message="no such secret")
     assert pod_trouble(waits, (told, refused), NOW) is not None
 
 
 COMPLAINTS = (
-    Complaint(kind="Pod", name="a-1", reason="FailedMount", message="no such secret"),
-    Complaint(kind="PersistentVolumeClaim", name="data-a-1", reason="ProvisioningFailed", message="no class"),
-    Complaint(kind="StatefulSet", name="a", reason="FailedCreate", message="exceeded quota"),
+    WarningEvent(kind="Pod", name="a-1", reason="FailedMount", message="no such secret"),
+    WarningEvent(kind="PersistentVolumeClaim", name="data-a-1", reason="ProvisioningFailed", message="no class"),
+    WarningEvent(kind="StatefulSet", name="a", reason="FailedCreate", message="exceeded quota"),
 )
 
 
 def test_kubernetes_complaints_are_believed_after_a_while() -> None:
     waiting: dict[str, Any] = {"state": {"waiting": {}}}
     old, new = pod("a-1", **waiting), pod("a-1", created="2026-11-21T11:59:58Z", **waiting)
-    trouble = pod_trouble(old, COMPLAINTS, NOW)
-    assert trouble is not None
-    assert trouble.message == "a-1: no such secret"
+    problem = pod_trouble(old, COMPLAINTS, NOW)
+    assert problem is not None
+    assert problem.message == "a-1: no such secret"
     assert pod_trouble(new, COMPLAINTS, NOW) is None
     assert pod_trouble(pod("a-2", **waiting), COMPLAINTS, NOW) is None
 
 
 def test_a_volume_that_cannot_be_made() -> None:
-    trouble = claim_trouble(claim(blueprint(), "a-1", phase="Pending"), COMPLAINTS, NOW)
-    assert trouble is not None
-    assert (trouble.reason, trouble.message) == ("VolumeUnavailable", "PersistentVolumeClaim data-a-1: no class")
+    problem = claim_trouble(claim(blueprint(), "a-1", phase="Pending"), COMPLAINTS, NOW)
+    assert problem is not None
+    assert (problem.reason, problem.message) == ("VolumeUnavailable", "PersistentVolumeClaim data-a-1: no class")
     assert claim_trouble(claim(blueprint(), "a-1"), COMPLAINTS, NOW) is None
     assert claim_trouble(claim(blueprint(), "a-2", phase="Pending"), COMPLAINTS, NOW) is None
 
 
 def test_pods_that_are_refused() -> None:
-    trouble = refused_pods(COMPLAINTS)
-    assert trouble is not None
-    assert trouble.message == "StatefulSet a: exceeded quota"
+    problem = refused_pods(COMPLAINTS)
+    assert problem is not None
+    assert problem.message == "StatefulSet a: exceeded quota"
     assert refused_pods(COMPLAINTS[:2]) is None

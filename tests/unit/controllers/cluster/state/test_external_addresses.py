@@ -32,7 +32,7 @@ def exposed(*numbers: int, service: str = "NodePort", status: Any = None) -> Obs
     return replace(observation(proxy=wanted, status=status), nodes=nodes(*numbers))
 
 
-def with_port(seen: Observation, name: str, port: int, **more: Any) -> Observation:
+def with_port(observed: Observation, name: str, port: int, **more: Any) -> Observation:
     made: Manifest = live(
         {
             "apiVersion": "v1",
@@ -41,32 +41,32 @@ def with_port(seen: Observation, name: str, port: int, **more: Any) -> Observati
         }
     )
     return with_object(
-        seen, "services", {**made, "spec": {"ports": [{"name": "client", "port": 2379, "nodePort": port}]}, **more}
+        observed, "services", {**made, "spec": {"ports": [{"name": "client", "port": 2379, "nodePort": port}]}, **more}
     )
 
 
 def test_up_to_three_nodes_lead_to_the_proxy() -> None:
-    seen = with_port(exposed(1, 2, 3, 4), "a", 32379)
-    assert external_urls(seen, "https") == tuple(f"https://192.0.2.{each}:32379" for each in (1, 2, 3))
+    observed = with_port(exposed(1, 2, 3, 4), "a", 32379)
+    assert external_urls(observed, "https") == tuple(f"https://192.0.2.{each}:32379" for each in (1, 2, 3))
 
 
 def test_nodes_that_were_told_stay_while_they_are_nodes() -> None:
     told = {"endpoints": {"external": ["https://192.0.2.9:32379", "https://192.0.2.4:32379"]}}
-    seen = with_port(exposed(1, 2, 3, 4, status=told), "a", 32379)
-    assert external_urls(seen, "https") == tuple(f"https://192.0.2.{each}:32379" for each in (1, 2, 4))
+    observed = with_port(exposed(1, 2, 3, 4, status=told), "a", 32379)
+    assert external_urls(observed, "https") == tuple(f"https://192.0.2.{each}:32379" for each in (1, 2, 4))
 
 
 def test_no_client_is_newly_led_to_a_node_that_is_down() -> None:
-    seen = replace(with_port(exposed(), "a", 32379), nodes=(*nodes(1, ready=False), *nodes(2)))
-    assert external_urls(seen, "https") == ("https://192.0.2.2:32379",)
+    observed = replace(with_port(exposed(), "a", 32379), nodes=(*nodes(1, ready=False), *nodes(2)))
+    assert external_urls(observed, "https") == ("https://192.0.2.2:32379",)
 
 
 def test_a_load_balancer_has_etcds_own_port() -> None:
     ingress = {
         "loadBalancer": {"ingress": [{"ip": "203.0.113.7"}, {"hostname": "lb.example.com"}, {"ip": "2001:db8::7"}]}
     }
-    seen = with_port(exposed(1, service="LoadBalancer"), "a", 30000, status=ingress)
-    assert external_urls(seen, "https") == (
+    observed = with_port(exposed(1, service="LoadBalancer"), "a", 30000, status=ingress)
+    assert external_urls(observed, "https") == (
         "https://203.0.113.7:2379",
         "https://lb.example.com:2379",
         "https://[2001:db8::7]:2379",
@@ -80,10 +80,10 @@ def test_without_a_port_there_is_no_way(seen: Observation) -> None:
 
 
 def opened(*numbers: int, **status: Any) -> Observation:
-    seen = replace(observation(access={"members": "NodePort"}, status=status), nodes=nodes(*numbers))
+    observed = replace(observation(access={"members": "NodePort"}, status=status), nodes=nodes(*numbers))
     for index, member in enumerate(MEMBERS):
-        seen = with_port(seen, f"{member}-node-port", 30000 + index)
-    return seen
+        observed = with_port(observed, f"{member}-node-port", 30000 + index)
+    return observed
 
 
 def test_members_are_spread_over_nodes() -> None:
@@ -121,11 +121,11 @@ def test_services_follow_the_members() -> None:
 
 
 def test_a_removed_members_service_goes_and_somebody_elses_stays() -> None:
-    seen = replace(with_port(observation(), "a-7-node-port", 30007), listed_servers=frozenset())
-    gone = proxy.keep_member_services(judged(seen))
+    observed = replace(with_port(observation(), "a-7-node-port", 30007), listed_servers=frozenset())
+    gone = proxy.keep_member_services(judged(observed))
     assert gone
     assert [(step.kind, step.name) for step in gone.steps if isinstance(step, Delete)] == [("Service", "a-7-node-port")]
-    foreign = with_object(seen, "services", live({"kind": "Service", "metadata": {"name": "a-7-node-port"}}))
+    foreign = with_object(observed, "services", live({"kind": "Service", "metadata": {"name": "a-7-node-port"}}))
     assert proxy.keep_member_services(judged(foreign)) is None
 
 
@@ -139,8 +139,8 @@ def test_a_removed_members_service_goes_and_somebody_elses_stays() -> None:
     ],
 )
 def test_a_port_that_an_api_server_may_still_list_is_nobody_elses(listed: frozenset[str] | None, stays: bool) -> None:
-    seen = replace(with_port(observation(), "a-7-node-port", 30007), listed_servers=listed)
-    assert (proxy.keep_member_services(judged(seen)) is None) == stays
+    observed = replace(with_port(observation(), "a-7-node-port", 30007), listed_servers=listed)
+    assert (proxy.keep_member_services(judged(observed)) is None) == stays
 
 
 def test_a_service_without_a_port_is_in_nobodys_list() -> None:
@@ -148,8 +148,8 @@ def test_a_service_without_a_port_is_in_nobodys_list() -> None:
 
 
 def test_nodes_are_named_while_a_member_may_still_be_reached_by_them() -> None:
-    seen = replace(with_port(observation(), "a-0-node-port", 30000), nodes=nodes(1))
-    assert outside_names(seen) == ("192.0.2.1", "198.51.100.1")
+    observed = replace(with_port(observation(), "a-0-node-port", 30000), nodes=nodes(1))
+    assert outside_names(observed) == ("192.0.2.1", "198.51.100.1")
     assert outside_names(replace(observation(), nodes=nodes(1))) == ()
 
 
@@ -160,10 +160,10 @@ MANY = nodes(*range(1, MOST_NAMED + 2))
 
 
 def test_nodes_that_are_not_known_stay_told() -> None:
-    seen = replace(with_port(exposed(status=TOLD), "a", 32379), nodes=None)
-    assert external_urls(seen, "https") == tuple(TOLD["endpoints"]["external"])
-    assert external_urls(with_port(seen, "a", 32380), "https") == ()
-    assert external_urls(replace(seen, nodes=()), "https") == ()
+    observed = replace(with_port(exposed(status=TOLD), "a", 32379), nodes=None)
+    assert external_urls(observed, "https") == tuple(TOLD["endpoints"]["external"])
+    assert external_urls(with_port(observed, "a", 32380), "https") == ()
+    assert external_urls(replace(observed, nodes=()), "https") == ()
 
 
 def test_members_stay_told_by_nodes_that_are_not_known() -> None:
@@ -172,38 +172,38 @@ def test_members_stay_told_by_nodes_that_are_not_known() -> None:
         {"name": "a-1", "external": "https://192.0.2.9:31111"},
         {"name": "a-2", "external": "https://[2001:db8::1]:30002"},
     ]
-    seen = replace(opened(members=told), nodes=None)
-    assert external_member_urls(seen, "https", MEMBERS) == {
+    observed = replace(opened(members=told), nodes=None)
+    assert external_member_urls(observed, "https", MEMBERS) == {
         "a-0": "https://192.0.2.9:30000",
         "a-2": "https://[2001:db8::1]:30002",
     }
-    assert external_member_urls(replace(seen, nodes=()), "https", MEMBERS) == {}
+    assert external_member_urls(replace(observed, nodes=()), "https", MEMBERS) == {}
 
 
 def test_of_very_many_nodes_three_are_told_and_named() -> None:
-    seen = replace(with_port(exposed(), "a", 32379), nodes=MANY)
+    observed = replace(with_port(exposed(), "a", 32379), nodes=MANY)
     urls = tuple(f"https://192.0.2.{each}:32379" for each in (1, 2, 3))
-    assert external_urls(seen, "https") == urls
+    assert external_urls(observed, "https") == urls
     named = {address for node in nodes(1, 2, 3) for address in node.addresses}
-    assert named <= {*outside_names(seen)}
-    assert "192.0.2.4" not in outside_names(seen)
+    assert named <= {*outside_names(observed)}
+    assert "192.0.2.4" not in outside_names(observed)
 
 
 def test_of_very_many_nodes_those_that_were_told_stay() -> None:
     told = {"endpoints": {"external": ["https://192.0.2.50:32379", "https://203.0.113.1:32379"]}}
-    seen = replace(with_port(exposed(status=told), "a", 32379), nodes=MANY)
+    observed = replace(with_port(exposed(status=told), "a", 32379), nodes=MANY)
     hosts = ("192.0.2.1", "192.0.2.2", "192.0.2.50", "203.0.113.1")
-    assert external_urls(seen, "https") == tuple(f"https://{host}:32379" for host in hosts)
-    assert {*hosts} <= {*outside_names(seen)}
+    assert external_urls(observed, "https") == tuple(f"https://{host}:32379" for host in hosts)
+    assert {*hosts} <= {*outside_names(observed)}
 
 
 def test_members_of_very_many_nodes_are_told_by_nodes_that_are_named() -> None:
     told = [{"name": "a-1", "external": "https://203.0.113.1:30001"}]
-    seen = replace(opened(members=told), nodes=MANY)
-    found = external_member_urls(seen, "https", MEMBERS)
+    observed = replace(opened(members=told), nodes=MANY)
+    found = external_member_urls(observed, "https", MEMBERS)
     assert found == {
         "a-0": "https://192.0.2.1:30000",
         "a-1": "https://203.0.113.1:30001",
         "a-2": "https://192.0.2.2:30002",
     }
-    assert {"192.0.2.1", "203.0.113.1", "192.0.2.2"} <= {*outside_names(seen)}
+    assert {"192.0.2.1", "203.0.113.1", "192.0.2.2"} <= {*outside_names(observed)}

@@ -5,8 +5,8 @@ from datetime import timedelta
 
 import pytest
 
-from etcd_operator.controllers.cluster.state.members import Membership, Quorum, SeenMember
-from etcd_operator.controllers.cluster.state.observation import Nodes, Observation, Place
+from etcd_operator.controllers.cluster.state.members import Membership, MemberState, Quorum
+from etcd_operator.controllers.cluster.state.observation import Nodes, Observation, Placement
 from etcd_operator.core.etcd.model import Answer
 from etcd_operator.core.kube.names import Manifest
 from support.builders import (
@@ -31,11 +31,11 @@ from support.builders import (
 PLAN = blueprint()
 
 
-def members(seen: Observation) -> Membership:
-    return judged(seen).membership
+def members(observed: Observation) -> Membership:
+    return judged(observed).membership
 
 
-def member(seen: Observation, name: str = "a-1") -> SeenMember:
+def member(seen: Observation, name: str = "a-1") -> MemberState:
     return next(each for each in members(seen).members if each.name == name)
 
 
@@ -111,8 +111,8 @@ def test_silence_of_a_process_that_runs_takes_a_while_to_be_believed(seconds: in
         changed = (NOW - timedelta(seconds=seconds)).strftime("%Y-%m-%dT%H:%M:%SZ")
         manifest["status"]["conditions"] = [{"type": "Ready", "status": "False", "lastTransitionTime": changed}]
 
-    seen = edited(with_answer(observation(), "a-1", silent()), "pods", "a-1", unready)
-    assert member(seen).down is is_down
+    observed = edited(with_answer(observation(), "a-1", silent()), "pods", "a-1", unready)
+    assert member(observed).down is is_down
 
 
 @pytest.mark.parametrize(
@@ -129,25 +129,25 @@ def test_what_else_runs_in_the_pod_proves_nothing(containers: bool, etcd: bool, 
         ]
         manifest["status"]["containerStatuses"][0]["ready"] = etcd
 
-    seen = edited(with_answer(observation(), "a-1", silent()), "pods", "a-1", unready)
-    assert member(seen).down is is_down
-    away = Place(home=Nodes.NOT_READY, node=Nodes.NOT_READY)
-    assert member(replace(seen, places={"a-1": away})).down, "what the kubelet of a dead node said last is stale"
+    observed = edited(with_answer(observation(), "a-1", silent()), "pods", "a-1", unready)
+    assert member(observed).down is is_down
+    away = Placement(home=Nodes.NOT_READY, node=Nodes.NOT_READY)
+    assert member(replace(observed, places={"a-1": away})).down, "what the kubelet of a dead node said last is stale"
 
 
 def of(healthy: int, gone: int, unknown: int) -> Observation:
     """A cluster of so many members, in so many states."""
-    seen = observation(members=healthy + gone + unknown)
-    names = list(seen.answers)
+    observed = observation(members=healthy + gone + unknown)
+    names = list(observed.answers)
     quorum = healthy > len(names) // 2
     for name in names[:healthy]:
-        answered: Answer = seen.answers[name]
-        seen = with_answer(seen, name, answered if quorum else leaderless(answered))
+        answered: Answer = observed.answers[name]
+        observed = with_answer(observed, name, answered if quorum else leaderless(answered))
     for name in names[healthy : healthy + gone]:
-        seen = with_answer(without(seen, "pods", name), name, None)
+        observed = with_answer(without(observed, "pods", name), name, None)
     for name in names[healthy + gone :]:
-        seen = with_answer(seen, name, silent())
-    return seen
+        observed = with_answer(observed, name, silent())
+    return observed
 
 
 @pytest.mark.parametrize(
@@ -181,10 +181,10 @@ def test_quorum(healthy: int, gone: int, unknown: int, quorum: Quorum, tolerated
 @pytest.mark.parametrize(("ready", "quorum"), [(True, Quorum.UNKNOWN), (False, Quorum.LOST)])
 def test_members_without_a_leader_are_no_quorum_however_many_answer(ready: bool, quorum: Quorum) -> None:
     """An election that takes long, on a busy machine, is no lost quorum until the kubelet sees no end of it either."""
-    seen = observation()
-    for name, answered in seen.answers.items():
-        seen = with_pod(with_answer(seen, name, leaderless(answered)), name, ready=ready)
-    found = members(seen)
+    observed = observation()
+    for name, answered in observed.answers.items():
+        observed = with_pod(with_answer(observed, name, leaderless(answered)), name, ready=ready)
+    found = members(observed)
     assert found.quorum is quorum
     assert found.answering == 3
     assert found.leader is None
@@ -193,10 +193,10 @@ def test_members_without_a_leader_are_no_quorum_however_many_answer(ready: bool,
 def test_voters_count_by_etcds_own_list() -> None:
     """A voter without a pod of ours still votes, so two of five are no quorum although two of three answer."""
     five = blueprint(members=5, cluster_id=PLAN.cluster_id)
-    seen = observation()
-    for name in list(seen.answers):
-        seen = with_answer(seen, name, answer(PLAN, name, listed=member_list(five)))
-    found = members(seen)
+    observed = observation()
+    for name in list(observed.answers):
+        observed = with_answer(observed, name, answer(PLAN, name, listed=member_list(five)))
+    found = members(observed)
     assert (found.voter_count, found.needed) == (5, 3)
     assert len(found.members) == 5
 
@@ -209,15 +209,15 @@ def test_a_confirmed_member_list_is_preferred() -> None:
 
 
 def test_without_a_quorum_a_members_own_list_still_tells_who_belongs() -> None:
-    seen = down(observation(), "a-1", "a-2")
-    found = members(seen)
+    observed = down(observation(), "a-1", "a-2")
+    found = members(observed)
     assert not found.confirmed
     assert found.list == member_list(PLAN)
 
 
 def test_the_leader_is_the_one_of_the_newest_term() -> None:
-    seen = with_answer(observation(), "a-2", answer(PLAN, "a-2", leader_id=0x12, raft_term=9))
-    leader = members(seen).leader
+    observed = with_answer(observation(), "a-2", answer(PLAN, "a-2", leader_id=0x12, raft_term=9))
+    leader = members(observed).leader
     assert leader is not None
     assert leader.name == "a-2"
 
@@ -234,30 +234,30 @@ def test_a_member_of_another_etcd_is_foreign_and_its_list_counts_for_nothing() -
 
 
 def test_before_the_record_nobody_is_foreign() -> None:
-    seen = with_answer(observation(recorded=False), "a-1", answer(blueprint(incarnation="other"), "a-1"))
-    assert not member(seen).foreign
+    observed = with_answer(observation(recorded=False), "a-1", answer(blueprint(incarnation="other"), "a-1"))
+    assert not member(observed).foreign
 
 
 def test_a_learner_is_no_voter() -> None:
     listed = member_list(PLAN, learners=["a-2"])
-    seen = observation()
-    for name in list(seen.answers):
-        seen = with_answer(seen, name, answer(PLAN, name, listed=listed))
+    observed = observation()
+    for name in list(observed.answers):
+        observed = with_answer(observed, name, answer(PLAN, name, listed=listed))
     learner = replace(answer(PLAN, "a-2", is_learner=True), members=None, linearizable=False)
-    seen = with_answer(seen, "a-2", learner)
-    found = members(seen)
+    observed = with_answer(observed, "a-2", learner)
+    found = members(observed)
     assert (found.voter_count, len(found.healthy), found.tolerated) == (2, 2, 0)
     assert [each.role for each in found.members] == ["Voter", "Voter", "Learner"]
-    assert found.ailing == ()
+    assert found.unhealthy == ()
 
 
 def test_a_corruption_alarm_is_an_ailment_of_the_member_that_it_names() -> None:
     own, nobody = f"memberID:{0x11}  alarm:CORRUPT", "alarm:CORRUPT "
     assert member(with_answer(observation(), "a-1", answer(PLAN, "a-1", errors=(own,)))).why
     for name, error in (("a-1", nobody), ("a-0", own)):
-        seen = with_answer(observation(), name, answer(PLAN, name, errors=(error,)))
-        assert all(each.healthy for each in judged(seen).membership.members)
-        assert judged(seen).membership.alarmed
+        observed = with_answer(observation(), name, answer(PLAN, name, errors=(error,)))
+        assert all(each.healthy for each in judged(observed).membership.members)
+        assert judged(observed).membership.alarmed
 
 
 def test_a_crash_is_told_by_its_cause() -> None:

@@ -33,8 +33,8 @@ MEMORY = {"limits": {"memory": "4Gi"}}
 
 def joining(*, phase: str = "Bound", members: int = 5, **spec: Any) -> Observation:
     """a-3 is in etcd's list and has not started; its new volume is in this phase."""
-    seen = added(with_spec(observation(**spec), members=members), "a-3")
-    return with_object(seen, "claims", new_claim("a-3", phase=phase))
+    observed = added(with_spec(observation(**spec), members=members), "a-3")
+    return with_object(observed, "claims", new_claim("a-3", phase=phase))
 
 
 def new_claim(name: str, *, phase: str = "Bound", **metadata: Any) -> Manifest:
@@ -43,8 +43,8 @@ def new_claim(name: str, *, phase: str = "Bound", **metadata: Any) -> Manifest:
     return {**made, "metadata": {**made["metadata"], "annotations": {}, **metadata}}
 
 
-def pods_asked_for(seen: Observation) -> int:
-    replicas: int = stateful_set(judged(seen).blueprint)["spec"]["replicas"]
+def pods_asked_for(observed: Observation) -> int:
+    replicas: int = stateful_set(judged(observed).desired)["spec"]["replicas"]
     return replicas
 
 
@@ -57,7 +57,7 @@ def test_the_next_pod_is_made_once_the_volume_of_the_member_that_joins_is_there(
 
 
 def test_the_next_pod_has_no_file_before_etcd_lists_its_member() -> None:
-    assert "a-4.yaml" not in config_map(judged(joining()).blueprint)["data"]
+    assert "a-4.yaml" not in config_map(judged(joining()).desired)["data"]
 
 
 def test_the_next_pod_stays_while_the_member_before_it_becomes_a_voter() -> None:
@@ -89,24 +89,24 @@ def test_no_pod_is_made_ahead_where_its_member_would_have_to_wait() -> None:
 def started_too_early(*, waits: bool) -> Observation:
     """The kubelet starts a-3's etcd again, which was added meanwhile: at once, or after its back-off."""
     ended = terminated(NO_FILE)
-    seen = with_object(joining(), "pods", pod("a-3", ready=False, state=ended))
+    observed = with_object(joining(), "pods", pod("a-3", ready=False, state=ended))
     if waits:
         status = {"state": {"waiting": {"reason": "CrashLoopBackOff"}}, "lastState": ended}
-        seen = edited(seen, "pods", "a-3", lambda made: made["status"]["containerStatuses"][0].update(status))
-    return seen
+        observed = edited(observed, "pods", "a-3", lambda made: made["status"]["containerStatuses"][0].update(status))
+    return observed
 
 
 def test_a_pod_that_was_made_ahead_is_no_trouble_and_goes_only_where_it_would_wait_long() -> None:
     for waits in (False, True):
-        seen = started_too_early(waits=waits)
-        member = next(each for each in judged(seen).membership.members if each.name == "a-3")
-        assert member.trouble is None
-        ends = [step.reason for step in planned(carried_out(seen)).steps if isinstance(step, Delete)]
+        observed = started_too_early(waits=waits)
+        member = next(each for each in judged(observed).membership.members if each.name == "a-3")
+        assert member.problem is None
+        ends = [step.reason for step in planned(carried_out(observed)).steps if isinstance(step, Delete)]
         assert ends == (["it started before its member was added"] if waits else [])
 
 
 def test_a_pod_made_ahead_that_has_ended_goes_and_is_not_made_again_for_its_volume() -> None:
-    seen = with_object(joining(), "claims", new_claim("a-4"))
-    assert pods_asked_for(seen) == 4
-    assert pods_asked_for(with_object(seen, "pods", pod("a-4"))) == 5
-    assert pods_asked_for(with_object(seen, "pods", pod("a-4", state=terminated(NO_FILE)))) == 4
+    observed = with_object(joining(), "claims", new_claim("a-4"))
+    assert pods_asked_for(observed) == 4
+    assert pods_asked_for(with_object(observed, "pods", pod("a-4"))) == 5
+    assert pods_asked_for(with_object(observed, "pods", pod("a-4", state=terminated(NO_FILE)))) == 4

@@ -16,7 +16,7 @@ from etcd_operator.controllers.cluster.state.observation import Observation
 from etcd_operator.controllers.cluster.status.degraded import degraded
 from etcd_operator.controllers.cluster.status.progressing import progressing
 from etcd_operator.core.kube import names as n
-from etcd_operator.core.kube.views import content
+from etcd_operator.core.kube.views import secret_data
 from etcd_operator.core.pki import Authority, new_authority
 from etcd_operator.core.pki.inspection import load_certificate, load_key
 from support.builders import (
@@ -54,20 +54,20 @@ def running(**provided: Any) -> Observation:
 
 
 def test_a_new_cluster_is_founded_with_it() -> None:
-    seen = providing(unfounded(tls=PROVIDED))
-    (foundation,) = planned(seen).steps
+    observed = providing(unfounded(tls=PROVIDED))
+    (foundation,) = planned(observed).steps
     assert isinstance(foundation, Apply)
-    steps = planned(with_object(seen, "config_maps", live(foundation.manifest))).steps
+    steps = planned(with_object(observed, "config_maps", live(foundation.manifest))).steps
     assert [step.side for step in steps if isinstance(step, IssueAuthority)] == ["peer"]
     (copied,) = (step for step in steps if isinstance(step, Apply))
     assert copied.manifest["metadata"]["name"] == "a-client-ca"
-    assert content(copied.manifest) == {"tls.crt": OWN.cert_pem, "tls.key": OWN.key_pem}
+    assert secret_data(copied.manifest) == {"tls.crt": OWN.cert_pem, "tls.key": OWN.key_pem}
 
 
 def test_nothing_is_founded_on_one_that_cannot_be_used() -> None:
-    seen = providing(unfounded(tls=PROVIDED), None)
-    assert planned(seen).rule == "refuse_to_found_on_bad_input"
-    told = progressing(judged(seen), Outcome(plan=planned(seen))).message
+    observed = providing(unfounded(tls=PROVIDED), None)
+    assert planned(observed).rule == "refuse_to_found_on_bad_input"
+    told = progressing(judged(observed), Outcome(plan=planned(observed))).message
     assert "Secret our-ca (spec.tls.client.secretRef): it does not exist" in told
 
 
@@ -75,28 +75,28 @@ def test_another_one_is_taken_over_by_a_rotation() -> None:
     (step,) = planned(running()).steps
     assert isinstance(step, Apply)
     expected = HeldAuthority(side="client", signer=authority("client")).beside(OWN)
-    assert content(step.manifest) == expected.data
+    assert secret_data(step.manifest) == expected.data
     assert step.manifest["metadata"]["annotations"][n.PROVIDED_BY] == "our-ca"
 
 
 def test_the_same_one_changes_nothing_and_restarts_nobody() -> None:
-    seen = running(of=authority("client"))
-    assert planned(seen).rule == "at_rest"
-    assert judged(seen).pending == ()
+    observed = running(of=authority("client"))
+    assert planned(observed).rule == "at_rest"
+    assert judged(observed).pending == ()
 
 
 def test_without_it_again_the_operator_makes_its_own() -> None:
-    seen = annotated(observation(), "secrets", "a-client-ca", provided_by="our-ca")
-    (step,) = planned(seen).steps
+    observed = annotated(observation(), "secrets", "a-client-ca", provided_by="our-ca")
+    (step,) = planned(observed).steps
     assert isinstance(step, IssueAuthority)
     assert step.beside == HeldAuthority(side="client", signer=authority("client"))
 
 
 def test_a_copy_that_was_deleted_comes_back_from_it() -> None:
-    seen = without(running(of=authority("client")), "secrets", "a-client-ca")
-    (step,) = planned(seen).steps
+    observed = without(running(of=authority("client")), "secrets", "a-client-ca")
+    (step,) = planned(observed).steps
     assert isinstance(step, Apply)
-    assert content(step.manifest)["tls.crt"] == authority("client").cert_pem
+    assert secret_data(step.manifest)["tls.crt"] == authority("client").cert_pem
     others = planned(without(running(), "secrets", "a-client-ca")).steps
     assert not any(isinstance(step, Apply) for step in others)
 
@@ -107,7 +107,7 @@ def test_one_that_expired_gives_way_at_once_to_the_one_that_now_is_in_its_secret
     steps = planned(replace(running(of=renewed), at=later)).steps
     (copied,) = (step for step in steps if isinstance(step, Apply))
     old = authority("client").cert_pem
-    assert content(copied.manifest) == {"tls.crt": renewed.cert_pem, "tls.key": renewed.key_pem, "dropped.crt": old}
+    assert secret_data(copied.manifest) == {"tls.crt": renewed.cert_pem, "tls.key": renewed.key_pem, "dropped.crt": old}
     steps = planned(replace(running(), at=later)).steps
     assert not any(isinstance(step, Apply) for step in steps), "that has expired as well"
 
@@ -155,9 +155,9 @@ EARLY = new_authority("early", NOW + timedelta(days=9))
     ],
 )
 def test_a_bad_one_is_told_and_the_cluster_goes_on_with_the_one_it_has(provided: Any, told: str) -> None:
-    seen = running(**provided)
-    assert planned(seen).rule == "at_rest"
-    condition = degraded(judged(seen), Outcome(plan=Plan()))
+    observed = running(**provided)
+    assert planned(observed).rule == "at_rest"
+    condition = degraded(judged(observed), Outcome(plan=Plan()))
     assert condition.reason == "AuthorityRefused"
     assert f"Secret our-ca (spec.tls.client.secretRef): {told}" in condition.message
     assert "the members keep the authority that they have" in condition.message

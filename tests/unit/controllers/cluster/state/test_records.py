@@ -9,24 +9,24 @@ from support.builders import NAMES, RECORDED, annotated, blueprint, observation,
 ID = blueprint().cluster_id
 
 
-def without_volume_records(seen: Observation) -> Observation:
-    for claim in seen.objects.claims:
-        seen = annotated(seen, "claims", claim, cluster_id=None)
-    return seen
+def without_volume_records(observed: Observation) -> Observation:
+    for claim in observed.objects.claims:
+        observed = annotated(observed, "claims", claim, cluster_id=None)
+    return observed
 
 
 def with_only(source: str) -> Observation:
     """A recorded cluster of which nothing but one source tells it."""
-    seen = observation()
+    observed = observation()
     if source != "status":
-        seen = without_status(seen)
+        observed = without_status(observed)
     if source != "stateful_sets":
-        seen = without(seen, "stateful_sets")
+        observed = without(observed, "stateful_sets")
     if source != "config_maps":
-        seen = without(seen, "config_maps")
+        observed = without(observed, "config_maps")
     if source != "claims":
-        seen = without_volume_records(seen)
-    return seen
+        observed = without_volume_records(observed)
+    return observed
 
 
 @pytest.mark.parametrize("source", ["status", "stateful_sets", "config_maps", "claims"])
@@ -38,10 +38,10 @@ def test_any_single_record_proves_the_bootstrap(source: str) -> None:
 
 
 def test_a_single_volume_is_enough() -> None:
-    seen = with_only("claims")
-    seen = annotated(seen, "claims", "data-a-0", cluster_id=None)
-    seen = annotated(seen, "claims", "data-a-1", cluster_id=None)
-    assert proof(seen).cluster_id == ID
+    observed = with_only("claims")
+    observed = annotated(observed, "claims", "data-a-0", cluster_id=None)
+    observed = annotated(observed, "claims", "data-a-1", cluster_id=None)
+    assert proof(observed).cluster_id == ID
 
 
 def test_without_any_record_nothing_is_proved() -> None:
@@ -59,8 +59,8 @@ def test_own_objects_that_disagree_are_a_dispute(kind: str, name: str) -> None:
 
 
 def test_volumes_that_disagree_are_a_dispute_where_nothing_else_tells() -> None:
-    seen = annotated(with_only("claims"), "claims", "data-a-2", cluster_id="beef")
-    assert "PersistentVolumeClaim data-a-2 says beef" in proof(seen).disputes[0]
+    observed = annotated(with_only("claims"), "claims", "data-a-2", cluster_id="beef")
+    assert "PersistentVolumeClaim data-a-2 says beef" in proof(observed).disputes[0]
 
 
 def test_a_foreign_volume_does_not_shake_what_the_own_objects_prove() -> None:
@@ -71,8 +71,8 @@ def test_a_foreign_volume_does_not_shake_what_the_own_objects_prove() -> None:
 
 @pytest.mark.parametrize("missing", ["cluster_id", "member_state", "incarnation"])
 def test_half_a_volume_record_is_none(missing: str) -> None:
-    seen = annotated(observation(), "claims", "data-a-1", **{missing: None})
-    assert sorted(volume_records(seen)) == ["a-0", "a-2"]
+    observed = annotated(observation(), "claims", "data-a-1", **{missing: None})
+    assert sorted(volume_records(observed)) == ["a-0", "a-2"]
 
 
 def test_a_removed_members_volume_is_no_record() -> None:
@@ -80,32 +80,32 @@ def test_a_removed_members_volume_is_no_record() -> None:
 
 
 def test_nothing_is_founded_beside_what_only_removed_members_left() -> None:
-    seen = without(with_only("claims"), "claims", "data-a-0")
+    observed = without(with_only("claims"), "claims", "data-a-0")
     for name in ("data-a-1", "data-a-2"):
-        seen = annotated(seen, "claims", name, member_state="removed")
-    (dispute,) = proof(seen).disputes
+        observed = annotated(observed, "claims", name, member_state="removed")
+    (dispute,) = proof(observed).disputes
     assert f"PersistentVolumeClaims data-a-1, data-a-2 hold what removed members of etcd cluster {ID} had" in dispute
-    assert not proof(annotated(seen, "claims", "data-a-2", member_state="member")).disputes
+    assert not proof(annotated(observed, "claims", "data-a-2", member_state="member")).disputes
 
 
 def test_a_volume_knows_the_members_that_lost_theirs() -> None:
-    seen = without(observation(members=5), "claims", "data-a-1", "data-a-3", "data-a-4")
-    records = volume_records(seen).values()
+    observed = without(observation(members=5), "claims", "data-a-1", "data-a-3", "data-a-4")
+    records = volume_records(observed).values()
     assert recorded_members(NAMES, records, next(iter(records)).cluster_id) == {f"a-{i}" for i in range(5)}
     assert recorded_members(NAMES, records, "beef") == set()
 
 
 def test_the_config_map_founds_and_the_recorded_object_wins() -> None:
-    seen = annotated(observation(recorded=False), "config_maps", "a-config", incarnation="next")
-    found = foundation(seen)
+    observed = annotated(observation(recorded=False), "config_maps", "a-config", incarnation="next")
+    found = foundation(observed)
     assert found is not None
-    assert found.incarnation == "next"
+    assert found.bootstrap_id == "next"
     found = foundation(annotated(observation(), "config_maps", "a-config", incarnation="next", cluster_id=None))
     assert found is not None
-    assert found.incarnation == "first"
+    assert found.bootstrap_id == "first"
 
 
 def test_a_foundation_that_cannot_be_read_is_none() -> None:
-    seen = without(observation(recorded=False), "stateful_sets")
-    assert foundation(annotated(seen, "config_maps", "a-config", applied_spec="{")) is None
-    assert foundation(annotated(seen, "config_maps", "a-config", incarnation=None)) is None
+    observed = without(observation(recorded=False), "stateful_sets")
+    assert foundation(annotated(observed, "config_maps", "a-config", applied_spec="{")) is None
+    assert foundation(annotated(observed, "config_maps", "a-config", incarnation=None)) is None

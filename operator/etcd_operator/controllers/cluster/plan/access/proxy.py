@@ -18,97 +18,97 @@ from etcd_operator.controllers.cluster.resources.proxy import (
     proxy_secret,
 )
 from etcd_operator.controllers.cluster.resources.services import member_services
-from etcd_operator.controllers.cluster.state.cluster import Judged
+from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.external_addresses import is_listed
 from etcd_operator.controllers.cluster.state.records.cluster import is_terminating, owner_uids
 from etcd_operator.core.kube.names import Manifest, proxy_selector
-from etcd_operator.core.kube.views import content
+from etcd_operator.core.kube.views import secret_data
 
 
-def keep_proxy_right(judged: Judged) -> Plan | None:
+def keep_proxy_right(state: ClusterState) -> Plan | None:
     """Apply every object of the proxy that is missing or differs; the Deployment after all that its pods use."""
-    seen, plan = judged.seen, judged.blueprint
-    login = _login(judged)
+    observed, desired = state.observed, state.desired
+    login = _login(state)
     used = (
-        *applies(judged, seen.objects.secrets, [proxy_secret(plan, login)]),
-        *applies(judged, seen.objects.config_maps, [proxy_config_map(plan)]),
-        *applies(judged, seen.objects.services, [members_service(plan)]),
+        *applies(state, observed.objects.secrets, [proxy_secret(desired, login)]),
+        *applies(state, observed.objects.config_maps, [proxy_config_map(desired)]),
+        *applies(state, observed.objects.services, [members_service(desired)]),
     )
     if used:
         return Plan(steps=used)
     steps = (
-        *applies(judged, seen.objects.deployments, [proxy_deployment(plan, login)]),
-        *applies(judged, seen.objects.disruption_budgets, [proxy_disruption_budget(plan)]),
+        *applies(state, observed.objects.deployments, [proxy_deployment(desired, login)]),
+        *applies(state, observed.objects.disruption_budgets, [proxy_disruption_budget(desired)]),
     )
     return Plan(steps=steps) if steps else None
 
 
-def _login(judged: Judged) -> Login:
+def _login(state: ClusterState) -> Login:
     """What the Secret has stays, also where a person has put it there; what it lacks is generated."""
-    known = content(judged.seen.objects.secrets.get(judged.blueprint.names.proxy))
+    known = secret_data(state.observed.objects.secrets.get(state.desired.names.proxy))
     kept = {key: known[key].decode(errors="replace") for key in Login._fields if known.get(key)}
-    return judged.seen.fresh_login._replace(**kept)
+    return state.observed.fresh_login._replace(**kept)
 
 
-def keep_member_services(judged: Judged) -> Plan | None:
+def keep_member_services(state: ClusterState) -> Plan | None:
     """A Service for each member that is to be reached from outside, and none for any other.
 
     One whose port an API server still has in its list stays until it has not: the port would be anybody's, and with it
     that API server's requests. Once the member is gone nobody answers there.
     """
-    plan, live = judged.blueprint, judged.seen.objects.services
-    wanted = member_services(plan)
+    desired, live = state.desired, state.observed.objects.services
+    wanted = member_services(desired)
     names = {each["metadata"]["name"] for each in wanted}
     stray = (
         Delete.of("Service", each, "no member is to be reached by it any more")
         for name, each in live.items()
-        if plan.names.member_of_service(name) and name not in names and _is_own(judged, each)
-        if not is_listed(judged.seen, each)
+        if desired.names.member_of_service(name) and name not in names and _is_own(state, each)
+        if not is_listed(state.observed, each)
     )
-    steps = (*applies(judged, live, wanted), *stray)
+    steps = (*applies(state, live, wanted), *stray)
     return Plan(steps=steps) if steps else None
 
 
-def keep_network_policies(judged: Judged) -> Plan | None:
+def keep_network_policies(state: ClusterState) -> Plan | None:
     """Last of all: where the API server takes none, nothing else waits for it."""
-    steps = applies(judged, judged.seen.objects.network_policies, _policies(judged))
+    steps = applies(state, state.observed.objects.network_policies, _policies(state))
     return Plan(steps=tuple(steps)) if steps else None
 
 
-def _policies(judged: Judged) -> list[Manifest | None]:
-    plan = judged.blueprint
-    return [members_policy(plan), proxy_policy(plan), relay_policy(plan) if relay_of(judged) else None]
+def _policies(state: ClusterState) -> list[Manifest | None]:
+    desired = state.desired
+    return [members_policy(desired), proxy_policy(desired), relay_policy(desired) if relay_of(state) else None]
 
 
-def remove_proxy(judged: Judged) -> Plan | None:
+def remove_proxy(state: ClusterState) -> Plan | None:
     """Take away what is not wanted any more, once clients are led past it."""
-    plan = judged.blueprint
-    live = judged.seen.objects.services.get(plan.names.client_service)
-    if not plan.proxy.enabled and (live or {}).get("spec", {}).get("selector") == proxy_selector(plan.names.name):
+    desired = state.desired
+    live = state.observed.objects.services.get(desired.names.client_service)
+    if not desired.proxy.enabled and (live or {}).get("spec", {}).get("selector") == proxy_selector(desired.names.name):
         return None
     wanted = {
         (each["kind"], each["metadata"]["name"])
         for each in (
-            proxy_secret(plan, judged.seen.fresh_login),
-            proxy_config_map(plan),
-            members_service(plan),
-            proxy_deployment(plan, judged.seen.fresh_login),
-            proxy_disruption_budget(plan),
-            *_policies(judged),
+            proxy_secret(desired, state.observed.fresh_login),
+            proxy_config_map(desired),
+            members_service(desired),
+            proxy_deployment(desired, state.observed.fresh_login),
+            proxy_disruption_budget(desired),
+            *_policies(state),
         )
         if each is not None
     }
     steps = tuple(
         Delete.of(each["kind"], each, "it is not needed any more")
-        for each in _made(judged)
+        for each in _made(state)
         if (each["kind"], each["metadata"]["name"]) not in wanted
     )
     return Plan(steps=steps) if steps else None
 
 
-def _made(judged: Judged) -> Iterator[Manifest]:
+def _made(state: ClusterState) -> Iterator[Manifest]:
     """What there is of a proxy of this EtcdCluster, by the names that all of it has."""
-    objects, names = judged.seen.objects, judged.blueprint.names
+    objects, names = state.observed.objects, state.desired.names
     places = (
         (objects.deployments, names.proxy),
         (objects.disruption_budgets, names.proxy),
@@ -121,10 +121,10 @@ def _made(judged: Judged) -> Iterator[Manifest]:
     )
     for kind, name in places:
         found = kind.get(name)
-        if found is not None and _is_own(judged, found):
+        if found is not None and _is_own(state, found):
             yield found
 
 
-def _is_own(judged: Judged, found: Manifest) -> bool:
+def _is_own(state: ClusterState, found: Manifest) -> bool:
     """Whether it goes with this very EtcdCluster, and is not going already."""
-    return judged.blueprint.uid in owner_uids(found) and not is_terminating(found)
+    return state.desired.uid in owner_uids(found) and not is_terminating(found)

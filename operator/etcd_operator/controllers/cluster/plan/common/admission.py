@@ -9,33 +9,33 @@ from dataclasses import replace
 
 from etcd_operator.controllers.cluster.plan.common.steps import Check, CheckDeletion, CheckReplacement, Plan
 from etcd_operator.controllers.cluster.resources.stateful_set import member_pod
-from etcd_operator.controllers.cluster.state.cluster import Judged
-from etcd_operator.controllers.cluster.state.members import SeenMember
+from etcd_operator.controllers.cluster.state.cluster import ClusterState
+from etcd_operator.controllers.cluster.state.members import MemberState
 from etcd_operator.controllers.cluster.state.records.cluster import is_terminating
 from etcd_operator.core.kube.names import SKIP_ADMISSION_CHECK
 
 
-def with_checks(state: Judged, plan: Plan, checks: Iterable[Check]) -> Plan:
+def with_checks(state: ClusterState, plan: Plan, checks: Iterable[Check]) -> Plan:
     """Make a plan conditional on checks, unless the user has disabled them."""
-    if state.seen.cluster.metadata.annotations.get(SKIP_ADMISSION_CHECK) == "true":
+    if state.observed.cluster.metadata.annotations.get(SKIP_ADMISSION_CHECK) == "true":
         return plan
     return replace(plan, checks=tuple(checks))
 
 
-def pod_checks(state: Judged, member: SeenMember, revision: str = "") -> tuple[Check, ...]:
+def pod_checks(state: ClusterState, member: MemberState, revision: str = "") -> tuple[Check, ...]:
     """Return the checks for replacing a member's pod with one of `revision`, by default the member's current one.
 
     A member that is proven not to run needs no checks, because it has nothing to lose.
     """
     if member.pod is None or is_terminating(member.pod) or member.cannot_run:
         return ()
-    desired = replace(state.blueprint, template_revision=revision or state.blueprint.revision_of(member.name))
+    desired = replace(state.desired, template_revision=revision or state.desired.revision_of(member.name))
     return CheckDeletion(old=member.pod), CheckReplacement(old=member.pod, new=member_pod(desired, member.pod))
 
 
-def volume_checks(state: Judged, member: SeenMember) -> tuple[Check, ...]:
+def volume_checks(state: ClusterState, member: MemberState) -> tuple[Check, ...]:
     """Return the checks for replacing a member's pod and its PVC with one of the size in the spec."""
-    old = state.seen.objects.claims[state.blueprint.names.claim(member.name)]
-    resources = {"requests": {"storage": str(state.seen.cluster.spec.storage.size)}}
+    old = state.observed.objects.claims[state.desired.names.claim(member.name)]
+    resources = {"requests": {"storage": str(state.observed.cluster.spec.storage.size)}}
     new = {**old, "spec": {**old["spec"], "resources": resources}}
     return *pod_checks(state, member), CheckDeletion(old=old), CheckReplacement(old=old, new=new)

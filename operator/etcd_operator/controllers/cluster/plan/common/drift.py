@@ -3,10 +3,10 @@
 from collections.abc import Iterable
 
 from etcd_operator.controllers.cluster.plan.common.steps import Apply, Step
-from etcd_operator.controllers.cluster.state.cluster import Judged
+from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.observation import Named
 from etcd_operator.core.kube import names as n
-from etcd_operator.core.kube.compare import differences, is_satisfied, sealed
+from etcd_operator.core.kube.compare import differences, is_satisfied, with_hash
 
 
 def only_shrinks(live: n.Manifest | None, wanted: n.Manifest) -> bool:
@@ -16,15 +16,15 @@ def only_shrinks(live: n.Manifest | None, wanted: n.Manifest) -> bool:
     return is_satisfied(wanted["spec"]["template"], live["spec"]["template"])
 
 
-def applies(judged: Judged, live: Named, wanted: Iterable[n.Manifest | None]) -> list[Step]:
+def applies(state: ClusterState, live: Named, wanted: Iterable[n.Manifest | None]) -> list[Step]:
     """The steps that make or correct those of the objects that are wanted and are not as they should be."""
     steps: list[Step] = []
     for manifest in wanted:
         if manifest is None:
             continue
-        name, desired = manifest["metadata"]["name"], sealed(manifest)
+        name, desired = manifest["metadata"]["name"], with_hash(manifest)
         existing = live.get(name)
-        if not is_satisfied(desired, existing) and not judged.seen.is_accepted(desired, existing):
+        if not is_satisfied(desired, existing) and not state.observed.is_accepted(desired, existing):
             did = "is needed" if existing is None else _what_changes(desired, existing)
             steps.append(Apply(manifest=desired, absent=existing is None, reason=f"{manifest['kind']} {name} {did}"))
     return steps

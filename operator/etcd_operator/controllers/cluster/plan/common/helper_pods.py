@@ -5,7 +5,7 @@ Pure. The pods are those of `resources.volume_pod`; what a member's own pod lack
 
 from datetime import timedelta
 
-from etcd_operator.controllers.cluster.state.cluster import Judged
+from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.diagnosis import age, last_words
 from etcd_operator.controllers.cluster.state.observation import AWAY
 from etcd_operator.core.kube import names as n
@@ -15,18 +15,20 @@ from etcd_operator.core.kube import names as n
 STARTS_WITHIN = timedelta(seconds=60)
 
 
-def held_up(judged: Judged, member: str, pod: n.Manifest, known: tuple[str, bool] | None = None) -> tuple[str, bool]:
+def held_up(
+    state: ClusterState, member: str, pod: n.Manifest, known: tuple[str, bool] | None = None
+) -> tuple[str, bool]:
     """Why a pod on the volume of that member gets nowhere, in words, and whether another would meet the same.
 
     known: what the caller has found out already.
     """
-    trouble, final = known or _trouble(pod)
-    if (place := judged.seen.places.get(member)) is not None and AWAY & {place.home, place.node}:
-        trouble = trouble or "its node does not answer"
-    if not trouble and not _has_begun(pod) and age(pod, judged.seen.at) > STARTS_WITHIN:
+    problem, final = known or _trouble(pod)
+    if (place := state.observed.places.get(member)) is not None and AWAY & {place.home, place.node}:
+        problem = problem or "its node does not answer"
+    if not problem and not _has_begun(pod) and age(pod, state.observed.at) > STARTS_WITHIN:
         name = pod["metadata"]["name"]
-        trouble = f"its pod does not start yet: `kubectl describe pod {name}` tells why"
-    return trouble, final
+        problem = f"its pod does not start yet: `kubectl describe pod {name}` tells why"
+    return problem, final
 
 
 def has_failed(pod: n.Manifest) -> bool:
@@ -66,6 +68,6 @@ def _trouble(pod: n.Manifest) -> tuple[str, bool]:
     return (str(status.get("message") or "its pod failed") if has_failed(pod) else ""), False
 
 
-def relay_of(judged: Judged) -> n.Manifest | None:
+def relay_of(state: ClusterState) -> n.Manifest | None:
     """Its pod, if there is one."""
-    return judged.seen.objects.other_pods.get(judged.blueprint.names.relay)
+    return state.observed.objects.other_pods.get(state.desired.names.relay)

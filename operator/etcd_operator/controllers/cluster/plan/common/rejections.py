@@ -9,7 +9,7 @@ from typing import NamedTuple, assert_never
 
 from etcd_operator.controllers.cluster.plan.common import steps
 from etcd_operator.controllers.cluster.resources.secrets import authority_name
-from etcd_operator.controllers.cluster.state.diagnosis import Trouble
+from etcd_operator.controllers.cluster.state.diagnosis import Problem
 
 FIRST_RETRY_SECONDS = 2.0
 MAX_RETRY_SECONDS = 30.0
@@ -36,7 +36,7 @@ STATUS_WRITE = Write(rule="", action="update the status of the EtcdCluster")
 class Rejection:
     """The reason why a write was rejected, and whether it is time to retry it."""
 
-    trouble: Trouble
+    trouble: Problem
     retry_due: bool
 
 
@@ -45,7 +45,7 @@ Rejections = Mapping[Write, Rejection]
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class _Failure:
-    trouble: Trouble
+    trouble: Problem
     first_attempt_at: float
     retry_at: float
     #: Zero while the failure may be transient.
@@ -59,7 +59,7 @@ class FailedWrites:
         self.spec_version = (uid, generation)
         self._failures: dict[Write, _Failure] = {}
 
-    def record(self, write: Write, trouble: Trouble, *, grace_seconds: float, started_at: float, now: float) -> bool:
+    def record(self, write: Write, problem: Problem, *, grace_seconds: float, started_at: float, now: float) -> bool:
         """Record a failed attempt, and return whether it is a rejection: a failure that lasted `grace_seconds`."""
         previous = self._failures.get(write)
         if previous and not previous.backoff_seconds and started_at - previous.retry_at > MAX_RETRY_SECONDS:
@@ -72,7 +72,7 @@ class FailedWrites:
             backoff = min(max(doubled, FIRST_RETRY_SECONDS), MAX_RETRY_SECONDS)
             delay = max(backoff, SLOW_FAILURE_FACTOR * (now - started_at))
         self._failures[write] = _Failure(
-            trouble=trouble, first_attempt_at=first_attempt_at, retry_at=now + delay, backoff_seconds=backoff
+            trouble=problem, first_attempt_at=first_attempt_at, retry_at=now + delay, backoff_seconds=backoff
         )
         return backoff > 0
 
@@ -89,16 +89,16 @@ class FailedWrites:
         }
 
 
-def summarize(rejections: Rejections) -> Trouble | None:
+def summarize(rejections: Rejections) -> Problem | None:
     """Combine the first rejection of each rule for the status. A status cannot report its own rejection."""
-    by_rule: dict[str, Trouble] = {}
+    by_rule: dict[str, Problem] = {}
     for write, rejection in rejections.items():
         if write != STATUS_WRITE:
             by_rule.setdefault(write.rule, rejection.trouble)
     troubles = list(dict.fromkeys(by_rule.values()))
     if not troubles:
         return None
-    return Trouble(reason=troubles[0].reason, message=" ".join(trouble.message for trouble in troubles))
+    return Problem(reason=troubles[0].reason, message=" ".join(problem.message for problem in troubles))
 
 
 def write_of(rule: str, step: steps.Step | steps.Check) -> Write:

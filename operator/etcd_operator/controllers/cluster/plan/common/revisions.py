@@ -1,23 +1,23 @@
 """The highest known revision of a cluster, and the bump that exceeds it."""
 
-from etcd_operator.controllers.cluster.state.cluster import Judged
+from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.core.backup.revision_bump import revision_bump
 
 
-def highest_revision(judged: Judged) -> int:
+def highest_revision(state: ClusterState) -> int:
     """The highest revision that this etcd is known to have had."""
-    restored = judged.blueprint.restored
-    told = [m.answer.status.revision for m in judged.membership.members if m.answer and m.answer.status]
-    if (recovery := judged.blueprint.recovery) and not recovery.active:
+    restored = state.desired.restored
+    told = [m.answer.status.revision for m in state.membership.members if m.answer and m.answer.status]
+    if (recovery := state.desired.recovery) and not recovery.active:
         told.append(recovery.revision + recovery.bump)
     return max([*told, restored.revision if restored else 0, restored.revision_before if restored else 0], default=0)
 
 
-def bump_for(state: Judged, source_revision: int) -> int:
+def bump_for(state: ClusterState, source_revision: int) -> int:
     """Return the revision bump for data at `source_revision` that replaces the cluster's data now."""
     return revision_bump(
         source=source_revision,
         highest=highest_revision(state),
-        now=state.seen.at,
-        configured=state.seen.cluster.spec.recovery.revision_bump,
+        now=state.observed.at,
+        configured=state.observed.cluster.spec.recovery.revision_bump,
     )

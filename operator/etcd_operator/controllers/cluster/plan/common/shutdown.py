@@ -8,38 +8,38 @@ from collections.abc import Iterable
 
 from etcd_operator.controllers.cluster.plan.common.steps import Apply, Plan, Step
 from etcd_operator.controllers.cluster.resources.config_map import config_map
-from etcd_operator.controllers.cluster.resources.desired import Blueprint
+from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
 from etcd_operator.controllers.cluster.resources.stateful_set import stateful_set
-from etcd_operator.controllers.cluster.state.cluster import Judged
+from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.observation import Named
 from etcd_operator.controllers.cluster.state.records.cluster import is_terminating
 from etcd_operator.core.kube import names as n
-from etcd_operator.core.kube.compare import is_satisfied, sealed
+from etcd_operator.core.kube.compare import is_satisfied, with_hash
 
 
-def record(plan: Blueprint, reason: str) -> Plan:
+def record(desired: DesiredCluster, reason: str) -> Plan:
     """The ConfigMap is the record, as it is what pods start from; the StatefulSet follows in the next look."""
-    return Plan(steps=(Apply(manifest=sealed(config_map(plan)), absent=True, reason=reason),))
+    return Plan(steps=(Apply(manifest=with_hash(config_map(desired)), absent=True, reason=reason),))
 
 
-def correct_config_map(judged: Judged, reason: str) -> tuple[Step, ...]:
-    return _correct(judged, config_map(judged.blueprint), judged.seen.objects.config_maps, reason)
+def correct_config_map(state: ClusterState, reason: str) -> tuple[Step, ...]:
+    return _correct(state, config_map(state.desired), state.observed.objects.config_maps, reason)
 
 
-def correct_stateful_set(judged: Judged, reason: str) -> tuple[Step, ...]:
-    return _correct(judged, stateful_set(judged.blueprint), judged.seen.objects.stateful_sets, reason)
+def correct_stateful_set(state: ClusterState, reason: str) -> tuple[Step, ...]:
+    return _correct(state, stateful_set(state.desired), state.observed.objects.stateful_sets, reason)
 
 
-def _correct(judged: Judged, manifest: n.Manifest, named: Named, reason: str) -> tuple[Step, ...]:
-    desired, live = sealed(manifest), named.get(manifest["metadata"]["name"])
-    if is_satisfied(desired, live) or judged.seen.is_accepted(desired, live):
+def _correct(state: ClusterState, manifest: n.Manifest, named: Named, reason: str) -> tuple[Step, ...]:
+    desired, live = with_hash(manifest), named.get(manifest["metadata"]["name"])
+    if is_satisfied(desired, live) or state.observed.is_accepted(desired, live):
         return ()
     return (Apply(manifest=desired, absent=live is None, reason=reason),)
 
 
-def standing_pods(judged: Judged) -> list[n.Manifest]:
+def standing_pods(state: ClusterState) -> list[n.Manifest]:
     """Every pod that could run a member from one of its volumes, whoever made it."""
-    objects, names = judged.seen.objects, judged.blueprint.names
+    objects, names = state.observed.objects, state.desired.names
     return [
         pod
         for pod in (*objects.pods.values(), *objects.other_pods.values())
@@ -53,18 +53,18 @@ def _claims_of(pod: n.Manifest) -> list[str]:
     return [volume["persistentVolumeClaim"]["claimName"] for volume in volumes if "persistentVolumeClaim" in volume]
 
 
-def is_seen_by_its_controller(judged: Judged) -> bool:
+def is_seen_by_its_controller(state: ClusterState) -> bool:
     """Whether the StatefulSet controller knows that it is to run nobody: one that does not may still make pods."""
-    live = judged.seen.objects.stateful_sets.get(judged.blueprint.names.stateful_set) or {"metadata": {}}
-    wanted, seen = live["metadata"].get("generation", 0), live.get("status", {}).get("observedGeneration", 0)
-    return bool(seen >= wanted)
+    live = state.observed.objects.stateful_sets.get(state.desired.names.stateful_set) or {"metadata": {}}
+    wanted, observed = live["metadata"].get("generation", 0), live.get("status", {}).get("observedGeneration", 0)
+    return bool(observed >= wanted)
 
 
-def still_there(judged: Judged, pods: Iterable[n.Manifest]) -> str:
+def still_there(state: ClusterState, pods: Iterable[n.Manifest]) -> str:
     """What is awaited before nobody runs; empty where that is proved."""
     if told := "; ".join(going(pod) for pod in pods):
         return told
-    return "" if is_seen_by_its_controller(judged) else "Kubernetes has not taken note yet that no member is to run"
+    return "" if is_seen_by_its_controller(state) else "Kubernetes has not taken note yet that no member is to run"
 
 
 def going(pod: n.Manifest) -> str:

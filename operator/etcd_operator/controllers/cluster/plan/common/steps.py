@@ -9,11 +9,11 @@ from dataclasses import dataclass
 from enum import Enum, auto
 from typing import Literal, Self
 
-from etcd_operator.controllers.cluster.resources.desired import Blueprint
+from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
 from etcd_operator.controllers.cluster.resources.secrets import LeafRequest, Side
 from etcd_operator.controllers.cluster.state.ca import HeldAuthority
-from etcd_operator.controllers.cluster.state.diagnosis import Trouble
-from etcd_operator.controllers.cluster.state.observation import Spot
+from etcd_operator.controllers.cluster.state.diagnosis import Problem
+from etcd_operator.controllers.cluster.state.observation import NamespacedName
 from etcd_operator.core.etcd.model import Alarm
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.pki import Authority
@@ -39,7 +39,7 @@ class IssueAuthority:
     `rotation` is the request that this fulfils, see `names.ROTATE_PEER`.
     """
 
-    blueprint: Blueprint
+    blueprint: DesiredCluster
     side: Side
     reason: str
     beside: HeldAuthority | None = None
@@ -51,7 +51,7 @@ class IssueAuthority:
 class IssueLeaf:
     """Make a certificate and its Secret, which holds what is `beside` it as well: whom to trust, above all."""
 
-    blueprint: Blueprint
+    blueprint: DesiredCluster
     request: LeafRequest
     authority: Authority
     beside: dict[str, bytes]
@@ -247,7 +247,7 @@ class Deliver:
     reason: str
 
     @property
-    def spot(self) -> Spot:
+    def spot(self) -> NamespacedName:
         return self.manifest["metadata"]["namespace"], self.manifest["metadata"]["name"]
 
 
@@ -255,7 +255,7 @@ class Deliver:
 class TakeBack:
     """Delete the copy of a client's Secret in another namespace, if it still is the one that was seen."""
 
-    spot: Spot
+    spot: NamespacedName
     uid: str
     reason: str
 
@@ -330,10 +330,10 @@ class Outcome:
     """
 
     plan: Plan
-    error: Trouble | None = None
-    around: Trouble | None = None
+    error: Problem | None = None
+    around: Problem | None = None
 
     @property
-    def rejection(self) -> Trouble | None:
+    def rejection(self) -> Problem | None:
         """The rejected write, whether or not other work continues."""
         return self.error or self.around

@@ -17,18 +17,18 @@ from etcd_operator.controllers.cluster.plan.membership.changes import (
 )
 from etcd_operator.controllers.cluster.resources.config_map import config_map
 from etcd_operator.controllers.cluster.resources.stateful_set import stateful_set
-from etcd_operator.controllers.cluster.state.cluster import Judged
+from etcd_operator.controllers.cluster.state.cluster import ClusterState
 
 
-def remove_members_scaled_away(judged: Judged) -> Plan | None:
+def remove_members_scaled_away(state: ClusterState) -> Plan | None:
     """Remove who is not wanted any more: learners first, then voters that are ill, then the others, the leader last.
 
     Voters stay until members that are being replaced have joined, unless those cannot start.
     """
-    surplus, leader = surplus_members(judged), judged.membership.leader
-    wanted = wanted_members(judged)
-    joining = [each for each in judged.membership.learners if each.name in wanted and not each.cannot_start]
-    if joining or missing_members(judged):
+    surplus, leader = surplus_members(state), state.membership.leader
+    wanted = wanted_members(state)
+    joining = [each for each in state.membership.learners if each.name in wanted and not each.cannot_start]
+    if joining or missing_members(state):
         surplus = tuple(member for member in surplus if member.role == "Learner" or not member.healthy)
     order = sorted(
         surplus,
@@ -36,39 +36,41 @@ def remove_members_scaled_away(judged: Judged) -> Plan | None:
             member.role == "Voter",
             member.healthy,
             member is leader,
-            -(judged.blueprint.names.ordinal(member.name) or 0),
+            -(state.desired.names.ordinal(member.name) or 0),
         ),
     )
-    reason = f"spec.members is {judged.seen.cluster.spec.members}"
-    plans = [(member, plan) for member in order if (plan := removal(judged, member, surplus, reason))]
+    reason = f"spec.members is {state.observed.cluster.spec.members}"
+    plans = [(member, plan) for member in order if (plan := removal(state, member, surplus, reason))]
     if not plans or not _removes(plans[0][1]):
         return plans[0][1] if plans else None
     # A member that hangs just after the look counts as connected for etcd for 5 s more, and the next removal passes
     # (ConnReadTimeout, server/etcdserver/api/rafthttp/peer.go): three that were healthy are a quorum without it.
-    members = judged.membership
+    members = state.membership
     most = members.voter_count - 3 if len(members.healthy) == members.voter_count else 1
     leaving = list(takewhile(lambda each: _removes(each[1]), plans))[: max(most, 1)]
     first, *others = (plan.steps for _, plan in leaving)
-    return Plan(steps=first, then=(*others, _without(judged, {member.name for member, _ in leaving})))
+    return Plan(steps=first, then=(*others, _without(state, {member.name for member, _ in leaving})))
 
 
 def _removes(plan: Plan) -> bool:
     return any(isinstance(step, RemoveMember) for step in plan.steps)
 
 
-def _without(judged: Judged, leaving: Set[str]) -> tuple[Step, ...]:
+def _without(state: ClusterState, leaving: Set[str]) -> tuple[Step, ...]:
     """ConfigMap and StatefulSet without those members; nothing where the StatefulSet would not just have fewer pods.
 
     The next look would ask for the same, but a round later: long enough for etcd, which ends once it is no member any
     more, to be started again for nothing.
     """
-    plan, objects = judged.blueprint, judged.seen.objects
-    staying = tuple(name for name in plan.members if name not in leaving)
-    smaller = replace(plan, members=staying, seats={name: plan.seat(name) for name in staying}, upcoming="")
+    desired, objects = state.desired, state.observed.objects
+    staying = tuple(name for name in desired.members if name not in leaving)
+    smaller = replace(
+        desired, members=staying, member_records={name: desired.member_record(name) for name in staying}, upcoming=""
+    )
     wanted = stateful_set(smaller)
-    if not only_shrinks(objects.stateful_sets.get(plan.names.stateful_set), wanted):
+    if not only_shrinks(objects.stateful_sets.get(desired.names.stateful_set), wanted):
         return ()
     return (
-        *applies(judged, objects.config_maps, [config_map(smaller)]),
-        *applies(judged, objects.stateful_sets, [wanted]),
+        *applies(state, objects.config_maps, [config_map(smaller)]),
+        *applies(state, objects.stateful_sets, [wanted]),
     )

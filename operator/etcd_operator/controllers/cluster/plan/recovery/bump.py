@@ -20,38 +20,38 @@ from etcd_operator.controllers.cluster.plan.common.steps import Annotate, Apply,
 from etcd_operator.controllers.cluster.plan.recovery.preconditions import ACCEPT, FIELD, NO_IMAGE
 from etcd_operator.controllers.cluster.plan.storage.cluster_id import record_new_cluster_id
 from etcd_operator.controllers.cluster.plan.storage.retention import reserve
-from etcd_operator.controllers.cluster.resources.desired import Blueprint, Recovery
+from etcd_operator.controllers.cluster.resources.desired import DesiredCluster, Recovery
 from etcd_operator.controllers.cluster.resources.helpers.recovery_pod import bump_pod
-from etcd_operator.controllers.cluster.state.cluster import Judged
+from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.diagnosis import age
 from etcd_operator.controllers.cluster.state.records.cluster import annotations, is_terminating, timestamp
 from etcd_operator.core.backup.restore_history import REPLACED_SUFFIX
 from etcd_operator.core.kube import names as n
-from etcd_operator.core.kube.compare import sealed
+from etcd_operator.core.kube.compare import with_hash
 
 #: The minimum age of a failed pod before it is replaced.
 RETRY_INTERVAL = timedelta(seconds=30)
 
 
-def begin_bump(state: Judged, recovery: Recovery) -> Plan:
+def begin_bump(state: ClusterState, recovery: Recovery) -> Plan:
     """Record the target directory and the bump, after the member has become the only one."""
-    restored = state.blueprint.restored
+    restored = state.desired.restored
     source_revision = recovery.revision or (restored.revision if restored else 0)
     bumping = replace(
-        recovery, state="Bumping", directory=state.seen.fresh_incarnation, bump=bump_for(state, source_revision)
+        recovery, state="Bumping", directory=state.observed.fresh_incarnation, bump=bump_for(state, source_revision)
     )
-    return record(replace(state.blueprint, recovery=bumping), f"{recovery.member} can serve its data alone")
+    return record(replace(state.desired, recovery=bumping), f"{recovery.member} can serve its data alone")
 
 
-def bump_revision(state: Judged, recovery: Recovery) -> Plan:
+def bump_revision(state: ClusterState, recovery: Recovery) -> Plan:
     """Copy the member's data with a higher revision, then switch the member to the copy."""
-    desired = state.blueprint
-    if state.seen.cluster.spec.recovery.skip_revision_bump:
+    desired = state.desired
+    if state.observed.cluster.spec.recovery.skip_revision_bump:
         return _finish(desired, replace(recovery, directory="", bump=0))
     reason = "the members stay stopped until the revision is bumped"
     if steps := (*correct_config_map(state, reason), *correct_stateful_set(state, reason)):
         return Plan(steps=steps)
-    claim = state.seen.objects.claims.get(desired.names.claim(recovery.member))
+    claim = state.observed.objects.claims.get(desired.names.claim(recovery.member))
     if claim is None or is_terminating(claim):
         return Plan(
             waiting=f"{_stage(recovery)}: its volume was deleted. Name another member in {FIELD}, and set {ACCEPT}"
@@ -59,25 +59,25 @@ def bump_revision(state: Judged, recovery: Recovery) -> Plan:
     if reserved := reserve(annotations(claim), recovery.directory):
         reason = "the volume receives a copy of the member's data"
         return Plan(steps=(Annotate.of("PersistentVolumeClaim", claim, reason, annotations=reserved),))
-    pod = state.seen.objects.other_pods.get(desired.names.recovery_pod(recovery.member))
+    pod = state.observed.objects.other_pods.get(desired.names.recovery_pod(recovery.member))
     return _create_pod(state, recovery) if pod is None else _follow_pod(state, recovery, pod)
 
 
-def complete_switch(state: Judged, recovery: Recovery) -> Plan:
+def complete_switch(state: ClusterState, recovery: Recovery) -> Plan:
     """Let the member start once all records have the new cluster ID."""
     pending = record_new_cluster_id(state, f"Rebuilding from {recovery.member}")
-    return pending or _finish(state.blueprint, recovery)
+    return pending or _finish(state.desired, recovery)
 
 
-def _create_pod(state: Judged, recovery: Recovery) -> Plan:
-    if not state.seen.agent_image:
+def _create_pod(state: ClusterState, recovery: Recovery) -> Plan:
+    if not state.observed.agent_image:
         return Plan(waiting=f"{_stage(recovery)}: {NO_IMAGE}")
-    manifest = sealed(bump_pod(state.blueprint, recovery, state.seen.agent_image))
+    manifest = with_hash(bump_pod(state.desired, recovery, state.observed.agent_image))
     reason = f"bumping the revision of {recovery.member} by {recovery.bump}, so that clients discard their caches"
     return Plan(steps=(Apply(manifest=manifest, absent=True, reason=reason),))
 
 
-def _follow_pod(state: Judged, recovery: Recovery, pod: n.Manifest) -> Plan:
+def _follow_pod(state: ClusterState, recovery: Recovery, pod: n.Manifest) -> Plan:
     if is_terminating(pod):
         return Plan(waiting=f"{_stage(recovery)}: {going(pod)}")
     if annotations(pod).get(n.RECOVERY) != recovery.directory:
@@ -91,30 +91,30 @@ def _follow_pod(state: Judged, recovery: Recovery, pod: n.Manifest) -> Plan:
         f"{_stage(recovery)}: {problem}. Changes to the storage settings apply only after the recovery. "
         "To finish without the bump, set spec.recovery.skipRevisionBump to true and restart all kube-apiservers"
     )
-    if has_failed(pod) and age(pod, state.seen.at) > RETRY_INTERVAL:
+    if has_failed(pod) and age(pod, state.observed.at) > RETRY_INTERVAL:
         return Plan(steps=(Delete.of("Pod", pod, f"retrying the revision bump after: {problem}"),), waiting=message)
     return Plan(waiting=message)
 
 
-def _switched(state: Judged, recovery: Recovery) -> Blueprint:
+def _switched(state: ClusterState, recovery: Recovery) -> DesiredCluster:
     """Return the one-member cluster that etcdutl created in the new directory."""
-    desired = replace(state.blueprint, incarnation=recovery.directory, members=(recovery.member,))
+    desired = replace(state.desired, bootstrap_id=recovery.directory, members=(recovery.member,))
     member_id = desired.founding_member_id(recovery.member)
-    member = replace(desired.seat(recovery.member), incarnation=recovery.directory, member_id=member_id)
+    member = replace(desired.member_record(recovery.member), directory_id=recovery.directory, member_id=member_id)
     return replace(
         desired,
-        seats={recovery.member: member},
+        member_records={recovery.member: member},
         cluster_id=desired.founding_id,
-        recorded_at=timestamp(state.seen.at),
+        recorded_at=timestamp(state.observed.at),
         log_version="",
         log_index=0,
         recovery=replace(recovery, state="Switched"),
         restore=None,  # A pending restore starts over, because its revision bump is now too small.
-        restore_history=desired.restore_history | {state.blueprint.cluster_id + REPLACED_SUFFIX},
+        restore_history=desired.restore_history | {state.desired.cluster_id + REPLACED_SUFFIX},
     )
 
 
-def _finish(desired: Blueprint, recovery: Recovery) -> Plan:
+def _finish(desired: DesiredCluster, recovery: Recovery) -> Plan:
     reason = f"{recovery.member} is the only member now; the others will be added as new members"
     if not recovery.bump:
         reason += ". The revision was not bumped: restart all kube-apiservers that use this cluster"

@@ -17,9 +17,9 @@ from etcd_operator.controllers.cluster.plan.restore.request import began_with, s
 from etcd_operator.controllers.cluster.plan.storage.cluster_id import (
     record_new_cluster_id,
 )
-from etcd_operator.controllers.cluster.resources.desired import Blueprint, Seat
+from etcd_operator.controllers.cluster.resources.desired import DesiredCluster, MemberRecord
 from etcd_operator.controllers.cluster.resources.restore_records import Restore, Restored
-from etcd_operator.controllers.cluster.state.cluster import Judged
+from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.members import Quorum
 from etcd_operator.controllers.cluster.state.observation import RestoredKeys
 from etcd_operator.controllers.cluster.state.records.cluster import (
@@ -36,46 +36,46 @@ STANDS_STILL = timedelta(seconds=60)
 KEYS_PER_REVISION = 128
 
 
-def switch_data(judged: Judged) -> Plan | None:
+def switch_data(state: ClusterState) -> Plan | None:
     """Stop all members, switch them, and make all records say so; no other rule speaks meanwhile."""
-    plan = judged.blueprint
-    if plan.restored is not None and plan.restored.state == "Switched":
-        return _agree(judged, plan.restored)
-    if plan.restore is not None and plan.restore.state == "Stopping":
-        return _stop(judged, plan.restore)
+    desired = state.desired
+    if desired.restored is not None and desired.restored.state == "Switched":
+        return _agree(state, desired.restored)
+    if desired.restore is not None and desired.restore.state == "Stopping":
+        return _stop(state, desired.restore)
     return None
 
 
-def _stop(judged: Judged, restore: Restore) -> Plan:
+def _stop(state: ClusterState, restore: Restore) -> Plan:
     """Wait until nobody runs who could; until then the request can be withdrawn."""
-    plan, request = judged.blueprint, standing(judged)
+    desired, request = state.desired, standing(state)
     if request is None or wish_of(request) != restore.wish:
-        return record(replace(plan, restore=None), "the restore is withdrawn: the members start again as they were")
-    claims = [judged.seen.objects.claims.get(plan.names.claim(member)) for member in restore.members]
+        return record(replace(desired, restore=None), "the restore is withdrawn: the members start again as they were")
+    claims = [state.observed.objects.claims.get(desired.names.claim(member)) for member in restore.members]
     present = tuple(each["metadata"]["uid"] for each in claims if each is not None and not is_terminating(each))
     if present != restore.filled:
-        again = replace(restore, state="Filling", incarnation=judged.seen.fresh_incarnation, filled=(), kept=())
-        return record(replace(plan, restore=again), "a volume was replaced after it was filled: it is filled anew")
-    if any(n.FILLS in annotations(pod) and not is_terminating(pod) for pod in standing_pods(judged)):
+        again = replace(restore, state="Filling", incarnation=state.observed.fresh_incarnation, filled=(), kept=())
+        return record(replace(desired, restore=again), "a volume was replaced after it was filled: it is filled anew")
+    if any(n.FILLS in annotations(pod) and not is_terminating(pod) for pod in standing_pods(state)):
         return Plan()  # The deletion of a staging pod was rejected. Stopped members would wait for it indefinitely.
-    if steps := correct_stateful_set(judged, "the members stop, to start again with the restored data"):
+    if steps := correct_stateful_set(state, "the members stop, to start again with the restored data"):
         return Plan(steps=steps)
-    if awaited := still_there(judged, standing_pods(judged)):
-        away, since = unreachable(judged), datetime.fromisoformat(restore.since)
-        if away and judged.seen.at - since >= STANDS_STILL:
-            back = replace(restore, state="Filling", since=timestamp(judged.seen.at), filled=(), kept=())
-            return record(replace(plan, restore=back), f"the members start again as they were: {away}")
+    if awaited := still_there(state, standing_pods(state)):
+        away, since = unreachable(state), datetime.fromisoformat(restore.since)
+        if away and state.observed.at - since >= STANDS_STILL:
+            back = replace(restore, state="Filling", since=timestamp(state.observed.at), filled=(), kept=())
+            return record(replace(desired, restore=back), f"the members start again as they were: {away}")
         return Plan(waiting=f"Restoring: stopping all members: {awaited}")
-    return record(_switched(judged, restore), "nobody runs any more: the members are those of the restored etcd now")
+    return record(_switched(state, restore), "nobody runs any more: the members are those of the restored etcd now")
 
 
-def _switched(judged: Judged, restore: Restore) -> Blueprint:
+def _switched(state: ClusterState, restore: Restore) -> DesiredCluster:
     """The restored etcd, whose cluster and member IDs etcdutl made from names, addresses and token."""
-    plan, now = judged.blueprint, timestamp(judged.seen.at)
-    new = replace(plan, incarnation=restore.incarnation, members=restore.members, upcoming="")
-    runs = _run_by_all(plan)
+    desired, now = state.desired, timestamp(state.observed.at)
+    new = replace(desired, bootstrap_id=restore.incarnation, members=restore.members, upcoming="")
+    runs = _run_by_all(desired)
     seats = {
-        member: Seat(incarnation=restore.incarnation, member_id=new.founding_member_id(member), revision=runs)
+        member: MemberRecord(directory_id=restore.incarnation, member_id=new.founding_member_id(member), revision=runs)
         for member in restore.members
     }
     restored = Restored(
@@ -83,8 +83,8 @@ def _switched(judged: Judged, restore: Restore) -> Blueprint:
         state="Switched",
         since=now,
         rollback=restore.rollback,
-        former=plan.cluster_id,
-        version=plan.as_of(runs).spec.version,
+        former=desired.cluster_id,
+        version=desired.as_of(runs).spec.version,
         revision_before=restore.highest,
         kept=restore.kept,
         revision=restore.revision + restore.raised,
@@ -94,64 +94,64 @@ def _switched(judged: Judged, restore: Restore) -> Blueprint:
     )
     return replace(
         new,
-        seats=seats,
+        member_records=seats,
         cluster_id=new.founding_id,
         recorded_at=now,
         log_version="",
         log_index=0,
         restore=None,
         restored=restored,
-        restore_history=plan.restore_history | _new_history_entries(judged, restore),
+        restore_history=desired.restore_history | _new_history_entries(state, restore),
     )
 
 
-def _new_history_entries(state: Judged, restore: Restore) -> set[str]:
+def _new_history_entries(state: ClusterState, restore: Restore) -> set[str]:
     """Return the entries that switching to the restored data adds to the restore history."""
-    desired = state.blueprint
+    desired = state.desired
     if desired.bootstrapped:
         return {restore.key, desired.cluster_id + REPLACED_SUFFIX}
     entries = {restore.key}
     if source := desired.spec.bootstrap.from_:
         entries.add(began_with(source))
-    if creator := state.seen.cluster.metadata.annotations.get(n.MADE_BY):
+    if creator := state.observed.cluster.metadata.annotations.get(n.MADE_BY):
         entries.add(creator)
     return entries
 
 
-def _run_by_all(plan: Blueprint) -> str:
+def _run_by_all(desired: DesiredCluster) -> str:
     """The revision that all members run or were about to, empty for the applied one.
 
     At the end of an upgrade that is the newer one: etcd may have raised its cluster version, and what is kept can be
     read by no older one from then on.
     """
-    begun = {plan.seat(member).revision for member in plan.members}
+    begun = {desired.member_record(member).revision for member in desired.members}
     return begun.pop() if len(begun) == 1 else ""
 
 
-def _agree(judged: Judged, restored: Restored) -> Plan:
+def _agree(state: ClusterState, restored: Restored) -> Plan:
     """Start the restored members once all records have the new cluster ID."""
-    if pending := record_new_cluster_id(judged, "Restoring"):
+    if pending := record_new_cluster_id(state, "Restoring"):
         return pending
-    starting = replace(restored, state="Starting", since=timestamp(judged.seen.at))
-    return record(replace(judged.blueprint, restored=starting), "the members start with the restored data")
+    starting = replace(restored, state="Starting", since=timestamp(state.observed.at))
+    return record(replace(state.desired, restored=starting), "the members start with the restored data")
 
 
-def confirm_restore(judged: Judged) -> Plan | None:
+def confirm_restore(state: ClusterState) -> Plan | None:
     """Call a restore done once all members have the same keys, as many as the backup had."""
-    made = checking(judged)
+    made = checking(state)
     return made if made and made.steps else None
 
 
-def checking(judged: Judged) -> Plan | None:
+def checking(state: ClusterState) -> Plan | None:
     """How far the proof is that the restored etcd has what it should."""
-    plan, members, restored = judged.blueprint, judged.membership, judged.blueprint.restored
+    desired, members, restored = state.desired, state.membership, state.desired.restored
     if restored is None or restored.state != "Starting" or members.quorum is not Quorum.HEALTHY:
         return None
     if not members.confirmed or not all(member.healthy for member in members.members):
         return None
-    if problem := _differs(judged):
+    if problem := _differs(state):
         return Plan(waiting=f"Restoring: {problem}")
-    found, now = judged.seen.restored_keys, timestamp(judged.seen.at)
+    found, now = state.observed.restored_keys, timestamp(state.observed.at)
     if (
         found is not None
         and found.count is not None
@@ -160,9 +160,9 @@ def checking(judged: Judged) -> Plan | None:
         and _is_another_number(found.count, restored.keys, revisions=restored.latest - restored.revision)
     ):
         problem = f"the restored etcd has {found.count} keys, and the backup {restored.keys}"
-        return record(replace(plan, restored=replace(restored, state="Failed", since=now, problem=problem)), problem)
+        return record(replace(desired, restored=replace(restored, state="Failed", since=now, problem=problem)), problem)
     done = replace(restored, state="Done", since=now)
-    return record(replace(plan, restored=done), "all members have the restored data")
+    return record(replace(desired, restored=done), "all members have the restored data")
 
 
 def _is_another_number(count: int, counted: int, *, revisions: int) -> bool:
@@ -183,12 +183,12 @@ def _is_of_the_start(found: RestoredKeys, restored: Restored) -> bool:
     return all(each.compact_revision <= max(restored.revision, restored.latest) for each in found.hashes.values())
 
 
-def _differs(judged: Judged) -> str:
+def _differs(state: ClusterState) -> str:
     """Why it is not proved that all members have the same; what differs is asked again, as compactions come between."""
-    found = judged.seen.restored_keys
+    found = state.observed.restored_keys
     if found is None:
         return "the members' keys are compared"
-    voters = {member.name for member in judged.membership.voters}
+    voters = {member.name for member in state.membership.voters}
     if missing := sorted(voters - found.hashes.keys()):
         return f"{', '.join(missing)} did not tell the hash of all keys yet"
     if len({(each.hash, each.compact_revision) for each in found.hashes.values()}) > 1:

@@ -11,57 +11,57 @@ from etcd_operator.controllers.cluster.plan.common.steps import Apply, Delete, S
 from etcd_operator.controllers.cluster.plan.restore.request import Fill, fill_of, retries_at
 from etcd_operator.controllers.cluster.resources.helpers.relay_pod import relay_access, relay_pod
 from etcd_operator.controllers.cluster.resources.restore_records import Restore
-from etcd_operator.controllers.cluster.state.cluster import Judged
+from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.diagnosis import ready_changed
 from etcd_operator.controllers.cluster.state.records.cluster import annotations, is_terminating
 from etcd_operator.core.backup.store_access import StoreAccess, store_access
 from etcd_operator.core.kube import names as n
-from etcd_operator.core.kube.compare import sealed
+from etcd_operator.core.kube.compare import with_hash
 from etcd_operator.core.kube.views import is_ready
 
 #: How long its node may be away. Kubernetes would never evict it where members, whose tolerations it has, are to stay.
 SILENT = timedelta(seconds=60)
 
 
-def access_to(judged: Judged, location: BackupLocation) -> StoreAccess | None:
+def access_to(state: ClusterState, location: BackupLocation) -> StoreAccess | None:
     """How pods on the members' nodes reach a backup; `None` while it is on a volume and no relay is ready."""
     if location.store.volume is None:
         return store_access(location.store, location.name)
-    pod = relay_of(judged)
+    pod = relay_of(state)
     if pod is None or not is_ready(pod) or is_terminating(pod):
         return None
-    return relay_access(judged.blueprint, pod, location.name)
+    return relay_access(state.desired, pod, location.name)
 
 
-def make_relay(judged: Judged, restore: Restore, location: BackupLocation) -> tuple[Step, ...]:
+def make_relay(state: ClusterState, restore: Restore, location: BackupLocation) -> tuple[Step, ...]:
     """The step that makes it, unless it is on its way."""
-    if relay_of(judged) is not None:
+    if relay_of(state) is not None:
         return ()
-    pod = relay_pod(judged.blueprint, location, image=judged.seen.agent_image, incarnation=restore.incarnation)
+    pod = relay_pod(state.desired, location, image=state.observed.agent_image, incarnation=restore.incarnation)
     reason = "the backup is read from its volume, for members on all nodes"
-    return (Apply(manifest=sealed(pod), absent=True, reason=reason),)
+    return (Apply(manifest=with_hash(pod), absent=True, reason=reason),)
 
 
-def take_away_relay(judged: Judged) -> tuple[Step, ...]:
+def take_away_relay(state: ClusterState) -> tuple[Step, ...]:
     """The step that ends it, where it is of no more use."""
-    pod = relay_of(judged)
-    reason = _why_it_goes(judged, pod) if pod else ""
+    pod = relay_of(state)
+    reason = _why_it_goes(state, pod) if pod else ""
     if pod is None or not reason or pod["metadata"].get("deletionGracePeriodSeconds") == 0:
         return ()
     return (Delete.of("Pod", pod, reason, grace=0),)
 
 
-def _why_it_goes(judged: Judged, pod: n.Manifest) -> str:
+def _why_it_goes(state: ClusterState, pod: n.Manifest) -> str:
     """Also between two tries: the volume is free for backups meanwhile, and the next relay has fresh certificates."""
-    restore = judged.blueprint.restore
+    restore = state.desired.restore
     if restore is None or restore.state != "Filling" or annotations(pod).get(n.RELAYS) != restore.incarnation:
         return "its backup is not read any more"
     ended = pod.get("status", {}).get("phase") in ("Failed", "Succeeded")  # evicted, or its node was shut down
-    if is_terminating(pod) or (ended and judged.seen.at >= retries_at(pod, restore)):
+    if is_terminating(pod) or (ended and state.observed.at >= retries_at(pod, restore)):
         return "it was ended, and another one takes its place"
-    if _fell_silent(pod, judged.seen.at):
+    if _fell_silent(pod, state.observed.at):
         return f"its node {pod['spec'].get('nodeName')} does not answer"
-    needed = any(_is_to_read(judged, fill_of(judged, restore, member)) for member in restore.members)
+    needed = any(_is_to_read(state, fill_of(state, restore, member)) for member in restore.members)
     return "" if needed else "nobody reads the backup just now"
 
 
@@ -71,16 +71,16 @@ def _fell_silent(pod: n.Manifest, now: datetime) -> bool:
     return started and not is_ready(pod) and since is not None and now - since > SILENT
 
 
-def _is_to_read(judged: Judged, fill: Fill) -> bool:
+def _is_to_read(state: ClusterState, fill: Fill) -> bool:
     if fill.pod is None:
-        return not judged.seen.cluster.spec.paused
+        return not state.observed.cluster.spec.paused
     return not (fill.done or fill.facts or has_failed(fill.pod))
 
 
-def relay_trouble(judged: Judged) -> str:
+def relay_trouble(state: ClusterState) -> str:
     """Why the backup cannot be read from its volume, in words; empty where nothing is known against it."""
-    pod = relay_of(judged)
+    pod = relay_of(state)
     if pod is None or is_ready(pod):
         return ""
-    trouble = held_up(judged, "", pod)[0].rpartition("nodes are available: ")[2]  # so that the cause fits a column
-    return trouble and f"the backup's volume: {trouble} (pod {pod['metadata']['name']})"
+    problem = held_up(state, "", pod)[0].rpartition("nodes are available: ")[2]  # so that the cause fits a column
+    return problem and f"the backup's volume: {problem} (pod {pod['metadata']['name']})"

@@ -15,7 +15,7 @@ from etcd_operator.controllers.cluster.plan.common.helper_pods import end, held_
 from etcd_operator.controllers.cluster.plan.restore.rollback import reading_trouble, sources_of_rollback
 from etcd_operator.controllers.cluster.resources.helpers.staging_pod import FETCH, FINISH
 from etcd_operator.controllers.cluster.resources.restore_records import BOOTSTRAP, Restore
-from etcd_operator.controllers.cluster.state.cluster import Judged
+from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.observation import Nodes
 from etcd_operator.controllers.cluster.state.records.cluster import annotations, is_terminating
 from etcd_operator.core.backup.restorable import version_problem
@@ -57,26 +57,26 @@ class Fill:
     facts: Facts | None = None
 
 
-def asked(judged: Judged) -> RestoreRequest | None:
+def asked(state: ClusterState) -> RestoreRequest | None:
     """What is asked for now: of an etcd that is still to begin by its spec, of one that has begun by an annotation."""
-    plan, seen = judged.blueprint, judged.seen
-    if plan.awaits_backup:
-        source = plan.spec.bootstrap.from_
+    desired, observed = state.desired, state.observed
+    if desired.awaits_backup:
+        source = desired.spec.bootstrap.from_
         if source is None or source.location is None:
-            return seen.backup
+            return observed.backup
         return RestoreRequest(id=BOOTSTRAP, location=source.location)
-    return RestoreRequest.on(seen.cluster.metadata.annotations)
+    return RestoreRequest.on(observed.cluster.metadata.annotations)
 
 
-def awaited(judged: Judged) -> str:
+def awaited(state: ClusterState) -> str:
     """What an etcd that is to begin with a backup waits for while nothing can be asked for."""
-    missing = judged.seen.no_backup
+    missing = state.observed.no_backup
     return f"Waiting for a backup to begin with: {missing.message}" if missing else "Looking for the backup"
 
 
-def malformed(judged: Judged) -> str:
+def malformed(state: ClusterState) -> str:
     """Why the annotation that asks for a restore cannot be read; empty where it can, or there is none."""
-    text = judged.seen.cluster.metadata.annotations.get(n.RESTORE)
+    text = state.observed.cluster.metadata.annotations.get(n.RESTORE)
     if not text:
         return ""
     try:
@@ -88,24 +88,24 @@ def malformed(judged: Judged) -> str:
     return ""
 
 
-def standing(judged: Judged) -> RestoreRequest | None:
+def standing(state: ClusterState) -> RestoreRequest | None:
     """The request that something is to be done about; `None` where there is none, or it was carried out."""
-    request, done = asked(judged), judged.blueprint.restore_history
+    request, done = asked(state), state.desired.restore_history
     if request is None:
         return None
     if request_key(request.id, rollback=request.rollback) in done:
         return None
     if request.rollback and request.id not in done:
         return None  # nobody was ever switched to it: what is there is what was there before
-    restore = judged.blueprint.restore
-    if is_abandoned(judged, request) and restore is not None and restore.state != "Failed":
+    restore = state.desired.restore
+    if is_abandoned(state, request) and restore is not None and restore.state != "Failed":
         return None  # An imported record must not resume. After its removal, `objection` rejects the request.
     return request
 
 
-def is_abandoned(state: Judged, request: RestoreRequest) -> bool:
+def is_abandoned(state: ClusterState, request: RestoreRequest) -> bool:
     """Return whether this restore failed or was canceled earlier. An old export can still contain its request."""
-    return not request.rollback and request.id + ABANDONED_SUFFIX in state.blueprint.restore_history
+    return not request.rollback and request.id + ABANDONED_SUFFIX in state.desired.restore_history
 
 
 def began_with(source: BackupSource) -> str:
@@ -113,19 +113,19 @@ def began_with(source: BackupSource) -> str:
     return f"{BOOTSTRAP}.{_digest(source)}"
 
 
-def passed_over(judged: Judged) -> bool:
+def passed_over(state: ClusterState) -> bool:
     """Whether the backup of `spec.bootstrap.from` was not restored, as kept volumes had data.
 
     Judged when they are found, and only told from then on: volumes that know of a restore are all replaced one day.
     """
-    plan, told = judged.blueprint, judged.seen.cluster.status
-    source = plan.spec.bootstrap.from_
-    if source is None or not plan.bootstrapped or plan.restored is not None:
+    desired, told = state.desired, state.observed.cluster.status
+    source = desired.spec.bootstrap.from_
+    if source is None or not desired.bootstrapped or desired.restored is not None:
         return False
-    if judged.seen.cluster.metadata.annotations.get(n.MADE_BY) in plan.restore_history:
+    if state.observed.cluster.metadata.annotations.get(n.MADE_BY) in desired.restore_history:
         return False  # The same EtcdRestore initialized these volumes. Its schedule may have a newer backup by now.
     stands = told.restore is not None and (told.restore.id, told.restore.state) == (BOOTSTRAP, "Failed")
-    return (stands or told.bootstrap is None) and began_with(source) not in plan.restore_history
+    return (stands or told.bootstrap is None) and began_with(source) not in desired.restore_history
 
 
 def wish_of(request: RestoreRequest) -> str:
@@ -138,34 +138,34 @@ def _digest(said: RestoreRequest | BackupSource) -> str:
     return hashlib.sha256(json.dumps(told, sort_keys=True).encode()).hexdigest()[:10]
 
 
-def objection(judged: Judged, request: RestoreRequest) -> str:
+def objection(state: ClusterState, request: RestoreRequest) -> str:
     """Why a request cannot be carried out as things are; empty where it can."""
-    plan = judged.blueprint
-    if plan.in_memory:
+    desired = state.desired
+    if desired.in_memory:
         return (
             "data in memory cannot be replaced in place, as it goes with the pods; create an EtcdCluster on volumes "
             "with spec.bootstrap.from"
         )
     if request.rollback:
-        return _no_way_back(judged, request)
+        return _no_way_back(state, request)
     if request.location is None:
         return "it names no backup"
-    if len(plan.restore_history) >= MAX_HISTORY_ENTRIES:
+    if len(desired.restore_history) >= MAX_HISTORY_ENTRIES:
         return f"the restore history has reached {MAX_HISTORY_ENTRIES} entries; restore into a new EtcdCluster instead"
-    if problem := version_problem(request.etcd_version or "", plan.spec.version):
+    if problem := version_problem(request.etcd_version or "", desired.spec.version):
         return problem
-    return ABANDONED_MESSAGE if is_abandoned(judged, request) else ""
+    return ABANDONED_MESSAGE if is_abandoned(state, request) else ""
 
 
-def _no_way_back(judged: Judged, request: RestoreRequest) -> str:
-    restored = judged.blueprint.restored
+def _no_way_back(state: ClusterState, request: RestoreRequest) -> str:
+    restored = state.desired.restored
     if restored is None:
         return "what the etcd had before is not recorded any more"
     if restored.id != request.id or restored.rollback:
         return "only the last restore can be rolled back, and another one came after it"
     if not restored.former:
         return "the etcd began with this backup, and there is nothing before it"
-    if not sources_of_rollback(judged):
+    if not sources_of_rollback(state):
         return "the data of before is gone: it was kept for as long as spec.healing.keepOldData asks"
     return ""
 
@@ -175,20 +175,20 @@ def fills_mark(restore: Restore, claim: n.Manifest) -> str:
     return f"{restore.incarnation}/{claim['metadata']['uid']}"
 
 
-def fill_of(judged: Judged, restore: Restore, member: str) -> Fill:
+def fill_of(state: ClusterState, restore: Restore, member: str) -> Fill:
     """How far the volume of a member is."""
-    names, objects = judged.blueprint.names, judged.seen.objects
+    names, objects = state.desired.names, state.observed.objects
     claim, pod = objects.claims.get(names.claim(member)), objects.other_pods.get(names.filling_pod(member))
     if claim is None or is_terminating(claim) or claim.get("status", {}).get("phase") != "Bound":
         return Fill(member=member, claim=None, pod=pod, done=False, trouble="its volume is not there yet")
-    if annotations(claim).get(n.CLUSTER_ID, "") not in ("", judged.blueprint.cluster_id):
+    if annotations(claim).get(n.CLUSTER_ID, "") not in ("", state.desired.cluster_id):
         return Fill(member=member, claim=None, pod=pod, done=False, trouble="its volume holds another etcd's data")
     if pod is None or is_terminating(pod) or annotations(pod).get(n.FILLS) != fills_mark(restore, claim):
         return Fill(member=member, claim=claim, pod=None, done=False)
     if _is_filled(pod):
         return Fill(member=member, claim=claim, pod=pod, done=True, facts=_facts(pod))
-    trouble, final = held_up(judged, member, pod, reading_trouble(pod) if restore.rollback else None)
-    return Fill(member=member, claim=claim, pod=pod, done=False, trouble=trouble, final=final, facts=_facts(pod))
+    problem, final = held_up(state, member, pod, reading_trouble(pod) if restore.rollback else None)
+    return Fill(member=member, claim=claim, pod=pod, done=False, trouble=problem, final=final, facts=_facts(pod))
 
 
 def _is_filled(pod: n.Manifest) -> bool:
@@ -197,13 +197,13 @@ def _is_filled(pod: n.Manifest) -> bool:
     return ended or pod.get("status", {}).get("phase") == "Succeeded"
 
 
-def unreachable(judged: Judged) -> str:
+def unreachable(state: ClusterState) -> str:
     """Whose pod could not be proved gone if all members stopped now; empty where there is none.
 
     They would stand still until its node is back, or until a person says that it is off for good.
     """
-    for member, place in judged.seen.places.items():
-        pod = judged.seen.objects.pods.get(member)
+    for member, place in state.observed.places.items():
+        pod = state.observed.objects.pods.get(member)
         if pod is not None and place.node is Nodes.NOT_READY:
             node = pod["spec"].get("nodeName")
             told = f"the members do not stop while node {node} of {member} does not answer"

@@ -9,7 +9,7 @@ from collections.abc import Mapping
 
 from etcd_operator.controllers.cluster.plan.common.log_position import UNKNOWN, End
 from etcd_operator.controllers.cluster.plan.storage.retention import old_data
-from etcd_operator.controllers.cluster.state.cluster import Judged
+from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.observation import Nodes
 from etcd_operator.controllers.cluster.state.records.cluster import annotations, is_terminating
 from etcd_operator.core.etcd.failures import PANIC, judge
@@ -23,14 +23,14 @@ DAMAGED, DOUBTFUL = {"corrupt", "lost_entries", "fuse"}, {"storage", "stopped", 
 RESTARTS = 5
 
 
-def sources_of_rollback(judged: Judged) -> dict[str, str]:
+def sources_of_rollback(state: ClusterState) -> dict[str, str]:
     """The directories with the data of before the last restore, by member, but for those that cannot be read."""
-    restored, claims, names = judged.blueprint.restored, judged.seen.objects.claims, judged.blueprint.names
-    spoiled = judged.blueprint.restore.spoiled if judged.blueprint.restore else ()
+    restored, claims, names = state.desired.restored, state.observed.objects.claims, state.desired.names
+    spoiled = state.desired.restore.spoiled if state.desired.restore else ()
     found = {}
     for kept in restored.kept if restored else ():
         member, _, directory = kept.partition("/")
-        claim, place = claims.get(names.claim(member)), judged.seen.places.get(member)
+        claim, place = claims.get(names.claim(member)), state.observed.places.get(member)
         gone = claim is None or is_terminating(claim) or (place is not None and place.home is Nodes.GONE)
         if not gone and kept not in spoiled and directory in old_data(annotations(claim)):
             found[member] = directory

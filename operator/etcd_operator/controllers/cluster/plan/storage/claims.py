@@ -10,9 +10,9 @@ from etcd_operator.controllers.cluster.plan.common.steps import Annotate, Delete
 from etcd_operator.controllers.cluster.plan.membership.changes import missing_members, told_through, wanted_members
 from etcd_operator.controllers.cluster.plan.storage.expansion import cannot_grow
 from etcd_operator.controllers.cluster.plan.storage.retention import keeps_old_data, old_data, put_aside, reserve
-from etcd_operator.controllers.cluster.resources.desired import Blueprint, owner_reference
-from etcd_operator.controllers.cluster.state.cluster import Judged
-from etcd_operator.controllers.cluster.state.members import SeenMember
+from etcd_operator.controllers.cluster.resources.desired import DesiredCluster, owner_reference
+from etcd_operator.controllers.cluster.state.cluster import ClusterState
+from etcd_operator.controllers.cluster.state.members import MemberState
 from etcd_operator.controllers.cluster.state.records.cluster import (
     MEMBER,
     MEMBER_REMOVED,
@@ -29,89 +29,89 @@ from etcd_operator.core.kube import names as n
 from etcd_operator.core.kube.compare import is_satisfied
 
 
-def record_volumes(judged: Judged) -> Plan | None:
+def record_volumes(state: ClusterState) -> Plan | None:
     """Write on each volume whose data it holds, once the member on it has answered as one of this etcd cluster."""
-    plan = judged.blueprint
-    if not plan.bootstrapped or not judged.membership.confirmed:
+    desired = state.desired
+    if not desired.bootstrapped or not state.membership.confirmed:
         return None
-    steps = [step for each in judged.membership.members if (step := _volume_record(judged, plan, each, {n.MEMBERS}))]
+    steps = [step for each in state.membership.members if (step := _volume_record(state, desired, each, {n.MEMBERS}))]
     return Plan(steps=tuple(steps)) if steps else None
 
 
-def record_members_on_volumes(judged: Judged) -> Plan | None:
+def record_members_on_volumes(state: ClusterState) -> Plan | None:
     """Write on each volume who the members are now, once a change of them is complete: adoption starts just those."""
-    plan = judged.blueprint
-    joining = any(plan.seat(member).joining for member in plan.members)
-    if not plan.bootstrapped or not judged.membership.confirmed or joining:
+    desired = state.desired
+    joining = any(desired.member_record(member).joining for member in desired.members)
+    if not desired.bootstrapped or not state.membership.confirmed or joining:
         return None
-    steps = [step for each in judged.membership.members if (step := _volume_record(judged, plan, each, set()))]
+    steps = [step for each in state.membership.members if (step := _volume_record(state, desired, each, set()))]
     return Plan(steps=tuple(steps)) if steps else None
 
 
-def _volume_record(judged: Judged, plan: Blueprint, member: SeenMember, later: set[str]) -> Step | None:
+def _volume_record(state: ClusterState, desired: DesiredCluster, member: MemberState, later: set[str]) -> Step | None:
     """The step that records the member on its volume; a difference in `later` alone is none."""
-    claim = judged.seen.objects.claims.get(plan.names.claim(member.name))
+    claim = state.observed.objects.claims.get(desired.names.claim(member.name))
     if claim is None or is_terminating(claim) or not member.healthy or not member.answer or not member.answer.status:
         return None
-    wanted = volume_annotations(plan, member.name, hex_id(member.answer.status.member_id))
-    labels = n.object_labels(plan.names.name)
+    wanted = volume_annotations(desired, member.name, hex_id(member.answer.status.member_id))
+    labels = n.object_labels(desired.names.name)
     found, metadata = annotations(claim), claim["metadata"]
-    if has_data_of_other_cluster(claim, plan.cluster_id) or unreadable_keys(found, VOLUME_RECORDS):
+    if has_data_of_other_cluster(claim, desired.cluster_id) or unreadable_keys(found, VOLUME_RECORDS):
         return None
     right = all(found.get(key) == value for key, value in wanted.items() if key not in later or key not in found)
     if right and is_satisfied(labels, metadata.get("labels")):
         return None
     reason = f"member {member.name} serves from this volume"
-    if not cannot_grow(judged, claim):  # one that is replaced by a larger one keeps nothing
-        wanted |= put_aside(found, wanted[n.INCARNATION], judged.seen.at)
+    if not cannot_grow(state, claim):  # one that is replaced by a larger one keeps nothing
+        wanted |= put_aside(found, wanted[n.INCARNATION], state.observed.at)
     return Annotate.of("PersistentVolumeClaim", claim, reason, annotations=wanted, labels=labels)
 
 
-def volume_annotations(plan: Blueprint, member: str, member_id: str) -> dict[str, str]:
+def volume_annotations(desired: DesiredCluster, member: str, member_id: str) -> dict[str, str]:
     """What a claim tells of the member whose data is on its volume."""
     return {
-        n.ORIGIN: plan.names.origin,
-        n.CLUSTER_ID: plan.cluster_id,
+        n.ORIGIN: desired.names.origin,
+        n.CLUSTER_ID: desired.cluster_id,
         n.MEMBER_ID: member_id,
         n.MEMBER_STATE: MEMBER,
-        n.INCARNATION: plan.seat(member).incarnation,
-        n.MEMBERS: ",".join(plan.members),
-        n.ETCD_VERSION: plan.spec.version,
+        n.INCARNATION: desired.member_record(member).directory_id,
+        n.MEMBERS: ",".join(desired.members),
+        n.ETCD_VERSION: desired.spec.version,
         # Whose the authorities are is no matter of the data: they are rotated.
-        n.TLS_MODES: f"{'Managed' if plan.peer_tls else 'Off'}/{'Managed' if plan.client_tls else 'Off'}",
-        **({n.RESTORES: format_history(plan.restore_history)} if plan.restore_history else {}),
+        n.TLS_MODES: f"{'Managed' if desired.peer_tls else 'Off'}/{'Managed' if desired.client_tls else 'Off'}",
+        **({n.RESTORES: format_history(desired.restore_history)} if desired.restore_history else {}),
     }
 
 
-def retire_volumes_of_removed_members(judged: Judged) -> Plan | None:
+def retire_volumes_of_removed_members(state: ClusterState) -> Plan | None:
     """The volumes of members that were scaled away go, or stay and say so, as spec.storage.deletionPolicy asks.
 
     Only once etcd's own list has no such member; what holds the data of another etcd cluster is never touched.
     """
-    if told_through(judged) is None or missing_members(judged):
+    if told_through(state) is None or missing_members(state):
         return None
-    listed = {member.name for member in judged.membership.members if member.listed}
+    listed = {member.name for member in state.membership.members if member.listed}
     steps = [
         step
-        for name, claim in judged.seen.objects.claims.items()
-        if (member := judged.blueprint.names.member_of_claim(name))
-        and member not in {*listed, *wanted_members(judged)}
+        for name, claim in state.observed.objects.claims.items()
+        if (member := state.desired.names.member_of_claim(name))
+        and member not in {*listed, *wanted_members(state)}
         and not is_terminating(claim)
-        and (step := _retirement(judged, member, claim))
+        and (step := _retirement(state, member, claim))
     ]
     return Plan(steps=tuple(steps)) if steps else None
 
 
-def _retirement(judged: Judged, member: str, claim: n.Manifest) -> Step | None:
-    record, found = volume_records(judged.seen).get(member), annotations(claim)
-    ours = record is not None and record.cluster_id == judged.blueprint.cluster_id
-    deletes, kept = judged.blueprint.spec.storage.deletion_policy == "Delete", keeps_old_data(judged, member)
-    if deletes and judged.membership.alarmed:
+def _retirement(state: ClusterState, member: str, claim: n.Manifest) -> Step | None:
+    record, found = volume_records(state.observed).get(member), annotations(claim)
+    ours = record is not None and record.cluster_id == state.desired.cluster_id
+    deletes, kept = state.desired.spec.storage.deletion_policy == "Delete", keeps_old_data(state, member)
+    if deletes and state.membership.alarmed:
         return None  # what the member had may be the data that is right
     if deletes and not kept:
         # One that names an etcd has served, also where a rebuild has marked it as a removed member's.
-        never_served = not found.get(n.CLUSTER_ID) and judged.blueprint.uid in owner_uids(claim)
-        if not (ours or never_served or _has_had_its_time(judged, found)):
+        never_served = not found.get(n.CLUSTER_ID) and state.desired.uid in owner_uids(claim)
+        if not (ours or never_served or _has_had_its_time(state, found)):
             return None
         reason = f"member {member} was removed, and spec.storage.deletionPolicy is Delete"
         return Delete.of("PersistentVolumeClaim", claim, reason)
@@ -129,47 +129,47 @@ def _retirement(judged: Judged, member: str, claim: n.Manifest) -> Step | None:
     return Annotate.of("PersistentVolumeClaim", claim, reason, annotations=marked)
 
 
-def _has_had_its_time(judged: Judged, found: Mapping[str, str]) -> bool:
+def _has_had_its_time(state: ClusterState, found: Mapping[str, str]) -> bool:
     """Whether a removed member's volume stayed for nothing but old data; one that was to be retained did not."""
-    known = found.get(n.CLUSTER_ID) == judged.blueprint.cluster_id and found.get(n.MEMBER_STATE) == MEMBER_REMOVED
+    known = found.get(n.CLUSTER_ID) == state.desired.cluster_id and found.get(n.MEMBER_STATE) == MEMBER_REMOVED
     return known and found.get(n.INCARNATION) in old_data(found)
 
 
-def release_volumes(judged: Judged) -> Plan | None:
+def release_volumes(state: ClusterState) -> Plan | None:
     """With `deletionPolicy: Retain` volumes stay. Before all else, also while paused: a delete may come at any time."""
-    if judged.blueprint.spec.storage.deletion_policy == "Delete":
+    if state.desired.spec.storage.deletion_policy == "Delete":
         return None
-    uid = judged.blueprint.uid
+    uid = state.desired.uid
     steps = tuple(
-        _owners(judged, claim, [owner for owner in _owners_of(claim) if owner["uid"] != uid])
-        for claim in judged.seen.objects.claims.values()
+        _owners(state, claim, [owner for owner in _owners_of(claim) if owner["uid"] != uid])
+        for claim in state.observed.objects.claims.values()
         if not is_terminating(claim) and uid in owner_uids(claim)
     )
     return Plan(steps=steps) if steps else None
 
 
-def own_volumes(judged: Judged) -> Plan | None:
+def own_volumes(state: ClusterState) -> Plan | None:
     """With `deletionPolicy: Delete` the members' volumes go with the EtcdCluster; never one with another's data."""
-    plan = judged.blueprint
-    if plan.spec.storage.deletion_policy != "Delete":
+    desired = state.desired
+    if desired.spec.storage.deletion_policy != "Delete":
         return None
-    ours = owner_reference(plan.names, plan.uid) | {"controller": False}
+    ours = owner_reference(desired.names, desired.uid) | {"controller": False}
     steps = []
-    for member in dict.fromkeys((*plan.with_upcoming, *_with_new_claims(judged))):
-        claim = judged.seen.objects.claims.get(plan.names.claim(member))
-        if claim is None or is_terminating(claim) or plan.uid in owner_uids(claim):
+    for member in dict.fromkeys((*desired.with_upcoming, *_with_new_claims(state))):
+        claim = state.observed.objects.claims.get(desired.names.claim(member))
+        if claim is None or is_terminating(claim) or desired.uid in owner_uids(claim):
             continue
-        if not has_data_of_other_cluster(claim, plan.cluster_id):
-            steps.append(_owners(judged, claim, [*_owners_of(claim), ours]))
+        if not has_data_of_other_cluster(claim, desired.cluster_id):
+            steps.append(_owners(state, claim, [*_owners_of(claim), ours]))
     return Plan(steps=tuple(steps)) if steps else None
 
 
-def _with_new_claims(judged: Judged) -> list[str]:
+def _with_new_claims(state: ClusterState) -> list[str]:
     """Those for whom the StatefulSet that stands has made a claim, also where they are not to be there any more."""
-    live = judged.seen.objects.stateful_sets.get(judged.blueprint.names.stateful_set)
-    if live is None or not judged.blueprint.bootstrapped:
+    live = state.observed.objects.stateful_sets.get(state.desired.names.stateful_set)
+    if live is None or not state.desired.bootstrapped:
         return []
-    claims, names = judged.seen.objects.claims, judged.blueprint.names
+    claims, names = state.observed.objects.claims, state.desired.names
     since = datetime.fromisoformat(live["metadata"]["creationTimestamp"])
     return [
         member
@@ -183,12 +183,12 @@ def _owners_of(claim: n.Manifest) -> list[n.Manifest]:
     return claim["metadata"].get("ownerReferences") or []
 
 
-def _owners(judged: Judged, claim: n.Manifest, owners: list[n.Manifest]) -> SetOwner:
+def _owners(state: ClusterState, claim: n.Manifest, owners: list[n.Manifest]) -> SetOwner:
     metadata = claim["metadata"]
     return SetOwner(
         claim=metadata["name"],
         uid=metadata["uid"],
         owners=tuple(tuple(owner.items()) for owner in owners),
         resource_version=metadata["resourceVersion"],
-        reason=f"its fate follows spec.storage.deletionPolicy: {judged.blueprint.spec.storage.deletion_policy}",
+        reason=f"its fate follows spec.storage.deletionPolicy: {state.desired.spec.storage.deletion_policy}",
     )

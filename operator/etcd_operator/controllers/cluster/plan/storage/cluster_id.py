@@ -9,8 +9,8 @@ from etcd_operator.controllers.cluster.plan.common.shutdown import (
 from etcd_operator.controllers.cluster.plan.common.steps import Annotate, Plan, Step
 from etcd_operator.controllers.cluster.plan.storage.claims import volume_annotations
 from etcd_operator.controllers.cluster.plan.storage.retention import put_aside, reserve
-from etcd_operator.controllers.cluster.resources.desired import Blueprint
-from etcd_operator.controllers.cluster.state.cluster import Judged
+from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
+from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.records.cluster import (
     MEMBER_REMOVED,
     annotations,
@@ -20,7 +20,7 @@ from etcd_operator.controllers.cluster.state.records.cluster import (
 from etcd_operator.core.kube import names as n
 
 
-def record_new_cluster_id(state: Judged, operation: str) -> Plan | None:
+def record_new_cluster_id(state: ClusterState, operation: str) -> Plan | None:
     """Write a new cluster ID to every record before a member starts, so that any one record can be lost later.
 
     Returns `None` when all records agree. `operation` is the prefix of progress messages.
@@ -32,56 +32,56 @@ def record_new_cluster_id(state: Judged, operation: str) -> Plan | None:
         return Plan(waiting=f"{operation}: {awaited}")
     if steps := _marks(state, also_new=True):
         return Plan(steps=steps)
-    reported = state.seen.cluster.status.bootstrap
-    if reported is None or reported.cluster_id != state.blueprint.cluster_id:
+    reported = state.observed.cluster.status.bootstrap
+    if reported is None or reported.cluster_id != state.desired.cluster_id:
         return Plan(waiting=f"{operation}: the members are about to start")  # Every reconcile writes the status.
     return None
 
 
-def mark_volumes(judged: Judged) -> Plan | None:
+def mark_volumes(state: ClusterState) -> Plan | None:
     """Finish what a restore left half marked, where ConfigMap and StatefulSet were lost in the middle of it."""
-    if judged.blueprint.is_switched:
+    if state.desired.is_switched:
         return None  # `record_new_cluster_id` updates the StatefulSet before the volumes.
-    steps = _marks(judged, also_new=False) if replaced_ids(judged.seen) else ()
+    steps = _marks(state, also_new=False) if replaced_ids(state.observed) else ()
     return Plan(steps=steps) if steps else None
 
 
-def is_marked(judged: Judged) -> bool:
+def is_marked(state: ClusterState) -> bool:
     """Whether every volume that was filled tells it."""
-    return not _marks(judged, also_new=True)
+    return not _marks(state, also_new=True)
 
 
-def _marks(judged: Judged, *, also_new: bool) -> tuple[Step, ...]:
+def _marks(state: ClusterState, *, also_new: bool) -> tuple[Step, ...]:
     """Record on each volume whose data counts now; what was there before is kept aside.
 
     also_new: claims without any record are those that were filled, and none that was made since.
     """
-    plan, replaced = judged.blueprint, replaced_ids(judged.seen)
+    desired, replaced = state.desired, replaced_ids(state.observed)
     steps = []
-    for name, claim in judged.seen.objects.claims.items():
-        member, found = plan.names.member_of_claim(name), annotations(claim)
+    for name, claim in state.observed.objects.claims.items():
+        member, found = desired.names.member_of_claim(name), annotations(claim)
         before = found.get(n.CLUSTER_ID, "")
         if member is None or is_terminating(claim) or not (before in replaced or (also_new and not before)):
             continue
         former = {n.FORMER_ID: before} if before else {}
-        if member in plan.members and plan.seat(member).incarnation == plan.incarnation:
-            wanted = volume_annotations(plan, member, plan.seat(member).member_id)
-            wanted |= put_aside(_with_attempt(plan, member, found), plan.incarnation, judged.seen.at) | former
+        if member in desired.members and desired.member_record(member).directory_id == desired.bootstrap_id:
+            wanted = volume_annotations(desired, member, desired.member_record(member).member_id)
+            wanted |= put_aside(_with_attempt(desired, member, found), desired.bootstrap_id, state.observed.at) | former
         elif before:
-            removed = {n.CLUSTER_ID: plan.cluster_id, n.MEMBER_STATE: MEMBER_REMOVED}
-            wanted = removed | put_aside(found, "", judged.seen.at) | former
+            removed = {n.CLUSTER_ID: desired.cluster_id, n.MEMBER_STATE: MEMBER_REMOVED}
+            wanted = removed | put_aside(found, "", state.observed.at) | former
         else:
             continue
-        reason = f"it is a volume of etcd cluster {plan.cluster_id} now; what was on it is kept aside"
+        reason = f"it is a volume of etcd cluster {desired.cluster_id} now; what was on it is kept aside"
         steps.append(Annotate.of("PersistentVolumeClaim", claim, reason, annotations=wanted))
     # Members come first. If only a removed member's volume had the new cluster ID, no volume could be adopted.
-    of_members = [step for step in steps if plan.names.member_of_claim(step.name) in plan.members]
+    of_members = [step for step in steps if desired.names.member_of_claim(step.name) in desired.members]
     return tuple(of_members or steps)
 
 
-def _with_attempt(plan: Blueprint, member: str, found: dict[str, str]) -> dict[str, str]:
+def _with_attempt(desired: DesiredCluster, member: str, found: dict[str, str]) -> dict[str, str]:
     """The annotations with the directory in which a member refused to start before its volume was filled."""
-    restored = plan.restored
+    restored = desired.restored
     if restored is None or restored.former:
         return found
     refused = next((kept.partition("/")[2] for kept in restored.kept if kept.startswith(f"{member}/")), "")

@@ -5,18 +5,20 @@ Pure. etcd's image has no shell, so it runs the operator's own. What it does is 
 
 from collections.abc import Sequence
 
-from etcd_operator.controllers.cluster.resources.desired import Blueprint
+from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
 from etcd_operator.controllers.cluster.resources.helpers.volume_pod import operators_program, volume_pod
 from etcd_operator.core.kube.names import CLEANS, Manifest
 
 CONTAINER = "clean"
 
 
-def cleaning_pod(blueprint: Blueprint, member: str, incarnations: Sequence[str], *, node: str, image: str) -> Manifest:
+def cleaning_pod(
+    desired: DesiredCluster, member: str, incarnations: Sequence[str], *, node: str, image: str
+) -> Manifest:
     """Delete the directories of these incarnations from the member's volume, on the node that it is mounted on."""
-    command = ["datadir.clean", blueprint.names.data_root, *incarnations]
-    container = operators_program(blueprint, CONTAINER, image, command, {"cpu": "1", "memory": "128Mi"})
-    name = blueprint.names.cleaning_pod(member)
+    command = ["datadir.clean", desired.names.data_root, *incarnations]
+    container = operators_program(desired, CONTAINER, image, command, {"cpu": "1", "memory": "128Mi"})
+    name = desired.names.cleaning_pod(member)
     told = {CLEANS: ",".join(incarnations)}
-    pod = volume_pod(blueprint, member, name=name, purpose="cleaning", annotations=told, node=node)
+    pod = volume_pod(desired, member, name=name, purpose="cleaning", annotations=told, node=node)
     return {**pod, "spec": {**pod["spec"], "restartPolicy": "OnFailure", "containers": [container]}}

@@ -11,7 +11,7 @@ Where several members are left, other pods tell before that whose log goes furth
 from dataclasses import replace
 
 from etcd_operator.controllers.cluster.resources.config_map import RECOVERY_FILE
-from etcd_operator.controllers.cluster.resources.desired import Blueprint, Recovery, owned_metadata
+from etcd_operator.controllers.cluster.resources.desired import DesiredCluster, Recovery, owned_metadata
 from etcd_operator.controllers.cluster.resources.helpers.staging_pod import Place, rollback_pod
 from etcd_operator.controllers.cluster.resources.helpers.volume_pod import log_reader, operators_program, volume_pod
 from etcd_operator.controllers.cluster.resources.overlay import merge
@@ -20,15 +20,15 @@ from etcd_operator.controllers.cluster.resources.stateful_set import READABLE, s
 from etcd_operator.core.kube.names import CONFIG_LOOKUP_PATH, RECOVERY, Manifest, helper_labels
 
 
-def recovery_pod(blueprint: Blueprint, recovery: Recovery, image: str) -> Manifest:
+def recovery_pod(desired: DesiredCluster, recovery: Recovery, image: str) -> Manifest:
     """The member's own pod, overlay included, but for its name, its command, its volume, and containers beside etcd.
 
     image: that of the operator's programs.
     """
-    names, member = blueprint.names, recovery.member
-    as_the_member = replace(blueprint, template_revision=blueprint.revision_of(member))
+    names, member = desired.names, recovery.member
+    as_the_member = replace(desired, template_revision=desired.revision_of(member))
     spec = dict(stateful_set(as_the_member)["spec"]["template"]["spec"])
-    directory = names.data_directory(blueprint.seat(member).incarnation)
+    directory = names.data_directory(desired.member_record(member).directory_id)
     limits = {"cpu": "1", "memory": "128Mi"}
     spec["initContainers"] = [operators_program(as_the_member, "commit", image, ["datadir.commit", directory], limits)]
     etcd = next(container for container in spec["containers"] if container["name"] == "etcd")
@@ -36,7 +36,7 @@ def recovery_pod(blueprint: Blueprint, recovery: Recovery, image: str) -> Manife
     command = ["/usr/local/bin/etcd", f"--config-file={CONFIG_LOOKUP_PATH}/{RECOVERY_FILE}"]
     etcd = {**etcd, "command": command, "readinessProbe": ready}
     volume = {"name": "data", "persistentVolumeClaim": {"claimName": names.claim(member)}}
-    metadata = owned_metadata(blueprint, names.recovery_pod(member), {RECOVERY: recovery.loss})
+    metadata = owned_metadata(desired, names.recovery_pod(member), {RECOVERY: recovery.loss})
     return {
         "apiVersion": "v1",
         "kind": "Pod",
@@ -45,7 +45,7 @@ def recovery_pod(blueprint: Blueprint, recovery: Recovery, image: str) -> Manife
     }
 
 
-def bump_pod(desired: Blueprint, recovery: Recovery, image: str) -> Manifest:
+def bump_pod(desired: DesiredCluster, recovery: Recovery, image: str) -> Manifest:
     """Build the pod that copies the member's data to a new directory with a higher revision, as a rollback does."""
     member = recovery.member
     spec_revision = desired.revision_of(member)
@@ -54,7 +54,7 @@ def bump_pod(desired: Blueprint, recovery: Recovery, image: str) -> Manifest:
         wish="",
         state="Filling",
         since=recovery.loss,
-        source=desired.seat(member).incarnation,
+        source=desired.member_record(member).directory_id,
         incarnation=recovery.directory,
         members=(member,),
         raised=recovery.bump,
@@ -66,11 +66,11 @@ def bump_pod(desired: Blueprint, recovery: Recovery, image: str) -> Manifest:
     return {**pod, "metadata": {**metadata, "labels": helper_labels(desired.names.name, "recovery")}}
 
 
-def log_pod(blueprint: Blueprint, recovery: Recovery, member: str, image: str) -> Manifest:
+def log_pod(desired: DesiredCluster, recovery: Recovery, member: str, image: str) -> Manifest:
     """Tell where the log of a member ends that does not run."""
-    name, mark = blueprint.names.recovery_pod(member), {RECOVERY: comparing(recovery)}
-    pod = volume_pod(blueprint, member, name=name, purpose="recovery", annotations=mark, node="")
-    reader = log_reader(blueprint, image, blueprint.seat(member).incarnation)
+    name, mark = desired.names.recovery_pod(member), {RECOVERY: comparing(recovery)}
+    pod = volume_pod(desired, member, name=name, purpose="recovery", annotations=mark, node="")
+    reader = log_reader(desired, image, desired.member_record(member).directory_id)
     return {**pod, "spec": {**pod["spec"], "restartPolicy": "Never", "containers": [reader]}}
 
 

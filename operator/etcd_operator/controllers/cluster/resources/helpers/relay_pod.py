@@ -6,7 +6,7 @@ Pure. The scheduler finds it a node that can mount the volume; what it does is t
 import json
 
 from etcd_operator.api import BackupLocation
-from etcd_operator.controllers.cluster.resources.desired import Blueprint, owned_metadata
+from etcd_operator.controllers.cluster.resources.desired import DesiredCluster, owned_metadata
 from etcd_operator.core.backup.store_access import AGENT_USER, StoreAccess, secret_files, store_access
 from etcd_operator.core.helper.pod import placement
 from etcd_operator.core.helper.protocol import NAME_VARIABLE, RELAY_PORT, RELAY_VARIABLE
@@ -16,10 +16,10 @@ from etcd_operator.core.kube.pod_security import restricted_container, restricte
 _CERTIFICATE_PATH = "/tls/peer"
 
 
-def relay_pod(blueprint: Blueprint, location: BackupLocation, *, image: str, incarnation: str) -> Manifest:
+def relay_pod(desired: DesiredCluster, location: BackupLocation, *, image: str, incarnation: str) -> Manifest:
     """As the user, and on the nodes, that backups are written as and on."""
     store = store_access(location.store, location.name)
-    relay = _access(blueprint, address="$(POD_IP)", token="$(POD_UID)")
+    relay = _access(desired, address="$(POD_IP)", token="$(POD_UID)")
     own = [
         {"name": name, "valueFrom": {"fieldRef": {"fieldPath": path}}}
         for name, path in (("POD_IP", "status.podIP"), ("POD_UID", "metadata.uid"))
@@ -37,13 +37,13 @@ def relay_pod(blueprint: Blueprint, location: BackupLocation, *, image: str, inc
         "terminationMessagePolicy": "FallbackToLogsOnError",
         "volumeMounts": [{**mount, "readOnly": True} for mount in (*store.mounts, *relay.mounts)],
     }
-    metadata = owned_metadata(blueprint, blueprint.names.relay, {RELAYS: incarnation})
+    metadata = owned_metadata(desired, desired.names.relay, {RELAYS: incarnation})
     return {
         "apiVersion": "v1",
         "kind": "Pod",
-        "metadata": {**metadata, "labels": helper_labels(blueprint.names.name, "relay")},
+        "metadata": {**metadata, "labels": helper_labels(desired.names.name, "relay")},
         "spec": {
-            **placement(blueprint.spec),
+            **placement(desired.spec),
             "automountServiceAccountToken": False,
             "enableServiceLinks": False,
             "terminationGracePeriodSeconds": 1,
@@ -54,19 +54,19 @@ def relay_pod(blueprint: Blueprint, location: BackupLocation, *, image: str, inc
     }
 
 
-def relay_access(blueprint: Blueprint, relay: Manifest, backup: str) -> StoreAccess:
+def relay_access(desired: DesiredCluster, relay: Manifest, backup: str) -> StoreAccess:
     """How a pod reads the backup of that name from a relay that runs."""
     name = {"name": NAME_VARIABLE, "value": backup}
-    return _access(blueprint, name, address=relay["status"]["podIP"], token=relay["metadata"]["uid"])
+    return _access(desired, name, address=relay["status"]["podIP"], token=relay["metadata"]["uid"])
 
 
-def _access(blueprint: Blueprint, *env: Manifest, address: str, token: str) -> StoreAccess:
+def _access(desired: DesiredCluster, *env: Manifest, address: str, token: str) -> StoreAccess:
     """The backup crosses the network as the snapshots do that members send each other: under their TLS."""
-    names, told = blueprint.names, {"address": address, "token": token}
+    names, told = desired.names, {"address": address, "token": token}
     mounts: list[Manifest] = []
     volumes: list[Manifest] = []
-    if blueprint.peer_tls:
-        told |= {"certificate": _CERTIFICATE_PATH, "host": names.host(blueprint.members[0])}
+    if desired.peer_tls:
+        told |= {"certificate": _CERTIFICATE_PATH, "host": names.host(desired.members[0])}
         mounts, volumes = secret_files("peer", _CERTIFICATE_PATH, names.peer_certificate)
     relay = {"name": RELAY_VARIABLE, "value": json.dumps(told, sort_keys=True)}
     return StoreAccess(env=(relay, *env), mounts=tuple(mounts), volumes=tuple(volumes))

@@ -9,7 +9,7 @@ What the operator's own programs do is told by `etcd_operator.agent.restore.stag
 
 from dataclasses import dataclass, replace
 
-from etcd_operator.controllers.cluster.resources.desired import Blueprint
+from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
 from etcd_operator.controllers.cluster.resources.helpers.volume_pod import (
     data_mount,
     etcd_container,
@@ -43,13 +43,13 @@ class Place:
     mark: str
 
 
-def filling_pod(blueprint: Blueprint, restore: Restore, access: StoreAccess, place: Place) -> Manifest:
+def filling_pod(desired: DesiredCluster, restore: Restore, access: StoreAccess, place: Place) -> Manifest:
     """Fill the volume of a member from a backup."""
     fetch = _program(
-        blueprint, place, FETCH, "fetch", restore.incarnation, f"--max-revision={restore.max_source_revision}"
+        desired, place, FETCH, "fetch", restore.incarnation, f"--max-revision={restore.max_source_revision}"
     )
     fetch = {**fetch, "env": list(access.env), "volumeMounts": [*fetch["volumeMounts"], *access.mounts]}
-    pod = _filling(blueprint, restore, place, [fetch])
+    pod = _filling(desired, restore, place, [fetch])
     spec = {**pod["spec"], "volumes": [*pod["spec"]["volumes"], *access.volumes]}
     if access.service_account:
         spec["serviceAccountName"] = access.service_account
@@ -57,15 +57,15 @@ def filling_pod(blueprint: Blueprint, restore: Restore, access: StoreAccess, pla
     return {**pod, "metadata": metadata, "spec": spec}
 
 
-def looking_pod(blueprint: Blueprint, source: str, place: Place) -> Manifest:
+def looking_pod(desired: DesiredCluster, source: str, place: Place) -> Manifest:
     """Tell where the log ends that a member had in that directory."""
-    return _pod(blueprint, place, [], log_reader(blueprint, place.image, source))
+    return _pod(desired, place, [], log_reader(desired, place.image, source))
 
 
-def rollback_pod(blueprint: Blueprint, restore: Restore, version: str, place: Place) -> Manifest:
+def rollback_pod(desired: DesiredCluster, restore: Restore, version: str, place: Place) -> Manifest:
     """Fill the volume of a member from the data of before, which etcd of that version served."""
-    before = replace(blueprint, spec=blueprint.spec.model_copy(update={"version": version}), template_revision="")
-    tls = f"{_folder(blueprint, restore.incarnation)}/tls"
+    before = replace(desired, spec=desired.spec.model_copy(update={"version": version}), template_revision="")
+    tls = f"{_folder(desired, restore.incarnation)}/tls"
     save = [
         "/usr/local/bin/etcdctl",
         f"--endpoints={_CLIENTS}",
@@ -74,26 +74,26 @@ def rollback_pod(blueprint: Blueprint, restore: Restore, version: str, place: Pl
         f"--key={tls}/tls.key",
         "snapshot",
         "save",
-        _snapshot(blueprint, restore.incarnation),
+        _snapshot(desired, restore.incarnation),
     ]
     first = [
-        _program(blueprint, place, "prepare", "prepare", restore.incarnation, f"--source={restore.source}"),
+        _program(desired, place, "prepare", "prepare", restore.incarnation, f"--source={restore.source}"),
         _alone(before, restore.source, tls),
         _etcd_program(before, "save", save),
     ]
-    return _filling(blueprint, restore, place, first)
+    return _filling(desired, restore, place, first)
 
 
-def _filling(blueprint: Blueprint, restore: Restore, place: Place, first: list[Manifest]) -> Manifest:
+def _filling(desired: DesiredCluster, restore: Restore, place: Place, first: list[Manifest]) -> Manifest:
     """Bring a snapshot first, then make the directory of it."""
-    restoring = _etcd_program(blueprint, "restore", _restoring(blueprint, restore, place.member))
-    last = _program(blueprint, place, FINISH, "finish", restore.incarnation)
-    return _pod(blueprint, place, [*first, restoring], last)
+    restoring = _etcd_program(desired, "restore", _restoring(desired, restore, place.member))
+    last = _program(desired, place, FINISH, "finish", restore.incarnation)
+    return _pod(desired, place, [*first, restoring], last)
 
 
-def _pod(blueprint: Blueprint, place: Place, first: list[Manifest], last: Manifest) -> Manifest:
-    name, told = blueprint.names.filling_pod(place.member), {FILLS: place.mark}
-    pod = volume_pod(blueprint, place.member, name=name, purpose="restore", annotations=told, node=place.node)
+def _pod(desired: DesiredCluster, place: Place, first: list[Manifest], last: Manifest) -> Manifest:
+    name, told = desired.names.filling_pod(place.member), {FILLS: place.mark}
+    pod = volume_pod(desired, place.member, name=name, purpose="restore", annotations=told, node=place.node)
     spec = {
         **pod["spec"],
         # What failed is tried anew from the start, by another pod.
@@ -104,16 +104,16 @@ def _pod(blueprint: Blueprint, place: Place, first: list[Manifest], last: Manife
     return {**pod, "spec": spec}
 
 
-def _restoring(blueprint: Blueprint, restore: Restore, member: str) -> list[str]:
+def _restoring(desired: DesiredCluster, restore: Restore, member: str) -> list[str]:
     """`mark-compacted`: whoever watches from an older revision is told so, and reads all anew."""
-    restored = replace(blueprint, incarnation=restore.incarnation)
+    restored = replace(desired, bootstrap_id=restore.incarnation)
     listed = ",".join(f"{each}={restored.peer_url(each)}" for each in sorted(restore.members))
     return [
         "/usr/local/bin/etcdutl",
         "snapshot",
         "restore",
-        _snapshot(blueprint, restore.incarnation),
-        f"--data-dir={_folder(blueprint, restore.incarnation)}/data",
+        _snapshot(desired, restore.incarnation),
+        f"--data-dir={_folder(desired, restore.incarnation)}/data",
         f"--name={member}",
         f"--initial-cluster={listed}",
         f"--initial-cluster-token={restored.token}",
@@ -123,25 +123,25 @@ def _restoring(blueprint: Blueprint, restore: Restore, member: str) -> list[str]
     ]
 
 
-def _folder(blueprint: Blueprint, incarnation: str) -> str:
+def _folder(desired: DesiredCluster, incarnation: str) -> str:
     """Where all is made, as `agent.fill` has it too."""
-    return f"{blueprint.names.data_directory(incarnation)}.filling"
+    return f"{desired.names.data_directory(incarnation)}.filling"
 
 
-def _snapshot(blueprint: Blueprint, incarnation: str) -> str:
-    return f"{_folder(blueprint, incarnation)}/snapshot.db"
+def _snapshot(desired: DesiredCluster, incarnation: str) -> str:
+    return f"{_folder(desired, incarnation)}/snapshot.db"
 
 
-def _program(blueprint: Blueprint, place: Place, name: str, *words: str) -> Manifest:
+def _program(desired: DesiredCluster, place: Place, name: str, *words: str) -> Manifest:
     """One of the operator's own programs, on the volume."""
     first, *rest = words
-    command = ["restore.stage", first, blueprint.names.data_root, *rest]
-    return operators_program(blueprint, name, place.image, command, _LIMITS)
+    command = ["restore.stage", first, desired.names.data_root, *rest]
+    return operators_program(desired, name, place.image, command, _LIMITS)
 
 
-def _etcd_program(blueprint: Blueprint, name: str, command: list[str]) -> Manifest:
+def _etcd_program(desired: DesiredCluster, name: str, command: list[str]) -> Manifest:
     """A program of etcd's image; it may use what the member may, and asks for little: the node has the member too."""
-    etcd = etcd_container(blueprint)
+    etcd = etcd_container(desired)
     limits = {"limits": etcd["resources"]["limits"]} if etcd["resources"].get("limits") else {}
     return {
         "name": name,
@@ -151,11 +151,11 @@ def _etcd_program(blueprint: Blueprint, name: str, command: list[str]) -> Manife
         "resources": {"requests": {"cpu": "10m", "memory": "32Mi"}, **limits},
         "securityContext": etcd["securityContext"],
         "terminationMessagePolicy": "FallbackToLogsOnError",
-        "volumeMounts": [data_mount(blueprint)],
+        "volumeMounts": [data_mount(desired)],
     }
 
 
-def _alone(blueprint: Blueprint, directory: str, tls: str) -> Manifest:
+def _alone(desired: DesiredCluster, directory: str, tls: str) -> Manifest:
     """An etcd on the data of before, as its only member: it ends with the pod, and its directory stays a whole one.
 
     On an empty directory it exits, as any fuse.
@@ -163,7 +163,7 @@ def _alone(blueprint: Blueprint, directory: str, tls: str) -> Manifest:
     command = [
         "/usr/local/bin/etcd",
         "--name=before",
-        f"--data-dir={blueprint.names.data_directory(directory)}",
+        f"--data-dir={desired.names.data_directory(directory)}",
         "--force-new-cluster",
         "--initial-cluster-state=existing",
         f"--initial-cluster=before={_PEERS}",
@@ -172,7 +172,7 @@ def _alone(blueprint: Blueprint, directory: str, tls: str) -> Manifest:
         f"--listen-client-urls={_CLIENTS}",
         f"--advertise-client-urls={_CLIENTS}",
         f"--listen-metrics-urls=http://0.0.0.0:{_HEALTH_PORT}",
-        f"--quota-backend-bytes={blueprint.spec.options.quota_backend_bytes.bytes}",
+        f"--quota-backend-bytes={desired.spec.options.quota_backend_bytes.bytes}",
         *loopback_tls(tls),
     ]
     probe = {
@@ -181,4 +181,4 @@ def _alone(blueprint: Blueprint, directory: str, tls: str) -> Manifest:
         "timeoutSeconds": 2,
         "failureThreshold": 600,
     }
-    return {**_etcd_program(blueprint, "before", command), "restartPolicy": "Always", "startupProbe": probe}
+    return {**_etcd_program(desired, "before", command), "restartPolicy": "Always", "startupProbe": probe}

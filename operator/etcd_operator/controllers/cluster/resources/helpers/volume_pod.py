@@ -5,7 +5,7 @@ Pure. No Service and no disruption budget selects them.
 
 from collections.abc import Mapping, Sequence
 
-from etcd_operator.controllers.cluster.resources.desired import Blueprint, owned_metadata
+from etcd_operator.controllers.cluster.resources.desired import DesiredCluster, owned_metadata
 from etcd_operator.controllers.cluster.resources.stateful_set import stateful_set
 from etcd_operator.core.kube.names import Manifest, helper_labels
 
@@ -23,22 +23,22 @@ _AS_THE_MEMBER = (
 
 
 def volume_pod(
-    blueprint: Blueprint, member: str, *, name: str, purpose: str, annotations: Mapping[str, str], node: str
+    desired: DesiredCluster, member: str, *, name: str, purpose: str, annotations: Mapping[str, str], node: str
 ) -> Manifest:
     """A pod without containers yet, with the member's volume as `data`; without `node` the scheduler finds one."""
-    of_member = stateful_set(blueprint)["spec"]["template"]["spec"]
-    metadata = owned_metadata(blueprint, name, annotations)
+    of_member = stateful_set(desired)["spec"]["template"]["spec"]
+    metadata = owned_metadata(desired, name, annotations)
     return {
         "apiVersion": "v1",
         "kind": "Pod",
-        "metadata": {**metadata, "labels": helper_labels(blueprint.names.name, purpose)},
+        "metadata": {**metadata, "labels": helper_labels(desired.names.name, purpose)},
         "spec": {
             **{key: of_member[key] for key in _AS_THE_MEMBER if key in of_member},
             "automountServiceAccountToken": False,
             "enableServiceLinks": False,
             "terminationGracePeriodSeconds": 1,
             **({"nodeName": node} if node else _where(of_member)),
-            "volumes": [{"name": "data", "persistentVolumeClaim": {"claimName": blueprint.names.claim(member)}}],
+            "volumes": [{"name": "data", "persistentVolumeClaim": {"claimName": desired.names.claim(member)}}],
         },
     }
 
@@ -51,14 +51,14 @@ def _where(of_member: Manifest) -> Manifest:
     return {key: value for key, value in found.items() if value}
 
 
-def etcd_container(blueprint: Blueprint) -> Manifest:
+def etcd_container(desired: DesiredCluster) -> Manifest:
     """The member's own container, what the user laid over it included."""
-    containers: Sequence[Manifest] = stateful_set(blueprint)["spec"]["template"]["spec"]["containers"]
+    containers: Sequence[Manifest] = stateful_set(desired)["spec"]["template"]["spec"]["containers"]
     return next(container for container in containers if container["name"] == "etcd")
 
 
 def operators_program(
-    blueprint: Blueprint, name: str, image: str, command: Sequence[str], limits: Mapping[str, str]
+    desired: DesiredCluster, name: str, image: str, command: Sequence[str], limits: Mapping[str, str]
 ) -> Manifest:
     """A container that runs a module of `etcd_operator.agent`, with its arguments, on the member's volume."""
     module, *arguments = command
@@ -68,19 +68,19 @@ def operators_program(
         "imagePullPolicy": "IfNotPresent",
         "command": ["python3", "-m", f"etcd_operator.agent.{module}", *arguments],
         "resources": {"requests": {"cpu": "10m", "memory": "32Mi"}, "limits": dict(limits)},
-        "securityContext": etcd_container(blueprint)["securityContext"],
+        "securityContext": etcd_container(desired)["securityContext"],
         "terminationMessagePolicy": "FallbackToLogsOnError",
-        "volumeMounts": [data_mount(blueprint)],
+        "volumeMounts": [data_mount(desired)],
     }
 
 
-def log_reader(blueprint: Blueprint, image: str, directory: str) -> Manifest:
+def log_reader(desired: DesiredCluster, image: str, directory: str) -> Manifest:
     """A container that tells where the log ends that a member has in that directory."""
-    command = ["datadir.last_entry", blueprint.names.data_directory(directory)]
-    return operators_program(blueprint, LOOK, image, command, {"cpu": "2", "memory": "256Mi"})
+    command = ["datadir.last_entry", desired.names.data_directory(directory)]
+    return operators_program(desired, LOOK, image, command, {"cpu": "2", "memory": "256Mi"})
 
 
-def data_mount(blueprint: Blueprint) -> Manifest:
+def data_mount(desired: DesiredCluster) -> Manifest:
     """Where the member's own container has the volume."""
-    mounts: Sequence[Manifest] = etcd_container(blueprint)["volumeMounts"]
+    mounts: Sequence[Manifest] = etcd_container(desired)["volumeMounts"]
     return next(mount for mount in mounts if mount["name"] == "data")

@@ -8,7 +8,7 @@ may be on.
 
 from dataclasses import replace
 
-from etcd_operator.controllers.cluster.resources.desired import Blueprint
+from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
 from etcd_operator.controllers.cluster.state.desired.volume_sizes import is_small
 from etcd_operator.controllers.cluster.state.diagnosis import etcd_container
 from etcd_operator.controllers.cluster.state.observation import Observation
@@ -17,38 +17,43 @@ from etcd_operator.core.etcd.options import MANY_LEARNERS, minor_number
 from etcd_operator.core.kube.names import CLUSTER_ID, Manifest
 
 
-def with_upcoming(seen: Observation, plan: Blueprint) -> Blueprint:
+def with_upcoming(observed: Observation, desired: DesiredCluster) -> DesiredCluster:
     """The blueprint with the member whose pod is to be there before etcd knows of it, if there is one."""
-    wanted = seen.names.members(seen.cluster.spec.members)
-    if not plan.bootstrapped or plan.in_memory or plan.replicas >= len(wanted) or not _is_steady(seen, plan):
-        return plan
-    name = wanted[plan.replicas]
-    claim, pod = seen.objects.claims.get(seen.names.claim(name)), seen.objects.pods.get(name)
-    if claim is not None and not _is_new(seen, claim):
-        return plan
+    wanted = observed.names.members(observed.cluster.spec.members)
+    if (
+        not desired.bootstrapped
+        or desired.in_memory
+        or desired.replicas >= len(wanted)
+        or not _is_steady(observed, desired)
+    ):
+        return desired
+    name = wanted[desired.replicas]
+    claim, pod = observed.objects.claims.get(observed.names.claim(name)), observed.objects.pods.get(name)
+    if claim is not None and not _is_new(observed, claim):
+        return desired
     if pod is not None:
-        return plan if _has_exited(pod) else replace(plan, upcoming=name)
-    joins = any(plan.seat(member).joining and _is_bound(seen, member) for member in plan.members)
-    return replace(plan, upcoming=name) if joins and not _is_bound(seen, name) else plan
+        return desired if _has_exited(pod) else replace(desired, upcoming=name)
+    joins = any(desired.member_record(member).joining and _is_bound(observed, member) for member in desired.members)
+    return replace(desired, upcoming=name) if joins and not _is_bound(observed, name) else desired
 
 
-def _is_steady(seen: Observation, plan: Blueprint) -> bool:
+def _is_steady(observed: Observation, desired: DesiredCluster) -> bool:
     """Whether nothing else changes, and the next member need not wait for a vote of the one before."""
-    wanted = seen.cluster.spec
-    restarting = any(plan.revision_of(member) != plan.target_revision for member in plan.members)
-    growing = plan.spec.storage.size < wanted.storage.size
-    recovering = plan.recovery is not None and plan.recovery.active
-    return not (restarting or growing or recovering) and minor_number(plan.oldest_version) >= MANY_LEARNERS
+    wanted = observed.cluster.spec
+    restarting = any(desired.revision_of(member) != desired.target_revision for member in desired.members)
+    growing = desired.spec.storage.size < wanted.storage.size
+    recovering = desired.recovery is not None and desired.recovery.active
+    return not (restarting or growing or recovering) and minor_number(desired.oldest_version) >= MANY_LEARNERS
 
 
-def _is_new(seen: Observation, claim: Manifest) -> bool:
+def _is_new(observed: Observation, claim: Manifest) -> bool:
     """Whether nothing is known to be on a volume, and it may stay."""
-    return not (is_terminating(claim) or CLUSTER_ID in annotations(claim) or is_small(claim, seen.cluster.spec))
+    return not (is_terminating(claim) or CLUSTER_ID in annotations(claim) or is_small(claim, observed.cluster.spec))
 
 
-def _is_bound(seen: Observation, member: str) -> bool:
+def _is_bound(observed: Observation, member: str) -> bool:
     """Whether its volume is there. That of a member that joins: it starts before the next one's can be there."""
-    claim = seen.objects.claims.get(seen.names.claim(member))
+    claim = observed.objects.claims.get(observed.names.claim(member))
     return claim is not None and claim.get("status", {}).get("phase") == "Bound"
 
 

@@ -6,7 +6,7 @@ only when all run the newer one; after that an older binary refuses, unless etcd
 
 from etcd_operator.api import EtcdClusterSpec
 from etcd_operator.api.cluster.upgrades import LEAST
-from etcd_operator.controllers.cluster.resources.desired import Blueprint
+from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
 from etcd_operator.controllers.cluster.state.observation import Observation
 from etcd_operator.controllers.cluster.state.records.cluster import Proof
 from etcd_operator.core.etcd.options import minor_number, version_number
@@ -22,10 +22,10 @@ LOG_UNREADABLE, LOG_WRITER = (3, 7), (3, 5)
 SNAPSHOT_COUNT = 100
 
 
-def log_version_after(plan: Blueprint, after: str) -> str:
+def log_version_after(desired: DesiredCluster, after: str) -> str:
     """`Blueprint.log_version` once all members run the version `after`."""
-    before = plan.spec.version
-    return before if minor_number(before) == LOG_WRITER != minor_number(after) else plan.log_version
+    before = desired.spec.version
+    return before if minor_number(before) == LOG_WRITER != minor_number(after) else desired.log_version
 
 
 def log_version_of_adopted(proven: Proof, version: str) -> str:
@@ -34,9 +34,9 @@ def log_version_of_adopted(proven: Proof, version: str) -> str:
     return "{}.{}".format(*LOG_WRITER) if proven.cluster_id and minor_number(version) == older else ""
 
 
-def must_restart_first(plan: Blueprint, wanted: EtcdClusterSpec) -> bool:
+def must_restart_first(desired: DesiredCluster, wanted: EtcdClusterSpec) -> bool:
     """Whether all members have to restart on the version that they run before the wanted one can read their logs."""
-    return bool(plan.log_version) and minor_number(wanted.version) == LOG_UNREADABLE
+    return bool(desired.log_version) and minor_number(wanted.version) == LOG_UNREADABLE
 
 
 def with_snapshots(spec: EtcdClusterSpec) -> EtcdClusterSpec:
@@ -54,50 +54,50 @@ def as_before_snapshots(running: EtcdClusterSpec, wanted: EtcdClusterSpec) -> Et
     return running.model_copy(update={"options": options})
 
 
-def index_of_snapshots(seen: Observation, plan: Blueprint) -> int:
+def index_of_snapshots(observed: Observation, desired: DesiredCluster) -> int:
     """The index by which all members, as they run now, have saved a snapshot of all that their logs have; 0: unknown.
 
     etcd saves one as soon as it has applied more than snapshot-count entries since the last (shouldSnapshotToDisk,
     server/etcdserver/server.go): so many later, the last one is not older than this moment.
     """
-    applied = _applied(seen, plan)
+    applied = _applied(observed, desired)
     return max(applied) + SNAPSHOT_COUNT + 1 if applied else 0
 
 
-def has_saved_snapshots(seen: Observation, plan: Blueprint, index: int) -> bool:
+def has_saved_snapshots(observed: Observation, desired: DesiredCluster, index: int) -> bool:
     """Whether all members have applied their logs up to that index of `index_of_snapshots`."""
-    applied = _applied(seen, plan)
+    applied = _applied(observed, desired)
     return index > 0 and bool(applied) and min(applied) >= index
 
 
-def _applied(seen: Observation, plan: Blueprint) -> list[int]:
+def _applied(observed: Observation, desired: DesiredCluster) -> list[int]:
     """How far each member has applied its log; none where one does not tell."""
-    reports = [answer.status if (answer := seen.answers.get(member)) else None for member in plan.members]
+    reports = [answer.status if (answer := observed.answers.get(member)) else None for member in desired.members]
     return [report.raft_applied_index for report in reports if report] if all(reports) else []
 
 
-def unraised(seen: Observation, plan: Blueprint, wanted: EtcdClusterSpec) -> str:
+def unraised(observed: Observation, desired: DesiredCluster, wanted: EtcdClusterSpec) -> str:
     """Why the members do not restart for 3.7 yet, where they wait for etcd itself; empty where they do not."""
-    if not must_restart_first(plan, wanted) or has_raised_versions(seen, plan):
+    if not must_restart_first(desired, wanted) or has_raised_versions(observed, desired):
         return ""
-    major, minor = minor_number(plan.spec.version)
+    major, minor = minor_number(desired.spec.version)
     return f"the members restart for it once etcd has taken the storage of all of them to {major}.{minor}"
 
 
-def has_raised_versions(seen: Observation, plan: Blueprint) -> bool:
+def has_raised_versions(observed: Observation, desired: DesiredCluster) -> bool:
     """Whether every member has taken its storage to the version that runs, which it does after the cluster version."""
-    reports = [answer.status if (answer := seen.answers.get(member)) else None for member in plan.members]
-    ours = minor_number(plan.spec.version)
+    reports = [answer.status if (answer := observed.answers.get(member)) else None for member in desired.members]
+    ours = minor_number(desired.spec.version)
     return all(each and each.storage_version and minor_number(each.storage_version) == ours for each in reports)
 
 
-def upgrade_problem(seen: Observation, running: EtcdClusterSpec, wanted: EtcdClusterSpec) -> str:
+def upgrade_problem(observed: Observation, running: EtcdClusterSpec, wanted: EtcdClusterSpec) -> str:
     """Why `wanted.version` cannot follow the version that runs, with the path to take; empty when it can."""
     before, after = minor_number(running.version), minor_number(wanted.version)
     if before == after:
         return ""
     if after < before:
-        return _going_back(seen, running.version, wanted.version)
+        return _going_back(observed, running.version, wanted.version)
     if after > (before[0], before[1] + 1):
         _, through = LEAST.get((before[0], before[1] + 1), ("", f"{before[0]}.{before[1] + 1}"))
         return (
@@ -105,7 +105,7 @@ def upgrade_problem(seen: Observation, running: EtcdClusterSpec, wanted: EtcdClu
             f"time; set spec.version to {through} first"
         )
     least, through = LEAST.get(before, ("", ""))
-    versions = [report.version for answer in seen.answers.values() if (report := answer.status)]
+    versions = [report.version for answer in observed.answers.values() if (report := answer.status)]
     oldest = min(
         (version for version in (*versions, running.version) if minor_number(version) == before), key=version_number
     )
@@ -117,30 +117,30 @@ def upgrade_problem(seen: Observation, running: EtcdClusterSpec, wanted: EtcdClu
     return ""
 
 
-def newest_begun(plan: Blueprint) -> EtcdClusterSpec:
+def newest_begun(desired: DesiredCluster) -> EtcdClusterSpec:
     """The spec with the newest version of those that members run or are to start with: the applied one, or a later."""
-    specs = [plan.as_of(plan.revision_of(member)).spec for member in plan.members]
-    return max((plan.spec, *specs), key=lambda spec: version_number(spec.version))
+    specs = [desired.as_of(desired.revision_of(member)).spec for member in desired.members]
+    return max((desired.spec, *specs), key=lambda spec: version_number(spec.version))
 
 
-def no_way_back(seen: Observation, plan: Blueprint, wanted: EtcdClusterSpec) -> str:
+def no_way_back(observed: Observation, desired: DesiredCluster, wanted: EtcdClusterSpec) -> str:
     """Why `wanted.version` cannot come back although the upgrade from it is not over; empty where it can.
 
     etcd raises its cluster version some seconds after the last member runs the newer one, ready or not.
     """
-    newest = newest_begun(plan)
+    newest = newest_begun(desired)
     ours = minor_number(newest.version)
-    if minor_number(plan.spec.version) >= ours or minor_number(wanted.version) >= ours:
+    if minor_number(desired.spec.version) >= ours or minor_number(wanted.version) >= ours:
         return ""
-    reports = [answer.status if (answer := seen.answers.get(member)) else None for member in plan.members]
+    reports = [answer.status if (answer := observed.answers.get(member)) else None for member in desired.members]
     raised = any(each and each.storage_version and minor_number(each.storage_version) == ours for each in reports)
     all_run_it = all(each and minor_number(each.version) == ours for each in reports)
-    return _going_back(seen, newest.version, wanted.version) if raised or all_run_it else ""
+    return _going_back(observed, newest.version, wanted.version) if raised or all_run_it else ""
 
 
-def _going_back(seen: Observation, running: str, wanted: str) -> str:
+def _going_back(observed: Observation, running: str, wanted: str) -> str:
     target = minor_number(wanted)
-    reports = [report for answer in seen.answers.values() if (report := answer.status)]
+    reports = [report for answer in observed.answers.values() if (report := answer.status)]
     if any(minor_number(report.version) == target for report in reports):
         return ""
     back = f"spec.version {wanted} is below {running}, which all members run already"

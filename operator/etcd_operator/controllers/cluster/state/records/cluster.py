@@ -47,10 +47,10 @@ MEMBER_REMOVED = "removed"
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Foundation:
+class ClusterRecord:
     """What was founded: the incarnation that bootstraps, and the spec that it runs."""
 
-    incarnation: str
+    bootstrap_id: str
     spec: EtcdClusterSpec
     cluster_id: str
     recorded_at: str
@@ -68,7 +68,7 @@ class VolumeRecord:
     member: str
     cluster_id: str
     member_id: str
-    incarnation: str
+    directory_id: str
     members: tuple[str, ...]
     version: str
     tls_modes: tuple[str, str] | None
@@ -84,10 +84,10 @@ def owner_uids(manifest: Manifest) -> list[str]:
     return [owner["uid"] for owner in owners if owner.get("kind") == "EtcdCluster"]
 
 
-def is_leftover(seen: Observation, manifest: Manifest | None) -> bool:
+def is_leftover(observed: Observation, manifest: Manifest | None) -> bool:
     """Whether an object belongs to an EtcdCluster of this name that was deleted: it goes, and proves nothing here."""
     owners = owner_uids(manifest) if manifest else []
-    return bool(owners) and seen.cluster.metadata.uid not in owners
+    return bool(owners) and observed.cluster.metadata.uid not in owners
 
 
 def timestamp(moment: datetime | None) -> str:
@@ -99,15 +99,15 @@ def is_terminating(manifest: Manifest | None) -> bool:
     return manifest is not None and bool(manifest["metadata"].get("deletionTimestamp"))
 
 
-def foundation_on(manifest: Manifest | None) -> Foundation | None:
+def foundation_on(manifest: Manifest | None) -> ClusterRecord | None:
     """The foundation that a StatefulSet or ConfigMap records; `None` where it records none that can be read."""
     found = annotations(manifest)
     if not found.get(INCARNATION) or not found.get(APPLIED_SPEC):
         return None
     if unreadable_keys(found, CONFIGURATION_RECORDS):
         return None
-    return Foundation(
-        incarnation=found[INCARNATION],
+    return ClusterRecord(
+        bootstrap_id=found[INCARNATION],
         spec=parse_spec(found[APPLIED_SPEC]),
         cluster_id=found.get(CLUSTER_ID, ""),
         recorded_at=found.get(RECORDED_AT, ""),
@@ -119,34 +119,34 @@ def foundation_on(manifest: Manifest | None) -> Foundation | None:
     )
 
 
-def foundation_objects(seen: Observation) -> list[Manifest | None]:
+def foundation_objects(observed: Observation) -> list[Manifest | None]:
     """The objects of this EtcdCluster that record what was founded, the one that pods start from first."""
     return [
-        _own(seen, seen.objects.config_maps, seen.names.config_map),
-        _own(seen, seen.objects.stateful_sets, seen.names.stateful_set),
+        _own(observed, observed.objects.config_maps, observed.names.config_map),
+        _own(observed, observed.objects.stateful_sets, observed.names.stateful_set),
     ]
 
 
-def foundation(seen: Observation) -> Foundation | None:
+def foundation(observed: Observation) -> ClusterRecord | None:
     """The foundation of this cluster: a recorded one first, then the ConfigMap's, which is written before the rest.
 
     Once the status has the proof, only the incarnation that it names counts: a ConfigMap that was sent before may
     arrive after it.
     """
-    config_map, stateful_set = map(foundation_on, foundation_objects(seen))
+    config_map, stateful_set = map(foundation_on, foundation_objects(observed))
     for candidate in (config_map, stateful_set):
         if candidate and candidate.cluster_id:
             return candidate
-    proven = seen.cluster.status.bootstrap
+    proven = observed.cluster.status.bootstrap
     for candidate in (config_map, stateful_set):
-        if candidate and (proven is None or candidate.incarnation == proven.incarnation):
+        if candidate and (proven is None or candidate.bootstrap_id == proven.incarnation):
             return candidate
     return None
 
 
-def _own(seen: Observation, named: Named, name: str) -> Manifest | None:
+def _own(observed: Observation, named: Named, name: str) -> Manifest | None:
     manifest = named.get(name)
-    return None if is_leftover(seen, manifest) or is_superseded(seen, manifest) else manifest
+    return None if is_leftover(observed, manifest) or is_superseded(observed, manifest) else manifest
 
 
 def is_superseded(observed: Observation, manifest: Manifest | None) -> bool:
@@ -174,7 +174,7 @@ def volume_record(claim: Manifest, member: str) -> VolumeRecord | None:
         member=member,
         cluster_id=found[CLUSTER_ID],
         member_id=found.get(MEMBER_ID, ""),
-        incarnation=found[INCARNATION],
+        directory_id=found[INCARNATION],
         members=tuple(filter(None, found.get(MEMBERS, "").split(","))) or (member,),
         version=found.get(ETCD_VERSION, ""),
         tls_modes=_tls_modes(found.get(TLS_MODES, "")),
@@ -186,12 +186,12 @@ def _tls_modes(recorded: str) -> tuple[str, str] | None:
     return (peer, client) if peer and client else None
 
 
-def volume_records(seen: Observation) -> dict[str, VolumeRecord]:
+def volume_records(observed: Observation) -> dict[str, VolumeRecord]:
     """What the volumes record, by member."""
     records = {}
-    for name, claim in seen.objects.claims.items():
-        member = seen.names.member_of_claim(name)
-        if member is None or is_leftover(seen, claim) or is_terminating(claim):
+    for name, claim in observed.objects.claims.items():
+        member = observed.names.member_of_claim(name)
+        if member is None or is_leftover(observed, claim) or is_terminating(claim):
             continue
         record = volume_record(claim, member)
         if record:
@@ -214,11 +214,11 @@ def recorded_restore_history(observed: Observation, cluster_id: str) -> frozense
     return frozenset(history)
 
 
-def replaced_ids(seen: Observation) -> frozenset[str]:
+def replaced_ids(observed: Observation) -> frozenset[str]:
     """The cluster IDs that restores have put others in the place of: a record that still has one is only late."""
-    on_claims = (annotations(claim).get(FORMER_ID, "") for claim in seen.objects.claims.values())
+    on_claims = (annotations(claim).get(FORMER_ID, "") for claim in observed.objects.claims.values())
     replaced = set(on_claims) - {""}
-    for manifest in (*foundation_objects(seen), *seen.objects.claims.values()):
+    for manifest in (*foundation_objects(observed), *observed.objects.claims.values()):
         replaced |= former_cluster_ids(split_history(annotations(manifest).get(RESTORES, "")))
     return frozenset(replaced)
 
@@ -236,46 +236,48 @@ class Proof:
     disputes: tuple[str, ...] = ()
 
 
-def proof(seen: Observation) -> Proof:
+def proof(observed: Observation) -> Proof:
     """The proof of bootstrap from wherever it survived: the cluster's own objects first, then the volumes."""
-    status = seen.cluster.status.bootstrap if seen.cluster.status else None
-    found = foundation(seen)
+    status = observed.cluster.status.bootstrap if observed.cluster.status else None
+    found = foundation(observed)
     own = {
         "status.bootstrap": status.cluster_id if status else "",
         **{
             f"{kind} {name}": annotations(manifest).get(CLUSTER_ID, "")
             for kind, named, name in (
-                ("StatefulSet", seen.objects.stateful_sets, seen.names.stateful_set),
-                ("ConfigMap", seen.objects.config_maps, seen.names.config_map),
+                ("StatefulSet", observed.objects.stateful_sets, observed.names.stateful_set),
+                ("ConfigMap", observed.objects.config_maps, observed.names.config_map),
             )
-            for manifest in [_own(seen, named, name)]
+            for manifest in [_own(observed, named, name)]
         },
     }
-    volumes = {f"PersistentVolumeClaim {seen.names.claim(m)}": r.cluster_id for m, r in volume_records(seen).items()}
-    replaced = replaced_ids(seen)
+    volumes = {
+        f"PersistentVolumeClaim {observed.names.claim(m)}": r.cluster_id for m, r in volume_records(observed).items()
+    }
+    replaced = replaced_ids(observed)
     for records in (own, volumes):
         told = {source: cluster_id for source, cluster_id in records.items() if cluster_id not in ("", *replaced)}
-        if told and records is volumes and seen.cluster.spec.storage.medium == "Memory":
+        if told and records is volumes and observed.cluster.spec.storage.medium == "Memory":
             return Proof(disputes=(_kept(told),))
         if len(set(told.values())) > 1:
             return Proof(disputes=(_dispute(told),))
         if told:
             at = (found.recorded_at if found else "") or (timestamp(status.recorded_at) if status else "")
             return Proof(cluster_id=next(iter(told.values())), recorded_at=at)
-    if found is None and (left := _left_behind(seen)):
+    if found is None and (left := _left_behind(observed)):
         return Proof(disputes=(left,))
     return Proof()
 
 
-def _left_behind(seen: Observation) -> str:
+def _left_behind(observed: Observation) -> str:
     """What removed members of an etcd left on volumes, where no volume of its members is there; empty for nothing."""
     left = {
         name: annotations(claim)[CLUSTER_ID]
-        for name, claim in seen.objects.claims.items()
-        if seen.names.member_of_claim(name)
+        for name, claim in observed.objects.claims.items()
+        if observed.names.member_of_claim(name)
         and annotations(claim).get(MEMBER_STATE) == MEMBER_REMOVED
         and annotations(claim).get(CLUSTER_ID)
-        and not (is_terminating(claim) or is_leftover(seen, claim))
+        and not (is_terminating(claim) or is_leftover(observed, claim))
     }
     if not left:
         return ""

@@ -12,7 +12,7 @@ from typing import Annotated, Literal
 from pydantic import BaseModel, ConfigDict, Field, TypeAdapter
 
 from etcd_operator.api import EtcdClusterSpec
-from etcd_operator.controllers.cluster.resources.desired import Recovery, Seat
+from etcd_operator.controllers.cluster.resources.desired import MemberRecord, Recovery
 from etcd_operator.controllers.cluster.resources.restore_records import Restore, Restored
 from etcd_operator.core.backup.restore_history import validate_history
 from etcd_operator.core.kube import names as n
@@ -52,11 +52,11 @@ def parse_revisions(text: str) -> dict[str, EtcdClusterSpec]:
     return _SPECS.validate_json(text)
 
 
-def parse_members(text: str) -> dict[str, Seat]:
+def parse_members(text: str) -> dict[str, MemberRecord]:
     """Parse the `roster` annotation into records by member name."""
     return {
-        name: Seat(
-            incarnation=stored.incarnation,
+        name: MemberRecord(
+            directory_id=stored.incarnation,
             member_id=stored.id,
             joining=stored.state == "joining",
             revision=stored.revision,

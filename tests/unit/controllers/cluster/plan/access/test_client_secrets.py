@@ -11,7 +11,7 @@ import pytest
 
 from etcd_operator.clients.etcd.client import EtcdClient
 from etcd_operator.clients.kube import Conflict, Forbidden, Kube, KubeError, Unavailable
-from etcd_operator.controllers.cluster.execute.executor import Hands, act
+from etcd_operator.controllers.cluster.execute.executor import Executor, act
 from etcd_operator.controllers.cluster.plan.common.steps import (
     Apply,
     Delete,
@@ -24,11 +24,11 @@ from etcd_operator.controllers.cluster.plan.common.steps import (
 )
 from etcd_operator.controllers.cluster.plan.phases import RULES
 from etcd_operator.controllers.cluster.resources.secrets import client_copy, client_endpoints, named_client_leaf
-from etcd_operator.controllers.cluster.state.observation import DeliveryRefusal, Elsewhere, Observation, Spot
+from etcd_operator.controllers.cluster.state.observation import DeliveryRefusal, Elsewhere, NamespacedName, Observation
 from etcd_operator.controllers.cluster.status.progressing import progressing
 from etcd_operator.core.kube import names as n
 from etcd_operator.core.kube.names import Manifest
-from etcd_operator.core.kube.views import content
+from etcd_operator.core.kube.views import secret_data
 from etcd_operator.core.pki import inspect
 from support.builders import (
     NAMES,
@@ -50,7 +50,7 @@ from support.plans import planned, the_step
 PLAN = blueprint()
 WEB: dict[str, Any] = {"name": "web"}
 SHOP: dict[str, Any] = {"name": "web", "namespaces": ["shop"]}
-SPOT: Spot = ("shop", "ns.a-client-web")
+SPOT: NamespacedName = ("shop", "ns.a-client-web")
 
 
 def namespace(accepts: str = "ns", **metadata: Any) -> Manifest:
@@ -66,26 +66,26 @@ def source(client: str = "web", *, days: int = 1) -> Manifest:
 
 def served(*clients: dict[str, Any], held: bool = False, **elsewhere: Any) -> Observation:
     """A cluster with these clients, whose Secrets are in its own namespace; `elsewhere` is what else there is."""
-    seen = with_spec(observation(), clients=list(clients))
+    observed = with_spec(observation(), clients=list(clients))
     for each in clients:
-        seen = with_object(seen, "secrets", source(each["name"]))
+        observed = with_object(observed, "secrets", source(each["name"]))
     finalizers = (n.CLIENTS_ELSEWHERE,) if held else ()
-    metadata = seen.cluster.metadata.model_copy(update={"finalizers": finalizers, "resource_version": "7"})
-    cluster = seen.cluster.model_copy(update={"metadata": metadata})
-    return replace(seen, cluster=cluster, elsewhere=Elsewhere(**{"namespaces": {"shop": namespace()}, **elsewhere}))
+    metadata = observed.cluster.metadata.model_copy(update={"finalizers": finalizers, "resource_version": "7"})
+    cluster = observed.cluster.model_copy(update={"metadata": metadata})
+    return replace(observed, cluster=cluster, elsewhere=Elsewhere(**{"namespaces": {"shop": namespace()}, **elsewhere}))
 
 
 def delivered(**metadata: Any) -> Manifest:
     """The copy of the client's Secret, as it should be."""
-    return live(client_copy(PLAN, "web", "shop", content(source())), **metadata)
+    return live(client_copy(PLAN, "web", "shop", secret_data(source())), **metadata)
 
 
 def of_another(annotations: dict[str, str] | None = None) -> Manifest:
     return delivered(annotations=annotations or {})
 
 
-def told(seen: Observation) -> str:
-    condition = progressing(judged(seen), Outcome(plan=planned(seen)))
+def told(observed: Observation) -> str:
+    condition = progressing(judged(observed), Outcome(plan=planned(observed)))
     return f"{condition.reason}: {condition.message}"
 
 
@@ -93,15 +93,15 @@ def told(seen: Observation) -> str:
 
 
 def test_a_client_gets_a_certificate_with_its_own_name_that_is_good_for_nothing_but_a_client() -> None:
-    seen = without(served(WEB), "secrets", "a-client-web")
-    step = the_step(seen)
+    observed = without(served(WEB), "secrets", "a-client-web")
+    step = the_step(observed)
     assert isinstance(step, IssueLeaf)
     kube = Recorder()
     carry_out(kube, step)
     (made,) = kube.applied
     assert (made["metadata"]["name"], made["metadata"]["namespace"]) == ("a-client-web", "ns")
     assert made["metadata"]["ownerReferences"][0]["uid"] == UID
-    data = content(made)
+    data = secret_data(made)
     info = inspect(data["tls.crt"])
     assert (info.common_name, info.client, info.server) == ("web", True, False)
     assert data["ca.crt"] == authority("client").cert_pem
@@ -109,8 +109,8 @@ def test_a_client_gets_a_certificate_with_its_own_name_that_is_good_for_nothing_
 
 
 def test_nobody_gets_one_before_clients_are_let_in() -> None:
-    seen = with_spec(observation(recorded=False), clients=[WEB])
-    assert not any("client-web" in str(step) for step in planned(seen).steps)
+    observed = with_spec(observation(recorded=False), clients=[WEB])
+    assert not any("client-web" in str(step) for step in planned(observed).steps)
 
 
 def test_at_rest_nothing_is_done() -> None:
@@ -119,37 +119,39 @@ def test_at_rest_nothing_is_done() -> None:
 
 
 def test_it_is_renewed_as_the_others_are() -> None:
-    seen = with_object(served(WEB), "secrets", source(days=61))
-    step = the_step(seen)
+    observed = with_object(served(WEB), "secrets", source(days=61))
+    step = the_step(observed)
     assert isinstance(step, IssueLeaf)
     assert "a-client-web expires at" in step.reason
 
 
 def test_labels_that_a_stray_hand_took_come_back() -> None:
-    seen = edited(served(WEB), "secrets", "a-client-web", lambda each: each["metadata"].pop("ownerReferences"))
-    step = the_step(seen)
+    observed = edited(served(WEB), "secrets", "a-client-web", lambda each: each["metadata"].pop("ownerReferences"))
+    step = the_step(observed)
     assert isinstance(step, Apply)
-    assert content(step.manifest) == content(source())
+    assert secret_data(step.manifest) == secret_data(source())
 
 
 def test_it_goes_with_its_entry_and_no_other_secret_does() -> None:
-    seen = with_object(served(WEB), "secrets", source("worker"))
-    step = the_step(seen)
+    observed = with_object(served(WEB), "secrets", source("worker"))
+    step = the_step(observed)
     assert isinstance(step, Delete)
     assert (step.kind, step.name) == ("Secret", "a-client-worker")
-    stranger = edited(seen, "secrets", "a-client-worker", lambda each: each["metadata"].pop("ownerReferences"))
+    stranger = edited(observed, "secrets", "a-client-worker", lambda each: each["metadata"].pop("ownerReferences"))
     assert planned(stranger).rule == "at_rest"
 
 
 def test_a_strangers_secret_is_left_alone_and_told_while_others_are_served() -> None:
-    seen = without(served(WEB, {"name": "worker"}), "secrets", "a-client-web", "a-client-worker")
-    seen = replace(seen, elsewhere=Elsewhere(taken=frozenset({"a-client-web"})))
-    step = the_step(seen)
+    observed = without(served(WEB, {"name": "worker"}), "secrets", "a-client-web", "a-client-worker")
+    observed = replace(observed, elsewhere=Elsewhere(taken=frozenset({"a-client-web"})))
+    step = the_step(observed)
     assert isinstance(step, IssueLeaf)
     assert step.request.secret == "a-client-worker"
-    seen = with_object(seen, "secrets", source("worker"))
-    assert planned(seen).rule == "at_rest"
-    assert told(seen).startswith("ClientsNotServed: Secret a-client-web exists and does not belong to this EtcdCluster")
+    observed = with_object(observed, "secrets", source("worker"))
+    assert planned(observed).rule == "at_rest"
+    assert told(observed).startswith(
+        "ClientsNotServed: Secret a-client-web exists and does not belong to this EtcdCluster"
+    )
 
 
 def test_nothing_of_the_etcd_waits_for_a_client() -> None:
@@ -172,7 +174,7 @@ def test_a_namespace_that_agrees_gets_a_copy_that_is_no_other_clusters() -> None
     step = the_step(served(SHOP, held=True))
     assert isinstance(step, Deliver)
     assert (step.spot, step.uid) == (SPOT, "")
-    assert content(step.manifest) == content(source())
+    assert secret_data(step.manifest) == secret_data(source())
     metadata = step.manifest["metadata"]
     assert n.CLUSTER_LABEL not in metadata["labels"]
     assert "ownerReferences" not in metadata
@@ -210,28 +212,28 @@ def test_a_namespace_agrees_by_the_name_of_the_clusters_namespace_in_its_label(l
     ],
 )
 def test_what_keeps_a_namespace_from_its_copy_is_told_with_what_to_do(elsewhere: dict[str, Any], says: str) -> None:
-    seen = served(SHOP, **elsewhere)
-    assert planned(seen).rule == "at_rest"
-    assert told(seen).startswith("ClientsNotServed: ")
-    assert says in told(seen)
+    observed = served(SHOP, **elsewhere)
+    assert planned(observed).rule == "at_rest"
+    assert told(observed).startswith("ClientsNotServed: ")
+    assert says in told(observed)
 
 
 def test_the_clusters_own_namespace_needs_neither_label_nor_copy() -> None:
-    seen = served({"name": "web", "namespaces": ["ns"]}, namespaces={})
-    assert planned(seen).rule == "at_rest"
-    assert told(seen).startswith("AsSpecified")
+    observed = served({"name": "web", "namespaces": ["ns"]}, namespaces={})
+    assert planned(observed).rule == "at_rest"
+    assert told(observed).startswith("AsSpecified")
 
 
 @pytest.mark.parametrize("client", [WEB, {"name": "worker", "namespaces": ["shop"]}])
 def test_a_copy_goes_when_nobody_asks_for_it_any_more(client: dict[str, Any]) -> None:
-    seen = served(client, held=True, copies={SPOT: delivered()})
-    (step,) = (each for each in planned(seen).steps if isinstance(each, TakeBack))
+    observed = served(client, held=True, copies={SPOT: delivered()})
+    (step,) = (each for each in planned(observed).steps if isinstance(each, TakeBack))
     assert (step.spot, step.uid) == (SPOT, delivered()["metadata"]["uid"])
 
 
 def test_a_copy_goes_when_the_namespace_does_not_agree_any_more() -> None:
-    seen = served(SHOP, held=True, copies={SPOT: delivered()}, namespaces={"shop": namespace("")})
-    step = the_step(seen)
+    observed = served(SHOP, held=True, copies={SPOT: delivered()}, namespaces={"shop": namespace("")})
+    step = the_step(observed)
     assert isinstance(step, TakeBack)
     assert "does not agree any more" in step.reason
 
@@ -246,9 +248,9 @@ def test_unknown_is_no_withdrawal(elsewhere: dict[str, Any]) -> None:
 @pytest.mark.parametrize("annotations", [None, {n.CLIENT_UID: "uid-of-another"}])
 def test_what_is_not_ours_is_neither_overwritten_nor_deleted(annotations: dict[str, str] | None) -> None:
     stranger = of_another(annotations)
-    seen = served(SHOP, held=True, copies={SPOT: stranger})
-    assert planned(seen).rule == "at_rest"
-    assert "Secret ns.a-client-web in namespace shop exists and does not belong to this EtcdCluster" in told(seen)
+    observed = served(SHOP, held=True, copies={SPOT: stranger})
+    assert planned(observed).rule == "at_rest"
+    assert "Secret ns.a-client-web in namespace shop exists and does not belong to this EtcdCluster" in told(observed)
     step = the_step(served(WEB, held=True, copies={SPOT: stranger}))
     assert isinstance(step, SetFinalizers)  # that one holds nobody
 
@@ -262,23 +264,23 @@ def test_the_cluster_is_held_no_longer_once_no_copy_is_left() -> None:
 
 
 def test_it_stays_held_while_nobody_knows_where_copies_are() -> None:
-    seen = served(WEB, held=True, unlisted="no right to list")
-    assert planned(seen).rule == "at_rest"
-    assert "Secrets in other namespaces cannot be listed" in told(seen)
+    observed = served(WEB, held=True, unlisted="no right to list")
+    assert planned(observed).rule == "at_rest"
+    assert "Secrets in other namespaces cannot be listed" in told(observed)
 
 
 def test_what_was_refused_is_told_and_tried_again_after_a_while() -> None:
     refusal = DeliveryRefusal(message="exceeded quota", again_at=NOW + timedelta(seconds=1))
-    seen = served(SHOP, held=True, refusals={SPOT: refusal})
-    assert planned(seen).rule == "at_rest"
-    assert "Secret ns.a-client-web cannot be written to namespace shop: exceeded quota" in told(seen)
-    assert isinstance(the_step(replace(seen, at=NOW + timedelta(seconds=1))), Deliver)
+    observed = served(SHOP, held=True, refusals={SPOT: refusal})
+    assert planned(observed).rule == "at_rest"
+    assert "Secret ns.a-client-web cannot be written to namespace shop: exceeded quota" in told(observed)
+    assert isinstance(the_step(replace(observed, at=NOW + timedelta(seconds=1))), Deliver)
 
 
 def test_an_etcd_without_tls_has_no_certificates_and_says_so() -> None:
-    seen = with_spec(observation(tls={"client": {"mode": "Off"}}), clients=[WEB])
-    assert planned(seen).rule == "at_rest"
-    assert "runs without TLS for clients" in told(seen)
+    observed = with_spec(observation(tls={"client": {"mode": "Off"}}), clients=[WEB])
+    assert planned(observed).rule == "at_rest"
+    assert "runs without TLS for clients" in told(observed)
 
 
 def test_names_that_clients_cannot_have_are_those_of_the_operator_itself() -> None:
@@ -328,11 +330,11 @@ class Recorder:
         return manifest
 
 
-def carry_out(kube: Recorder, *steps: Step, refusals: dict[Spot, DeliveryRefusal] | None = None) -> None:
-    seen = observation()
+def carry_out(kube: Recorder, *steps: Step, refusals: dict[NamespacedName, DeliveryRefusal] | None = None) -> None:
+    observed = observation()
     raw = {"metadata": {"name": "a", "namespace": "ns"}}
-    hands = Hands(cast(Kube, kube), cast(EtcdClient, None), {}, "", refusals={} if refusals is None else refusals)
-    asyncio.run(act(hands, seen.cluster, raw, steps))
+    executor = Executor(cast(Kube, kube), cast(EtcdClient, None), {}, "", refusals={} if refusals is None else refusals)
+    asyncio.run(act(executor, observed.cluster, raw, steps))
 
 
 def test_a_copy_is_created_where_none_was_seen_and_never_written_over_another_one() -> None:
@@ -366,7 +368,7 @@ def test_the_finalizer_is_set_on_just_the_object_that_was_seen() -> None:
     ],
 )
 def test_a_refusal_elsewhere_is_no_failure_of_the_round(error: KubeError, message: str) -> None:
-    refusals: dict[Spot, DeliveryRefusal] = {}
+    refusals: dict[NamespacedName, DeliveryRefusal] = {}
     step = the_step(served(SHOP, held=True))
     carry_out(Recorder(error), step, refusals=refusals)
     assert refusals[SPOT].message == message

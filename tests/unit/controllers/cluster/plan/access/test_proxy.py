@@ -10,7 +10,7 @@ from etcd_operator.controllers.cluster.resources.proxy import Login
 from etcd_operator.controllers.cluster.state.observation import Observation
 from etcd_operator.controllers.cluster.status.degraded import degraded
 from etcd_operator.core.kube.names import Manifest, proxy_selector
-from etcd_operator.core.kube.views import content
+from etcd_operator.core.kube.views import secret_data
 from support.builders import down, edited, judged, live, observation, with_object, with_spec, without
 from support.plans import planned
 from support.proxies import PLACES, proxied, proxy_pod
@@ -30,9 +30,9 @@ def names(plan: Plan) -> list[str]:
     return told
 
 
-def selector(seen: Observation) -> Any:
+def selector(observed: Observation) -> Any:
     """Whom the Service of the cluster's name is to lead to, where that is to be changed."""
-    (step,) = planned(seen).steps
+    (step,) = planned(observed).steps
     assert isinstance(step, Apply)
     assert (step.manifest["kind"], step.manifest["metadata"]["name"]) == ("Service", "a")
     return step.manifest["spec"]["selector"]
@@ -43,13 +43,13 @@ def test_a_proxy_at_rest_is_left_alone() -> None:
 
 
 def test_it_is_made_after_all_that_its_pods_use() -> None:
-    seen = observation(proxy=PROXY)
-    first = planned(seen)
+    observed = observation(proxy=PROXY)
+    first = planned(observed)
     assert names(first) == ["Secret a-proxy", "ConfigMap a-proxy", "Service a-members"]
     for step in first.steps:
         assert isinstance(step, Apply)
-        seen = with_object(seen, PLACES[step.manifest["kind"]], live(step.manifest))
-    assert names(planned(seen)) == [
+        observed = with_object(observed, PLACES[step.manifest["kind"]], live(step.manifest))
+    assert names(planned(observed)) == [
         "Deployment a-proxy",
         "PodDisruptionBudget a-proxy",
     ]
@@ -74,17 +74,17 @@ def test_what_is_deleted_is_made_again(kind: str, name: str, again: str) -> None
 
 
 def test_user_and_password_are_generated_once() -> None:
-    seen = replace(proxied(), fresh_login=Login("somebody", "another"))
-    assert planned(seen) == Plan(rule="at_rest")
-    (step,) = planned(without(seen, "secrets", "a-proxy")).steps
+    observed = replace(proxied(), fresh_login=Login("somebody", "another"))
+    assert planned(observed) == Plan(rule="at_rest")
+    (step,) = planned(without(observed, "secrets", "a-proxy")).steps
     assert isinstance(step, Apply)
-    assert content(step.manifest) == {"username": b"somebody", "password": b"another"}
+    assert secret_data(step.manifest) == {"username": b"somebody", "password": b"another"}
 
 
 def test_another_setting_makes_other_proxies_but_restarts_no_member() -> None:
-    seen = with_spec(proxied(), proxy={**PROXY, "balance": "LeastConnections"})
-    assert names(planned(seen)) == ["ConfigMap a-proxy"]
-    assert judged(seen).pending == ()
+    observed = with_spec(proxied(), proxy={**PROXY, "balance": "LeastConnections"})
+    assert names(planned(observed)) == ["ConfigMap a-proxy"]
+    assert judged(observed).pending == ()
 
 
 def test_clients_are_led_to_the_proxies_once_one_is_ready() -> None:
@@ -100,16 +100,16 @@ def test_clients_are_led_past_proxies_none_of_which_is_ready_while_the_members_a
 
 
 def test_nothing_is_changed_where_proxies_are_not_ready_because_no_member_is() -> None:
-    seen = down(proxied(ready=0), "a-0", "a-1", "a-2")
-    assert "Service a" not in names(planned(seen))
+    observed = down(proxied(ready=0), "a-0", "a-1", "a-2")
+    assert "Service a" not in names(planned(observed))
 
 
 def test_a_proxy_that_is_switched_off_goes_once_clients_are_led_past_it() -> None:
-    seen = with_spec(proxied(), proxy={"enabled": False})
-    assert selector(seen)["app.kubernetes.io/name"] == "etcd"
-    (step,) = planned(seen).steps
+    observed = with_spec(proxied(), proxy={"enabled": False})
+    assert selector(observed)["app.kubernetes.io/name"] == "etcd"
+    (step,) = planned(observed).steps
     assert isinstance(step, Apply)
-    led_past = with_object(seen, "services", live(step.manifest))
+    led_past = with_object(observed, "services", live(step.manifest))
     assert names(planned(led_past)) == [
         "Deployment a-proxy",
         "PodDisruptionBudget a-proxy",
@@ -128,11 +128,11 @@ def test_network_policies_that_are_not_wanted_any_more_go() -> None:
 
 
 def test_network_policies_come_last_so_that_nothing_waits_for_one_that_is_refused() -> None:
-    seen = without(proxied(), "network_policies", "a-members", "a-proxy")
-    assert names(planned(seen)) == ["NetworkPolicy a-members", "NetworkPolicy a-proxy"]
-    assert planned(seen).rule == "keep_network_policies"
-    assert planned(with_spec(seen, members=5)).rule == "add_missing_members"
-    assert planned(with_spec(seen, options={"snapshotCount": 5000})).rule == "restart_in_order"
+    observed = without(proxied(), "network_policies", "a-members", "a-proxy")
+    assert names(planned(observed)) == ["NetworkPolicy a-members", "NetworkPolicy a-proxy"]
+    assert planned(observed).rule == "keep_network_policies"
+    assert planned(with_spec(observed, members=5)).rule == "add_missing_members"
+    assert planned(with_spec(observed, options={"snapshotCount": 5000})).rule == "restart_in_order"
 
 
 def test_what_has_the_proxys_name_but_is_somebody_elses_is_left_alone() -> None:
@@ -141,10 +141,10 @@ def test_what_has_the_proxys_name_but_is_somebody_elses_is_left_alone() -> None:
 
 
 def test_a_single_proxy_has_no_budget_that_would_keep_its_node_from_being_drained() -> None:
-    seen = with_spec(proxied(), proxy={**PROXY, "replicas": 1})
-    assert names(planned(seen)) == ["Deployment a-proxy"]
-    seen = proxied(replicas=1)
-    assert "a-proxy" not in seen.objects.disruption_budgets
+    observed = with_spec(proxied(), proxy={**PROXY, "replicas": 1})
+    assert names(planned(observed)) == ["Deployment a-proxy"]
+    observed = proxied(replicas=1)
+    assert "a-proxy" not in observed.objects.disruption_budgets
 
 
 @pytest.mark.parametrize(
@@ -177,9 +177,9 @@ def test_proxies_that_are_not_ready_are_told(seen: Observation, told: str) -> No
 
 def test_pods_that_kubernetes_does_not_make_are_told() -> None:
     failure = {"type": "ReplicaFailure", "status": "True", "message": "exceeded quota: small"}
-    seen = without(proxied(), "other_pods", "a-proxy-0", "a-proxy-1")
-    seen = edited(seen, "deployments", "a-proxy", lambda made: made.update(status={"conditions": [failure]}))
-    found = judged(seen)
-    told = degraded(found, Outcome(plan=planned(seen)))
+    observed = without(proxied(), "other_pods", "a-proxy-0", "a-proxy-1")
+    observed = edited(observed, "deployments", "a-proxy", lambda made: made.update(status={"conditions": [failure]}))
+    found = judged(observed)
+    told = degraded(found, Outcome(plan=planned(observed)))
     assert told.reason == "ProxiesUnhealthy"
     assert "0 of 2 proxies are ready: pods cannot be made: exceeded quota: small; clients are led" in told.message

@@ -38,8 +38,8 @@ def of(member: int, kind: str = "CORRUPT") -> str:
     return f"memberID:{0x10 + member} alarm:{kind} "
 
 
-def told(seen: Observation) -> str:
-    known = judged(seen)
+def told(observed: Observation) -> str:
+    known = judged(observed)
     assert available(known).reason == degraded(known, Outcome(plan=Plan())).reason == "CorruptionAlarm"
     assert (available(known).status, degraded(known, Outcome(plan=Plan())).status) == ("False", "True")
     assert "differs" in summary(known, Outcome(plan=plan(known)))
@@ -50,11 +50,11 @@ ONE_DIFFERS = {"a-0": RIGHT, "a-1": WRONG, "a-2": RIGHT}
 
 
 def test_the_member_that_the_alarm_names_and_the_keys_confirm_is_removed() -> None:
-    seen = alarmed(ONE_DIFFERS, of(1))
-    step = the_step(seen)
+    observed = alarmed(ONE_DIFFERS, of(1))
+    step = the_step(observed)
     assert isinstance(step, RemoveMember)
     assert (step.member, step.member_id, step.through) == ("a-1", 0x11, "a-0")
-    assert told(seen).endswith("a-1 differs from the others, and is replaced")
+    assert told(observed).endswith("a-1 differs from the others, and is replaced")
 
 
 def test_a_corrupt_leader_hands_over_first() -> None:
@@ -82,10 +82,10 @@ def test_a_corrupt_leader_hands_over_first() -> None:
 def test_whoever_is_not_proved_to_be_wrong_is_left_alone(
     hashes: dict[str, KeyHash], errors: list[str], words: list[str]
 ) -> None:
-    seen = alarmed(hashes, *errors)
-    assert planned(seen).steps == ()
+    observed = alarmed(hashes, *errors)
+    assert planned(observed).steps == ()
     for each in (*words, "Nothing is done by itself", "etcdctl alarm disarm"):
-        assert each in told(seen)
+        assert each in told(observed)
 
 
 def test_where_etcd_names_nobody_the_one_that_a_majority_disagrees_with_is_removed() -> None:
@@ -99,8 +99,8 @@ def test_where_etcd_names_nobody_the_one_that_a_majority_disagrees_with_is_remov
 
 def test_nobody_restarts_while_data_differs() -> None:
     """The kubelet finds members ready for some seconds more."""
-    seen = alarmed({}, "alarm:CORRUPT")
-    assert "alarm CORRUPT" in blocked_by(judged(seen), judged(seen).membership.members[1])
+    observed = alarmed({}, "alarm:CORRUPT")
+    assert "alarm CORRUPT" in blocked_by(judged(observed), judged(observed).membership.members[1])
 
 
 def test_an_alarm_that_names_nobody_is_taken_back_once_all_have_the_same() -> None:
@@ -121,15 +121,15 @@ def test_a_member_that_gives_no_hash_is_wrong_if_the_others_agree() -> None:
 
 
 def test_nobody_is_removed_where_the_others_are_no_quorum() -> None:
-    seen = alarmed({"a-0": RIGHT, "a-2": RIGHT}, of(1))
-    assert not any(isinstance(step, RemoveMember) for step in planned(down(seen, "a-2")).steps)
+    observed = alarmed({"a-0": RIGHT, "a-2": RIGHT}, of(1))
+    assert not any(isinstance(step, RemoveMember) for step in planned(down(observed, "a-2")).steps)
 
 
 def test_the_alarm_is_taken_back_once_its_member_is_removed_before_a_new_one_joins() -> None:
     members = member_list(blueprint())
     left = replace(members, members=tuple(each for each in members.members if each.name != "a-1"))
-    seen = alarmed(ONE_DIFFERS, of(1), listed=left)
-    step = the_step(seen)
+    observed = alarmed(ONE_DIFFERS, of(1), listed=left)
+    step = the_step(observed)
     assert isinstance(step, DisarmAlarm)
     assert (step.alarm, step.through) == (Alarm(member_id=0x11, kind=AlarmKind.CORRUPT), "a-0")
     assert isinstance(the_step(alarmed({}, listed=left)), AddMember)
@@ -146,9 +146,9 @@ def test_no_other_alarm_goes_while_the_data_differs() -> None:
 
 
 def test_while_the_keys_are_compared_nobody_is_blamed() -> None:
-    seen = replace(alarmed({}, of(1)), hashes=None)
-    assert planned(seen).steps == ()
-    assert told(seen).endswith("the keys of all members are being compared")
+    observed = replace(alarmed({}, of(1)), hashes=None)
+    assert planned(observed).steps == ()
+    assert told(observed).endswith("the keys of all members are being compared")
 
 
 def test_nobody_is_replaced_for_being_away_while_the_data_differs() -> None:

@@ -36,8 +36,8 @@ def sized(*sizes: tuple[float, float], errors: tuple[str, ...] = (ALARM,)) -> Ob
     return replace(observation(), answers=answers)
 
 
-def told(seen: Observation) -> str:
-    known = judged(seen)
+def told(observed: Observation) -> str:
+    known = judged(observed)
     needs_attention = degraded(known, Outcome(plan=Plan()))
     assert available(known).reason == needs_attention.reason == "NoSpaceAlarm"
     assert (available(known).status, needs_attention.status) == ("False", "True")
@@ -46,9 +46,9 @@ def told(seen: Observation) -> str:
 
 
 def test_members_give_back_what_is_not_in_use_one_by_one_and_the_leader_last() -> None:
-    seen = sized((2, 1), (2, 1), (2, 1))
-    assert "after the operator has defragmented the members" in told(seen)
-    step = the_step(seen)
+    observed = sized((2, 1), (2, 1), (2, 1))
+    assert "after the operator has defragmented the members" in told(observed)
+    step = the_step(observed)
     assert isinstance(step, Defragment)
     assert (step.member, step.through) == ("a-1", "a-1")
     assert step.reason == "its database takes 2048Mi of its quota of 2Gi, and only 1024Mi of that is in use"
@@ -67,31 +67,31 @@ def test_the_alarm_is_taken_back_once_all_have_room() -> None:
 def test_no_alarm_is_taken_back_while_the_members_data_differs() -> None:
     """With the last alarm of either kind, etcd 3.5 takes writes again."""
     differs = (ALARM, "alarm:CORRUPT ")
-    for seen in (sized((1, 1), (1, 1), (1, 1), errors=differs), sized((2, 1), (2, 1), (2, 1), errors=differs)):
-        assert planned(seen).steps == ()
+    for observed in (sized((1, 1), (1, 1), (1, 1), errors=differs), sized((2, 1), (2, 1), (2, 1), errors=differs)):
+        assert planned(observed).steps == ()
 
 
 def test_a_member_that_was_defragmented_in_vain_is_let_alone() -> None:
-    seen = replace(sized((1, 1), (2, 1), (2, 1)), defragmented={"a-1": None})
-    step = the_step(seen)
+    observed = replace(sized((1, 1), (2, 1), (2, 1)), defragmented={"a-1": None})
+    step = the_step(observed)
     assert isinstance(step, Defragment)
     assert step.member == "a-2"
-    seen = replace(sized((1, 1), (2, 1), (1, 1)), defragmented={"a-1": None, "a-2": None})
-    assert planned(seen).steps == ()
-    assert "defragmenting a-1 gave nothing back" in told(seen)
-    assert "raise spec.storage.size" in told(seen)
+    observed = replace(sized((1, 1), (2, 1), (1, 1)), defragmented={"a-1": None, "a-2": None})
+    assert planned(observed).steps == ()
+    assert "defragmenting a-1 gave nothing back" in told(observed)
+    assert "raise spec.storage.size" in told(observed)
 
 
 def test_what_is_in_use_is_the_users_business() -> None:
-    seen = sized((2, 1.9), (2, 1.9), (2, 1.9))
-    assert isinstance(the_step(seen), CommitDatabase)  # somebody may have compacted
-    assert "raise spec.options.quotaBackendBytes, or delete keys and compact the history" in told(seen)
-    assert progressing(judged(seen), Outcome(plan=plan(judged(seen)))).status == "False"
+    observed = sized((2, 1.9), (2, 1.9), (2, 1.9))
+    assert isinstance(the_step(observed), CommitDatabase)  # somebody may have compacted
+    assert "raise spec.options.quotaBackendBytes, or delete keys and compact the history" in told(observed)
+    assert progressing(judged(observed), Outcome(plan=plan(judged(observed)))).status == "False"
 
 
 def test_no_member_is_kept_busy_while_another_is_away() -> None:
-    seen = down(sized((2, 1), (2, 1), (2, 1)), "a-2")
-    assert not any(isinstance(step, CommitDatabase | Defragment | DisarmAlarm) for step in planned(seen).steps)
+    observed = down(sized((2, 1), (2, 1), (2, 1)), "a-2")
+    assert not any(isinstance(step, CommitDatabase | Defragment | DisarmAlarm) for step in planned(observed).steps)
 
 
 @pytest.mark.parametrize(("size", "reason"), [(1.5, "AllHealthy"), (1.7, "NearlyFull")])

@@ -70,14 +70,14 @@ def learner(name: str, *, applied: int = 100) -> Answer:
 
 
 def test_the_next_learner_is_added_when_the_one_before_has_started() -> None:
-    seen = with_spec(observation(), members=5)
-    first = the_step(seen)
+    observed = with_spec(observation(), members=5)
+    first = the_step(observed)
     assert isinstance(first, AddMember)
     assert (first.member, first.through) == ("a-3", "a-0"), "through the leader"
     assert first.peer_url == blueprint().peer_url("a-3")
-    made = planned(added(seen, "a-3"))
+    made = planned(added(observed, "a-3"))
     assert [step.manifest["kind"] for step in made.steps if isinstance(step, Apply)] == ["ConfigMap"]
-    second = the_step(with_answer(added(seen, "a-3", started=True), "a-3", learner("a-3")))
+    second = the_step(with_answer(added(observed, "a-3", started=True), "a-3", learner("a-3")))
     assert isinstance(second, AddMember)
     assert second.member == "a-4"
 
@@ -107,16 +107,16 @@ def test_a_joiner_has_the_whole_list_and_a_directory_of_its_own() -> None:
 
 
 def test_the_pods_come_after_their_files() -> None:
-    seen = added(with_spec(observation(), members=5), "a-3", "a-4")
-    seen = with_object(seen, "config_maps", live(the_step(seen).manifest))
-    step = the_step(seen)
+    observed = added(with_spec(observation(), members=5), "a-3", "a-4")
+    observed = with_object(observed, "config_maps", live(the_step(observed).manifest))
+    step = the_step(observed)
     assert step.manifest["kind"] == "StatefulSet"
     assert step.manifest["spec"]["replicas"] == 5
 
 
 def test_nobody_is_added_while_a_joiner_starts_on_an_older_list() -> None:
-    seen = carried_out(added(with_spec(observation(), members=5), "a-3", "a-4"))
-    made = planned(with_spec(seen, members=7))
+    observed = carried_out(added(with_spec(observation(), members=5), "a-3", "a-4"))
+    made = planned(with_spec(observed, members=7))
     assert made.rule == "wait_for_membership"
     assert "a-5 is to be added" in made.waiting
 
@@ -124,8 +124,8 @@ def test_nobody_is_added_while_a_joiner_starts_on_an_older_list() -> None:
 @pytest.mark.parametrize(("version", "waits"), [("3.5.35", True), ("3.6.16", False)])
 def test_etcd_3_5_takes_one_learner_at_a_time(version: str, waits: bool) -> None:
     """The next one is added while the one before catches up, but for 3.5."""
-    seen = added(with_spec(observation(version=version), members=5, version=version), "a-3", started=True)
-    assert adds(with_answer(seen, "a-3", learner("a-3"))) == ([] if waits else ["a-4"])
+    observed = added(with_spec(observation(version=version), members=5, version=version), "a-3", started=True)
+    assert adds(with_answer(observed, "a-3", learner("a-3"))) == ([] if waits else ["a-4"])
 
 
 def test_nobody_is_added_while_a_voter_is_ill() -> None:
@@ -134,34 +134,34 @@ def test_nobody_is_added_while_a_voter_is_ill() -> None:
     assert "waiting until more voters are well" in made.waiting
 
 
-def adds(seen: Observation) -> list[str]:
-    return [step.member for step in planned(seen).steps if isinstance(step, AddMember)]
+def adds(observed: Observation) -> list[str]:
+    return [step.member for step in planned(observed).steps if isinstance(step, AddMember)]
 
 
 def test_nobody_is_added_while_a_member_may_tell_the_joiner_who_was_removed() -> None:
     whole = observation(members=5)
-    seen = removed(whole, "a-2")
-    assert adds(seen) == ["a-2"]
-    assert adds(with_answer(seen, "a-4", replace(seen.answers["a-4"], linearizable=False))) == ["a-2"]
-    for behind in (silent(), replace(seen.answers["a-4"], members=the_list(whole), linearizable=False)):
-        waiting = with_answer(seen, "a-4", behind)
+    observed = removed(whole, "a-2")
+    assert adds(observed) == ["a-2"]
+    assert adds(with_answer(observed, "a-4", replace(observed.answers["a-4"], linearizable=False))) == ["a-2"]
+    for behind in (silent(), replace(observed.answers["a-4"], members=the_list(whole), linearizable=False)):
+        waiting = with_answer(observed, "a-4", behind)
         assert not adds(waiting)
         told = change_of_membership(judged(waiting))
         assert told.endswith("a-2 is to be added; waiting for a-4, which may not know who is a member now")
 
 
 def test_nobody_is_added_while_a_learner_may_tell_the_joiner_who_was_removed() -> None:
-    seen = added(with_spec(observation(), members=5), "a-3", started=True)
-    assert adds(with_answer(seen, "a-3", learner("a-3"))) == ["a-4"]
-    assert not adds(with_answer(seen, "a-3", learner("a-3", applied=-2000)))
-    assert not adds(with_answer(seen, "a-3", silent()))
+    observed = added(with_spec(observation(), members=5), "a-3", started=True)
+    assert adds(with_answer(observed, "a-3", learner("a-3"))) == ["a-4"]
+    assert not adds(with_answer(observed, "a-3", learner("a-3", applied=-2000)))
+    assert not adds(with_answer(observed, "a-3", silent()))
 
 
 def test_etcds_refusal_leaves_all_else_going() -> None:
-    seen = replace(with_spec(observation(), members=5), refusal="etcd asks to wait")
-    made = planned(without(seen, "disruption_budgets"))
+    observed = replace(with_spec(observation(), members=5), refusal="etcd asks to wait")
+    made = planned(without(observed, "disruption_budgets"))
     assert made.rule == "keep_supporting_objects"
-    assert planned(seen).waiting.endswith("etcd asks to wait")
+    assert planned(observed).waiting.endswith("etcd asks to wait")
 
 
 # --- promotion --------------------------------------------------------------------------------------------------------
@@ -169,19 +169,19 @@ def test_etcds_refusal_leaves_all_else_going() -> None:
 
 def joined(*, applied: int = 100, refreshed: bool = True) -> Observation:
     """a-3 and a-4 run as learners, and their files are their fuses."""
-    seen = added(with_spec(observation(), members=5), "a-3", "a-4", started=True)
+    observed = added(with_spec(observation(), members=5), "a-3", "a-4", started=True)
     for name in ("a-3", "a-4"):
-        seen = with_answer(seen, name, learner(name, applied=applied))
-        made = {**seen.objects.pods["a-0"]["metadata"]["annotations"], n.FILES_REFRESHED: ""}
-        seen = with_object(seen, "pods", pod(name, annotations=made))
-        seen = with_object(seen, "claims", learner_claim(name))
-    seen = carried_out(seen)
+        observed = with_answer(observed, name, learner(name, applied=applied))
+        made = {**observed.objects.pods["a-0"]["metadata"]["annotations"], n.FILES_REFRESHED: ""}
+        observed = with_object(observed, "pods", pod(name, annotations=made))
+        observed = with_object(observed, "claims", learner_claim(name))
+    observed = carried_out(observed)
     if refreshed:
         for name in ("a-3", "a-4"):
-            seen = annotated(seen, "pods", name, files_refreshed=judged(seen).blueprint.refreshed(name))
+            observed = annotated(observed, "pods", name, files_refreshed=judged(observed).desired.refreshed(name))
     for name in NAMES.members(5):
-        seen = annotated(seen, "claims", f"data-{name}", members=",".join(NAMES.members(5)))
-    return seen
+        observed = annotated(observed, "claims", f"data-{name}", members=",".join(NAMES.members(5)))
+    return observed
 
 
 def learner_claim(name: str) -> Manifest:
@@ -203,10 +203,12 @@ def test_a_learner_waits_until_its_own_file_is_the_fuse() -> None:
 
 
 def test_a_learner_that_lags_is_not_promoted() -> None:
-    seen = joined(applied=100)
+    observed = joined(applied=100)
     for name in NAMES.members(3):
-        seen = with_answer(seen, name, replace(seen.answers[name], status=_at(seen.answers[name], 5000)))
-    made = planned(seen)
+        observed = with_answer(
+            observed, name, replace(observed.answers[name], status=_at(observed.answers[name], 5000))
+        )
+    made = planned(observed)
     assert made.steps == ()
     assert "learner a-3 is 0% in sync" in made.waiting
 
@@ -218,10 +220,10 @@ def _at(answered: Answer, index: int) -> Any:
 
 def test_no_learner_is_promoted_where_the_voters_would_lack_a_quorum() -> None:
     """Three voters of which one is healthy cannot be: two make a quorum of four no more than of three plus one."""
-    seen = joined()
+    observed = joined()
     for name in ("a-1", "a-2"):
-        seen = with_answer(seen, name, leaderless(seen.answers[name]))
-    assert not any(isinstance(step, PromoteMember) for step in planned(seen).steps)
+        observed = with_answer(observed, name, leaderless(observed.answers[name]))
+    assert not any(isinstance(step, PromoteMember) for step in planned(observed).steps)
 
 
 # --- shrinking --------------------------------------------------------------------------------------------------------
@@ -240,15 +242,17 @@ def test_the_highest_goes_first_and_the_lead_moves_off_it() -> None:
 
 
 def test_healthy_members_go_one_after_the_other_and_what_is_left_of_them_just_as_the_next_look_would_ask() -> None:
-    seen = with_spec(observation(members=5), members=3)
-    made = planned(seen)
+    observed = with_spec(observation(members=5), members=3)
+    made = planned(observed)
     *others, objects = made.then
     leaving = [step.member for group in (made.steps, *others) for step in group if isinstance(step, RemoveMember)]
     assert (leaving, len(made.steps)) == (["a-4", "a-3"], 1), "etcd is asked for one at a time"
     then = [step.manifest for step in objects if isinstance(step, Apply)]
     assert [manifest["kind"] for manifest in then] == ["ConfigMap", "StatefulSet"]
     assert then[1]["spec"]["replicas"] == 3
-    asked = [step.manifest for step in planned(removed(removed(seen, "a-4"), "a-3")).steps if isinstance(step, Apply)]
+    asked = [
+        step.manifest for step in planned(removed(removed(observed, "a-4"), "a-3")).steps if isinstance(step, Apply)
+    ]
     assert [manifest for manifest in asked if manifest["kind"] != "PodDisruptionBudget"] == then
 
 
@@ -267,36 +271,36 @@ def test_the_leader_goes_by_another_look_once_it_has_handed_over() -> None:
 
 
 def test_a_voter_that_is_ill_goes_before_a_healthy_one_and_its_pod_with_the_last() -> None:
-    seen = down(with_spec(observation(members=5), members=3), "a-3")
-    step = the_step(seen)
+    observed = down(with_spec(observation(members=5), members=3), "a-3")
+    step = the_step(observed)
     assert isinstance(step, RemoveMember)
     assert step.member == "a-3"
-    assert planned(seen).then == ((),), "a StatefulSet has no gaps"
+    assert planned(observed).then == ((),), "a StatefulSet has no gaps"
 
 
 def test_no_voter_is_removed_where_the_rest_would_lack_a_quorum() -> None:
-    seen = down(with_spec(observation(), members=1), "a-0")
-    made = planned(seen)
+    observed = down(with_spec(observation(), members=1), "a-0")
+    made = planned(observed)
     assert not any(isinstance(step, RemoveMember) for step in made.steps), "a-0 would be left alone, and it is down"
 
 
 def test_unconfirmed_lists_change_nothing() -> None:
-    seen = with_spec(observation(), members=5)
+    observed = with_spec(observation(), members=5)
     for name in NAMES.members(3):
-        seen = with_answer(seen, name, replace(seen.answers[name], linearizable=False))
-    assert planned(seen).steps == ()
+        observed = with_answer(observed, name, replace(observed.answers[name], linearizable=False))
+    assert planned(observed).steps == ()
 
 
 def scaled_away(policy: str, **spec: Any) -> Observation:
     """Of three members one is left."""
-    seen = removed(with_spec(observation(storage={"deletionPolicy": policy}, **spec), members=1), "a-2")
-    seen = removed(seen, "a-1")
-    seen = replace(seen, answers={"a-0": seen.answers["a-0"]})
+    observed = removed(with_spec(observation(storage={"deletionPolicy": policy}, **spec), members=1), "a-2")
+    observed = removed(observed, "a-1")
+    observed = replace(observed, answers={"a-0": observed.answers["a-0"]})
     if policy == "Delete":
         for name in NAMES.members(3):
-            seen = edited(seen, "claims", f"data-{name}", _owned)
-    seen = without(carried_out(seen), "pods", "a-1", "a-2")
-    return annotated(seen, "claims", "data-a-0", members="a-0")
+            observed = edited(observed, "claims", f"data-{name}", _owned)
+    observed = without(carried_out(observed), "pods", "a-1", "a-2")
+    return annotated(observed, "claims", "data-a-0", members="a-0")
 
 
 @pytest.mark.parametrize("policy", ["Retain", "Delete"])
@@ -311,14 +315,14 @@ def test_a_volume_goes_with_its_member_once_it_keeps_nothing_that_was_promised_t
     old = {"old_data": "before=2026-11-20T12:00:00Z"}
     at_once = annotated(scaled_away("Delete", healing={"keepOldData": "0s"}), "claims", "data-a-1", **old)
     assert all(isinstance(step, Delete) for step in planned(at_once).steps)
-    seen = annotated(scaled_away("Delete"), "claims", "data-a-1", **old)
-    marks, goes = planned(seen).steps
+    observed = annotated(scaled_away("Delete"), "claims", "data-a-1", **old)
+    marks, goes = planned(observed).steps
     assert isinstance(marks, Annotate)
     assert isinstance(goes, Delete)
     noted = {key.partition("/")[2].replace("-", "_"): value for key, value in marks.annotations}
-    seen = annotated(without(seen, "claims", "data-a-2"), "claims", "data-a-1", **noted)
-    assert planned(seen).steps == ()
-    (goes,) = planned(replace(seen, at=NOW + timedelta(days=7))).steps
+    observed = annotated(without(observed, "claims", "data-a-2"), "claims", "data-a-1", **noted)
+    assert planned(observed).steps == ()
+    (goes,) = planned(replace(observed, at=NOW + timedelta(days=7))).steps
     assert isinstance(goes, Delete)
 
 
@@ -333,87 +337,87 @@ def _owned(manifest: Manifest) -> None:
 
 def without_data(said: str = FUSE) -> Observation:
     """The fuse of a-1 has tripped, or its data is of no use."""
-    seen = with_pod(observation(), "a-1", state=terminated(said), ready=False)
-    return with_answer(seen, "a-1", None)
+    observed = with_pod(observation(), "a-1", state=terminated(said), ready=False)
+    return with_answer(observed, "a-1", None)
 
 
 @pytest.mark.parametrize("said", [FUSE, LOST])
 def test_a_member_without_data_is_removed_and_added_anew(said: str) -> None:
-    seen = without_data(said)
-    step = the_step(seen)
+    observed = without_data(said)
+    step = the_step(observed)
     assert isinstance(step, RemoveMember)
     assert (step.member, step.member_id) == ("a-1", 0x11)
-    step = the_step(removed(seen, "a-1"))
+    step = the_step(removed(observed, "a-1"))
     assert isinstance(step, AddMember)
     assert step.peer_url == blueprint().peer_url("a-1")
-    seen = carried_out(added(removed(seen, "a-1"), "a-1"))
-    files = seen.objects.config_maps["a-config"]["data"]
+    observed = carried_out(added(removed(observed, "a-1"), "a-1"))
+    files = observed.objects.config_maps["a-config"]["data"]
     assert f'"/var/lib/etcd/a-peers.ns.svc.cluster.local/{hex_id(ADDED + 1)}"' in files["a-1.yaml"]
-    step = the_step(seen)
+    step = the_step(observed)
     assert isinstance(step, Delete)
     assert (step.kind, step.name) == ("Pod", "a-1"), "its pod belongs to the member that was removed"
-    seen = annotated(seen, "pods", "a-1", files_refreshed=None)
-    assert restart_pods_of_older_members(judged(seen)) is not None, "it may have read an older file"
-    alone = replace(seen, answers={name: leaderless(each) for name, each in seen.answers.items() if each})
+    observed = annotated(observed, "pods", "a-1", files_refreshed=None)
+    assert restart_pods_of_older_members(judged(observed)) is not None, "it may have read an older file"
+    alone = replace(observed, answers={name: leaderless(each) for name, each in observed.answers.items() if each})
     assert restart_pods_of_older_members(judged(alone)) is None, "without a quorum nobody can join"
 
 
 def test_the_words_of_the_fuse_prove_nothing_before_the_file_was_one() -> None:
-    seen = annotated(without_data(), "pods", "a-1", files_refreshed=None)
-    assert not any(isinstance(step, RemoveMember) for step in planned(seen).steps)
+    observed = annotated(without_data(), "pods", "a-1", files_refreshed=None)
+    assert not any(isinstance(step, RemoveMember) for step in planned(observed).steps)
 
 
-def trying_once_more(seen: Observation, member: str) -> Observation:
+def trying_once_more(observed: Observation, member: str) -> Observation:
     """Its process has ended, as the pod tells, and runs again; it has not come up yet."""
 
     def again(manifest: Manifest) -> None:
         (container,) = manifest["status"]["containerStatuses"]
         container |= {"lastState": container["state"], "state": {"running": {"startedAt": EARLIER}}, "started": False}
 
-    return edited(seen, "pods", member, again)
+    return edited(observed, "pods", member, again)
 
 
 def test_the_words_of_the_fuse_prove_nothing_while_etcd_tries_once_more() -> None:
-    seen = trying_once_more(without_data(), "a-1")
-    assert judged(seen).membership.members[1].trouble, "it is told all the same"
-    assert not any(isinstance(step, RemoveMember) for step in planned(seen).steps)
+    observed = trying_once_more(without_data(), "a-1")
+    assert judged(observed).membership.members[1].problem, "it is told all the same"
+    assert not any(isinstance(step, RemoveMember) for step in planned(observed).steps)
 
 
 def test_a_joiner_that_tries_once_more_is_waited_for() -> None:
     joiner = pod("a-3", state=terminated(FUSE), ready=False)
-    seen = with_object(added(with_spec(observation(), members=5), "a-3"), "pods", joiner)
-    assert adds(seen) == ["a-4"], "one that cannot start holds nobody up"
-    trying = trying_once_more(seen, "a-3")
+    observed = with_object(added(with_spec(observation(), members=5), "a-3"), "pods", joiner)
+    assert adds(observed) == ["a-4"], "one that cannot start holds nobody up"
+    trying = trying_once_more(observed, "a-3")
     assert not adds(trying)
     assert not any(isinstance(step, Delete) for step in planned(trying).steps)
 
 
 def test_a_member_without_data_stays_where_the_rest_is_no_quorum() -> None:
-    seen = down(without_data(), "a-2")
-    assert not any(isinstance(step, RemoveMember) for step in planned(seen).steps)
+    observed = down(without_data(), "a-2")
+    assert not any(isinstance(step, RemoveMember) for step in planned(observed).steps)
 
 
 def test_a_member_that_is_merely_gone_or_silent_stays() -> None:
-    for seen in (down(observation(), "a-1"), with_answer(observation(), "a-1", None)):
-        assert not any(isinstance(step, RemoveMember) for step in planned(seen).steps)
+    for observed in (down(observation(), "a-1"), with_answer(observation(), "a-1", None)):
+        assert not any(isinstance(step, RemoveMember) for step in planned(observed).steps)
 
 
 def test_a_volume_that_is_being_deleted_has_its_member_replaced_before_it_goes() -> None:
-    seen = edited(observation(), "claims", "data-a-0", _going)
-    step = the_step(seen)
+    observed = edited(observation(), "claims", "data-a-0", _going)
+    step = the_step(observed)
     assert isinstance(step, MoveLeader), "it leads"
     assert step.member in ("a-1", "a-2")
-    seen = edited(observation(), "claims", "data-a-2", _going)
-    assert isinstance(the_step(seen), RemoveMember)
+    observed = edited(observation(), "claims", "data-a-2", _going)
+    assert isinstance(the_step(observed), RemoveMember)
 
 
 @pytest.mark.parametrize("ahead", ["a-1", "a-2"])
 def test_the_lead_goes_to_the_voter_that_has_applied_most(ahead: str) -> None:
-    seen = edited(observation(), "claims", "data-a-0", _going)
+    observed = edited(observation(), "claims", "data-a-0", _going)
     for name in ("a-1", "a-2"):
-        answered = seen.answers[name]
-        seen = with_answer(seen, name, replace(answered, status=_at(answered, 95 if name == ahead else 90)))
-    step = the_step(seen)
+        answered = observed.answers[name]
+        observed = with_answer(observed, name, replace(answered, status=_at(answered, 95 if name == ahead else 90)))
+    step = the_step(observed)
     assert isinstance(step, MoveLeader)
     assert (step.member, step.member_id) == (ahead, 0x10 + int(ahead[-1]))
 
@@ -423,10 +427,10 @@ def _going(manifest: Manifest) -> None:
 
 
 def test_a_joiner_that_keeps_failing_gets_another_pod_after_a_while() -> None:
-    seen = carried_out(added(with_spec(observation(), members=5), "a-3", "a-4"))
+    observed = carried_out(added(with_spec(observation(), members=5), "a-3", "a-4"))
     young = NOW.strftime("%Y-%m-%dT%H:%M:%SZ")
     for created, gone in ((young, False), (EARLIER, True)):
         made = {n.REVISION: blueprint().revision}
         failing = pod("a-3", state=terminated(FUSE), ready=False, created=created, annotations=made)
-        step = next(iter(planned(with_object(seen, "pods", failing)).steps), None)
+        step = next(iter(planned(with_object(observed, "pods", failing)).steps), None)
         assert isinstance(step, Delete) == gone

@@ -48,15 +48,15 @@ def deleted(seen: Observation, *members: str) -> Observation:
     return seen
 
 
-def condition(seen: Observation, type_: str) -> tuple[str, str]:
-    looked = judged(seen)
+def condition(observed: Observation, type_: str) -> tuple[str, str]:
+    looked = judged(observed)
     told = status(looked, Outcome(plan=plan(looked)))
     found = next(each for each in told.conditions if each.type == type_)
     return found.reason, found.message
 
 
-def summary(seen: Observation) -> str | None:
-    looked = judged(seen)
+def summary(observed: Observation) -> str | None:
+    looked = judged(observed)
     return status(looked, Outcome(plan=plan(looked))).summary
 
 
@@ -64,34 +64,34 @@ def summary(seen: Observation) -> str | None:
 
 
 def test_the_only_member_is_not_restarted_while_its_volume_would_go_with_its_pod() -> None:
-    seen = with_spec(deleted(observation(members=1), "a-0"), options=OPTIONS)
-    made = planned(seen)
+    observed = with_spec(deleted(observation(members=1), "a-0"), options=OPTIONS)
+    made = planned(observed)
     assert (made.rule, made.steps) == ("wait_for_restart", ())
     assert "a-0 waits: PersistentVolumeClaim data-a-0 was deleted, and goes with all data" in made.waiting
 
 
 def test_nor_is_it_where_it_cannot_run_as_it_is() -> None:
-    seen = deleted(observation(members=1), "a-0")
-    seen = with_answer(with_pod(seen, "a-0", state=terminated(BAD_FILE), ready=False), "a-0", None)
-    assert planned(with_spec(seen, options=OPTIONS)).steps == ()
+    observed = deleted(observation(members=1), "a-0")
+    observed = with_answer(with_pod(observed, "a-0", state=terminated(BAD_FILE), ready=False), "a-0", None)
+    assert planned(with_spec(observed, options=OPTIONS)).steps == ()
     wanted = DELETED.format("a-0") + "set persistentVolumeReclaimPolicy of PersistentVolume pv-a-0 to Retain"
-    assert condition(seen, "Degraded")[1].startswith(wanted)
+    assert condition(observed, "Degraded")[1].startswith(wanted)
 
 
 def test_nor_is_it_for_an_authority_that_is_gone() -> None:
     made = blueprint(members=1)
     old = {n.REVISION: made.revision, n.FILES_REFRESHED: made.refreshed("a-0"), n.PEER_AUTHORITY: "old"}
-    seen = with_answer(observation(members=1), "a-0", silent("refused"))
-    seen = with_pod(seen, "a-0", annotations=old, ready=False)
-    assert planned(seen).rule == "restart_members_of_a_lost_authority"
-    assert planned(deleted(seen, "a-0")).steps == ()
+    observed = with_answer(observation(members=1), "a-0", silent("refused"))
+    observed = with_pod(observed, "a-0", annotations=old, ready=False)
+    assert planned(observed).rule == "restart_members_of_a_lost_authority"
+    assert planned(deleted(observed, "a-0")).steps == ()
 
 
 def test_what_to_do_about_the_only_member_is_told() -> None:
-    seen = deleted(observation(members=1), "a-0")
+    observed = deleted(observation(members=1), "a-0")
     way = "set spec.members to 3, and back to 1 when a new member has taken its place"
-    assert condition(seen, "Degraded") == ("VolumeDeleted", DELETED.format("a-0") + way)
-    assert summary(seen) == "Available; the volume of a-0 was deleted"
+    assert condition(observed, "Degraded") == ("VolumeDeleted", DELETED.format("a-0") + way)
+    assert summary(observed) == "Available; the volume of a-0 was deleted"
 
 
 def test_others_join_it_although_a_restart_is_waited_for() -> None:
@@ -101,9 +101,9 @@ def test_others_join_it_although_a_restart_is_waited_for() -> None:
 
 def test_it_is_replaced_before_further_members_join_after_the_restart() -> None:
     """The restart waits for the new member, and further ones for the restart."""
-    seen = with_spec(deleted(observation(), "a-1"), options=OPTIONS, members=5)
+    observed = with_spec(deleted(observation(), "a-1"), options=OPTIONS, members=5)
     for _ in range(20):
-        made = planned(seen)
+        made = planned(observed)
         assert made.steps, made.waiting
         (step, *_) = made.steps
         match step:
@@ -111,11 +111,11 @@ def test_it_is_replaced_before_further_members_join_after_the_restart() -> None:
                 assert step.member == "a-1"
                 return
             case Apply():
-                seen = applied(seen)
+                observed = applied(observed)
             case Delete():
-                seen = recreated(seen, step.name)
+                observed = recreated(observed, step.name)
             case MoveLeader():
-                seen = led_by(seen, step.member)
+                observed = led_by(observed, step.member)
             case _:
                 raise AssertionError(step)
     raise AssertionError("it goes on without an end")
@@ -131,20 +131,20 @@ def test_a_member_that_others_can_do_without_is_no_reason_to_worry() -> None:
 @pytest.mark.parametrize("gone", [("data-a-0", "data-a-1"), ("none",)])
 def test_the_last_member_is_to_be_saved_before_its_pod_ends(gone: tuple[str, ...]) -> None:
     """Whether the others' volumes are gone, or on nodes that are."""
-    seen = without(deleted(down(observation(), "a-0", "a-1"), "a-2"), "claims", *gone)
-    message = condition(seen, "Available")[1]
+    observed = without(deleted(down(observation(), "a-0", "a-1"), "a-2"), "claims", *gone)
+    message = condition(observed, "Available")[1]
     assert DELETED.format("a-2") + "save it with an EtcdBackup first" in message
     assert "no member has any data left" not in message
     assert "forceFrom" not in message
 
 
 def test_a_member_whose_volume_goes_is_not_named_to_rebuild_from() -> None:
-    seen = deleted(down(observation(members=5), "a-2", "a-3", "a-4"), "a-0")
-    seen = without(seen, "claims", "data-a-2", "data-a-3", "data-a-4")
-    assert "spec.recovery.forceFrom: a-1 rebuilds" in condition(seen, "Available")[1]
+    observed = deleted(down(observation(members=5), "a-2", "a-3", "a-4"), "a-0")
+    observed = without(observed, "claims", "data-a-2", "data-a-3", "data-a-4")
+    assert "spec.recovery.forceFrom: a-1 rebuilds" in condition(observed, "Available")[1]
     ahead = leaderless(answer(blueprint(members=5), "a-0", raft_index=120, revision=60))
-    seen = with_answer(replace(seen, agent_image="operator:1"), "a-0", ahead)
-    assert objection(judged(seen), "a-1") == (
+    observed = with_answer(replace(observed, agent_image="operator:1"), "a-0", ahead)
+    assert objection(judged(observed), "a-1") == (
         "a-0 has newer data, revisions 51 to 60; its volume was deleted, and goes with its pod: save it with an "
         "EtcdBackup, or set spec.recovery.acceptDataLoss to true and lose them"
     )

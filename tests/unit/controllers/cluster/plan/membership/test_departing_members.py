@@ -9,7 +9,7 @@ import pytest
 
 from etcd_operator.clients.etcd.client import EtcdClient
 from etcd_operator.controllers.cluster.observe.members import MemberObserver
-from etcd_operator.controllers.cluster.observe.objects import Picture
+from etcd_operator.controllers.cluster.observe.objects import ObservedObjects
 from etcd_operator.controllers.cluster.plan.common.steps import Outcome, Plan
 from etcd_operator.controllers.cluster.state.observation import Observation
 from etcd_operator.controllers.cluster.status.report import status
@@ -39,18 +39,18 @@ class Late(EtcdClient):
         return (await self._said(endpoint, limits["timeout"])).members
 
 
-async def asked(seen: Observation, client: EtcdClient, *going: str) -> Observation:
+async def asked(observed: Observation, client: EtcdClient, *going: str) -> Observation:
     for member in going:
         made = pod(member, deletionTimestamp="2026-11-21T12:00:00Z")
         made["status"]["podIP"] = member
         made["status"]["containerStatuses"][0]["started"] = True
-        seen = with_object(seen, "pods", made)
-    picture = cast(Picture, SimpleNamespace(names=NAMES, objects=seen.objects))
-    return replace(seen, answers=await MemberObserver(client).answers(picture))
+        observed = with_object(observed, "pods", made)
+    live = cast(ObservedObjects, SimpleNamespace(names=NAMES, objects=observed.objects))
+    return replace(observed, answers=await MemberObserver(client).answers(live))
 
 
 @pytest.mark.parametrize("late", [{"delay": 0.5}, {"election": 1.0}])
 async def test_a_quorum_whose_pods_are_going_is_lost_when_they_stop_and_not_before(late: dict[str, float]) -> None:
-    seen = await asked(observation(), Late(**late), "a-0", "a-1", "a-2")
-    told = status(judged(seen), Outcome(plan=Plan()))
+    observed = await asked(observation(), Late(**late), "a-0", "a-1", "a-2")
+    told = status(judged(observed), Outcome(plan=Plan()))
     assert next(each.status for each in told.conditions if each.type == "Available") == "True", told.summary

@@ -21,7 +21,7 @@ from etcd_operator.controllers.cluster.resources.stateful_set import stateful_se
 from etcd_operator.controllers.cluster.state.observation import Observation
 from etcd_operator.controllers.cluster.status.report import status
 from etcd_operator.core.kube import names as n
-from etcd_operator.core.kube.compare import sealed
+from etcd_operator.core.kube.compare import with_hash
 from etcd_operator.core.kube.names import Manifest
 from support.builders import (
     NAMES,
@@ -54,10 +54,10 @@ FUSE = '{"level":"fatal","msg":"discovery failed","error":"cannot fetch cluster 
 
 def lost(*gone: str, named: bool = True, ignored: str | None = None, **recovery: Any) -> Observation:
     """Three members, of which these lost pod and volume; the status names the loss, and the spec asks for this."""
-    seen = replace(down(observation(), *gone), agent_image="operator:1")
-    seen = without(seen, "claims", *(f"data-{name}" for name in gone))
-    seen = with_status(seen, quorum_lost={"since": SINCE, "ignoredForceFrom": ignored} if named else None)
-    return with_spec(seen, recovery=recovery)
+    observed = replace(down(observation(), *gone), agent_image="operator:1")
+    observed = without(observed, "claims", *(f"data-{name}" for name in gone))
+    observed = with_status(observed, quorum_lost={"since": SINCE, "ignoredForceFrom": ignored} if named else None)
+    return with_spec(observed, recovery=recovery)
 
 
 def with_status(seen: Observation, **changes: Any) -> Observation:
@@ -72,8 +72,8 @@ def asking(seen: Observation, **recovery: Any) -> Observation:
     return replace(seen, cluster=seen.cluster.model_copy(update={"spec": spec}))
 
 
-def the_step(seen: Observation) -> Any:
-    made = planned(seen)
+def the_step(observed: Observation) -> Any:
+    made = planned(observed)
     assert made.rule == "recover", made
     (step,) = made.steps
     return step
@@ -84,13 +84,13 @@ def record_of(manifest: Manifest) -> Mapping[str, Any]:
     return found
 
 
-def told(seen: Observation) -> EtcdClusterStatus:
-    looked = judged(seen)
+def told(observed: Observation) -> EtcdClusterStatus:
+    looked = judged(observed)
     return status(looked, Outcome(plan=plan(looked)))
 
 
-def condition(seen: Observation, type_: str) -> tuple[str, str]:
-    found = next(each for each in told(seen).conditions if each.type == type_)
+def condition(observed: Observation, type_: str) -> tuple[str, str]:
+    found = next(each for each in told(observed).conditions if each.type == type_)
     return found.reason, found.message
 
 
@@ -98,28 +98,28 @@ def condition(seen: Observation, type_: str) -> tuple[str, str]:
 
 
 def test_a_lost_quorum_is_named_with_who_is_down_and_the_way_out() -> None:
-    seen = lost("a-0", "a-1", named=False)
-    reason, message = condition(seen, "Available")
+    observed = lost("a-0", "a-1", named=False)
+    reason, message = condition(observed, "Available")
     assert reason == "QuorumLost"
     assert "a-0: its pod is missing" in message
     assert "only if they are lost for good: spec.recovery.forceFrom: a-2" in message
     assert "acknowledged after revision 50 and never reached a-2 is lost" in message
-    found = told(seen).quorum_lost
+    found = told(observed).quorum_lost
     assert found is not None
     assert (found.since, found.members, found.ignored_force_from) == (NOW, ("a-0", "a-1"), None)
 
 
 def test_where_nobody_has_data_no_rebuild_is_offered_but_a_new_beginning() -> None:
-    seen = without(lost("a-0", "a-1", "a-2"), "claims")
+    observed = without(lost("a-0", "a-1", "a-2"), "claims")
     assert (
         "no member has any data left: restore a backup (EtcdRestore), put a volume that has it back"
-        in condition(seen, "Available")[1]
+        in condition(observed, "Available")[1]
     )
 
 
 def test_a_named_loss_keeps_its_name_until_a_quorum_answers() -> None:
-    seen = lost("a-0", "a-1")
-    assert (found := told(seen).quorum_lost) is not None
+    observed = lost("a-0", "a-1")
+    assert (found := told(observed).quorum_lost) is not None
     assert f"{found.since:%H:%M}" == "11:00"
     assert told(with_status(observation(), quorum_lost={"since": SINCE})).quorum_lost is None
 
@@ -159,14 +159,14 @@ def test_the_request_is_written_down_before_anything_is_stopped() -> None:
 
 
 def test_what_stands_in_the_spec_when_the_loss_is_named_does_not_count() -> None:
-    seen = lost("a-0", "a-1", named=False, forceFrom="a-2")
-    assert planned(seen).rule != "recover"
-    assert (found := told(seen).quorum_lost) is not None
+    observed = lost("a-0", "a-1", named=False, forceFrom="a-2")
+    assert planned(observed).rule != "recover"
+    assert (found := told(observed).quorum_lost) is not None
     assert found.ignored_force_from == "a-2"
-    seen = lost("a-0", "a-1", ignored="a-2", forceFrom="a-2")
-    assert planned(seen).rule != "recover"
-    assert condition(seen, "Progressing")[0] == "RecoveryRefused"
-    assert "take it out and set it again" in condition(seen, "Progressing")[1]
+    observed = lost("a-0", "a-1", ignored="a-2", forceFrom="a-2")
+    assert planned(observed).rule != "recover"
+    assert condition(observed, "Progressing")[0] == "RecoveryRefused"
+    assert "take it out and set it again" in condition(observed, "Progressing")[1]
 
 
 def test_taking_it_out_and_setting_it_again_counts() -> None:
@@ -194,51 +194,51 @@ def test_a_quorum_that_answers_or_may_answer_is_never_rebuilt() -> None:
     [("a-5", "is no member; the members are a-0, a-1, a-2"), ("a-1", "a-1 has no data to rebuild from: its volume is")],
 )
 def test_a_member_that_cannot_serve_is_refused_whatever_is_accepted(asked: str, why: str) -> None:
-    seen = lost("a-0", "a-1", forceFrom=asked, acceptDataLoss=True)
-    assert planned(seen).rule != "recover"
-    assert why in condition(seen, "Progressing")[1]
+    observed = lost("a-0", "a-1", forceFrom=asked, acceptDataLoss=True)
+    assert planned(observed).rule != "recover"
+    assert why in condition(observed, "Progressing")[1]
 
 
 def test_a_member_whose_directory_is_empty_is_refused() -> None:
-    seen = down(observation(), "a-0")
-    seen = with_pod(seen, "a-1", state=terminated(FUSE), ready=False)
-    seen = with_answer(with_answer(seen, "a-1", None), "a-2", leaderless(answer(blueprint(), "a-2")))
-    assert "a-1 has no data to rebuild from: the data directory is empty" in objection(judged(seen), "a-1")
+    observed = down(observation(), "a-0")
+    observed = with_pod(observed, "a-1", state=terminated(FUSE), ready=False)
+    observed = with_answer(with_answer(observed, "a-1", None), "a-2", leaderless(answer(blueprint(), "a-2")))
+    assert "a-1 has no data to rebuild from: the data directory is empty" in objection(judged(observed), "a-1")
 
 
 def test_members_that_cannot_be_asked_may_have_more() -> None:
-    seen = with_object(lost("a-0", "a-1", forceFrom="a-2"), "claims", observation().objects.claims["data-a-1"])
-    assert planned(seen).rule != "recover"
-    why = refusal(judged(seen))
+    observed = with_object(lost("a-0", "a-1", forceFrom="a-2"), "claims", observation().objects.claims["data-a-1"])
+    assert planned(observed).rule != "recover"
+    why = refusal(judged(observed))
     assert "a-1 may have newer data and cannot be asked (its pod is missing)" in why
     assert "PersistentVolumeClaim data-a-1" in why
     assert "then what was acknowledged after revision 50 and never reached a-2 is lost" in why
-    assert planned(asking(seen, forceFrom="a-2", acceptDataLoss=True)).rule == "recover"
+    assert planned(asking(observed, forceFrom="a-2", acceptDataLoss=True)).rule == "recover"
 
 
 def test_the_most_advanced_member_is_the_one_to_take() -> None:
     behind = leaderless(answer(blueprint(members=5), "a-2", raft_index=90, revision=40))
     ahead = leaderless(answer(blueprint(members=5), "a-1", raft_index=95, revision=45))
-    seen = without(observation(members=5), "claims", *(f"data-a-{i}" for i in (0, 3, 4)))
-    seen = replace(seen, answers={}, agent_image="operator:1")
-    seen = with_answer(with_answer(down(seen, "a-0", "a-3", "a-4"), "a-2", behind), "a-1", ahead)
-    seen = with_status(seen, quorum_lost={"since": SINCE})
+    observed = without(observation(members=5), "claims", *(f"data-a-{i}" for i in (0, 3, 4)))
+    observed = replace(observed, answers={}, agent_image="operator:1")
+    observed = with_answer(with_answer(down(observed, "a-0", "a-3", "a-4"), "a-2", behind), "a-1", ahead)
+    observed = with_status(observed, quorum_lost={"since": SINCE})
     assert "a-1 has newer data, revisions 41 to 45; set spec.recovery.forceFrom to a-1" in objection(
-        judged(seen), "a-2"
+        judged(observed), "a-2"
     )
-    assert not objection(judged(seen), "a-1")
-    accepted = asking(seen, forceFrom="a-2", acceptDataLoss=True)
+    assert not objection(judged(observed), "a-1")
+    accepted = asking(observed, forceFrom="a-2", acceptDataLoss=True)
     lost = "what was acknowledged after revision 40 and never reached a-2 is lost, even if it reached a-1"
     assert lost in the_step(accepted).reason
 
 
 def two_of_five(**recovery: Any) -> Observation:
     """Two members are left of five, which know of the same as committed."""
-    seen = without(observation(members=5), "claims", *(f"data-a-{i}" for i in (0, 3, 4)))
-    seen = down(replace(seen, answers={}, agent_image="operator:1"), "a-0", "a-3", "a-4")
+    observed = without(observation(members=5), "claims", *(f"data-a-{i}" for i in (0, 3, 4)))
+    observed = down(replace(observed, answers={}, agent_image="operator:1"), "a-0", "a-3", "a-4")
     for name in ("a-1", "a-2"):
-        seen = with_answer(seen, name, leaderless(answer(blueprint(members=5), name)))
-    return asking(with_status(seen, quorum_lost={"since": SINCE}), **recovery)
+        observed = with_answer(observed, name, leaderless(answer(blueprint(members=5), name)))
+    return asking(with_status(observed, quorum_lost={"since": SINCE}), **recovery)
 
 
 def test_of_several_that_are_left_the_logs_are_compared_unless_the_loss_is_accepted() -> None:
@@ -260,14 +260,14 @@ def under_way(state: Any, *, pods: tuple[str, ...] = (), claims: tuple[str, ...]
     """A rebuild from a-2 whose record, and whose objects, are in this state."""
     made = replace(with_authorities(blueprint()), recovery=recovery(state))
     if state != "Stopping":
-        made = replace(made, members=("a-2",), seats={"a-2": made.seats["a-2"]})
-    seen = lost("a-0", "a-1", forceFrom="a-2")
+        made = replace(made, members=("a-2",), member_records={"a-2": made.member_records["a-2"]})
+    observed = lost("a-0", "a-1", forceFrom="a-2")
     kept = [name for name in ("a-0", "a-1", "a-2") if name not in pods]
-    seen = without(replace(seen, answers={}), "pods", *kept)
+    observed = without(replace(observed, answers={}), "pods", *kept)
     for claim in claims:
-        seen = with_object(seen, "claims", observation().objects.claims[f"data-{claim}"])
-    seen = with_object(seen, "config_maps", live(sealed(config_map(made))))
-    return with_object(seen, "stateful_sets", live(sealed(stateful_set(made))))
+        observed = with_object(observed, "claims", observation().objects.claims[f"data-{claim}"])
+    observed = with_object(observed, "config_maps", live(with_hash(config_map(made))))
+    return with_object(observed, "stateful_sets", live(with_hash(stateful_set(made))))
 
 
 def one_off(*, ready: bool = False, **metadata: Any) -> Manifest:
@@ -278,26 +278,26 @@ def one_off(*, ready: bool = False, **metadata: Any) -> Manifest:
     return {**found, "status": running["status"]}
 
 
-def marked(seen: Observation) -> Observation:
-    return annotated(seen, "claims", "data-a-2", members="a-2")
+def marked(observed: Observation) -> Observation:
+    return annotated(observed, "claims", "data-a-2", members="a-2")
 
 
 def test_first_all_members_are_stopped() -> None:
-    seen = under_way("Stopping", pods=("a-1", "a-2"), claims=("a-1", "a-2"))
-    seen = with_object(seen, "stateful_sets", observation().objects.stateful_sets["a"])
-    step = the_step(seen)
+    observed = under_way("Stopping", pods=("a-1", "a-2"), claims=("a-1", "a-2"))
+    observed = with_object(observed, "stateful_sets", observation().objects.stateful_sets["a"])
+    step = the_step(observed)
     assert (step.manifest["kind"], step.manifest["spec"]["replicas"]) == ("StatefulSet", 0)
 
 
 @pytest.mark.parametrize("kind", ["pods", "other_pods"])
 def test_nothing_is_changed_while_a_pod_may_still_run_an_old_member(kind: str) -> None:
     old = pod("a-1", deletionTimestamp="2026-11-21T11:59:00Z", node="n7")
-    seen = with_object(under_way("Stopping"), kind, old)
-    made = planned(seen)
+    observed = with_object(under_way("Stopping"), kind, old)
+    made = planned(observed)
     assert (made.rule, made.steps) == ("recover", ())
     assert "a-1 is not proved gone yet on node n7; if that is off for good, delete the Node" in made.waiting
-    assert condition(seen, "Progressing") == ("Recovering", made.waiting)
-    assert told(seen).summary == "Rebuilding from a-2"
+    assert condition(observed, "Progressing") == ("Recovering", made.waiting)
+    assert told(observed).summary == "Rebuilding from a-2"
 
 
 def test_a_stranger_that_mounts_a_members_volume_counts_as_an_old_member() -> None:
@@ -313,10 +313,10 @@ def test_it_can_be_taken_back_while_the_members_stop() -> None:
 
 
 def test_it_is_called_off_when_a_quorum_answers_again() -> None:
-    seen = replace(under_way("Stopping", pods=("a-0", "a-1", "a-2")), answers=observation().answers)
-    assert planned(seen).steps == (), "the status is to tell first that this loss is over"
-    assert told(seen).quorum_lost is None
-    assert "a quorum answers again" in the_step(with_status(seen, quorum_lost=None)).reason
+    observed = replace(under_way("Stopping", pods=("a-0", "a-1", "a-2")), answers=observation().answers)
+    assert planned(observed).steps == (), "the status is to tell first that this loss is over"
+    assert told(observed).quorum_lost is None
+    assert "a quorum answers again" in the_step(with_status(observed, quorum_lost=None)).reason
 
 
 def test_once_it_is_called_off_the_request_does_not_count_for_what_follows() -> None:
@@ -401,13 +401,13 @@ def test_when_it_answers_that_is_written_down_and_the_file_goes() -> None:
 
 
 def test_the_statefulset_runs_nobody_until_that_pod_is_gone() -> None:
-    seen = with_object(under_way("Rebuilt"), "other_pods", one_off(ready=True))
-    step = the_step(seen)
+    observed = with_object(under_way("Rebuilt"), "other_pods", one_off(ready=True))
+    step = the_step(observed)
     assert (step.kind, step.name, step.uid) == ("Pod", "a-2-recovery", "uid-Pod-a-2-recovery")
     going = one_off(ready=True, deletionTimestamp="2026-11-21T11:59:00Z")
-    made = planned(with_object(seen, "other_pods", going))
+    made = planned(with_object(observed, "other_pods", going))
     assert (made.rule, made.steps) == ("recover", ())
-    assert told(seen).summary == "Rebuilding from a-2"
+    assert told(observed).summary == "Rebuilding from a-2"
 
 
 def test_then_the_statefulset_runs_again() -> None:
@@ -419,18 +419,18 @@ def test_then_the_statefulset_runs_again() -> None:
 
 
 def test_it_is_used_up_for_that_loss() -> None:
-    seen = under_way("Rebuilt", pods=("a-2",))
-    assert planned(seen).rule != "recover"
-    assert not refusal(judged(seen))
-    found = told(seen).recovery
+    observed = under_way("Rebuilt", pods=("a-2",))
+    assert planned(observed).rule != "recover"
+    assert not refusal(judged(observed))
+    found = told(observed).recovery
     assert found is not None
     assert (found.force_from, found.state, found.revision) == ("a-2", "Rebuilt", 50)
 
 
 def test_a_member_that_does_not_come_up_after_a_rebuild_is_another_loss() -> None:
-    seen = under_way("Rebuilt")
+    observed = under_way("Rebuilt")
     late = with_object(
-        seen, "pods", pod("a-2", created=f"{NOW - timedelta(minutes=2):%Y-%m-%dT%H:%M:%SZ}", ready=False)
+        observed, "pods", pod("a-2", created=f"{NOW - timedelta(minutes=2):%Y-%m-%dT%H:%M:%SZ}", ready=False)
     )
     assert (found := told(late).quorum_lost) is not None
     assert (found.since, found.ignored_force_from) == (NOW, "a-2")
@@ -438,9 +438,9 @@ def test_a_member_that_does_not_come_up_after_a_rebuild_is_another_loss() -> Non
 
 
 def test_another_member_can_be_named_when_its_loss_is_accepted() -> None:
-    seen = asking(marked(under_way("Forcing", claims=("a-1", "a-2"))), forceFrom="a-1")
-    assert "cannot be asked any more" in refusal(judged(seen))
-    accepted = asking(seen, forceFrom="a-1", acceptDataLoss=True)
+    observed = asking(marked(under_way("Forcing", claims=("a-1", "a-2"))), forceFrom="a-1")
+    assert "cannot be asked any more" in refusal(judged(observed))
+    accepted = asking(observed, forceFrom="a-1", acceptDataLoss=True)
     step = the_step(accepted)
     told = {"loss": SINCE, "member": "a-1", "state": "Stopping", "revision": 0, "alone": True}
     assert record_of(step.manifest).items() >= told.items()
@@ -448,21 +448,21 @@ def test_another_member_can_be_named_when_its_loss_is_accepted() -> None:
 
 def test_the_pod_of_another_members_rebuild_is_taken_away_first() -> None:
     foreign = one_off(name="a-1-recovery")
-    seen = with_object(marked(under_way("Forcing")), "other_pods", foreign)
-    step = the_step(seen)
+    observed = with_object(marked(under_way("Forcing")), "other_pods", foreign)
+    step = the_step(observed)
     assert (step.kind, step.name) == ("Pod", "a-1-recovery")
 
 
 def test_the_statefulsets_record_counts_when_the_config_map_is_gone() -> None:
-    seen = without(marked(under_way("Forcing")), "config_maps")
-    made = planned(seen)
+    observed = without(marked(under_way("Forcing")), "config_maps")
+    made = planned(observed)
     assert made.rule == "recover"
     assert all(isinstance(step, Apply) and step.manifest["kind"] == "ConfigMap" for step in made.steps)
 
 
 def test_nothing_is_done_while_paused() -> None:
-    seen = with_spec(lost("a-0", "a-1"), paused=True, recovery={"forceFrom": "a-2"})
-    assert planned(seen).rule == "wait_when_paused"
+    observed = with_spec(lost("a-0", "a-1"), paused=True, recovery={"forceFrom": "a-2"})
+    assert planned(observed).rule == "wait_when_paused"
 
 
 def test_a_members_name_is_told_from_the_rebuilds_pod() -> None:

@@ -22,8 +22,8 @@ READY = {"phase": "Running", "podIP": "10.0.9.9", "conditions": [{"type": "Ready
 
 def relayed(**differs: Any) -> Observation:
     """A restore whose relay is made."""
-    seen = filling(location=LOCATION)
-    return with_object(seen, "other_pods", merged(seen.objects.other_pods[RELAY], differs))
+    observed = filling(location=LOCATION)
+    return with_object(observed, "other_pods", merged(observed.objects.other_pods[RELAY], differs))
 
 
 def made(seen: Observation, kind: str) -> Observation:
@@ -57,32 +57,32 @@ def test_one_pod_mounts_the_volume_wherever_that_can_be_and_the_others_read_from
 def test_a_volume_that_cannot_be_mounted_is_told_and_nobody_is_filled() -> None:
     words = 'persistentvolumeclaim "backups" not found'
     unscheduled = {"type": "PodScheduled", "status": "False", "message": f"0/3 nodes are available: {words}"}
-    seen = relayed(status={"conditions": [unscheduled]})
-    assert progress(seen).trouble == f"the backup's volume: {words} (pod {RELAY})"
-    assert words in progress(seen).message
+    observed = relayed(status={"conditions": [unscheduled]})
+    assert progress(observed).trouble == f"the backup's volume: {words} (pod {RELAY})"
+    assert words in progress(observed).message
     assert progress(relayed(metadata={"creationTimestamp": NOW.isoformat()})).trouble is None
-    assert not planned(made(seen, "network_policies")).steps
+    assert not planned(made(observed, "network_policies")).steps
 
 
 def test_its_network_policy_admits_those_who_fill_and_goes_after_it() -> None:
-    seen = reading()
-    policy, pods = seen.objects.network_policies[RELAY]["spec"], seen.objects.other_pods
+    observed = reading()
+    policy, pods = observed.objects.network_policies[RELAY]["spec"], observed.objects.other_pods
     assert policy["podSelector"]["matchLabels"] == pods[RELAY]["metadata"]["labels"]
     assert [rule["from"] for rule in policy["ingress"]] == [
         [{"podSelector": {"matchLabels": pods[FILLERS[0]]["metadata"]["labels"]}}]
     ]
-    assert deleted(without(seen, "other_pods", RELAY)) == [f"NetworkPolicy {RELAY}"]
+    assert deleted(without(observed, "other_pods", RELAY)) == [f"NetworkPolicy {RELAY}"]
 
 
 def test_it_stays_while_anybody_reads_and_the_next_try_has_another() -> None:
-    seen = ended(ended(reading(), FILLERS[0], {"done": FACTS}), FILLERS[1], {"error": "no", "final": False}, code=1)
-    assert not deleted(seen)
-    seen = ended(seen, FILLERS[2], {"done": FACTS})
-    assert deleted(seen) == [f"Pod {RELAY}"]
-    seen = without(without(seen, "other_pods", RELAY), "network_policies", RELAY)
-    assert not planned(seen).steps
-    assert deleted(replace(seen, at=NOW + timedelta(minutes=1))) == [f"Pod {FILLERS[1]}"]
-    assert RELAY in made(without(seen, "other_pods", FILLERS[1]), "other_pods").objects.other_pods
+    observed = ended(ended(reading(), FILLERS[0], {"done": FACTS}), FILLERS[1], {"error": "no", "final": False}, code=1)
+    assert not deleted(observed)
+    observed = ended(observed, FILLERS[2], {"done": FACTS})
+    assert deleted(observed) == [f"Pod {RELAY}"]
+    observed = without(without(observed, "other_pods", RELAY), "network_policies", RELAY)
+    assert not planned(observed).steps
+    assert deleted(replace(observed, at=NOW + timedelta(minutes=1))) == [f"Pod {FILLERS[1]}"]
+    assert RELAY in made(without(observed, "other_pods", FILLERS[1]), "other_pods").objects.other_pods
 
 
 @pytest.mark.parametrize(
@@ -107,9 +107,11 @@ def test_it_goes_with_a_restore_that_is_withdrawn() -> None:
 
 def test_one_whose_node_fell_silent_goes_whatever_it_tolerates() -> None:
     unready = {"type": "Ready", "status": "False", "lastTransitionTime": f"{NOW:%Y-%m-%dT%H:%M:%SZ}"}
-    seen = relayed(status={**READY, "conditions": [unready], "containerStatuses": [{"name": "relay", "started": True}]})
-    assert not deleted(seen)
-    assert deleted(replace(seen, at=NOW + timedelta(minutes=2))) == [f"Pod {RELAY}"]
+    observed = relayed(
+        status={**READY, "conditions": [unready], "containerStatuses": [{"name": "relay", "started": True}]}
+    )
+    assert not deleted(observed)
+    assert deleted(replace(observed, at=NOW + timedelta(minutes=2))) == [f"Pod {RELAY}"]
 
 
 def test_it_does_not_keep_the_volume_from_backups_while_the_cluster_is_paused() -> None:

@@ -20,10 +20,12 @@ End = tuple[int, int]
 
 def rolling_back(*lost: str) -> Observation:
     """A rollback that has begun; the volumes of these members went since the restore."""
-    seen = restored(state="Done", kept=KEPT, revision_before=30, version="3.7.2")
+    observed = restored(state="Done", kept=KEPT, revision_before=30, version="3.7.2")
     for member in ("a-0", "a-1", "a-2"):
-        seen = annotated(seen, "claims", f"data-{member}", old_data="" if member in lost else f"before={RECORDED}")
-    return applied(asking(seen, rollback=True))
+        observed = annotated(
+            observed, "claims", f"data-{member}", old_data="" if member in lost else f"before={RECORDED}"
+        )
+    return applied(asking(observed, rollback=True))
 
 
 def looked(seen: Observation, **ends: End | None) -> Observation:
@@ -45,9 +47,9 @@ def looked(seen: Observation, **ends: End | None) -> Observation:
     return replace(seen, objects=replace(seen.objects, other_pods=pods))
 
 
-def recorded(seen: Observation) -> dict[str, Any]:
+def recorded(observed: Observation) -> dict[str, Any]:
     """The rollback as it is written down next."""
-    (step,) = planned(seen).steps
+    (step,) = planned(observed).steps
     assert isinstance(step, Apply)
     found: dict[str, Any] = json.loads(step.manifest["metadata"]["annotations"][n.RESTORE])
     return found
@@ -68,9 +70,9 @@ def test_a_rollback_takes_the_data_of_the_member_whose_log_reached_furthest(ends
 
 
 def test_a_rollback_waits_until_a_majority_is_compared() -> None:
-    seen = looked(rolling_back(), a0=(4, 81), a1=(0, 0))
-    assert planned(seen).steps == ()
-    assert "looking for the member that had the latest data" in progress(seen).message
+    observed = looked(rolling_back(), a0=(4, 81), a1=(0, 0))
+    assert planned(observed).steps == ()
+    assert "looking for the member that had the latest data" in progress(observed).message
 
 
 @pytest.mark.parametrize(("lost", "ends"), [(("a-0", "a-2"), {"a1": (4, 80)}), ((), {"a0": (0, 0), "a2": (0, 0)})])
@@ -80,17 +82,17 @@ def test_what_a_rollback_may_lack_is_told(lost: tuple[str, ...], ends: dict[str,
 
 
 def test_a_rollback_fills_one_volume_from_the_kept_data_above_all_revisions() -> None:
-    seen = applied(looked(rolling_back(), a0=(4, 80), a1=(4, 81)))
-    assert progress(seen).state == "RollingBack"
-    assert planned(seen).rule == "take_away_fillers"
-    seen = replace(seen, objects=replace(seen.objects, other_pods={}))
-    (follows,) = planned(seen).steps
+    observed = applied(looked(rolling_back(), a0=(4, 80), a1=(4, 81)))
+    assert progress(observed).state == "RollingBack"
+    assert planned(observed).rule == "take_away_fillers"
+    observed = replace(observed, objects=replace(observed.objects, other_pods={}))
+    (follows,) = planned(observed).steps
     assert isinstance(follows, Apply)
-    seen = with_object(seen, "stateful_sets", live(follows.manifest))
-    (reserve,) = planned(seen).steps
+    observed = with_object(observed, "stateful_sets", live(follows.manifest))
+    (reserve,) = planned(observed).steps
     assert isinstance(reserve, Annotate)
-    seen = annotated(seen, "claims", "data-a-1", old_data=dict(reserve.annotations)[n.OLD_DATA])
-    (step,) = planned(seen).steps
+    observed = annotated(observed, "claims", "data-a-1", old_data=dict(reserve.annotations)[n.OLD_DATA])
+    (step,) = planned(observed).steps
     assert isinstance(step, Apply)
     containers = {each["name"]: each for each in step.manifest["spec"]["initContainers"]}
     assert list(containers) == ["prepare", "before", "save", "restore"]
@@ -99,6 +101,6 @@ def test_a_rollback_fills_one_volume_from_the_kept_data_above_all_revisions() ->
     assert containers["before"]["image"].endswith(":v3.7.2")
     assert containers["before"]["startupProbe"]["httpGet"]["path"] == "/readyz?exclude=data_corruption"
     assert (
-        f"--bump-revision={revision_bump(source=30, highest=50, now=seen.at, configured=None)}"
+        f"--bump-revision={revision_bump(source=30, highest=50, now=observed.at, configured=None)}"
         in containers["restore"]["command"]
     )

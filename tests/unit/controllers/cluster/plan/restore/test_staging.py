@@ -14,18 +14,18 @@ from etcd_operator.controllers.cluster.plan.restore.request import asked, standi
 from etcd_operator.controllers.cluster.plan.restore.staging import fill_from_backup
 from etcd_operator.controllers.cluster.plan.storage.claims import volume_annotations
 from etcd_operator.controllers.cluster.resources.config_map import config_map
-from etcd_operator.controllers.cluster.resources.desired import Blueprint
+from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
 from etcd_operator.controllers.cluster.resources.restore_records import Restore, Restored
 from etcd_operator.controllers.cluster.resources.stateful_set import stateful_set
-from etcd_operator.controllers.cluster.state.cluster import Judged
-from etcd_operator.controllers.cluster.state.observation import Nodes, Observation, Place, RestoredKeys
+from etcd_operator.controllers.cluster.state.cluster import ClusterState
+from etcd_operator.controllers.cluster.state.observation import Nodes, Observation, Placement, RestoredKeys
 from etcd_operator.controllers.cluster.state.records.cluster import timestamp
 from etcd_operator.controllers.cluster.status.report import status
 from etcd_operator.core.backup.restorable import not_there
 from etcd_operator.core.backup.revision_bump import revision_bump
 from etcd_operator.core.etcd.model import KeyHash
 from etcd_operator.core.kube import names as n
-from etcd_operator.core.kube.compare import sealed
+from etcd_operator.core.kube.compare import with_hash
 from support.builders import (
     NAMES,
     NOW,
@@ -56,56 +56,56 @@ def asking(seen: Observation, *, text: str | None = None, **request: Any) -> Obs
     return replace(seen, cluster=cluster, agent_image="operator:1")
 
 
-def told(seen: Observation) -> EtcdClusterStatus:
-    looked = judged(seen)
+def told(observed: Observation) -> EtcdClusterStatus:
+    looked = judged(observed)
     return status(looked, Outcome(plan=plan(looked)))
 
 
-def progress(seen: Observation) -> RestoreProgress:
-    found = told(seen).restore
+def progress(observed: Observation) -> RestoreProgress:
+    found = told(observed).restore
     assert found is not None
     return found
 
 
-def applied(seen: Observation) -> Observation:
+def applied(observed: Observation) -> Observation:
     """After the ConfigMap that is planned now was written, and the StatefulSet has followed."""
-    (step,) = planned(seen).steps
+    (step,) = planned(observed).steps
     assert isinstance(step, Apply)
-    seen = with_object(seen, "config_maps", live(step.manifest))
-    follows = planned(seen)
+    observed = with_object(observed, "config_maps", live(step.manifest))
+    follows = planned(observed)
     if follows.rule == "keep_objects_right":
         (step,) = follows.steps
         assert isinstance(step, Apply)
-        seen = with_object(seen, "stateful_sets", live(step.manifest))
-    return seen
+        observed = with_object(observed, "stateful_sets", live(step.manifest))
+    return observed
 
 
 def filling(**request: Any) -> Observation:
     """A restore whose directories are reserved, and whose pods are made."""
-    seen = applied(asking(observation(), **request))
-    for step in planned(seen).steps:
+    observed = applied(asking(observation(), **request))
+    for step in planned(observed).steps:
         assert isinstance(step, Annotate)
-        claim = seen.objects.claims[step.name]
+        claim = observed.objects.claims[step.name]
         noted = {**claim["metadata"]["annotations"], **dict(step.annotations)}
-        seen = with_object(seen, "claims", live(claim, annotations=noted))
+        observed = with_object(observed, "claims", live(claim, annotations=noted))
     pods = {}
-    for step in planned(seen).steps:
+    for step in planned(observed).steps:
         assert isinstance(step, Apply)
         pods[step.manifest["metadata"]["name"]] = live(step.manifest)
-    return replace(seen, objects=replace(seen.objects, other_pods=pods))
+    return replace(observed, objects=replace(observed.objects, other_pods=pods))
 
 
-def ended(seen: Observation, pod: str, message: dict[str, Any], *, code: int = 0) -> Observation:
+def ended(observed: Observation, pod: str, message: dict[str, Any], *, code: int = 0) -> Observation:
     """The pod after its first container ended so; with 0 all others did as well."""
     state = {
         "terminated": {"exitCode": code, "message": json.dumps(message), "finishedAt": f"{NOW:%Y-%m-%dT%H:%M:%SZ}"}
     }
     phase = "Failed" if code else "Succeeded"
     found = {
-        **seen.objects.other_pods[pod],
+        **observed.objects.other_pods[pod],
         "status": {"phase": phase, "initContainerStatuses": [{"name": "fetch", "state": state}]},
     }
-    return replace(seen, objects=replace(seen.objects, other_pods={**seen.objects.other_pods, pod: found}))
+    return replace(observed, objects=replace(observed.objects, other_pods={**observed.objects.other_pods, pod: found}))
 
 
 # --- what a cluster that is not restored is spared --------------------------------------------------------------------
@@ -121,18 +121,18 @@ def test_a_cluster_that_nobody_restores_is_at_rest() -> None:
 
 def test_no_member_is_defragmented_on_a_volume_that_is_being_filled() -> None:
     """Both need room for a whole database, beside the log of the etcd that serves on; and it is a restore that runs."""
-    seen = filling()
+    observed = filling()
     full: dict[str, Any] = {"db_size": 2 * 2**30, "db_size_in_use": 2**30, "errors": ("memberID:17 alarm:NOSPACE ",)}
-    seen = replace(seen, answers={name: answer(blueprint(), name, **full) for name in seen.answers})
-    assert planned(seen).rule == "wait_for_restore"
-    assert {each.type: each.reason for each in told(seen).conditions}["Progressing"] == "Restoring"
+    observed = replace(observed, answers={name: answer(blueprint(), name, **full) for name in observed.answers})
+    assert planned(observed).rule == "wait_for_restore"
+    assert {each.type: each.reason for each in told(observed).conditions}["Progressing"] == "Restoring"
 
 
 def test_a_restore_begins_with_its_record_and_reserves_directories_before_it_makes_them() -> None:
-    seen = asking(observation())
-    made = planned(seen)
+    observed = asking(observation())
+    made = planned(observed)
     assert made.rule == "fill_from_backup"
-    assert [type(step) for step in planned(applied(seen)).steps] == [Annotate] * 3
+    assert [type(step) for step in planned(applied(observed)).steps] == [Annotate] * 3
     assert set(filling().objects.other_pods) == {"a-0-restore", "a-1-restore", "a-2-restore"}
 
 
@@ -163,97 +163,99 @@ def test_the_pods_ask_azure_for_that_identity_and_stay_no_members() -> None:
 
 
 def test_healing_goes_before_filling() -> None:
-    seen = down(filling(), "a-1")
-    made = planned(seen)
+    observed = down(filling(), "a-1")
+    made = planned(observed)
     assert made.rule != "fill_from_backup"
 
 
 def test_a_store_that_does_not_answer_is_told_and_tried_again() -> None:
-    seen = ended(filling(), "a-1-restore", {"error": "no answer in time", "final": False}, code=1)
-    assert planned(seen).steps == ()
-    assert progress(seen).state == "Filling"
-    assert "a-1: no answer in time" in progress(seen).message
+    observed = ended(filling(), "a-1-restore", {"error": "no answer in time", "final": False}, code=1)
+    assert planned(observed).steps == ()
+    assert progress(observed).state == "Filling"
+    assert "a-1: no answer in time" in progress(observed).message
 
 
 def test_a_volume_is_filled_when_the_last_program_has_ended_well() -> None:
-    seen = filling()
+    observed = filling()
     for code, filled in ((1, 0), (0, 1)):
         last = {"name": "finish", "state": {"terminated": {"exitCode": code}}}
         pod = merged(
-            seen.objects.other_pods["a-1-restore"], {"status": {"phase": "Running", "containerStatuses": [last]}}
+            observed.objects.other_pods["a-1-restore"], {"status": {"phase": "Running", "containerStatuses": [last]}}
         )
-        found = replace(seen, objects=replace(seen.objects, other_pods={**seen.objects.other_pods, "a-1-restore": pod}))
+        found = replace(
+            observed, objects=replace(observed.objects, other_pods={**observed.objects.other_pods, "a-1-restore": pod})
+        )
         assert f"{filled} of 3 volumes filled" in progress(found).message
 
 
 def test_a_pod_that_waits_for_the_volume_with_the_backups_is_told_with_where_to_look() -> None:
-    seen = filling()
-    made = datetime.fromisoformat(seen.objects.other_pods["a-1-restore"]["metadata"]["creationTimestamp"])
-    assert "kubectl" not in progress(replace(seen, at=made + timedelta(seconds=30))).message
-    late = replace(seen, at=made + timedelta(minutes=2))
+    observed = filling()
+    made = datetime.fromisoformat(observed.objects.other_pods["a-1-restore"]["metadata"]["creationTimestamp"])
+    assert "kubectl" not in progress(replace(observed, at=made + timedelta(seconds=30))).message
+    late = replace(observed, at=made + timedelta(minutes=2))
     assert "a-1: its pod does not start yet: `kubectl describe pod a-1-restore` tells why" in progress(late).message
 
 
 def test_a_damaged_backup_ends_the_restore_and_frees_the_volumes() -> None:
-    seen = applied(ended(filling(), "a-1-restore", {"error": "backup old is damaged", "final": True}, code=1))
-    assert progress(seen).state == "Failed"
-    assert "backup old is damaged; the members serve what they did before" in progress(seen).message
-    assert planned(seen).rule == "take_away_fillers"
+    observed = applied(ended(filling(), "a-1-restore", {"error": "backup old is damaged", "final": True}, code=1))
+    assert progress(observed).state == "Failed"
+    assert "backup old is damaged; the members serve what they did before" in progress(observed).message
+    assert planned(observed).rule == "take_away_fillers"
 
 
 def test_what_the_manifest_tells_is_judged_before_anybody_stops() -> None:
-    seen = filling()
-    for pod in seen.objects.other_pods:
-        seen = ended(seen, pod, {"done": {**FACTS, "etcd_version": "3.8.0"}})
-    assert "the backup is of etcd 3.8.0" in progress(applied(seen)).message
+    observed = filling()
+    for pod in observed.objects.other_pods:
+        observed = ended(observed, pod, {"done": {**FACTS, "etcd_version": "3.8.0"}})
+    assert "the backup is of etcd 3.8.0" in progress(applied(observed)).message
 
 
 def test_members_stop_once_all_volumes_are_filled() -> None:
-    seen = filling()
-    for pod in list(seen.objects.other_pods):
-        assert planned(seen).steps == ()
-        seen = ended(seen, pod, {"done": FACTS})
-    seen = applied(seen)
-    assert progress(seen).state == "Stopping"
-    seen = replace(seen, objects=replace(seen.objects, other_pods={}))
-    (stop,) = planned(seen).steps
+    observed = filling()
+    for pod in list(observed.objects.other_pods):
+        assert planned(observed).steps == ()
+        observed = ended(observed, pod, {"done": FACTS})
+    observed = applied(observed)
+    assert progress(observed).state == "Stopping"
+    observed = replace(observed, objects=replace(observed.objects, other_pods={}))
+    (stop,) = planned(observed).steps
     assert isinstance(stop, Apply)
     assert (stop.manifest["kind"], stop.manifest["spec"]["replicas"]) == ("StatefulSet", 0)
 
 
 def stopping() -> Observation:
     """All volumes are filled, and the StatefulSet is to run nobody; the pods are still there."""
-    seen = filling()
-    for pod in list(seen.objects.other_pods):
-        seen = ended(seen, pod, {"done": FACTS})
-    seen = applied(seen)
-    seen = replace(seen, objects=replace(seen.objects, other_pods={}))
-    (stop,) = planned(seen).steps
+    observed = filling()
+    for pod in list(observed.objects.other_pods):
+        observed = ended(observed, pod, {"done": FACTS})
+    observed = applied(observed)
+    observed = replace(observed, objects=replace(observed.objects, other_pods={}))
+    (stop,) = planned(observed).steps
     assert isinstance(stop, Apply)
-    return with_object(seen, "stateful_sets", live(stop.manifest))
+    return with_object(observed, "stateful_sets", live(stop.manifest))
 
 
-def out_of_reach(seen: Observation, member: str, *, after: timedelta = timedelta()) -> Observation:
+def out_of_reach(observed: Observation, member: str, *, after: timedelta = timedelta()) -> Observation:
     """The node of a member does not answer."""
-    place = Place(volume="v", uid="u", retained=False, home=Nodes.NOT_READY, homes="", node=Nodes.NOT_READY)
-    return replace(seen, places={member: place}, at=seen.at + after)
+    place = Placement(volume="v", uid="u", retained=False, home=Nodes.NOT_READY, homes="", node=Nodes.NOT_READY)
+    return replace(observed, places={member: place}, at=observed.at + after)
 
 
 def test_nobody_stops_while_a_node_could_not_tell_that_its_pods_have_ended() -> None:
-    seen = filling()
-    for pod in list(seen.objects.other_pods):
-        seen = ended(seen, pod, {"done": FACTS})
-    away = out_of_reach(seen, "a-2")
+    observed = filling()
+    for pod in list(observed.objects.other_pods):
+        observed = ended(observed, pod, {"done": FACTS})
+    away = out_of_reach(observed, "a-2")
     assert planned(away).steps == ()
     assert "node node-a-2 of a-2 does not answer" in progress(away).message
-    assert progress(applied(seen)).state == "Stopping"
+    assert progress(applied(observed)).state == "Stopping"
 
 
 def test_members_that_cannot_be_proved_gone_start_again_as_they_were() -> None:
     assert planned(out_of_reach(stopping(), "a-2", after=timedelta(seconds=30))).steps == ()
-    seen = applied(out_of_reach(stopping(), "a-2", after=timedelta(seconds=61)))
-    assert progress(seen).state == "Filling"
-    assert seen.objects.stateful_sets["a"]["spec"]["replicas"] == 3
+    observed = applied(out_of_reach(stopping(), "a-2", after=timedelta(seconds=61)))
+    assert progress(observed).state == "Filling"
+    assert observed.objects.stateful_sets["a"]["spec"]["replicas"] == 3
 
 
 @pytest.mark.parametrize(("upgraded", "version"), [(3, "3.7.4"), (2, "3.7.3")])
@@ -261,16 +263,21 @@ def test_what_all_members_run_is_what_reads_their_data_and_what_they_start_again
     upgraded: int, version: str
 ) -> None:
     """An upgrade counts as done only later, and etcd may have taken its data to the new version already."""
-    seen = with_spec(stopping(), version="3.7.4")
-    plan_ = judged(seen).blueprint
-    moved = {name: replace(plan_.seats[name], revision=plan_.target_revision) for name in plan_.members[:upgraded]}
-    plan_ = replace(plan_, seats={**plan_.seats, **moved})
-    seen = with_object(seen, "config_maps", live(sealed(config_map(plan_))))
-    seen = replace(seen, answers={}, objects=replace(seen.objects, pods={}))
+    observed = with_spec(stopping(), version="3.7.4")
+    plan_ = judged(observed).desired
+    moved = {
+        name: replace(plan_.member_records[name], revision=plan_.target_revision) for name in plan_.members[:upgraded]
+    }
+    plan_ = replace(plan_, member_records={**plan_.member_records, **moved})
+    observed = with_object(observed, "config_maps", live(with_hash(config_map(plan_))))
+    observed = replace(observed, answers={}, objects=replace(observed.objects, pods={}))
     for _ in range(2):  # the StatefulSet follows first
-        (step,) = planned(seen).steps
+        (step,) = planned(observed).steps
         assert isinstance(step, Apply)
-        seen, told = with_object(seen, "stateful_sets", live(step.manifest)), step.manifest["metadata"]["annotations"]
+        observed, told = (
+            with_object(observed, "stateful_sets", live(step.manifest)),
+            step.manifest["metadata"]["annotations"],
+        )
     assert json.loads(told[n.RESTORED])["version"] == version
     seats = json.loads(told[n.ROSTER]).values()
     assert {seat["revision"] for seat in seats} == {plan_.target_revision if upgraded == 3 else plan_.revision}
@@ -298,21 +305,21 @@ def test_what_holds_up_members_that_are_stopped_is_told() -> None:
     ],
 )
 def test_what_cannot_be_done_is_told_and_nothing_is_begun(request_: dict[str, Any], problem: str) -> None:
-    seen = asking(observation(), **request_)
-    assert planned(seen).steps == ()
-    assert (progress(seen).state, problem in progress(seen).message) == ("Failed", True)
+    observed = asking(observation(), **request_)
+    assert planned(observed).steps == ()
+    assert (progress(observed).state, problem in progress(observed).message) == ("Failed", True)
 
 
 def test_an_annotation_that_is_no_request_is_told() -> None:
-    seen = asking(observation(), text="{")
-    assert planned(seen).steps == ()
-    progressing = next(each for each in told(seen).conditions if each.type == "Progressing")
+    observed = asking(observation(), text="{")
+    assert planned(observed).steps == ()
+    progressing = next(each for each in told(observed).conditions if each.type == "Progressing")
     assert (progressing.reason, "is no request for a restore" in progressing.message) == ("RestoreRefused", True)
 
 
 def test_data_in_memory_is_not_restored_in_place() -> None:
-    seen = asking(observation(storage={"medium": "Memory"}))
-    assert "data in memory cannot be replaced in place" in progress(seen).message
+    observed = asking(observation(storage={"medium": "Memory"}))
+    assert "data in memory cannot be replaced in place" in progress(observed).message
 
 
 def test_a_rollback_of_what_was_never_restored_is_done_already() -> None:
@@ -321,9 +328,9 @@ def test_a_rollback_of_what_was_never_restored_is_done_already() -> None:
 
 
 def test_what_failed_before_is_not_told_of_the_next_request() -> None:
-    seen = applied(ended(filling(), "a-1-restore", {"error": "it is damaged", "final": True}, code=1))
-    assert progress(seen).state == "Failed"
-    assert progress(asking(seen, id="two")).state == "Filling"
+    observed = applied(ended(filling(), "a-1-restore", {"error": "it is damaged", "final": True}, code=1))
+    assert progress(observed).state == "Failed"
+    assert progress(asking(observed, id="two")).state == "Filling"
 
 
 # --- after the switch -------------------------------------------------------------------------------------------------
@@ -334,10 +341,10 @@ def restored(**record: Any) -> Observation:
     told: dict[str, Any] = {"id": "one", "state": "Starting", "since": RECORDED, "former": "abc"}
     told |= {"revision": 40, "latest": 40}
     plan_ = replace(blueprint(), restored=Restored(**{**told, "keys": 7, **record}), restore_history=frozenset({"one"}))
-    seen = _with_record(asking(observation()), plan_)
-    for claim in seen.objects.claims:
-        seen = annotated(seen, "claims", claim, restores="one")
-    return seen
+    observed = _with_record(asking(observation()), plan_)
+    for claim in observed.objects.claims:
+        observed = annotated(observed, "claims", claim, restores="one")
+    return observed
 
 
 def with_former_data() -> Observation:
@@ -345,11 +352,11 @@ def with_former_data() -> Observation:
     return annotated(restored(kept=("a-0/before",)), "claims", "data-a-0", old_data=f"before={RECORDED}")
 
 
-def _with_record(seen: Observation, plan_: Blueprint) -> Observation:
-    authorities = judged(seen).blueprint
+def _with_record(observed: Observation, plan_: DesiredCluster) -> Observation:
+    authorities = judged(observed).desired
     plan_ = replace(plan_, peer_authority=authorities.peer_authority, client_authority=authorities.client_authority)
-    seen = with_object(seen, "config_maps", live(sealed(config_map(plan_))))
-    return with_object(seen, "stateful_sets", live(sealed(stateful_set(plan_))))
+    observed = with_object(observed, "config_maps", live(with_hash(config_map(plan_))))
+    return with_object(observed, "stateful_sets", live(with_hash(stateful_set(plan_))))
 
 
 def keys(*hashes: int, count: int | None = 7) -> RestoredKeys:
@@ -360,8 +367,8 @@ def keys(*hashes: int, count: int | None = 7) -> RestoredKeys:
     return RestoredKeys(hashes=found, count=count)
 
 
-def state_after(seen: Observation) -> str:
-    return progress(applied(seen)).state
+def state_after(observed: Observation) -> str:
+    return progress(applied(observed)).state
 
 
 def test_a_restore_is_done_once_all_members_have_the_same_keys_as_the_backup() -> None:
@@ -373,10 +380,10 @@ def test_a_restore_is_done_once_all_members_have_the_same_keys_as_the_backup() -
 
 
 def test_another_number_of_keys_is_a_failure_with_a_way_out() -> None:
-    seen = applied(replace(with_former_data(), restored_keys=keys(1, 1, 1, count=6)))
-    assert "has 6 keys, and the backup 7" in progress(seen).message
-    assert "spec.rollback: true" in progress(seen).message
-    gone = annotated(seen, "claims", "data-a-0", old_data="")
+    observed = applied(replace(with_former_data(), restored_keys=keys(1, 1, 1, count=6)))
+    assert "has 6 keys, and the backup 7" in progress(observed).message
+    assert "spec.rollback: true" in progress(observed).message
+    gone = annotated(observed, "claims", "data-a-0", old_data="")
     assert "spec.rollback" not in progress(gone).message
 
 
@@ -402,17 +409,19 @@ def test_a_restored_etcd_without_a_quorum_tells_its_ways_out() -> None:
 
 
 def test_kept_data_that_is_gone_cannot_be_rolled_back_to() -> None:
-    seen = asking(restored(state="Done", kept=("a-0/before",)), rollback=True)
-    assert planned(seen).steps == ()
-    assert "the data of before is gone" in progress(seen).message
+    observed = asking(restored(state="Done", kept=("a-0/before",)), rollback=True)
+    assert planned(observed).steps == ()
+    assert "the data of before is gone" in progress(observed).message
 
 
 def test_restore_starts_over_when_the_cluster_catches_up_with_its_revision() -> None:
-    seen = filling()
-    before = judged(seen).blueprint.restore
+    observed = filling()
+    before = judged(observed).desired.restore
     assert before is not None
-    seen = replace(seen, answers={name: answer(blueprint(), name, revision=before.raised) for name in seen.answers})
-    after = judged(applied(seen)).blueprint.restore
+    observed = replace(
+        observed, answers={name: answer(blueprint(), name, revision=before.raised) for name in observed.answers}
+    )
+    after = judged(applied(observed)).desired.restore
     assert after is not None
     assert after.raised == before.raised + 1_000_000
 
@@ -424,19 +433,19 @@ def test_keys_are_not_counted_once_clients_have_compacted_what_the_backup_had() 
 
 @pytest.mark.parametrize(("state", "goes"), [("Starting", False), ("Failed", True), ("Done", True)])
 def test_what_was_there_before_stays_until_a_restore_is_over(state: str, goes: bool) -> None:
-    seen = with_spec(restored(state=state), healing={"keepOldData": "0s"})
-    claim = seen.objects.claims["data-a-1"]
+    observed = with_spec(restored(state=state), healing={"keepOldData": "0s"})
+    claim = observed.objects.claims["data-a-1"]
     noted = {**claim["metadata"]["annotations"], n.OLD_DATA: f"before={RECORDED}"}
-    seen = with_object(seen, "claims", live(claim, annotations=noted))
-    assert (planned(seen).rule == "delete_old_data") is goes
+    observed = with_object(observed, "claims", live(claim, annotations=noted))
+    assert (planned(observed).rule == "delete_old_data") is goes
 
 
 def test_volumes_tell_what_was_carried_out_where_nothing_else_is_left() -> None:
     plan_ = replace(blueprint(), restore_history=frozenset({"one"}))
     assert volume_annotations(plan_, "a-0", "1")[n.RESTORES] == "one"
-    seen = annotated(asking(observation()), "claims", "data-a-0", restores="one")
-    assert standing(Judged.of(seen)) is None
-    assert (planned(seen).rule, progress(seen).state) == ("record_volumes", "Done")
+    observed = annotated(asking(observation()), "claims", "data-a-0", restores="one")
+    assert standing(ClusterState.of(observed)) is None
+    assert (planned(observed).rule, progress(observed).state) == ("record_volumes", "Done")
 
 
 # --- beginning with a backup ------------------------------------------------------------------------------------------
@@ -444,8 +453,8 @@ def test_volumes_tell_what_was_carried_out_where_nothing_else_is_left() -> None:
 
 def test_members_that_are_to_begin_with_a_backup_found_nothing() -> None:
     source = {"from": {"location": {"store": STORE, "name": "old"}}}
-    seen = with_spec(observation(recorded=False), bootstrap=source)
-    made = planned(seen)
+    observed = with_spec(observation(recorded=False), bootstrap=source)
+    made = planned(observed)
     assert made.rule == "keep_objects_right"
     (files,) = (
         step.manifest for step in made.steps if isinstance(step, Apply) and step.manifest["kind"] == "ConfigMap"
@@ -455,21 +464,21 @@ def test_members_that_are_to_begin_with_a_backup_found_nothing() -> None:
 
 def test_a_backup_that_could_not_be_begun_with_is_tried_again_as_its_store_may_have_been_corrected() -> None:
     source = {"from": {"location": {"store": STORE, "name": "old"}}}
-    seen = replace(with_spec(observation(recorded=False), bootstrap=source), agent_image="operator:1")
-    request = asked(judged(seen))
+    observed = replace(with_spec(observation(recorded=False), bootstrap=source), agent_image="operator:1")
+    request = asked(judged(observed))
     assert request
     failed = Restore(id=request.id, wish=wish_of(request), state="Failed", since=timestamp(NOW), problem="no backup")
     for minutes, begins in ((4, False), (5, True)):
-        looked = judged(replace(seen, at=NOW + timedelta(minutes=minutes)))
-        looked = replace(looked, blueprint=replace(looked.blueprint, restore=failed))
+        looked = judged(replace(observed, at=NOW + timedelta(minutes=minutes)))
+        looked = replace(looked, desired=replace(looked.desired, restore=failed))
         assert bool(fill_from_backup(looked)) is begins
-    misfit = replace(looked, blueprint=replace(looked.blueprint, restore=replace(failed, misfit=True)))
+    misfit = replace(looked, desired=replace(looked.desired, restore=replace(failed, misfit=True)))
     assert not fill_from_backup(misfit), "the same backup would be fetched again and again"
 
 
 def test_a_backup_that_is_not_there_is_told_and_nothing_is_founded() -> None:
-    seen = with_spec(observation(recorded=False), bootstrap={"from": {"backupRef": {"name": "none"}}})
-    seen = replace(seen, no_backup=not_there("EtcdBackup", "none"))
-    seen = with_object(seen, "config_maps", live(planned(seen).steps[0].manifest))  # type: ignore[union-attr]
-    assert planned(seen).steps == ()
-    assert "there is no EtcdBackup none" in planned(seen).waiting
+    observed = with_spec(observation(recorded=False), bootstrap={"from": {"backupRef": {"name": "none"}}})
+    observed = replace(observed, no_backup=not_there("EtcdBackup", "none"))
+    observed = with_object(observed, "config_maps", live(planned(observed).steps[0].manifest))  # type: ignore[union-attr]
+    assert planned(observed).steps == ()
+    assert "there is no EtcdBackup none" in planned(observed).waiting

@@ -38,19 +38,19 @@ OLD = f"before={timestamp(NOW - WEEK)}"
 YOUNG = f"young={timestamp(NOW - WEEK + timedelta(seconds=1))}"
 
 
-def kept(seen: Observation, *entries: str, member: str = "a-1") -> Observation:
+def kept(observed: Observation, *entries: str, member: str = "a-1") -> Observation:
     """Old data on a member's volume, and an image to delete it with."""
-    seen = annotated(seen, "claims", f"data-{member}", old_data=",".join(entries))
-    return replace(seen, agent_image="operator:1")
+    observed = annotated(observed, "claims", f"data-{member}", old_data=",".join(entries))
+    return replace(observed, agent_image="operator:1")
 
 
-def cleaning(seen: Observation, phase: str = "Running", told: str = "before", **metadata: Any) -> Observation:
+def cleaning(observed: Observation, phase: str = "Running", told: str = "before", **metadata: Any) -> Observation:
     """The pod that deletes it, on its way."""
     made = cleaning_pod(blueprint(), "a-1", told.split(","), node="node-a-1", image="operator:1")
     state = {"terminated": {"exitCode": 0}} if phase == "Succeeded" else {"waiting": {"message": "no such image"}}
     status = {"phase": phase, "containerStatuses": [{"name": "clean", "state": state}]}
     pod = live(made, **{"creationTimestamp": timestamp(NOW - timedelta(minutes=1)), **metadata})
-    return with_object(seen, "other_pods", {**pod, "status": status})
+    return with_object(observed, "other_pods", {**pod, "status": status})
 
 
 # --- the record -------------------------------------------------------------------------------------------------------
@@ -87,8 +87,8 @@ def test_the_new_member_is_recorded_with_what_is_kept_beside_it() -> None:
 
 @pytest.mark.parametrize(("refusal", "kept"), [(growth.QUOTA, f"before={timestamp(NOW)}"), (growth.CANNOT, None)])
 def test_on_a_volume_that_is_too_small_data_is_kept_unless_it_never_grows(refusal: str, kept: str | None) -> None:
-    seen = growth.refused(growth.larger(), refusal)
-    step = the_step(annotated(seen, "claims", "data-a-1", incarnation="before", member_id="99"))
+    observed = growth.refused(growth.larger(), refusal)
+    step = the_step(annotated(observed, "claims", "data-a-1", incarnation="before", member_id="99"))
     assert isinstance(step, Annotate)
     assert dict(step.annotations).get(n.OLD_DATA) == kept
 
@@ -118,11 +118,11 @@ def test_how_long_is_the_users_choice(keep: str, gone: bool) -> None:
 
 
 def test_one_volume_after_the_other() -> None:
-    seen = kept(kept(observation(), OLD), OLD, member="a-2")
-    assert [step.manifest["metadata"]["name"] for step in planned(seen).steps if isinstance(step, Apply)] == [
+    observed = kept(kept(observation(), OLD), OLD, member="a-2")
+    assert [step.manifest["metadata"]["name"] for step in planned(observed).steps if isinstance(step, Apply)] == [
         "a-1-cleaning"
     ]
-    assert planned(cleaning(seen)).rule == "at_rest"
+    assert planned(cleaning(observed)).rule == "at_rest"
 
 
 NOT_NOW: dict[str, Any] = {
@@ -146,19 +146,19 @@ NOT_NOW: dict[str, Any] = {
 
 @pytest.mark.parametrize("why", NOT_NOW)
 def test_nothing_is_deleted_while(why: str) -> None:
-    seen = NOT_NOW[why]()
-    steps = [step for step in planned(seen).steps if isinstance(step, Apply) and step.manifest["kind"] == "Pod"]
+    observed = NOT_NOW[why]()
+    steps = [step for step in planned(observed).steps if isinstance(step, Apply) and step.manifest["kind"] == "Pod"]
     assert steps == []
     if why != "no image is known":
-        assert isinstance(planned(cleaning(seen)).steps[0], Delete), "and what is on its way is stopped"
+        assert isinstance(planned(cleaning(observed)).steps[0], Delete), "and what is on its way is stopped"
 
 
 # --- the pod ----------------------------------------------------------------------------------------------------------
 
 
 def test_what_is_deleted_is_struck_off_the_record_before_the_pod_goes() -> None:
-    seen = cleaning(kept(observation(), OLD, YOUNG), "Succeeded")
-    step = the_step(seen)
+    observed = cleaning(kept(observation(), OLD, YOUNG), "Succeeded")
+    step = the_step(observed)
     assert isinstance(step, Annotate)
     assert (step.name, dict(step.annotations)) == ("data-a-1", {n.OLD_DATA: YOUNG})
     after = the_step(cleaning(kept(observation(), YOUNG), "Succeeded"))
@@ -167,8 +167,8 @@ def test_what_is_deleted_is_struck_off_the_record_before_the_pod_goes() -> None:
 
 
 def test_the_record_of_a_volume_that_was_made_since_is_left_alone() -> None:
-    seen = cleaning(kept(observation(), OLD), "Succeeded", creationTimestamp="2026-11-21T08:59:59Z")
-    assert isinstance(the_step(seen), Delete)
+    observed = cleaning(kept(observation(), OLD), "Succeeded", creationTimestamp="2026-11-21T08:59:59Z")
+    assert isinstance(the_step(observed), Delete)
 
 
 @pytest.mark.parametrize("phase", ["Pending", "Running", "Failed"])
@@ -188,21 +188,21 @@ def test_a_pod_of_a_cluster_that_was_deleted_holds_up_nobody() -> None:
 
 
 def test_a_container_that_somebody_put_beside_it_does_not_matter() -> None:
-    seen = edited(
+    observed = edited(
         cleaning(kept(observation(), OLD), "Succeeded"),
         "other_pods",
         "a-1-cleaning",
         lambda pod: pod["status"].update(phase="Running"),
     )
-    assert isinstance(the_step(seen), Annotate)
+    assert isinstance(the_step(observed), Annotate)
 
 
 def test_old_data_that_fills_the_disk_can_be_deleted() -> None:
     full = terminated('{"level":"fatal","msg":"failed to save","error":"write: no space left on device"}')
-    seen = with_answer(with_pod(kept(observation(), OLD), "a-1", state=full, ready=False), "a-1", silent("refused"))
-    assert judged(seen).membership.members[1].trouble.reason == "DiskFull"  # type: ignore[union-attr]
-    assert isinstance(the_step(seen), Apply)
-    assert not [step for step in planned(down(seen, "a-2")).steps if isinstance(step, Apply)]
+    observed = with_answer(with_pod(kept(observation(), OLD), "a-1", state=full, ready=False), "a-1", silent("refused"))
+    assert judged(observed).membership.members[1].problem.reason == "DiskFull"  # type: ignore[union-attr]
+    assert isinstance(the_step(observed), Apply)
+    assert not [step for step in planned(down(observed, "a-2")).steps if isinstance(step, Apply)]
 
 
 def test_a_pod_that_is_to_delete_something_else_goes() -> None:

@@ -36,8 +36,8 @@ from etcd_operator.controllers.cluster.status.progressing import progressing
 from etcd_operator.controllers.cluster.status.summary import summary
 from etcd_operator.core.etcd.model import Handshake
 from etcd_operator.core.kube import names as n
-from etcd_operator.core.kube.compare import sealed
-from etcd_operator.core.kube.views import content
+from etcd_operator.core.kube.compare import with_hash
+from etcd_operator.core.kube.views import secret_data
 from etcd_operator.core.pki import Leaf, issue, new_authority, split_bundle
 from support.builders import (
     NOW,
@@ -63,16 +63,16 @@ LATER = NOW + timedelta(days=9 * 365)
 
 
 def asked(side: Side, value: str = "now") -> Observation:
-    seen = observation()
-    metadata = seen.cluster.metadata.model_copy(update={"annotations": {f"externaletcd.io/rotate-{side}": value}})
-    return replace(seen, cluster=seen.cluster.model_copy(update={"metadata": metadata}))
+    observed = observation()
+    metadata = observed.cluster.metadata.model_copy(update={"annotations": {f"externaletcd.io/rotate-{side}": value}})
+    return replace(observed, cluster=observed.cluster.model_copy(update={"metadata": metadata}))
 
 
-def with_authority(seen: Observation, of: HeldAuthority) -> Observation:
+def with_authority(observed: Observation, of: HeldAuthority) -> Observation:
     """The authority's Secret in a phase; its rotation is the one that is asked for."""
     rotation = {f"externaletcd.io/rotate-{of.side}": "now"}
     return with_object(
-        seen,
+        observed,
         "secrets",
         live(secret(PLAN, authority_name(PLAN, of.side), of.data, issued_at=NOW.isoformat(), rotation=rotation)),
     )
@@ -92,30 +92,30 @@ def shown_by(of: str) -> bytes:
     return issue(signer, common_name="x", now=NOW, lifetime=lifetime, server=True, client=True).cert_pem
 
 
-def shaking(seen: Observation, side: Side, of: str, *, accepted: bool = True, members: int = 3) -> Observation:
+def shaking(observed: Observation, side: Side, of: str, *, accepted: bool = True, members: int = 3) -> Observation:
     shook = Handshake(certificate=shown_by(of), accepted=accepted)
-    return replace(seen, handshakes={(side, f"a-{ordinal}"): shook for ordinal in range(members)})
+    return replace(observed, handshakes={(side, f"a-{ordinal}"): shook for ordinal in range(members)})
 
 
-def following(seen: Observation, of: HeldAuthority, *, restarted: bool = True) -> Observation:
+def following(observed: Observation, of: HeldAuthority, *, restarted: bool = True) -> Observation:
     """The authority in its phase, with all that follows from it: certificates, template and, if so, restarts."""
     signer = "new" if of.signer == NEW else of.side
     mounted = with_authorities(PLAN)
     digest = trust_digest(of.trusted)
     plan = replace(mounted, peer_authority=digest) if of.side == "peer" else replace(mounted, client_authority=digest)
     for request in [peer_leaf(PLAN)] if of.side == "peer" else [server_leaf(PLAN), client_leaf(PLAN)]:
-        data = content(leaf_secret(PLAN, request))
+        data = secret_data(leaf_secret(PLAN, request))
         if signer == "new":
             data |= {"tls.crt": _leaf(request).cert_pem, "tls.key": _leaf(request).key_pem}
         issued_at = NOW if request == client_leaf(PLAN) else NOW - timedelta(days=1)
         made = secret(PLAN, request.secret, {**data, "ca.crt": of.trusted}, issued_at=issued_at.isoformat())
-        seen = with_object(seen, "secrets", live(made))
-    seen = with_object(seen, "stateful_sets", live(sealed(stateful_set(plan))))
-    for pod in seen.objects.pods if restarted else ():
-        seen = edited(
-            seen, "pods", pod, lambda made: made["metadata"]["annotations"].update(plan.authority_annotations)
+        observed = with_object(observed, "secrets", live(made))
+    observed = with_object(observed, "stateful_sets", live(with_hash(stateful_set(plan))))
+    for pod in observed.objects.pods if restarted else ():
+        observed = edited(
+            observed, "pods", pod, lambda made: made["metadata"]["annotations"].update(plan.authority_annotations)
         )
-    return with_authority(seen, of)
+    return with_authority(observed, of)
 
 
 @lru_cache
@@ -214,7 +214,7 @@ def test_first_the_secrets_tell_of_both_around_the_same_certificate(side: Side) 
     (step,) = planned(with_authority(observation(), in_phase(side, Phase.TRUST))).steps
     assert isinstance(step, Apply)
     name = "a-peer" if side == "peer" else "a-server"
-    data, before = content(step.manifest), content(observation().objects.secrets[name])
+    data, before = secret_data(step.manifest), secret_data(observation().objects.secrets[name])
     assert step.manifest["metadata"]["name"] == name
     assert split_bundle(data["ca.crt"]) == (authority(side).cert_pem, NEW.cert_pem)
     assert data["tls.crt"] == before["tls.crt"]
@@ -222,13 +222,13 @@ def test_first_the_secrets_tell_of_both_around_the_same_certificate(side: Side) 
 
 @pytest.mark.parametrize("side", ORDER)
 def test_then_members_restart_in_order(side: Side) -> None:
-    seen = following(observation(), in_phase(side, Phase.TRUST), restarted=False)
-    (step,) = planned(seen).steps
+    observed = following(observation(), in_phase(side, Phase.TRUST), restarted=False)
+    (step,) = planned(observed).steps
     assert isinstance(step, Delete)
     assert step.name == "a-1"
-    message = progressing(judged(seen), Outcome(plan=planned(seen))).message
+    message = progressing(judged(observed), Outcome(plan=planned(observed))).message
     assert f"Rotating the {side} authority: 0 of 3 restarted to trust the new one" in message
-    told = summary(judged(seen), Outcome(plan=planned(seen)))
+    told = summary(judged(observed), Outcome(plan=planned(observed)))
     assert told.startswith(f"Available; rotating the {side} authority: 0 of 3 restarted to trust the new")
 
 
@@ -240,37 +240,37 @@ def all_trust(side: Side) -> Observation:
 
 @pytest.mark.parametrize("side", ORDER)
 def test_the_new_one_signs_when_every_member_has_shown_that_it_trusts_it(side: Side) -> None:
-    seen = all_trust(side)
-    for unproved in (seen, shaking(seen, side, side, members=2)):
+    observed = all_trust(side)
+    for unproved in (observed, shaking(observed, side, side, members=2)):
         assert not planned(unproved).steps
-    (step,) = planned(shaking(seen, side, side)).steps
+    (step,) = planned(shaking(observed, side, side)).steps
     assert isinstance(step, Apply)
-    assert content(step.manifest) == in_phase(side, Phase.REISSUE).data
+    assert secret_data(step.manifest) == in_phase(side, Phase.REISSUE).data
     assert step.manifest["metadata"]["annotations"][f"externaletcd.io/rotate-{side}"] == "now"
 
 
-def with_client(seen: Observation, of: HeldAuthority, *, issued_at: datetime, trusted: bytes = b"") -> Observation:
+def with_client(observed: Observation, of: HeldAuthority, *, issued_at: datetime, trusted: bytes = b"") -> Observation:
     """One of `spec.clients`, with a Secret in the same phase but for what it is to trust, if that is given."""
     request = named_client_leaf(PLAN, "web")
     endpoints = {"endpoints": client_endpoints(PLAN).encode(), "ca.crt": trusted or of.trusted}
     made = secret(
-        PLAN, request.secret, {**content(leaf_secret(PLAN, request)), **endpoints}, issued_at=issued_at.isoformat()
+        PLAN, request.secret, {**secret_data(leaf_secret(PLAN, request)), **endpoints}, issued_at=issued_at.isoformat()
     )
-    return with_object(with_spec(seen, clients=[{"name": "web"}]), "secrets", live(made))
+    return with_object(with_spec(observed, clients=[{"name": "web"}]), "secrets", live(made))
 
 
 def test_clients_of_the_spec_are_told_and_given_time_as_well() -> None:
-    of, seen = in_phase("client", Phase.TRUST), shaking(all_trust("client"), "client", "client")
-    untold = with_client(seen, of, issued_at=NOW, trusted=authority("client").cert_pem)
+    of, observed = in_phase("client", Phase.TRUST), shaking(all_trust("client"), "client", "client")
+    untold = with_client(observed, of, issued_at=NOW, trusted=authority("client").cert_pem)
     assert (planned(untold).rule, the_step(untold).manifest["metadata"]["name"]) == (
         "keep_client_secrets",
         "a-client-web",
     )
-    assert content(the_step(untold).manifest)["ca.crt"] == of.trusted
-    late = with_client(seen, of, issued_at=seen.at - timedelta(minutes=1))
+    assert secret_data(the_step(untold).manifest)["ca.crt"] == of.trusted
+    late = with_client(observed, of, issued_at=observed.at - timedelta(minutes=1))
     assert not planned(late).steps
     assert "clients have until" in planned(late).waiting
-    assert planned(with_client(seen, of, issued_at=NOW)).rule == "rotate_authorities"
+    assert planned(with_client(observed, of, issued_at=NOW)).rule == "rotate_authorities"
 
 
 def test_clients_are_given_time_and_members_are_not() -> None:
@@ -281,9 +281,9 @@ def test_clients_are_given_time_and_members_are_not() -> None:
 
 
 def test_api_servers_that_do_not_trust_the_new_one_yet_are_waited_for() -> None:
-    seen = shaking(replace(all_trust("client"), at=NOW + timedelta(minutes=6)), "client", "client")
-    assert planned(seen).steps
-    held_up = planned(replace(seen, api_servers_behind=("tenant/hosted",)))
+    observed = shaking(replace(all_trust("client"), at=NOW + timedelta(minutes=6)), "client", "client")
+    assert planned(observed).steps
+    held_up = planned(replace(observed, api_servers_behind=("tenant/hosted",)))
     assert not held_up.steps
     assert "ApiServerBinding tenant/hosted" in held_up.waiting
     peers = shaking(replace(all_trust("peer"), at=NOW), "peer", "peer")
@@ -291,23 +291,27 @@ def test_api_servers_that_do_not_trust_the_new_one_yet_are_waited_for() -> None:
 
 
 def test_a_member_that_read_older_files_restarts_once_more() -> None:
-    seen = shaking(all_trust("peer"), "peer", "peer")
-    seen = replace(seen, handshakes={**seen.handshakes, ("peer", "a-2"): Handshake(certificate=b"", accepted=False)})
-    (step,) = planned(seen).steps
+    observed = shaking(all_trust("peer"), "peer", "peer")
+    observed = replace(
+        observed, handshakes={**observed.handshakes, ("peer", "a-2"): Handshake(certificate=b"", accepted=False)}
+    )
+    (step,) = planned(observed).steps
     assert isinstance(step, Delete)
     assert step.name == "a-2"
 
 
 @pytest.mark.parametrize("side", ORDER)
 def test_the_old_one_is_dropped_when_no_member_shows_a_certificate_of_it(side: Side) -> None:
-    seen = following(all_trust(side), in_phase(side, Phase.REISSUE))
-    assert not planned(shaking(seen, side, side)).steps
+    observed = following(all_trust(side), in_phase(side, Phase.REISSUE))
+    assert not planned(shaking(observed, side, side)).steps
     stale = Handshake(certificate=shown_by(side), accepted=True)
-    mixed = {**shaking(seen, side, "new").handshakes, (side, "a-1"): stale}
-    assert "2 of 3 members show a certificate of it, not yet a-1" in planned(replace(seen, handshakes=mixed)).waiting
-    (step,) = planned(shaking(seen, side, "new")).steps
+    mixed = {**shaking(observed, side, "new").handshakes, (side, "a-1"): stale}
+    assert (
+        "2 of 3 members show a certificate of it, not yet a-1" in planned(replace(observed, handshakes=mixed)).waiting
+    )
+    (step,) = planned(shaking(observed, side, "new")).steps
     assert isinstance(step, Apply)
-    assert content(step.manifest) == in_phase(side, Phase.DROP).data
+    assert secret_data(step.manifest) == in_phase(side, Phase.DROP).data
 
 
 def test_certificates_of_the_new_one_are_issued_at_once() -> None:
@@ -318,26 +322,28 @@ def test_certificates_of_the_new_one_are_issued_at_once() -> None:
 
 
 def test_pods_that_are_older_than_a_certificate_are_made_to_take_it_and_once_more_for_a_slow_kubelet() -> None:
-    seen = edited(
+    observed = edited(
         observation(),
         "secrets",
         "a-server",
         lambda made: made["metadata"]["annotations"].update({n.ISSUED_AT: NOW.isoformat()}),
     )
-    seen = with_pod(seen, "a-2", created=(NOW + timedelta(seconds=1)).isoformat())
+    observed = with_pod(observed, "a-2", created=(NOW + timedelta(seconds=1)).isoformat())
     for later in (0, 11):
-        seen = replace(seen, at=NOW + timedelta(seconds=later))
-        touched = planned(seen)
+        observed = replace(observed, at=NOW + timedelta(seconds=later))
+        touched = planned(observed)
         assert touched.rule == "refresh_certificates"
         told = [each for each in touched.steps if isinstance(each, Annotate)]
         assert [each.name for each in told] == ["a-0", "a-1"]
-        seen = noted(noted(seen, told[0]), told[1])
-        assert planned(seen).rule == "at_rest"
+        observed = noted(noted(observed, told[0]), told[1])
+        assert planned(observed).rule == "at_rest"
 
 
-def noted(seen: Observation, step: Annotate) -> Observation:
+def noted(observed: Observation, step: Annotate) -> Observation:
     """The pod has the annotations of that step."""
-    return edited(seen, "pods", step.name, lambda pod: pod["metadata"]["annotations"].update(dict(step.annotations)))
+    return edited(
+        observed, "pods", step.name, lambda pod: pod["metadata"]["annotations"].update(dict(step.annotations))
+    )
 
 
 # --- what is told -----------------------------------------------------------------------------------------------------

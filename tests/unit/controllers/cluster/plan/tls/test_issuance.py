@@ -12,7 +12,7 @@ from etcd_operator.controllers.cluster.plan.tls.issuance import access_due, due,
 from etcd_operator.controllers.cluster.resources.secrets import client_leaf, peer_leaf, secret, server_leaf
 from etcd_operator.controllers.cluster.state.ca import authority_problem
 from etcd_operator.controllers.cluster.state.observation import MOST_NAMED, Node, Observation
-from etcd_operator.core.kube.views import content
+from etcd_operator.core.kube.views import secret_data
 from etcd_operator.core.pki import inspect, new_authority, signed_by
 from support.builders import (
     NAMES,
@@ -35,14 +35,14 @@ from support.builders import (
 PLAN = blueprint()
 
 
-def steps(seen: Observation) -> tuple[Step, ...]:
-    return due(seen, judged(seen).blueprint)
+def steps(observed: Observation) -> tuple[Step, ...]:
+    return due(observed, judged(observed).desired)
 
 
-def what(seen: Observation) -> list[str]:
+def what(observed: Observation) -> list[str]:
     """The steps in short: `authority peer`, `leaf a-server`, `restore a-peer-ca`."""
     told = []
-    for step in steps(seen):
+    for step in steps(observed):
         match step:
             case IssueAuthority():
                 told.append(f"authority {step.side}")
@@ -53,15 +53,15 @@ def what(seen: Observation) -> list[str]:
     return told
 
 
-def garbled(seen: Observation, name: str, key: str) -> Observation:
+def garbled(observed: Observation, name: str, key: str) -> Observation:
     def edit(manifest: dict[str, Any]) -> None:
         manifest["data"][key] = "AAAA"
 
-    return edited(seen, "secrets", name, edit)
+    return edited(observed, "secrets", name, edit)
 
 
-def remembering(seen: Observation) -> Observation:
-    return replace(seen, remembered={name: seen.objects.secrets[name] for name in ("a-peer-ca", "a-client-ca")})
+def remembering(observed: Observation) -> Observation:
+    return replace(observed, remembered={name: observed.objects.secrets[name] for name in ("a-peer-ca", "a-client-ca")})
 
 
 def test_at_rest_nothing_is_due() -> None:
@@ -71,10 +71,10 @@ def test_at_rest_nothing_is_due() -> None:
 
 def test_a_new_cluster_needs_authorities_first_and_certificates_next() -> None:
     assert what(unfounded()) == ["authority peer", "authority client"]
-    seen = unfounded()
+    observed = unfounded()
     for side in ("peer", "client"):
-        seen = with_object(seen, "secrets", authority_secret(PLAN, side))
-    assert what(seen) == ["leaf a-peer", "leaf a-server"]
+        observed = with_object(observed, "secrets", authority_secret(PLAN, side))
+    assert what(observed) == ["leaf a-peer", "leaf a-server"]
 
 
 def test_without_tls_none_is_needed() -> None:
@@ -90,29 +90,29 @@ def test_a_lost_or_garbled_certificate_is_issued_anew(name: str, leaf: str) -> N
 
 @pytest.mark.parametrize("name", ["a-peer", "a-server"])
 def test_a_garbled_list_of_authorities_is_put_right_around_the_same_certificate(name: str) -> None:
-    before = content(observation().objects.secrets[name])
+    before = secret_data(observation().objects.secrets[name])
     (step,) = steps(garbled(observation(), name, "ca.crt"))
     assert isinstance(step, Apply)
-    assert content(step.manifest) == before
+    assert secret_data(step.manifest) == before
 
 
 def test_a_certificate_near_its_end_is_renewed() -> None:
-    seen = observation()
-    assert what(with_object(seen, "secrets", leaf_secret(PLAN, peer_leaf(PLAN), days=59))) == []
-    assert what(with_object(seen, "secrets", leaf_secret(PLAN, peer_leaf(PLAN), days=61))) == ["leaf a-peer"]
+    observed = observation()
+    assert what(with_object(observed, "secrets", leaf_secret(PLAN, peer_leaf(PLAN), days=59))) == []
+    assert what(with_object(observed, "secrets", leaf_secret(PLAN, peer_leaf(PLAN), days=61))) == ["leaf a-peer"]
 
 
 @pytest.mark.parametrize("ahead", [timedelta(0), timedelta(days=40)])
 def test_one_clock_that_is_behind_keeps_no_certificate_from_being_renewed(ahead: timedelta) -> None:
     """Members refuse it by their own clocks."""
-    seen = with_object(observation(), "secrets", leaf_secret(PLAN, peer_leaf(PLAN), days=85))
+    observed = with_object(observation(), "secrets", leaf_secret(PLAN, peer_leaf(PLAN), days=85))
     behind = NOW - timedelta(days=40)
-    assert "leaf a-peer" in what(replace(seen, at=NOW - ahead, server_time=behind + ahead))
+    assert "leaf a-peer" in what(replace(observed, at=NOW - ahead, server_time=behind + ahead))
 
 
 def test_a_clock_that_is_ahead_for_good_does_not_have_certificates_issued_without_end() -> None:
-    seen = with_object(observation(), "secrets", leaf_secret(PLAN, peer_leaf(PLAN), days=1))
-    assert what(replace(seen, at=LONG_AFTER, server_time=NOW)) == []
+    observed = with_object(observation(), "secrets", leaf_secret(PLAN, peer_leaf(PLAN), days=1))
+    assert what(replace(observed, at=LONG_AFTER, server_time=NOW)) == []
 
 
 def test_a_new_name_needs_a_new_server_certificate_and_nothing_else() -> None:
@@ -132,34 +132,34 @@ INGRESS = {"loadBalancer": {"ingress": [{"ip": "203.0.113.7"}, {"hostname": "lb.
     ],
 )
 def test_the_server_certificate_names_every_address_that_clients_come_by(kind: str, named: set[str]) -> None:
-    seen = replace(observation(proxy={"enabled": True, "service": {"type": kind}}), nodes=NODES)
-    service = seen.objects.services["a"]
+    observed = replace(observation(proxy={"enabled": True, "service": {"type": kind}}), nodes=NODES)
+    service = observed.objects.services["a"]
     made = {
         **service,
         "spec": {**service["spec"], "clusterIPs": ["10.0.0.9"]},
         "status": INGRESS if kind == "LoadBalancer" else {"loadBalancer": {}},
     }
-    seen = with_object(seen, "services", made)
-    assert what(seen) == ["leaf a-server"]
-    plain, request = server_leaf(PLAN), server_leaf(judged(seen).blueprint)
+    observed = with_object(observed, "services", made)
+    assert what(observed) == ["leaf a-server"]
+    plain, request = server_leaf(PLAN), server_leaf(judged(observed).desired)
     assert {*request.dns_names, *request.ip_addresses} == {*plain.dns_names, *plain.ip_addresses, *named}
 
 
 def test_a_proxy_that_is_off_leaves_no_way_from_outside() -> None:
-    seen = replace(observation(proxy={"enabled": False, "service": {"type": "NodePort"}}), nodes=NODES)
-    assert what(seen) == []
+    observed = replace(observation(proxy={"enabled": False, "service": {"type": "NodePort"}}), nodes=NODES)
+    assert what(observed) == []
 
 
 def test_members_that_are_reached_from_outside_are_named_by_every_node_without_a_proxy_too() -> None:
-    seen = replace(observation(proxy={"enabled": False}, access={"members": "NodePort"}), nodes=NODES)
-    assert what(seen) == ["leaf a-server"]
-    assert {"192.0.2.1", "192.0.2.2"} <= {*server_leaf(judged(seen).blueprint).ip_addresses}
+    observed = replace(observation(proxy={"enabled": False}, access={"members": "NodePort"}), nodes=NODES)
+    assert what(observed) == ["leaf a-server"]
+    assert {"192.0.2.1", "192.0.2.2"} <= {*server_leaf(judged(observed).desired).ip_addresses}
 
 
 @pytest.mark.parametrize("nodes", [None, tuple(replace(NODES[0], name=f"n{each}") for each in range(MOST_NAMED + 1))])
 def test_no_address_is_taken_from_a_certificate_for_nodes_that_are_not_known(nodes: tuple[Node, ...] | None) -> None:
     known = replace(observation(proxy={"enabled": False}, access={"members": "NodePort"}), nodes=NODES)
-    issued = leaf_secret(PLAN, server_leaf(judged(known).blueprint))
+    issued = leaf_secret(PLAN, server_leaf(judged(known).desired))
     known = with_object(known, "secrets", issued)
     assert what(known) == []
     assert what(replace(known, nodes=nodes)) == []
@@ -168,14 +168,14 @@ def test_no_address_is_taken_from_a_certificate_for_nodes_that_are_not_known(nod
 
 def test_a_certificate_that_is_lost_names_what_clients_were_told_where_nodes_are_not_known() -> None:
     told = {"members": [{"name": "a-0", "external": "https://192.0.2.9:30000"}]}
-    seen = replace(observation(access={"members": "NodePort"}, status=told), nodes=None)
-    assert "192.0.2.9" in server_leaf(judged(without(seen, "secrets", "a-server")).blueprint).ip_addresses
+    observed = replace(observation(access={"members": "NodePort"}, status=told), nodes=None)
+    assert "192.0.2.9" in server_leaf(judged(without(observed, "secrets", "a-server")).desired).ip_addresses
 
 
 def test_a_certificate_of_another_authority_is_replaced() -> None:
-    seen = with_object(observation(), "secrets", leaf_secret(PLAN, server_leaf(PLAN), of="stranger"))
-    seen = with_object(seen, "secrets", authority_secret(PLAN, "client"))
-    assert "leaf a-server" not in what(without(seen, "secrets", "a-client-ca"))
+    observed = with_object(observation(), "secrets", leaf_secret(PLAN, server_leaf(PLAN), of="stranger"))
+    observed = with_object(observed, "secrets", authority_secret(PLAN, "client"))
+    assert "leaf a-server" not in what(without(observed, "secrets", "a-client-ca"))
 
 
 # --- authorities that vanish or change --------------------------------------------------------------------------------
@@ -184,11 +184,11 @@ def test_a_certificate_of_another_authority_is_replaced() -> None:
 @pytest.mark.parametrize(("name", "side"), [("a-peer-ca", "peer"), ("a-client-ca", "client")])
 def test_a_deleted_authority_is_put_back_from_memory(name: str, side: str) -> None:
     before = observation()
-    seen = without(remembering(before), "secrets", name)
-    assert what(seen) == [f"restore {name}"]
-    step = steps(seen)[0]
+    observed = without(remembering(before), "secrets", name)
+    assert what(observed) == [f"restore {name}"]
+    step = steps(observed)[0]
     assert isinstance(step, Apply)
-    assert content(step.manifest) == content(before.objects.secrets[name])
+    assert secret_data(step.manifest) == secret_data(before.objects.secrets[name])
 
 
 @pytest.mark.parametrize("key", ["tls.crt", "tls.key"])
@@ -197,29 +197,29 @@ def test_a_garbled_authority_is_put_back_from_memory(key: str) -> None:
 
 
 def test_an_authority_put_in_its_place_by_a_stray_hand_is_undone() -> None:
-    seen = with_object(remembering(observation()), "secrets", authority_secret(PLAN, "peer", of="stranger"))
-    assert what(seen) == ["restore a-peer-ca"]
+    observed = with_object(remembering(observation()), "secrets", authority_secret(PLAN, "peer", of="stranger"))
+    assert what(observed) == ["restore a-peer-ca"]
 
 
 @pytest.mark.parametrize("name", ["a-peer-ca", "a-client-ca"])
 def test_an_authority_that_nobody_remembers_is_not_replaced(name: str) -> None:
     """Members that trust the old one would refuse the certificates of a new one."""
-    seen = without(observation(), "secrets", name)
-    assert what(seen) == []
-    assert lost_authorities(seen, PLAN) == (name,)
+    observed = without(observation(), "secrets", name)
+    assert what(observed) == []
+    assert lost_authorities(observed, PLAN) == (name,)
 
 
 def test_a_strange_authority_that_nobody_can_undo_signs_nothing() -> None:
-    seen = with_object(observation(), "secrets", authority_secret(PLAN, "client", of="stranger"))
-    assert what(seen) == []
-    assert lost_authorities(seen, PLAN) == ("a-client-ca",)
+    observed = with_object(observation(), "secrets", authority_secret(PLAN, "client", of="stranger"))
+    assert what(observed) == []
+    assert lost_authorities(observed, PLAN) == ("a-client-ca",)
 
 
 def test_memory_of_another_authority_than_the_trusted_one_is_not_used() -> None:
     stranger = authority_secret(PLAN, "peer", of="stranger")
-    seen = replace(without(observation(), "secrets", "a-peer-ca"), remembered={"a-peer-ca": stranger})
-    assert what(seen) == []
-    assert lost_authorities(seen, PLAN) == ("a-peer-ca",)
+    observed = replace(without(observation(), "secrets", "a-peer-ca"), remembered={"a-peer-ca": stranger})
+    assert what(observed) == []
+    assert lost_authorities(observed, PLAN) == ("a-peer-ca",)
 
 
 def test_with_its_certificates_gone_as_well_a_new_authority_is_made() -> None:
@@ -262,15 +262,15 @@ def test_before_the_record_a_lost_authority_is_simply_made_anew() -> None:
 
 
 def test_what_is_wrong_with_an_authority() -> None:
-    peer, client = (content(authority_secret(PLAN, side)) for side in ("peer", "client"))
+    peer, client = (secret_data(authority_secret(PLAN, side)) for side in ("peer", "client"))
     assert authority_problem(peer) == ""
     assert "key" in authority_problem({**peer, "tls.key": client["tls.key"]})
-    assert "no authority" in authority_problem(content(leaf_secret(PLAN, peer_leaf(PLAN))))
+    assert "no authority" in authority_problem(secret_data(leaf_secret(PLAN, peer_leaf(PLAN))))
     assert authority_problem({})
 
 
-def access(seen: Observation) -> tuple[Step, ...]:
-    return access_due(seen, judged(seen).blueprint)
+def access(observed: Observation) -> tuple[Step, ...]:
+    return access_due(observed, judged(observed).desired)
 
 
 def test_applications_get_certificate_and_address_in_one_secret() -> None:
@@ -286,10 +286,10 @@ def test_a_changed_address_is_put_right() -> None:
 
 
 def test_without_tls_applications_get_the_address_alone() -> None:
-    seen = without(observation(tls=TLS_OFF), "secrets", "a-client")
-    step = access(seen)[0]
+    observed = without(observation(tls=TLS_OFF), "secrets", "a-client")
+    step = access(observed)[0]
     assert isinstance(step, Apply)
-    assert content(step.manifest) == {"endpoints": b"http://a.ns.svc:2379"}
+    assert secret_data(step.manifest) == {"endpoints": b"http://a.ns.svc:2379"}
     assert access(observation(tls=TLS_OFF)) == ()
 
 
@@ -325,18 +325,18 @@ def test_it_keeps_it_for_half_its_life() -> None:
 def test_it_follows_a_new_authority_at_once() -> None:
     identities = Identities()
     identities.identity(NAMES, observation().objects.secrets, NOW)
-    seen = with_object(observation(), "secrets", authority_secret(PLAN, "client", of="stranger"))
-    made = identities.identity(NAMES, seen.objects.secrets, NOW)
+    observed = with_object(observation(), "secrets", authority_secret(PLAN, "client", of="stranger"))
+    made = identities.identity(NAMES, observed.objects.secrets, NOW)
     assert made is not None
     assert made.ca == authority("stranger").cert_pem
 
 
 @pytest.mark.parametrize(("gone", "used"), [(["a-client-ca"], "a-client"), (["a-client-ca", "a-client"], "a-server")])
 def test_without_the_authority_any_certificate_of_its_making_serves(gone: list[str], used: str) -> None:
-    seen = without(observation(), "secrets", *gone)
-    made = Identities().identity(NAMES, seen.objects.secrets, NOW)
+    observed = without(observation(), "secrets", *gone)
+    made = Identities().identity(NAMES, observed.objects.secrets, NOW)
     assert made is not None
-    assert made.cert == content(seen.objects.secrets[used])["tls.crt"]
+    assert made.cert == secret_data(observed.objects.secrets[used])["tls.crt"]
 
 
 def test_with_nothing_there_is_no_way_in() -> None:
