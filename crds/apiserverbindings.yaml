@@ -48,7 +48,8 @@ spec:
         status: {}
       schema:
         openAPIV3Schema:
-          description: A kube-apiserver whose --etcd-servers follow an EtcdCluster.
+          description: ApiServerBinding configures a kube-apiserver to use an EtcdCluster and keeps --etcd-servers
+            up to date.
           type: object
           properties:
             apiVersion:
@@ -60,14 +61,14 @@ spec:
             metadata:
               type: object
             spec:
-              description: The wiring that is wanted.
+              description: Desired state of the binding.
               type: object
               required:
                 - clusterRef
                 - target
               properties:
                 clusterRef:
-                  description: The etcd.
+                  description: EtcdCluster that the API server uses. Immutable.
                   type: object
                   required:
                     - name
@@ -82,22 +83,22 @@ spec:
                       minLength: 1
                       maxLength: 253
                     namespace:
-                      description: Its namespace, the binding's own where it is left out; another one must allow
-                        it in spec.access.bindings.
+                      description: Namespace of the EtcdCluster. Defaults to the binding's namespace. An EtcdCluster
+                        in another namespace must list the binding's namespace in spec.access.bindings.
                       type: string
                       minLength: 1
                       maxLength: 63
                 endpoints:
-                  description: 'Proxy: the one address that never changes. Members: every member''s address, followed
-                    as members come and go.'
+                  description: Addresses to set in --etcd-servers. Proxy uses the stable client address of the EtcdCluster.
+                    Members lists every member and is updated when members are added or removed.
                   type: string
                   enum:
                     - Proxy
                     - Members
                   default: Proxy
                 prefix:
-                  description: 'Where in the etcd this API server keeps its objects (--etcd-prefix): several can
-                    share one etcd.'
+                  description: Key prefix (--etcd-prefix). API servers with different prefixes can share an etcd
+                    cluster. Immutable.
                   type: string
                   minLength: 2
                   maxLength: 256
@@ -108,24 +109,24 @@ spec:
                       rule: self == oldSelf
                   default: /registry
                 acceptDifferentData:
-                  description: Go on even though the etcd that the API server uses now holds other objects, which
-                    it will not see any more.
+                  description: Allow the switch even if the API server's current etcd contains different objects,
+                    which it will not see.
                   type: boolean
                   default: false
                 allowHostCluster:
-                  description: Go on even though it is the API server that the operator itself depends on.
+                  description: Allow the target to be the API server that the operator itself depends on.
                   type: boolean
                   default: false
                 onDelete:
-                  description: 'What becomes of the API server when the binding is deleted: Keep leaves it as it
-                    is, Restore puts the arguments back that it had before.'
+                  description: What happens when the binding is deleted. Keep leaves the API server unchanged. Restore
+                    reverts it to its original arguments.
                   type: string
                   enum:
                     - Keep
                     - Restore
                   default: Keep
                 target:
-                  description: The kube-apiserver.
+                  description: The kube-apiserver to configure. Exactly one field must be set. Immutable.
                   type: object
                   x-kubernetes-validations:
                     - message: must name exactly one of deployment, statefulSet, kubeadm and manual
@@ -136,7 +137,7 @@ spec:
                       rule: self == oldSelf
                   properties:
                     deployment:
-                      description: A hosted control plane's Deployment.
+                      description: Deployment of a hosted control plane, in the binding's namespace.
                       type: object
                       required:
                         - name
@@ -147,13 +148,13 @@ spec:
                           minLength: 1
                           maxLength: 253
                         container:
-                          description: The container whose arguments are set.
+                          description: Name of the container that runs kube-apiserver. The operator sets its arguments.
                           type: string
                           minLength: 1
                           maxLength: 63
                           default: kube-apiserver
                     statefulSet:
-                      description: A hosted control plane's StatefulSet.
+                      description: StatefulSet of a hosted control plane, in the binding's namespace.
                       type: object
                       required:
                         - name
@@ -164,20 +165,21 @@ spec:
                           minLength: 1
                           maxLength: 253
                         container:
-                          description: The container whose arguments are set.
+                          description: Name of the container that runs kube-apiserver. The operator sets its arguments.
                           type: string
                           minLength: 1
                           maxLength: 63
                           default: kube-apiserver
                     kubeadm:
-                      description: Another cluster, whose control plane kubeadm made.
+                      description: Control plane of another cluster, created by kubeadm.
                       type: object
                       required:
                         - kubeconfigRef
                       properties:
                         kubeconfigRef:
-                          description: An administrator's access to that cluster; credentials in the kubeconfig
-                            itself, no programs and no files.
+                          description: Secret in the binding's namespace with an administrator kubeconfig for the
+                            target cluster. Credentials must be embedded. Credential plugins and file references
+                            are not allowed.
                           type: object
                           required:
                             - name
@@ -188,22 +190,22 @@ spec:
                               minLength: 1
                               maxLength: 253
                             key:
-                              description: Which of its entries.
+                              description: Key in the Secret that contains the kubeconfig.
                               type: string
                               minLength: 1
                               maxLength: 253
                               pattern: ^[-._a-zA-Z0-9]+$
                               default: kubeconfig
                         nodeSelector:
-                          description: Labels of the nodes that run the API servers.
+                          description: Labels that select the nodes that run kube-apiserver.
                           type: object
                           maxProperties: 8
                           additionalProperties:
                             type: string
                             maxLength: 63
                         readyWithin:
-                          description: How long an API server may take to start; after that the node gets its former
-                            manifest back.
+                          description: Timeout for an API server to become ready. If it expires, the node's previous
+                            manifest is restored.
                           type: string
                           maxLength: 32
                           x-kubernetes-validations:
@@ -212,49 +214,50 @@ spec:
                                 && duration(self) <= duration('1h')
                           default: 3m
                     manual:
-                      description: 'An API server that a person configures, such as a systemd unit: status.arguments
-                        tells what to set.'
+                      description: An API server that you configure yourself, such as a systemd unit. Use the flags
+                        in status.arguments.
                       type: object
                       x-kubernetes-preserve-unknown-fields: true
             status:
-              description: The wiring that was last observed.
+              description: Observed state of the binding.
               type: object
               properties:
                 observedGeneration:
-                  description: The generation of the spec that this status speaks of.
+                  description: The metadata.generation that this status is based on.
                   type: integer
                 target:
-                  description: The API server in a word, such as deployment/kube-apiserver.
+                  description: Short name of the target, such as deployment/kube-apiserver.
                   type: string
                 summary:
-                  description: The state in a few words; the STATUS column of kubectl get.
+                  description: Short description of the state, shown in the STATUS column of kubectl get.
                   type: string
                 ready:
-                  description: Instances that are ready and use this etcd, of all, such as 2/2.
+                  description: Number of instances that are ready and use the EtcdCluster, out of the total, such
+                    as 2/2.
                   type: string
                 secretName:
-                  description: The Secret, in the binding's namespace, that holds ca.crt, tls.crt and tls.key for
-                    the API server.
+                  description: Name of the Secret in the binding's namespace that contains ca.crt, tls.crt and tls.key
+                    for the API server.
                   type: string
                 authority:
-                  description: Digest of the authorities that all instances trusted when all were last bound.
+                  description: Digest of the trusted CA bundle, recorded the last time that all instances were bound.
                   type: string
                 certificate:
-                  description: Digest of the client certificate that all nodes of a control plane had when all were
-                    last as wanted.
+                  description: Digest of the client certificate, recorded the last time that all control plane nodes
+                    were up to date.
                   type: string
                 clusterUID:
-                  description: 'Of the cluster that a kubeconfig named when it was told first (the UID of kube-system):
-                    no other one is bound.'
+                  description: UID of the target cluster's kube-system namespace, recorded on first use. No other
+                    cluster can be bound.
                   type: string
                 arguments:
-                  description: The arguments that make the API server use this etcd.
+                  description: Flags that configure kube-apiserver to use the EtcdCluster.
                   type: array
                   x-kubernetes-list-type: atomic
                   items:
                     type: string
                 instances:
-                  description: The API server's pods.
+                  description: Status of each kube-apiserver pod.
                   type: array
                   x-kubernetes-list-map-keys:
                     - name
@@ -271,29 +274,30 @@ spec:
                         description: Name of the pod.
                         type: string
                       node:
-                        description: The node that it runs on.
+                        description: Name of the node that runs the pod.
                         type: string
                       ready:
-                        description: Whether Kubernetes finds it ready.
+                        description: Whether the pod is ready.
                         type: boolean
                       bound:
-                        description: Whether it runs with the arguments that are wanted now.
+                        description: Whether the instance runs with the desired arguments.
                         type: boolean
                       etcdServers:
-                        description: The value of --etcd-servers that it runs with.
+                        description: Value of --etcd-servers that the instance runs with.
                         type: string
                       since:
-                        description: Since when it runs with that.
+                        description: Time since which the instance has used this value of --etcd-servers.
                         type: string
                         format: date-time
                 conditions:
-                  description: 'Bound: all instances use this etcd. Degraded: something needs a person.'
+                  description: 'Conditions of the binding. Bound: all instances use the EtcdCluster. Degraded: a
+                    problem needs attention.'
                   type: array
                   x-kubernetes-list-map-keys:
                     - type
                   x-kubernetes-list-type: map
                   items:
-                    description: One aspect of the object's state, as the Kubernetes API conventions have it.
+                    description: One aspect of the current state of the object.
                     type: object
                     required:
                       - type
@@ -303,30 +307,30 @@ spec:
                       - lastTransitionTime
                     properties:
                       type:
-                        description: What the condition is about, such as Available.
+                        description: Type of the condition, such as Available.
                         type: string
                         maxLength: 316
                       status:
-                        description: Whether it holds; Unknown when it could not be observed.
+                        description: 'Status of the condition: True, False, or Unknown if it could not be observed.'
                         type: string
                         enum:
                           - 'True'
                           - 'False'
                           - Unknown
                       reason:
-                        description: One CamelCase word for programs.
+                        description: Machine-readable reason for the status, in CamelCase.
                         type: string
                         maxLength: 1024
                       message:
-                        description: 'A sentence for people: what happens now, and what can be done.'
+                        description: Human-readable description of the current state and of any action to take.
                         type: string
                         maxLength: 32768
                       lastTransitionTime:
-                        description: When `status` last changed.
+                        description: Time when the status of the condition last changed.
                         type: string
                         format: date-time
                       observedGeneration:
-                        description: The generation of the spec that the condition was judged by.
+                        description: The metadata.generation that this condition is based on.
                         type: integer
           required:
             - spec

@@ -52,7 +52,7 @@ spec:
         status: {}
       schema:
         openAPIV3Schema:
-          description: A snapshot of an EtcdCluster in a store.
+          description: EtcdBackup takes one snapshot of an EtcdCluster and saves it to object storage or a volume.
           type: object
           properties:
             apiVersion:
@@ -64,14 +64,14 @@ spec:
             metadata:
               type: object
             spec:
-              description: The backup that is wanted.
+              description: Desired state of the backup.
               type: object
               required:
                 - clusterRef
                 - store
               properties:
                 clusterRef:
-                  description: The EtcdCluster, in the same namespace.
+                  description: EtcdCluster to back up, in the same namespace. Immutable.
                   type: object
                   required:
                     - name
@@ -85,7 +85,7 @@ spec:
                       minLength: 1
                       maxLength: 253
                 store:
-                  description: Where the backup is kept. It lies there under the name of this EtcdBackup.
+                  description: Storage for the backup. The backup is stored under the name of this EtcdBackup. Immutable.
                   type: object
                   x-kubernetes-validations:
                     - message: must name exactly one of s3, gcs, azure and volume
@@ -95,7 +95,7 @@ spec:
                       rule: self == oldSelf
                   properties:
                     s3:
-                      description: Amazon S3 and everything that speaks it.
+                      description: Amazon S3 or an S3-compatible service.
                       type: object
                       required:
                         - bucket
@@ -107,7 +107,7 @@ spec:
                           maxLength: 222
                           pattern: ^[A-Za-z0-9][A-Za-z0-9._-]*$
                         prefix:
-                          description: What the names of all objects begin with, such as tenant-a/.
+                          description: Prefix for object names, such as tenant-a/.
                           type: string
                           maxLength: 256
                           pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
@@ -120,20 +120,21 @@ spec:
                           pattern: ^[A-Za-z0-9-]+$
                           default: us-east-1
                         endpoint:
-                          description: 'Address of the server, where it is not Amazon''s: https://s3.example:9000.'
+                          description: URL of an S3-compatible service, such as https://s3.example:9000. Omit for
+                            Amazon S3.
                           type: string
                           maxLength: 512
                           pattern: ^https?://[A-Za-z0-9.-]+(:[0-9]{1,5})?(/[A-Za-z0-9._~-]+)*/?$
                         pathStyle:
-                          description: Whether requests name the bucket in their path, which every server understands,
-                            or else in the host name.
+                          description: Whether to put the bucket name in the request path, which all servers support,
+                            instead of the host name.
                           type: boolean
                           default: true
                         credentialsRef:
                           description: |-
-                            Secret with AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and, for those that expire, AWS_SESSION_TOKEN.
+                            Secret with the keys AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and, for temporary credentials, AWS_SESSION_TOKEN.
 
-                            Without it the identity of the pod counts (serviceAccountName, or that of its node).
+                            If omitted, pods use the cloud identity of serviceAccountName or of their node.
                           type: object
                           required:
                             - name
@@ -144,7 +145,8 @@ spec:
                               minLength: 1
                               maxLength: 253
                         caRef:
-                          description: Secret whose ca.crt vouches for the server, where no public authority does.
+                          description: Secret with the server's CA certificate in ca.crt. Not needed for a publicly
+                            trusted CA.
                           type: object
                           required:
                             - name
@@ -155,8 +157,8 @@ spec:
                               minLength: 1
                               maxLength: 253
                         serviceAccountName:
-                          description: ServiceAccount whose identity at the cloud the pods take on; it needs no
-                            rights in Kubernetes.
+                          description: ServiceAccount that provides the cloud identity for accessing the store.
+                            It needs no RBAC permissions.
                           type: string
                           minLength: 1
                           maxLength: 253
@@ -173,16 +175,16 @@ spec:
                           maxLength: 222
                           pattern: ^[A-Za-z0-9][A-Za-z0-9._-]*$
                         prefix:
-                          description: What the names of all objects begin with, such as tenant-a/.
+                          description: Prefix for object names, such as tenant-a/.
                           type: string
                           maxLength: 256
                           pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
                           default: ''
                         credentialsRef:
                           description: |-
-                            Secret whose credentials.json is the key of a service account of Google's.
+                            Secret with a Google service account key in credentials.json.
 
-                            Without it the identity of the pod counts (serviceAccountName, or that of its node).
+                            If omitted, pods use the cloud identity of serviceAccountName or of their node.
                           type: object
                           required:
                             - name
@@ -193,8 +195,8 @@ spec:
                               minLength: 1
                               maxLength: 253
                         serviceAccountName:
-                          description: ServiceAccount whose identity at the cloud the pods take on; it needs no
-                            rights in Kubernetes.
+                          description: ServiceAccount that provides the cloud identity for accessing the store.
+                            It needs no RBAC permissions.
                           type: string
                           minLength: 1
                           maxLength: 253
@@ -218,13 +220,13 @@ spec:
                           maxLength: 63
                           pattern: ^[a-z0-9][a-z0-9-]*$
                         prefix:
-                          description: What the names of all blobs begin with, such as tenant-a/.
+                          description: Prefix for blob names, such as tenant-a/.
                           type: string
                           maxLength: 256
                           pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
                           default: ''
                         endpoint:
-                          description: Address of the account's blob service, where it is not https://ACCOUNT.blob.core.windows.net.
+                          description: URL of the Blob service. Defaults to https://ACCOUNT.blob.core.windows.net.
                           type: string
                           maxLength: 512
                           pattern: ^https?://[A-Za-z0-9.-]+(:[0-9]{1,5})?(/[A-Za-z0-9._~-]+)*/?$
@@ -232,7 +234,7 @@ spec:
                           description: |-
                             Secret with AZURE_STORAGE_ACCOUNT_KEY, or with AZURE_CLIENT_ID, AZURE_CLIENT_SECRET and AZURE_TENANT_ID.
 
-                            Without it the identity of the pod counts (serviceAccountName, or that of its node).
+                            If omitted, pods use the cloud identity of serviceAccountName or of their node.
                           type: object
                           required:
                             - name
@@ -243,34 +245,34 @@ spec:
                               minLength: 1
                               maxLength: 253
                         serviceAccountName:
-                          description: ServiceAccount whose identity at the cloud the pods take on; it needs no
-                            rights in Kubernetes.
+                          description: ServiceAccount that provides the cloud identity for accessing the store.
+                            It needs no RBAC permissions.
                           type: string
                           minLength: 1
                           maxLength: 253
                     volume:
-                      description: A PersistentVolumeClaim.
+                      description: A PersistentVolumeClaim in the same namespace.
                       type: object
                       required:
                         - claimName
                       properties:
                         claimName:
-                          description: 'Name of the PersistentVolumeClaim. ReadWriteOnce will do: a single pod mounts
-                            it for a restore.'
+                          description: Name of the PersistentVolumeClaim. ReadWriteOnce is sufficient, because a
+                            restore mounts it in only one pod.
                           type: string
                           minLength: 1
                           maxLength: 253
                         path:
-                          description: Folder on the volume; it is made where it is missing.
+                          description: Directory on the volume. It is created if it does not exist.
                           type: string
                           maxLength: 256
                           pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*(/[A-Za-z0-9_=][A-Za-z0-9._=-]*)*)?$
                           default: ''
                 verify:
                   description: |-
-                    Checksum: all of it is read back from the store and compared with what etcd sent. None: only a restore reads it, and refuses it where it differs.
+                    How the backup is verified. Immutable.
 
-                    Restore: besides, it is restored in an etcd of its own for a moment, and its keys are compared with those that were saved. That takes room for the data twice on the node's disk.
+                    Checksum reads the whole backup from the store and compares it with the snapshot that etcd sent. Restore also restores it into a temporary etcd and compares the keys, which needs node disk space for two copies of the data. None skips verification, but a later restore still rejects a damaged backup.
                   type: string
                   enum:
                     - None
@@ -282,7 +284,7 @@ spec:
                   default: Checksum
                 deletionPolicy:
                   description: |-
-                    What becomes of the stored backup when this EtcdBackup is deleted.
+                    Whether the stored backup is kept (Retain) or deleted (Delete) when this EtcdBackup is deleted.
 
                     A recreated EtcdBackup keeps the stored backup unless annotation externaletcd.io/owns-stored-backup is its UID.
                   type: string
@@ -291,15 +293,15 @@ spec:
                     - Delete
                   default: Retain
             status:
-              description: The backup as it is.
+              description: Observed state of the backup.
               type: object
               properties:
                 observedGeneration:
-                  description: The generation of the spec that this status speaks of.
+                  description: The metadata.generation that this status is based on.
                   type: integer
                 state:
-                  description: Only a backup that is Complete can be restored. It becomes Failed where a restore
-                    finds damaged what is stored; Failed is final.
+                  description: Phase of the backup. Only a Complete backup can be restored. It changes to Failed
+                    if a restore finds that the stored data is damaged. Failed is final.
                   type: string
                   enum:
                     - Waiting
@@ -307,80 +309,82 @@ spec:
                     - Complete
                     - Failed
                 summary:
-                  description: The state in a few words; the STATUS column of kubectl get.
+                  description: Short description of the state, shown in the STATUS column of kubectl get.
                   type: string
                 size:
-                  description: Of the snapshot, which is what a restore needs room for; while it runs, how much
-                    of it is saved.
+                  description: Size of the snapshot, which is the space a restore needs. While Running, the amount
+                    saved so far.
                   maxLength: 32
                   x-kubernetes-int-or-string: true
                   anyOf:
                     - type: integer
                     - type: string
                 revision:
-                  description: 'etcd''s revision when the snapshot began: everything up to it is in the backup.'
+                  description: etcd revision at the start of the snapshot. The backup contains all writes up to
+                    this revision.
                   type: integer
                 verified:
-                  description: How the backup was proved.
+                  description: Verification that the backup passed. See spec.verify.
                   type: string
                   enum:
                     - None
                     - Checksum
                     - Restore
                 doubt:
-                  description: 'What speaks against the backup although it is whole. Corrupt: etcd said that its
-                    members'' data differs. WithoutQuorum: the last writes before it may be missing.'
+                  description: 'Reason why a complete backup may be unreliable. Corrupt: etcd reported that the
+                    data differs between members. WithoutQuorum: the cluster had no quorum, so the latest writes
+                    may be missing.'
                   type: string
                   enum:
                     - Corrupt
                     - WithoutQuorum
                 took:
-                  description: How long it took, from the first byte to the proof.
+                  description: Duration of the backup, from the first byte to the end of verification.
                   type: string
                 url:
-                  description: Where the backup lies, such as s3://bucket/prefix/name.1a2b3c4d.db.zst.
+                  description: URL of the stored backup, such as s3://bucket/prefix/name.1a2b3c4d.db.zst.
                   type: string
                 clusterID:
                   description: etcd's cluster ID in hexadecimal, as etcdctl prints it.
                   type: string
                 etcdVersion:
-                  description: The version of the etcd that was saved.
+                  description: etcd version that produced the snapshot.
                   type: string
                 member:
-                  description: The member that the snapshot is from.
+                  description: Name of the member that the snapshot was taken from.
                   type: string
                 keys:
-                  description: How many keys etcd had at that revision.
+                  description: Number of keys at status.revision.
                   type: integer
                 snapshotBytes:
-                  description: Size of the snapshot.
+                  description: Uncompressed size of the snapshot, in bytes.
                   type: integer
                 snapshotSHA256:
-                  description: SHA-256 of the snapshot as etcd sent it, and as a restore gets it.
+                  description: SHA-256 digest of the uncompressed snapshot.
                   type: string
                 storedBytes:
-                  description: Size of what is stored.
+                  description: Size of the stored object, in bytes.
                   type: integer
                 storedSHA256:
-                  description: SHA-256 of what is stored.
+                  description: SHA-256 digest of the stored object.
                   type: string
                 startedAt:
-                  description: When the snapshot was begun.
+                  description: Time when the snapshot started.
                   type: string
                   format: date-time
                 completedAt:
-                  description: When the backup was complete.
+                  description: Time when the backup completed.
                   type: string
                   format: date-time
                 conditions:
-                  description: 'Complete: it is in the store, and proved. Failed: it will not be; the message says
-                    why and what is kept.'
+                  description: 'Conditions of the backup. Complete: it is stored and verified. Failed: it cannot
+                    complete, and the message gives the cause and says what was retained.'
                   type: array
                   x-kubernetes-list-map-keys:
                     - type
                   x-kubernetes-list-type: map
                   items:
-                    description: One aspect of the object's state, as the Kubernetes API conventions have it.
+                    description: One aspect of the current state of the object.
                     type: object
                     required:
                       - type
@@ -390,30 +394,30 @@ spec:
                       - lastTransitionTime
                     properties:
                       type:
-                        description: What the condition is about, such as Available.
+                        description: Type of the condition, such as Available.
                         type: string
                         maxLength: 316
                       status:
-                        description: Whether it holds; Unknown when it could not be observed.
+                        description: 'Status of the condition: True, False, or Unknown if it could not be observed.'
                         type: string
                         enum:
                           - 'True'
                           - 'False'
                           - Unknown
                       reason:
-                        description: One CamelCase word for programs.
+                        description: Machine-readable reason for the status, in CamelCase.
                         type: string
                         maxLength: 1024
                       message:
-                        description: 'A sentence for people: what happens now, and what can be done.'
+                        description: Human-readable description of the current state and of any action to take.
                         type: string
                         maxLength: 32768
                       lastTransitionTime:
-                        description: When `status` last changed.
+                        description: Time when the status of the condition last changed.
                         type: string
                         format: date-time
                       observedGeneration:
-                        description: The generation of the spec that the condition was judged by.
+                        description: The metadata.generation that this condition is based on.
                         type: integer
           required:
             - spec

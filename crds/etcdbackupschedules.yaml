@@ -53,9 +53,9 @@ spec:
       schema:
         openAPIV3Schema:
           description: |-
-            Backups of an EtcdCluster at regular times.
+            EtcdBackupSchedule backs up an EtcdCluster periodically.
 
-            Each run makes an EtcdBackup that is named after the schedule and the time (UTC). They stay when the schedule is deleted, and the data in the store stays when they are.
+            Each run creates an EtcdBackup named after the schedule and the time in UTC. Deleting the schedule does not delete its EtcdBackups, and deleting one of them yourself does not delete its stored data.
           type: object
           properties:
             apiVersion:
@@ -67,7 +67,7 @@ spec:
             metadata:
               type: object
             spec:
-              description: The backups that are wanted.
+              description: Desired state of the backup schedule.
               type: object
               required:
                 - clusterRef
@@ -75,7 +75,7 @@ spec:
                 - store
               properties:
                 clusterRef:
-                  description: The EtcdCluster.
+                  description: EtcdCluster to back up, in the same namespace. Immutable.
                   type: object
                   required:
                     - name
@@ -91,9 +91,9 @@ spec:
                       maxLength: 253
                 schedule:
                   description: |-
-                    When, as cron has it: minute, hour, day of month, month, day of week; or @hourly, @daily, @weekly, @monthly.
+                    Cron expression (minute, hour, day of month, month, day of week), or @hourly, @daily, @weekly, @monthly, @yearly.
 
-                    It begins within that minute, each schedule at a second of its own, so that not all of a large installation begin at once. A run that was missed while the operator was away is made up once.
+                    To spread the load, each schedule starts at its own offset within the minute. If runs were missed while the operator was down, one backup is taken to catch up.
                   type: string
                   minLength: 1
                   maxLength: 128
@@ -107,14 +107,14 @@ spec:
                         +([*]|(0?[1-9]|1[0-2]|[A-Za-z]{3})(-(0?[1-9]|1[0-2]|[A-Za-z]{3}))?)(/[0-9]{1,2})?(,([*]|(0?[1-9]|1[0-2]|[A-Za-z]{3})(-(0?[1-9]|1[0-2]|[A-Za-z]{3}))?)(/[0-9]{1,2})?)*
                         +([*]|([0-7]|[A-Za-z]{3})(-([0-7]|[A-Za-z]{3}))?)(/[0-9]{1,2})?(,([*]|([0-7]|[A-Za-z]{3})(-([0-7]|[A-Za-z]{3}))?)(/[0-9]{1,2})?)*)$')
                 timeZone:
-                  description: The time zone of the schedule by its IANA name, such as Europe/Berlin.
+                  description: IANA name of the time zone for the schedule, such as Europe/Berlin.
                   type: string
                   minLength: 1
                   maxLength: 64
                   pattern: ^[A-Za-z0-9_+-]+(/[A-Za-z0-9_+-]+)*$
                   default: UTC
                 store:
-                  description: Where the backups go.
+                  description: Storage for the backups.
                   type: object
                   x-kubernetes-validations:
                     - message: must name exactly one of s3, gcs, azure and volume
@@ -122,7 +122,7 @@ spec:
                         == 1'
                   properties:
                     s3:
-                      description: Amazon S3 and everything that speaks it.
+                      description: Amazon S3 or an S3-compatible service.
                       type: object
                       required:
                         - bucket
@@ -134,7 +134,7 @@ spec:
                           maxLength: 222
                           pattern: ^[A-Za-z0-9][A-Za-z0-9._-]*$
                         prefix:
-                          description: What the names of all objects begin with, such as tenant-a/.
+                          description: Prefix for object names, such as tenant-a/.
                           type: string
                           maxLength: 256
                           pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
@@ -147,20 +147,21 @@ spec:
                           pattern: ^[A-Za-z0-9-]+$
                           default: us-east-1
                         endpoint:
-                          description: 'Address of the server, where it is not Amazon''s: https://s3.example:9000.'
+                          description: URL of an S3-compatible service, such as https://s3.example:9000. Omit for
+                            Amazon S3.
                           type: string
                           maxLength: 512
                           pattern: ^https?://[A-Za-z0-9.-]+(:[0-9]{1,5})?(/[A-Za-z0-9._~-]+)*/?$
                         pathStyle:
-                          description: Whether requests name the bucket in their path, which every server understands,
-                            or else in the host name.
+                          description: Whether to put the bucket name in the request path, which all servers support,
+                            instead of the host name.
                           type: boolean
                           default: true
                         credentialsRef:
                           description: |-
-                            Secret with AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and, for those that expire, AWS_SESSION_TOKEN.
+                            Secret with the keys AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and, for temporary credentials, AWS_SESSION_TOKEN.
 
-                            Without it the identity of the pod counts (serviceAccountName, or that of its node).
+                            If omitted, pods use the cloud identity of serviceAccountName or of their node.
                           type: object
                           required:
                             - name
@@ -171,7 +172,8 @@ spec:
                               minLength: 1
                               maxLength: 253
                         caRef:
-                          description: Secret whose ca.crt vouches for the server, where no public authority does.
+                          description: Secret with the server's CA certificate in ca.crt. Not needed for a publicly
+                            trusted CA.
                           type: object
                           required:
                             - name
@@ -182,8 +184,8 @@ spec:
                               minLength: 1
                               maxLength: 253
                         serviceAccountName:
-                          description: ServiceAccount whose identity at the cloud the pods take on; it needs no
-                            rights in Kubernetes.
+                          description: ServiceAccount that provides the cloud identity for accessing the store.
+                            It needs no RBAC permissions.
                           type: string
                           minLength: 1
                           maxLength: 253
@@ -200,16 +202,16 @@ spec:
                           maxLength: 222
                           pattern: ^[A-Za-z0-9][A-Za-z0-9._-]*$
                         prefix:
-                          description: What the names of all objects begin with, such as tenant-a/.
+                          description: Prefix for object names, such as tenant-a/.
                           type: string
                           maxLength: 256
                           pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
                           default: ''
                         credentialsRef:
                           description: |-
-                            Secret whose credentials.json is the key of a service account of Google's.
+                            Secret with a Google service account key in credentials.json.
 
-                            Without it the identity of the pod counts (serviceAccountName, or that of its node).
+                            If omitted, pods use the cloud identity of serviceAccountName or of their node.
                           type: object
                           required:
                             - name
@@ -220,8 +222,8 @@ spec:
                               minLength: 1
                               maxLength: 253
                         serviceAccountName:
-                          description: ServiceAccount whose identity at the cloud the pods take on; it needs no
-                            rights in Kubernetes.
+                          description: ServiceAccount that provides the cloud identity for accessing the store.
+                            It needs no RBAC permissions.
                           type: string
                           minLength: 1
                           maxLength: 253
@@ -245,13 +247,13 @@ spec:
                           maxLength: 63
                           pattern: ^[a-z0-9][a-z0-9-]*$
                         prefix:
-                          description: What the names of all blobs begin with, such as tenant-a/.
+                          description: Prefix for blob names, such as tenant-a/.
                           type: string
                           maxLength: 256
                           pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
                           default: ''
                         endpoint:
-                          description: Address of the account's blob service, where it is not https://ACCOUNT.blob.core.windows.net.
+                          description: URL of the Blob service. Defaults to https://ACCOUNT.blob.core.windows.net.
                           type: string
                           maxLength: 512
                           pattern: ^https?://[A-Za-z0-9.-]+(:[0-9]{1,5})?(/[A-Za-z0-9._~-]+)*/?$
@@ -259,7 +261,7 @@ spec:
                           description: |-
                             Secret with AZURE_STORAGE_ACCOUNT_KEY, or with AZURE_CLIENT_ID, AZURE_CLIENT_SECRET and AZURE_TENANT_ID.
 
-                            Without it the identity of the pod counts (serviceAccountName, or that of its node).
+                            If omitted, pods use the cloud identity of serviceAccountName or of their node.
                           type: object
                           required:
                             - name
@@ -270,32 +272,32 @@ spec:
                               minLength: 1
                               maxLength: 253
                         serviceAccountName:
-                          description: ServiceAccount whose identity at the cloud the pods take on; it needs no
-                            rights in Kubernetes.
+                          description: ServiceAccount that provides the cloud identity for accessing the store.
+                            It needs no RBAC permissions.
                           type: string
                           minLength: 1
                           maxLength: 253
                     volume:
-                      description: A PersistentVolumeClaim.
+                      description: A PersistentVolumeClaim in the same namespace.
                       type: object
                       required:
                         - claimName
                       properties:
                         claimName:
-                          description: 'Name of the PersistentVolumeClaim. ReadWriteOnce will do: a single pod mounts
-                            it for a restore.'
+                          description: Name of the PersistentVolumeClaim. ReadWriteOnce is sufficient, because a
+                            restore mounts it in only one pod.
                           type: string
                           minLength: 1
                           maxLength: 253
                         path:
-                          description: Folder on the volume; it is made where it is missing.
+                          description: Directory on the volume. It is created if it does not exist.
                           type: string
                           maxLength: 256
                           pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*(/[A-Za-z0-9_=][A-Za-z0-9._=-]*)*)?$
                           default: ''
                 verify:
-                  description: 'How each backup is proved: read back and compared, or besides restored in an etcd
-                    of its own.'
+                  description: How backups are verified. Checksum reads each backup back and compares it. Restore
+                    also runs a test restore.
                   type: string
                   enum:
                     - Checksum
@@ -303,9 +305,9 @@ spec:
                   default: Checksum
                 concurrencyPolicy:
                   description: |-
-                    What happens when a backup of this schedule still runs. Forbid: the next one waits for it. Replace: the next one takes its place, but never twice in a row, as otherwise none might ever end. Allow: both run.
+                    What to do if the previous backup is still running. Forbid waits for it. Allow runs both. Replace cancels it, but never twice in a row, so that slow backups can finish.
 
-                    One that has not begun, as a Secret is missing, say, does not count: the next one always takes its place.
+                    A backup that has not started, for example because a Secret is missing, is always replaced.
                   type: string
                   enum:
                     - Allow
@@ -313,99 +315,101 @@ spec:
                     - Replace
                   default: Forbid
                 startingDeadline:
-                  description: How late a run may begin; later ones are left out. Absent, it begins however late
-                    it is.
+                  description: Maximum delay after the scheduled time before a run is skipped. If omitted, there
+                    is no deadline.
                   type: string
                   maxLength: 32
                   x-kubernetes-validations:
                     - message: must be a duration of at least 1m, such as 90m or 336h
                       rule: self.matches('^([0-9]{1,5}(h|m|s|ms)){1,4}$') && duration(self) >= duration('1m')
                 suspend:
-                  description: While true no backup begins.
+                  description: If true, no new backups start.
                   type: boolean
                   default: false
                 maxBackupAge:
                   description: |-
-                    How old the last good backup may become: beyond it, the condition UpToDate is False and a metric says so.
+                    Maximum age of the latest successful backup. If exceeded, condition UpToDate is False and a metric reports it.
 
-                    Absent, that is once three runs in a row have brought none.
+                    If omitted, the limit is reached after three consecutive runs without a successful backup.
                   type: string
                   maxLength: 32
                   x-kubernetes-validations:
                     - message: must be a duration of at least 1m, such as 90m or 336h
                       rule: self.matches('^([0-9]{1,5}(h|m|s|ms)){1,4}$') && duration(self) >= duration('1m')
                 retention:
-                  description: How long the backups stay, in the store as well; absent, for ever.
+                  description: When to delete EtcdBackups and their stored data. A backup is deleted only if it
+                    exceeds every limit that is set and a newer successful backup exists. If omitted, all backups
+                    are retained.
                   type: object
                   x-kubernetes-validations:
                     - message: must say keepLast, maxAge or both; leave it out to keep all
                       rule: has(self.keepLast) || has(self.maxAge)
                   properties:
                     keepLast:
-                      description: So many of the newest good backups stay.
+                      description: Number of most recent successful backups to retain.
                       type: integer
                       minimum: 1
                       maximum: 10000
                     maxAge:
-                      description: 'Backups stay for so long, such as 336h for two weeks, counted back from the
-                        newest good one. Time in which none was made does not count: while there are no new ones,
-                        none goes.'
+                      description: How long to retain backups, such as 336h for two weeks, measured back from the
+                        latest successful backup. Periods without backups do not count, so nothing expires while
+                        no new backups are taken.
                       type: string
                       maxLength: 32
                       x-kubernetes-validations:
                         - message: must be a duration of at least 1m, such as 90m or 336h
                           rule: self.matches('^([0-9]{1,5}(h|m|s|ms)){1,4}$') && duration(self) >= duration('1m')
             status:
-              description: What became of them.
+              description: Observed state of the backup schedule.
               type: object
               properties:
                 observedGeneration:
-                  description: The generation of the spec that this status speaks of.
+                  description: The metadata.generation that this status is based on.
                   type: integer
                 summary:
-                  description: The state in a few words; the STATUS column of kubectl get.
+                  description: Short description of the state, shown in the STATUS column of kubectl get.
                   type: string
                 lastScheduleTime:
-                  description: The time that the last backup was made for.
+                  description: Scheduled time of the most recent backup.
                   type: string
                   format: date-time
                 nextScheduleTime:
-                  description: When the next one is due.
+                  description: Scheduled time of the next backup.
                   type: string
                   format: date-time
                 lastBackup:
-                  description: 'The last good backup: whole, and read back.'
+                  description: Most recent backup that completed and passed verification.
                   type: object
                   required:
                     - name
                     - time
                   properties:
                     name:
-                      description: Name of its EtcdBackup.
+                      description: Name of the EtcdBackup.
                       type: string
                     time:
-                      description: When it was made.
+                      description: Time when the backup was taken.
                       type: string
                       format: date-time
                     size:
-                      description: Size of the snapshot, unpacked.
+                      description: Uncompressed size of the snapshot.
                       maxLength: 32
                       x-kubernetes-int-or-string: true
                       anyOf:
                         - type: integer
                         - type: string
                 sizeTrend:
-                  description: How the size of the snapshots has changed of late, such as +12% in 7d.
+                  description: Recent change in snapshot size, such as +12% in 7d.
                   type: string
                 conditions:
-                  description: 'UpToDate: the last good backup is not older than it may be. Degraded: something
-                    needs a person.'
+                  description: 'Conditions of the schedule. UpToDate: the latest successful backup is within spec.maxBackupAge.
+                    Degraded: a problem needs attention.'
                   type: array
                   x-kubernetes-list-map-keys:
                     - type
                   x-kubernetes-list-type: map
                   items:
-                    description: One aspect of the object's state, as the Kubernetes API conventions have it.
+                    description: One aspect of the current state of the object.
                     type: object
                     required:
                       - type
@@ -415,30 +419,30 @@ spec:
                       - lastTransitionTime
                     properties:
                       type:
-                        description: What the condition is about, such as Available.
+                        description: Type of the condition, such as Available.
                         type: string
                         maxLength: 316
                       status:
-                        description: Whether it holds; Unknown when it could not be observed.
+                        description: 'Status of the condition: True, False, or Unknown if it could not be observed.'
                         type: string
                         enum:
                           - 'True'
                           - 'False'
                           - Unknown
                       reason:
-                        description: One CamelCase word for programs.
+                        description: Machine-readable reason for the status, in CamelCase.
                         type: string
                         maxLength: 1024
                       message:
-                        description: 'A sentence for people: what happens now, and what can be done.'
+                        description: Human-readable description of the current state and of any action to take.
                         type: string
                         maxLength: 32768
                       lastTransitionTime:
-                        description: When `status` last changed.
+                        description: Time when the status of the condition last changed.
                         type: string
                         format: date-time
                       observedGeneration:
-                        description: The generation of the spec that the condition was judged by.
+                        description: The metadata.generation that this condition is based on.
                         type: integer
           required:
             - spec

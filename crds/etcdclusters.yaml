@@ -57,16 +57,16 @@ spec:
       schema:
         openAPIV3Schema:
           description: |-
-            An etcd that the operator founds, secures with TLS and keeps healthy.
+            EtcdCluster is an etcd cluster that the operator creates, secures with TLS and keeps healthy.
 
-            The smallest useful one says only how many members:
+            A minimal example:
 
                 apiVersion: externaletcd.io/v1alpha1
                 kind: EtcdCluster
                 metadata: {name: tenant-a}
                 spec: {members: 3}
 
-            Clients reach it at the Service of the same name, with the certificates of the Secret <name>-client.
+            Clients connect to the Service with the same name, using the certificates in the Secret <name>-client.
           type: object
           properties:
             apiVersion:
@@ -78,14 +78,14 @@ spec:
             metadata:
               type: object
             spec:
-              description: The etcd that is wanted.
+              description: Desired state of the etcd cluster.
               type: object
               properties:
                 members:
                   description: |-
-                    How many members: 1, 3, 5 or 7. With 3 one may fail, with 5 two, with 7 three; 1 is for experiments.
+                    Number of members: 1, 3, 5 or 7, which tolerate 0, 1, 2 or 3 failures. Use 1 only for testing.
 
-                    An even number is refused: it tolerates no more failures than one fewer. Also: kubectl scale.
+                    Even numbers are rejected because they add no fault tolerance. You can also set this field with kubectl scale.
                   type: integer
                   x-kubernetes-validations:
                     - message: 'must be 1, 3, 5 or 7: an even number of members tolerates no more failures than
@@ -100,9 +100,9 @@ spec:
                   default: 3
                 version:
                   description: |-
-                    The etcd version, without a leading v: any patch of 3.5, 3.6 or 3.7; the newest of each is the best tested.
+                    etcd version, without a leading "v". Any 3.5, 3.6 or 3.7 release is accepted. The latest patches are best tested.
 
-                    Of an etcd that runs: another patch, or the next minor version; members restart one by one. Going back to the version before is possible while one member still runs it.
+                    A running cluster can change to another patch release or to the next minor version, with a rolling restart. You can return to the previous version while at least one member still runs it.
                   type: string
                   minLength: 1
                   maxLength: 32
@@ -112,12 +112,12 @@ spec:
                       rule: self.matches('^3[.][567][.](0|[1-9][0-9]{0,2})$')
                   default: 3.7.3
                 image:
-                  description: Where the etcd image comes from.
+                  description: Container image for etcd. The tag is spec.version prefixed with "v".
                   type: object
                   properties:
                     repository:
-                      description: The image without its tag. A mirror must keep the tags of the original, such
-                        as v3.7.3.
+                      description: Image repository, without a tag or digest. A mirror must use the upstream tags,
+                        such as v3.7.3.
                       type: string
                       minLength: 1
                       maxLength: 512
@@ -127,7 +127,7 @@ spec:
                           rule: '!self.matches(''@|:[^/]*$'')'
                       default: gcr.io/etcd-development/etcd
                     pullPolicy:
-                      description: When the kubelet pulls the image.
+                      description: 'Image pull policy: Always, IfNotPresent or Never.'
                       type: string
                       enum:
                         - Always
@@ -157,16 +157,16 @@ spec:
                     repository: gcr.io/etcd-development/etcd
                     pullPolicy: IfNotPresent
                 storage:
-                  description: The volume of each member.
+                  description: Storage for each member.
                   type: object
                   properties:
                     size:
                       description: |-
-                        Size of each member's volume. Once the etcd was founded, it may grow and never shrink.
+                        Size of each member's volume. After bootstrap, it can be increased but not decreased.
 
-                        Where the StorageClass cannot expand volumes, members are replaced one by one, each on a new volume, and the old ones go.
+                        If the StorageClass does not support volume expansion, the operator replaces members one at a time with new volumes and deletes the old claims.
 
-                        Leave room for more than options.quotaBackendBytes: snapshots and the write-ahead log share the volume, and a defragmentation needs the database's size a second time.
+                        Allow more than spec.options.quotaBackendBytes. The volume also holds snapshots and the write-ahead log, and defragmentation needs space for a second copy of the database.
                       maxLength: 32
                       x-kubernetes-int-or-string: true
                       x-kubernetes-validations:
@@ -180,17 +180,17 @@ spec:
                         - type: string
                     storageClassName:
                       description: |-
-                        StorageClass of the volumes; absent, the cluster's default class. Immutable once the etcd was founded.
+                        StorageClass of the volumes. If omitted, the default StorageClass is used. Immutable after bootstrap.
 
-                        etcd waits for every write to reach the disk: local SSDs serve it best, network file systems not at all.
+                        etcd syncs every write to disk. Local SSDs work best, and network file systems are not suitable.
                       type: string
                       minLength: 1
                       maxLength: 253
                     medium:
                       description: |-
-                        Disk: a volume for each member. Memory: a tmpfs of that size in each member's pod, for data that may be lost.
+                        Storage medium. Disk gives each member a persistent volume. Memory uses a tmpfs of the given size. Immutable.
 
-                        With Memory the data goes with the pod: a member whose pod goes is replaced by a new one, which needs three members or more, and when more than half of the pods go at once, all data is lost for good. What is stored counts towards the memory of the etcd container: leave room for it below resources.limits.memory. Immutable.
+                        Use Memory only for data that you can afford to lose. A member whose pod is deleted loses its data and is replaced, which requires at least three members. If more than half of the pods are lost at once, all data is lost permanently. The data counts toward the memory usage of the etcd container, so include it in spec.resources.limits.memory.
                       type: string
                       enum:
                         - Disk
@@ -202,9 +202,9 @@ spec:
                       default: Disk
                     deletionPolicy:
                       description: |-
-                        What happens to the volumes when the EtcdCluster is deleted and to those of members that are scaled away.
+                        What happens to member volumes when the EtcdCluster is deleted or scaled down.
 
-                        With Retain they stay, and an EtcdCluster of the same name adopts them with their data. With Delete they go, but that of a member that is scaled away not before healing.keepOldData is over for older data on it, as of before a restore.
+                        Retain keeps them, and a new EtcdCluster with the same name adopts them and their data. Delete deletes them. After a scale-down, a volume with old data, such as pre-restore data, is kept until spec.healing.keepOldData expires.
                       type: string
                       enum:
                         - Retain
@@ -215,7 +215,7 @@ spec:
                     medium: Disk
                     deletionPolicy: Retain
                 resources:
-                  description: CPU and memory of the etcd container of each member.
+                  description: Compute resources of each member's etcd container.
                   type: object
                   default:
                     requests:
@@ -223,8 +223,8 @@ spec:
                       memory: 256Mi
                   properties:
                     requests:
-                      description: What the scheduler sets aside. Where only limits are given, Kubernetes takes
-                        those.
+                      description: Resources that the scheduler reserves for the container. If only limits are set,
+                        requests default to them.
                       type: object
                       maxProperties: 8
                       additionalProperties:
@@ -237,8 +237,9 @@ spec:
                           - type: integer
                           - type: string
                     limits:
-                      description: 'What the container may use at most. A CPU limit throttles etcd and can cost
-                        it the leadership: better none. Memory for etcd: at least three times the size of the database.'
+                      description: Maximum resources that the container can use. For etcd, allow memory of at least
+                        three times the database size, and avoid a CPU limit, because throttling can cause leader
+                        elections.
                       type: object
                       maxProperties: 8
                       additionalProperties:
@@ -251,7 +252,7 @@ spec:
                           - type: integer
                           - type: string
                 options:
-                  description: etcd's own settings.
+                  description: etcd configuration.
                   type: object
                   x-kubernetes-validations:
                     - message: 'electionTimeout must be at least five times heartbeatInterval: etcd does not start
@@ -262,9 +263,9 @@ spec:
                   properties:
                     quotaBackendBytes:
                       description: |-
-                        The size of the database at which etcd stops taking writes until space is freed.
+                        Database size at which etcd rejects writes until space is freed.
 
-                        Keep it well below storage.size, and below 8Gi: etcd's authors advise against more.
+                        Keep it well below spec.storage.size, and below 8Gi, the maximum that etcd recommends.
                       maxLength: 32
                       x-kubernetes-int-or-string: true
                       x-kubernetes-validations:
@@ -276,8 +277,8 @@ spec:
                         - type: integer
                         - type: string
                     heartbeatInterval:
-                      description: 'How often the leader tells the others that it is there: about the slowest round
-                        trip between two members.'
+                      description: Interval between leader heartbeats. Set it to about the longest round-trip time
+                        between members.
                       type: string
                       maxLength: 32
                       x-kubernetes-validations:
@@ -286,9 +287,9 @@ spec:
                       default: 100ms
                     electionTimeout:
                       description: |-
-                        How long the others wait for a heartbeat before they elect a new leader; at least five heartbeatIntervals.
+                        How long a follower waits for a heartbeat before starting an election. At least five times heartbeatInterval.
 
-                        Shorter means that a lost leader is replaced sooner, and that a slow disk or network is taken for a lost leader.
+                        A shorter timeout replaces a failed leader sooner, but a slow disk or network can then cause needless elections.
                       type: string
                       maxLength: 32
                       x-kubernetes-validations:
@@ -297,15 +298,15 @@ spec:
                           rule: self.matches('^([0-9]{1,5}(h|m|s|ms)){1,4}$') && duration(self) <= duration('50s')
                       default: 1s
                     snapshotCount:
-                      description: After how many writes etcd saves a snapshot and drops the log before it. More
-                        of them cost memory.
+                      description: Number of writes after which etcd takes a snapshot and truncates its log. Higher
+                        values use more memory.
                       type: integer
                       minimum: 1
                       maximum: 10000000
                       default: 10000
                     autoCompaction:
-                      description: etcd's own compaction of its history. Leave it out for a kube-apiserver, which
-                        compacts for itself.
+                      description: Automatic compaction of the key history. Omit it for kube-apiserver, which performs
+                        its own compaction.
                       type: object
                       required:
                         - retention
@@ -319,8 +320,8 @@ spec:
                           rule: self.mode != 'Revision' || string(self.retention).matches('^[1-9][0-9]{0,17}$')
                       properties:
                         mode:
-                          description: Periodic keeps the history of a span of time, Revision keeps a number of
-                            revisions.
+                          description: Compaction mode. Periodic retains history for a period of time. Revision
+                            retains a number of revisions.
                           type: string
                           enum:
                             - Periodic
@@ -336,13 +337,13 @@ spec:
                             - type: string
                     extra:
                       description: |-
-                        Any other setting, by its key in etcd's configuration file for the version in use.
+                        Additional settings, using the keys of the etcd configuration file for spec.version.
 
                             extra:
                               max-request-bytes: 3145728
                               log-level: debug
 
-                        A key that is the operator's business is refused with what to use instead. A key that this version of etcd does not know is not applied; the condition Progressing reports it. A value can have at most 2048 characters.
+                        Keys that the operator manages are rejected, and the error explains what to use instead. Keys unknown to the etcd version are not applied, and the Progressing condition reports them. A value can have at most 2048 characters.
                       type: object
                       maxProperties: 64
                       x-kubernetes-preserve-unknown-fields: true
@@ -691,7 +692,7 @@ spec:
                     electionTimeout: 1s
                     snapshotCount: 10000
                 tls:
-                  description: Encryption and authentication, on unless switched off.
+                  description: TLS encryption and authentication. Enabled by default.
                   type: object
                   x-kubernetes-validations:
                     - message: 'renewBefore must be shorter than certificateDuration: certificates would be renewed
@@ -712,9 +713,9 @@ spec:
                       properties:
                         mode:
                           description: |-
-                            Managed: the operator issues and renews the certificates, from an authority of this EtcdCluster alone.
+                            Source of peer certificates. Cannot be changed to or from "Off".
 
-                            Provided: from an authority of yours, see secretRef. "Off", in quotes as YAML takes a bare Off for false: no encryption and no authentication between members; for experiments only.
+                            Managed: the operator issues and renews them with a CA dedicated to this EtcdCluster. Provided: it uses the CA in secretRef. "Off": peer traffic is neither encrypted nor authenticated; use only for testing. Quote "Off", or YAML reads it as false.
                           type: string
                           enum:
                             - Managed
@@ -727,9 +728,9 @@ spec:
                           default: Managed
                         secretRef:
                           description: |-
-                            A Secret with your authority: its certificate in tls.crt, self-signed, and its key in tls.key, both PEM.
+                            Secret with a self-signed CA certificate in tls.crt and its key in tls.key, both PEM. Required for mode Provided.
 
-                            That of a cert-manager Certificate with isCA is one. Another one in its place is taken over by a rotation.
+                            You can use the Secret of a cert-manager Certificate with isCA set. Replacing the CA starts a CA rotation.
                           type: object
                           required:
                             - name
@@ -750,9 +751,9 @@ spec:
                       properties:
                         mode:
                           description: |-
-                            Managed: the operator issues and renews the certificates; clients use those of the Secret <name>-client.
+                            Source of server and client certificates. Cannot be changed to or from "Off".
 
-                            Provided: from an authority of yours, see secretRef; whoever has a client certificate of it may do everything. "Off", in quotes as YAML takes a bare Off for false: everybody who reaches the Service may read and write everything; for experiments only.
+                            Managed: the operator issues and renews them, and clients use the Secret <name>-client. Provided: the operator uses the CA in secretRef, and any client certificate from that CA has full access. "Off": anyone who can reach the Service can read and write all keys; use only for testing. Quote "Off", or YAML reads it as false.
                           type: string
                           enum:
                             - Managed
@@ -765,9 +766,9 @@ spec:
                           default: Managed
                         secretRef:
                           description: |-
-                            A Secret with your authority: its certificate in tls.crt, self-signed, and its key in tls.key, both PEM.
+                            Secret with a self-signed CA certificate in tls.crt and its key in tls.key, both PEM. Required for mode Provided.
 
-                            That of a cert-manager Certificate with isCA is one. Another one in its place is taken over by a rotation.
+                            You can use the Secret of a cert-manager Certificate with isCA set. Replacing the CA starts a CA rotation.
                           type: object
                           required:
                             - name
@@ -778,8 +779,8 @@ spec:
                               minLength: 1
                               maxLength: 253
                         extraSANs:
-                          description: More DNS names and IP addresses for the server certificates, for clients
-                            that come by another way than the Service, such as a load balancer.
+                          description: Additional DNS names and IP addresses for the server certificates, such as
+                            those of your own load balancer.
                           type: array
                           maxItems: 32
                           x-kubernetes-list-type: set
@@ -793,9 +794,9 @@ spec:
                                 rule: isIP(self) || self.matches('^([*][.])?[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$')
                         rotationGrace:
                           description: |-
-                            How long clients are given to take up the Secret <name>-client, twice while their authority is rotated.
+                            How long a client CA rotation waits for clients to reload the Secret <name>-client.
 
-                            First when it tells of the new authority beside the old one, then when it has a certificate of the new one. Mounted Secrets lag by up to two minutes; clients that read it only when they start need to be restarted meanwhile.
+                            The rotation waits twice: after adding the new CA to the Secret, and after issuing a certificate from it. Mounted Secrets take up to two minutes to update. During each wait, restart clients that read the Secret only at startup.
                           type: string
                           maxLength: 32
                           x-kubernetes-validations:
@@ -806,7 +807,7 @@ spec:
                         mode: Managed
                         rotationGrace: 5m
                     certificateDuration:
-                      description: How long server, peer and client certificates are valid.
+                      description: Validity period of server, peer and client certificates.
                       type: string
                       maxLength: 32
                       x-kubernetes-validations:
@@ -815,8 +816,8 @@ spec:
                           rule: self.matches('^([0-9]{1,5}(h|m|s|ms)){1,4}$') && duration(self) >= duration('10m')
                       default: 2160h
                     renewBefore:
-                      description: How long before its end a certificate is renewed. etcd takes a renewed one up
-                        without a restart.
+                      description: How long before expiry a certificate is renewed. etcd reloads certificates without
+                        a restart.
                       type: string
                       maxLength: 32
                       x-kubernetes-validations:
@@ -825,8 +826,8 @@ spec:
                           rule: self.matches('^([0-9]{1,5}(h|m|s|ms)){1,4}$') && duration(self) >= duration('5m')
                       default: 720h
                     authorityDuration:
-                      description: 'How long the authorities are valid that the operator makes: those of new clusters,
-                        and of the next rotation.'
+                      description: Validity period of CAs that the operator creates. A change takes effect at the
+                        next CA rotation.
                       type: string
                       maxLength: 32
                       x-kubernetes-validations:
@@ -835,8 +836,7 @@ spec:
                           rule: self.matches('^([0-9]{1,5}(h|m|s|ms)){1,4}$') && duration(self) >= duration('10m')
                       default: 87600h
                     authorityRenewBefore:
-                      description: 'How long before its end an authority is rotated: another one takes its place,
-                        in two restarts in order.'
+                      description: How long before expiry a CA is rotated. A rotation requires two rolling restarts.
                       type: string
                       maxLength: 32
                       x-kubernetes-validations:
@@ -855,7 +855,7 @@ spec:
                     authorityDuration: 87600h
                     authorityRenewBefore: 8760h
                 proxy:
-                  description: HAProxy in front of the members.
+                  description: HAProxy load balancer in front of the members.
                   type: object
                   x-kubernetes-validations:
                     - fieldPath: .service.type
@@ -864,24 +864,25 @@ spec:
                       rule: self.enabled || self.service.type == 'ClusterIP'
                   properties:
                     enabled:
-                      description: Whether the Service of the EtcdCluster's name leads to the proxy; otherwise to
-                        the members that are ready, and nobody comes from outside by it.
+                      description: Whether the Service named after the EtcdCluster routes to the proxy. If false,
+                        it routes directly to the ready members and cannot be exposed outside the Kubernetes cluster.
                       type: boolean
                       default: true
                     replicas:
-                      description: How many proxies.
+                      description: Number of proxy pods.
                       type: integer
                       minimum: 1
                       maximum: 9
                       default: 2
                     image:
-                      description: An image of HAProxy 2.6 or newer, laid out as the official one.
+                      description: Container image of HAProxy 2.6 or later. It must have the same layout as the
+                        official image.
                       type: string
                       minLength: 1
                       maxLength: 512
                       default: docker.io/library/haproxy:3.0
                     pullPolicy:
-                      description: When the kubelet pulls the image. Pull secrets are those of spec.image.
+                      description: Image pull policy. The proxy uses the pull secrets in spec.image.pullSecrets.
                       type: string
                       enum:
                         - Always
@@ -889,8 +890,8 @@ spec:
                         - Never
                       default: IfNotPresent
                     balance:
-                      description: 'Which member a new connection goes to: each in turn, the one with the fewest,
-                        or the first that is well.'
+                      description: 'Load balancing algorithm for new connections: RoundRobin, LeastConnections,
+                        or First (first healthy member).'
                       type: string
                       enum:
                         - RoundRobin
@@ -898,11 +899,11 @@ spec:
                         - First
                       default: RoundRobin
                     timeouts:
-                      description: How long the proxy waits before it gives a connection up.
+                      description: Connection timeouts of the proxy.
                       type: object
                       properties:
                         connect:
-                          description: For a member to take a connection.
+                          description: Timeout for connecting to a member.
                           type: string
                           maxLength: 32
                           x-kubernetes-validations:
@@ -911,8 +912,8 @@ spec:
                                 && duration(self) <= duration('596h')
                           default: 4s
                         client:
-                          description: 'For a client that says nothing. A watch without events says nothing for
-                            long: etcd''s clients take up another.'
+                          description: Client inactivity timeout. A watch without events can reach it, in which
+                            case etcd clients reconnect.
                           type: string
                           maxLength: 32
                           x-kubernetes-validations:
@@ -921,7 +922,7 @@ spec:
                                 && duration(self) <= duration('596h')
                           default: 30m
                         server:
-                          description: For a member that says nothing, on a connection that stands.
+                          description: Member inactivity timeout on an established connection.
                           type: string
                           maxLength: 32
                           x-kubernetes-validations:
@@ -934,7 +935,7 @@ spec:
                         client: 30m
                         server: 30m
                     resources:
-                      description: 'CPU and memory of each proxy: a thousand connections take some 40 MiB.'
+                      description: Compute resources of each proxy. 1,000 connections use about 40 MiB of memory.
                       type: object
                       default:
                         requests:
@@ -942,8 +943,8 @@ spec:
                           memory: 64Mi
                       properties:
                         requests:
-                          description: What the scheduler sets aside. Where only limits are given, Kubernetes takes
-                            those.
+                          description: Resources that the scheduler reserves for the container. If only limits are
+                            set, requests default to them.
                           type: object
                           maxProperties: 8
                           additionalProperties:
@@ -956,9 +957,9 @@ spec:
                               - type: integer
                               - type: string
                         limits:
-                          description: 'What the container may use at most. A CPU limit throttles etcd and can cost
-                            it the leadership: better none. Memory for etcd: at least three times the size of the
-                            database.'
+                          description: Maximum resources that the container can use. For etcd, allow memory of at
+                            least three times the database size, and avoid a CPU limit, because throttling can cause
+                            leader elections.
                           type: object
                           maxProperties: 8
                           additionalProperties:
@@ -971,7 +972,7 @@ spec:
                               - type: integer
                               - type: string
                     service:
-                      description: The Service that clients reach the proxy at.
+                      description: Service that exposes the proxy to clients.
                       type: object
                       x-kubernetes-validations:
                         - fieldPath: .nodePort
@@ -984,9 +985,9 @@ spec:
                       properties:
                         type:
                           description: |-
-                            How far the Service reaches: this Kubernetes, a port of every node, or an address from outside.
+                            Type of the Service: ClusterIP, NodePort or LoadBalancer.
 
-                            The server certificates name the load balancer's address, and for NodePort those of all nodes. In a Kubernetes of more than 100 nodes they name those nodes that status tells, at least three where so many are ready, and what they named before: name others that your clients use in spec.tls.client.extraSANs. Where the operator may not read nodes, status tells none, and all of them are yours to name.
+                            The server certificates include the load balancer address or, for NodePort, the addresses of all nodes. With more than 100 nodes, they include only previously included addresses and the nodes in status (at least three, if that many are ready). Add other addresses that clients use to spec.tls.client.extraSANs. If the operator has no permission to read nodes, status lists none, and you must add all node addresses yourself.
                           type: string
                           enum:
                             - ClusterIP
@@ -994,18 +995,18 @@ spec:
                             - LoadBalancer
                           default: ClusterIP
                         annotations:
-                          description: Annotations of the Service, as load balancers want them.
+                          description: Annotations to add to the Service, for example to configure a load balancer.
                           type: object
                           additionalProperties:
                             type: string
                         nodePort:
-                          description: The nodes' port for gRPC, where it is to be a certain one; Kubernetes chooses
-                            one of its range otherwise.
+                          description: Node port for gRPC. If omitted, Kubernetes allocates one.
                           type: integer
                           minimum: 1
                           maximum: 65535
                         loadBalancerSourceRanges:
-                          description: From where a load balancer lets clients in; everywhere, where there is none.
+                          description: Client IP ranges that the load balancer allows. If empty, all sources are
+                            allowed.
                           type: array
                           maxItems: 32
                           x-kubernetes-list-type: set
@@ -1035,25 +1036,26 @@ spec:
                     service:
                       type: ClusterIP
                 access:
-                  description: Who may reach the etcd over the network.
+                  description: Network access to the cluster.
                   type: object
                   properties:
                     networkPolicy:
-                      description: '"Off", in quotes as YAML takes a bare Off for false: the operator keeps no NetworkPolicies.'
+                      description: Whether the operator creates NetworkPolicies (Managed) or not ("Off"). Quote
+                        "Off", or YAML reads it as false.
                       type: string
                       enum:
                         - Managed
                         - 'Off'
                       default: Managed
                     from:
-                      description: Who may come as a client, to proxies and members, beside bound API servers; everybody,
-                        where nobody is named. Clients from outside, by a node port or a load balancer, may come
-                        with the addresses of nodes.
+                      description: Clients that may connect to the proxies and members, in addition to bound API
+                        servers. If empty, all sources are allowed. Traffic through a node port or load balancer
+                        may have a node's IP address as its source.
                       type: array
                       maxItems: 32
                       x-kubernetes-list-type: atomic
                       items:
-                        description: Pods, or addresses, as in a NetworkPolicy.
+                        description: A source of traffic, as in a NetworkPolicy.
                         type: object
                         x-kubernetes-validations:
                           - message: must name either pods (podSelector, namespaceSelector, or both) or addresses
@@ -1061,12 +1063,12 @@ spec:
                             rule: has(self.ipBlock) != (has(self.podSelector) || has(self.namespaceSelector))
                         properties:
                           podSelector:
-                            description: 'Pods with these labels: of the EtcdCluster''s namespace, or of those that
-                              namespaceSelector selects.'
+                            description: Selects pods in the EtcdCluster's namespace, or in the namespaces that
+                              namespaceSelector selects.
                             type: object
                             properties:
                               matchLabels:
-                                description: Labels, each with its value.
+                                description: Label keys and values that must all match.
                                 type: object
                                 maxProperties: 16
                                 additionalProperties:
@@ -1074,12 +1076,12 @@ spec:
                                   maxLength: 63
                                   pattern: ^([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?$
                               matchExpressions:
-                                description: What else labels must be.
+                                description: Label selector requirements that must all match.
                                 type: array
                                 maxItems: 16
                                 x-kubernetes-list-type: atomic
                                 items:
-                                  description: What one label must be, or must not.
+                                  description: A label selector requirement.
                                   type: object
                                   required:
                                     - key
@@ -1091,13 +1093,14 @@ spec:
                                         > 0)
                                   properties:
                                     key:
-                                      description: The label.
+                                      description: Label key that the requirement applies to.
                                       type: string
                                       minLength: 1
                                       maxLength: 316
                                       pattern: ^([a-z0-9]([-a-z0-9.]*[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$
                                     operator:
-                                      description: How it is judged.
+                                      description: 'Relationship between the key and the values: In, NotIn, Exists
+                                        or DoesNotExist.'
                                       type: string
                                       enum:
                                         - In
@@ -1105,7 +1108,8 @@ spec:
                                         - Exists
                                         - DoesNotExist
                                     values:
-                                      description: What it is to be, or not to be.
+                                      description: Label values. Required for In and NotIn. Must be empty for Exists
+                                        and DoesNotExist.
                                       type: array
                                       maxItems: 32
                                       x-kubernetes-list-type: atomic
@@ -1114,11 +1118,11 @@ spec:
                                         maxLength: 63
                                         pattern: ^([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?$
                           namespaceSelector:
-                            description: Pods of namespaces with these labels; {} for all namespaces.
+                            description: Selects namespaces by label. An empty selector ({}) selects all namespaces.
                             type: object
                             properties:
                               matchLabels:
-                                description: Labels, each with its value.
+                                description: Label keys and values that must all match.
                                 type: object
                                 maxProperties: 16
                                 additionalProperties:
@@ -1126,12 +1130,12 @@ spec:
                                   maxLength: 63
                                   pattern: ^([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?$
                               matchExpressions:
-                                description: What else labels must be.
+                                description: Label selector requirements that must all match.
                                 type: array
                                 maxItems: 16
                                 x-kubernetes-list-type: atomic
                                 items:
-                                  description: What one label must be, or must not.
+                                  description: A label selector requirement.
                                   type: object
                                   required:
                                     - key
@@ -1143,13 +1147,14 @@ spec:
                                         > 0)
                                   properties:
                                     key:
-                                      description: The label.
+                                      description: Label key that the requirement applies to.
                                       type: string
                                       minLength: 1
                                       maxLength: 316
                                       pattern: ^([a-z0-9]([-a-z0-9.]*[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$
                                     operator:
-                                      description: How it is judged.
+                                      description: 'Relationship between the key and the values: In, NotIn, Exists
+                                        or DoesNotExist.'
                                       type: string
                                       enum:
                                         - In
@@ -1157,7 +1162,8 @@ spec:
                                         - Exists
                                         - DoesNotExist
                                     values:
-                                      description: What it is to be, or not to be.
+                                      description: Label values. Required for In and NotIn. Must be empty for Exists
+                                        and DoesNotExist.
                                       type: array
                                       maxItems: 32
                                       x-kubernetes-list-type: atomic
@@ -1166,7 +1172,7 @@ spec:
                                         maxLength: 63
                                         pattern: ^([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?$
                           ipBlock:
-                            description: Whoever has such an address, where it is not a pod's.
+                            description: Selects sources other than pods by IP address.
                             type: object
                             required:
                               - cidr
@@ -1177,7 +1183,7 @@ spec:
                                   || cidr(self.cidr).containsCIDR(each))'
                             properties:
                               cidr:
-                                description: The range, such as 192.0.2.0/24.
+                                description: IP address range in CIDR notation, such as 192.0.2.0/24.
                                 type: string
                                 minLength: 1
                                 maxLength: 64
@@ -1185,7 +1191,7 @@ spec:
                                   - message: must be a range of addresses such as 192.0.2.0/24
                                     rule: isCIDR(self)
                               except:
-                                description: Ranges within it that are not meant.
+                                description: Ranges to exclude. They must be within cidr.
                                 type: array
                                 maxItems: 32
                                 x-kubernetes-list-type: atomic
@@ -1197,8 +1203,8 @@ spec:
                                     - message: must be a range of addresses such as 192.0.2.0/24
                                       rule: isCIDR(self)
                     bindings:
-                      description: Other namespaces whose ApiServerBindings may use this etcd, and get a copy of
-                        its client Secret for that.
+                      description: Other namespaces whose ApiServerBindings may use this cluster. They receive a
+                        copy of its client Secret.
                       type: array
                       maxItems: 256
                       x-kubernetes-list-type: set
@@ -1208,22 +1214,22 @@ spec:
                         pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
                     members:
                       description: |-
-                        How far each member's own address reaches: this Kubernetes, or a port of every node, which status tells.
+                        How individual members are exposed: inside the Kubernetes cluster only (Internal), or on a port of every node (NodePort). External addresses appear in status.members.
 
-                        API servers of other clusters need the latter where their ApiServerBinding says endpoints: Members. The server certificates then name the nodes' addresses, see spec.proxy.service.type. With spec.tls.client.mode Off nothing proves whose etcd answers at a node's port, this one or the proxy's: use that in networks alone that you trust.
+                        An API server in another cluster needs NodePort if its ApiServerBinding sets endpoints to Members. The server certificates then include node addresses; see spec.proxy.service.type. If spec.tls.client.mode is Off, clients cannot verify which etcd answers on a member or proxy node port, so use node ports only on trusted networks.
                       type: string
                       enum:
                         - Internal
                         - NodePort
                       default: Internal
                     metricsFrom:
-                      description: 'Who may read the metrics of members and proxies, and the proxies'' statistics
-                        page: Prometheus, for one.'
+                      description: Sources, such as Prometheus, that may read member and proxy metrics and the HAProxy
+                        statistics page.
                       type: array
                       maxItems: 32
                       x-kubernetes-list-type: atomic
                       items:
-                        description: Pods, or addresses, as in a NetworkPolicy.
+                        description: A source of traffic, as in a NetworkPolicy.
                         type: object
                         x-kubernetes-validations:
                           - message: must name either pods (podSelector, namespaceSelector, or both) or addresses
@@ -1231,12 +1237,12 @@ spec:
                             rule: has(self.ipBlock) != (has(self.podSelector) || has(self.namespaceSelector))
                         properties:
                           podSelector:
-                            description: 'Pods with these labels: of the EtcdCluster''s namespace, or of those that
-                              namespaceSelector selects.'
+                            description: Selects pods in the EtcdCluster's namespace, or in the namespaces that
+                              namespaceSelector selects.
                             type: object
                             properties:
                               matchLabels:
-                                description: Labels, each with its value.
+                                description: Label keys and values that must all match.
                                 type: object
                                 maxProperties: 16
                                 additionalProperties:
@@ -1244,12 +1250,12 @@ spec:
                                   maxLength: 63
                                   pattern: ^([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?$
                               matchExpressions:
-                                description: What else labels must be.
+                                description: Label selector requirements that must all match.
                                 type: array
                                 maxItems: 16
                                 x-kubernetes-list-type: atomic
                                 items:
-                                  description: What one label must be, or must not.
+                                  description: A label selector requirement.
                                   type: object
                                   required:
                                     - key
@@ -1261,13 +1267,14 @@ spec:
                                         > 0)
                                   properties:
                                     key:
-                                      description: The label.
+                                      description: Label key that the requirement applies to.
                                       type: string
                                       minLength: 1
                                       maxLength: 316
                                       pattern: ^([a-z0-9]([-a-z0-9.]*[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$
                                     operator:
-                                      description: How it is judged.
+                                      description: 'Relationship between the key and the values: In, NotIn, Exists
+                                        or DoesNotExist.'
                                       type: string
                                       enum:
                                         - In
@@ -1275,7 +1282,8 @@ spec:
                                         - Exists
                                         - DoesNotExist
                                     values:
-                                      description: What it is to be, or not to be.
+                                      description: Label values. Required for In and NotIn. Must be empty for Exists
+                                        and DoesNotExist.
                                       type: array
                                       maxItems: 32
                                       x-kubernetes-list-type: atomic
@@ -1284,11 +1292,11 @@ spec:
                                         maxLength: 63
                                         pattern: ^([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?$
                           namespaceSelector:
-                            description: Pods of namespaces with these labels; {} for all namespaces.
+                            description: Selects namespaces by label. An empty selector ({}) selects all namespaces.
                             type: object
                             properties:
                               matchLabels:
-                                description: Labels, each with its value.
+                                description: Label keys and values that must all match.
                                 type: object
                                 maxProperties: 16
                                 additionalProperties:
@@ -1296,12 +1304,12 @@ spec:
                                   maxLength: 63
                                   pattern: ^([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?$
                               matchExpressions:
-                                description: What else labels must be.
+                                description: Label selector requirements that must all match.
                                 type: array
                                 maxItems: 16
                                 x-kubernetes-list-type: atomic
                                 items:
-                                  description: What one label must be, or must not.
+                                  description: A label selector requirement.
                                   type: object
                                   required:
                                     - key
@@ -1313,13 +1321,14 @@ spec:
                                         > 0)
                                   properties:
                                     key:
-                                      description: The label.
+                                      description: Label key that the requirement applies to.
                                       type: string
                                       minLength: 1
                                       maxLength: 316
                                       pattern: ^([a-z0-9]([-a-z0-9.]*[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$
                                     operator:
-                                      description: How it is judged.
+                                      description: 'Relationship between the key and the values: In, NotIn, Exists
+                                        or DoesNotExist.'
                                       type: string
                                       enum:
                                         - In
@@ -1327,7 +1336,8 @@ spec:
                                         - Exists
                                         - DoesNotExist
                                     values:
-                                      description: What it is to be, or not to be.
+                                      description: Label values. Required for In and NotIn. Must be empty for Exists
+                                        and DoesNotExist.
                                       type: array
                                       maxItems: 32
                                       x-kubernetes-list-type: atomic
@@ -1336,7 +1346,7 @@ spec:
                                         maxLength: 63
                                         pattern: ^([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?$
                           ipBlock:
-                            description: Whoever has such an address, where it is not a pod's.
+                            description: Selects sources other than pods by IP address.
                             type: object
                             required:
                               - cidr
@@ -1347,7 +1357,7 @@ spec:
                                   || cidr(self.cidr).containsCIDR(each))'
                             properties:
                               cidr:
-                                description: The range, such as 192.0.2.0/24.
+                                description: IP address range in CIDR notation, such as 192.0.2.0/24.
                                 type: string
                                 minLength: 1
                                 maxLength: 64
@@ -1355,7 +1365,7 @@ spec:
                                   - message: must be a range of addresses such as 192.0.2.0/24
                                     rule: isCIDR(self)
                               except:
-                                description: Ranges within it that are not meant.
+                                description: Ranges to exclude. They must be within cidr.
                                 type: array
                                 maxItems: 32
                                 x-kubernetes-list-type: atomic
@@ -1371,26 +1381,26 @@ spec:
                     members: Internal
                 clients:
                   description: |-
-                    Applications with a client certificate each, in Secrets in this namespace and in others that agree.
+                    Applications that each receive a client certificate in a Secret, in this namespace and in others that opt in.
 
-                    While etcd's own authentication is off, as it is unless somebody turned it on, each of them may read and write all that there is.
+                    Every client can read and write all keys unless you enable etcd authentication.
                   type: array
                   maxItems: 32
                   x-kubernetes-list-map-keys:
                     - name
                   x-kubernetes-list-type: map
                   items:
-                    description: An application with a certificate of its own, in a Secret that holds all that it
-                      needs to reach this etcd.
+                    description: An application that receives its own client certificate and the connection details
+                      in a Secret.
                     type: object
                     required:
                       - name
                     properties:
                       name:
                         description: |-
-                          Name of the client: the common name of its certificate, which is how etcd knows a user.
+                          Name of the client. It is the common name of the certificate, which etcd uses as the user name.
 
-                          Its Secret is <cluster>-client-<name>, with ca.crt, tls.crt, tls.key and endpoints, and is renewed in time.
+                          The Secret <cluster>-client-<name> contains ca.crt, tls.crt, tls.key and endpoints, and is renewed automatically.
                         type: string
                         minLength: 1
                         maxLength: 63
@@ -1403,13 +1413,13 @@ spec:
                             rule: '!(self in [''root'', ''external-etcd-operator'', ''ca''])'
                       namespaces:
                         description: |-
-                          Other namespaces that get a copy of the Secret, named <namespace of the cluster>.<cluster>-client-<name>.
+                          Other namespaces that receive a copy of the Secret, named <cluster namespace>.<cluster>-client-<name>.
 
-                          Only where the namespace agrees, by a label that names this EtcdCluster's namespace:
+                          Each namespace must opt in with a label whose value is the namespace of the EtcdCluster:
 
                               kubectl label namespace NAME externaletcd.io/accept-clients-from=NAMESPACE
 
-                          Several are joined by an underscore. A copy goes when the label, the entry here, or the EtcdCluster goes. The EtcdCluster's own namespace has the Secret in any case, and needs no label.
+                          Separate multiple namespaces in the value with underscores. A copy is deleted when you remove the label, this entry or the EtcdCluster. The namespace of the EtcdCluster always has the Secret and needs no label.
                         type: array
                         maxItems: 32
                         x-kubernetes-list-type: set
@@ -1419,27 +1429,28 @@ spec:
                           maxLength: 63
                           pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
                 podTemplate:
-                  description: 'What the members'' pods should have beyond what the operator gives them: labels,
-                    a node selector, tolerations, more containers.'
+                  description: Customizations for member pods, such as labels, a node selector, tolerations or additional
+                    containers.
                   type: object
                   properties:
                     metadata:
-                      description: Labels and annotations of the pods.
+                      description: Labels and annotations for member pods.
                       type: object
                       properties:
                         labels:
-                          description: Labels beyond the operator's own, which cannot be changed.
+                          description: Additional pod labels. They cannot override labels that the operator sets.
                           type: object
                           additionalProperties:
                             type: string
                         annotations:
-                          description: Annotations beyond the operator's own, which cannot be changed.
+                          description: Additional pod annotations. They cannot override annotations that the operator
+                            sets.
                           type: object
                           additionalProperties:
                             type: string
                     spec:
                       description: |-
-                        A pod spec, laid over the operator's own as kubectl patch does it: objects are merged, containers, volumes and the like by name, other lists replaced; null takes a field out.
+                        Partial pod spec that is merged into the generated one, as with kubectl patch. Objects are merged. Lists such as containers and volumes are merged by name, and other lists are replaced. A null value removes a field.
 
                             spec:
                               nodeSelector: {disk: nvme}
@@ -1449,18 +1460,18 @@ spec:
                               - name: log-shipper
                                 image: registry.example.com/shipper:1.4
 
-                        The operator prefers to keep members on different nodes, then in different zones; topology spread constraints or an affinity given here can insist on it. Of the container named etcd, the command, image, ports and probes are the operator's, as are the pod's host name, restart policy and network.
+                        By default, members prefer different nodes, then different zones. Set topologySpreadConstraints or affinity to require this. You cannot override the command, image, ports or probes of the etcd container, or the pod's host name, restart policy or network settings.
                       type: object
                       x-kubernetes-preserve-unknown-fields: true
                 healing:
-                  description: When a member is replaced by a new one.
+                  description: Automatic replacement of failed members.
                   type: object
                   properties:
                     replaceAfter:
                       description: |-
-                        How long a member may be unreachable or unwell, without a break, before it is replaced; or Never.
+                        How long a member can be continuously unreachable or unhealthy before it is replaced, or Never.
 
-                        Only time counts in which a quorum of the others answered and Kubernetes found the member not ready. Members that a new one in their place would not cure wait for a person: an image that cannot be pulled, no node with room, a volume that is full, settings that etcd refuses. Choose more than a node takes to restart.
+                        Choose a value longer than a node restart. Time counts only while the pod is not ready and a quorum of the other members responds. A member is not replaced if that would not help: its image cannot be pulled, no node has capacity, its volume is full, or etcd rejects its configuration.
                       type: string
                       maxLength: 32
                       x-kubernetes-validations:
@@ -1471,9 +1482,9 @@ spec:
                       default: 5m
                     keepOldData:
                       description: |-
-                        How long the data of a member that was replaced is kept on the volume of the one in its place; or Never.
+                        How long a replaced member's data is retained on the volume. Never retains it indefinitely.
 
-                        Counted from when the new member serves, and only while all members are well is anything deleted. `0s` deletes what is kept now. Volumes that a member left behind (deletionPolicy Retain, a node that went away) are not meant.
+                        The period starts when the new member serves requests. Data is deleted only while all members are healthy. Set 0s to delete retained data now. This does not apply to volumes left behind by deletionPolicy Retain or a lost node.
                       type: string
                       maxLength: 32
                       x-kubernetes-validations:
@@ -1486,22 +1497,24 @@ spec:
                     replaceAfter: 5m
                     keepOldData: 168h
                 recovery:
-                  description: How to go on after the quorum was lost for good.
+                  description: Recovery from a permanent loss of quorum, and revision settings for restores.
                   type: object
                   properties:
                     forceFrom:
                       description: |-
-                        The member from whose data the etcd is rebuilt, once, for the loss that status.quorumLost names.
+                        Name of the member to recover the cluster from. Recovery runs once, for the loss in status.quorumLost.
 
-                        Writes that were acknowledged and that no member that is left has got are lost for good; the condition Available tells the revision beforehand. All members are stopped, this one becomes the only one, or another one that is left and whose log goes further, and the others rejoin with empty directories; what was in their old ones stays beside. It counts when it is set after the loss was named: to use it again for another loss, take it out and set it again.
+                        Acknowledged writes that reached no surviving member are lost permanently. Check the revision in the Available condition first. The operator stops all members and forms a single-member cluster from this member, or from another survivor with a more recent log. The others rejoin with empty data directories, and their old data is retained.
+
+                        The field takes effect only if you set it after status.quorumLost appears. For a later loss, remove it and set it again.
                       type: string
                       maxLength: 63
                       x-kubernetes-validations:
                         - message: must be the name of a member, such as tenant-a-2
                           rule: self.matches('^[a-z]([-a-z0-9]*[a-z0-9])?-[0-6]$')
                     acceptDataLoss:
-                      description: Rebuild from just that member, also where one that cannot be asked may have newer
-                        writes, or another has them.
+                      description: Recover from the forceFrom member even if another member has newer writes, or
+                        is unreachable and may have.
                       type: boolean
                       default: false
                     revisionBump:
@@ -1523,28 +1536,29 @@ spec:
                     acceptDataLoss: false
                     skipRevisionBump: false
                 bootstrap:
-                  description: 'How the etcd begins: empty, unless a backup is named.'
+                  description: Initial data for a new cluster. If omitted, the cluster starts empty.
                   type: object
                   properties:
                     from:
                       description: |-
-                        The backup whose data the etcd begins with; absent, it begins empty.
+                        Backup that provides the initial data. If omitted, the cluster starts empty. Immutable after bootstrap.
 
-                        It can be corrected until the etcd was founded, and is immutable from then on. Where volumes of an EtcdCluster of this name were kept, their data goes before it, and status.restore says so.
+                        Data on retained volumes of an EtcdCluster with the same name takes precedence, and status.restore reports this.
                       type: object
                       x-kubernetes-validations:
                         - message: must have exactly one of location and backupRef
                           rule: has(self.location) != has(self.backupRef)
                       properties:
                         location:
-                          description: The backup as it lies in a store; also one from another Kubernetes cluster.
+                          description: Location of a stored backup, for example one taken in another Kubernetes
+                            cluster.
                           type: object
                           required:
                             - store
                             - name
                           properties:
                             store:
-                              description: The store.
+                              description: Storage that contains the backup.
                               type: object
                               x-kubernetes-validations:
                                 - message: must name exactly one of s3, gcs, azure and volume
@@ -1552,7 +1566,7 @@ spec:
                                     each).size() == 1'
                               properties:
                                 s3:
-                                  description: Amazon S3 and everything that speaks it.
+                                  description: Amazon S3 or an S3-compatible service.
                                   type: object
                                   required:
                                     - bucket
@@ -1564,7 +1578,7 @@ spec:
                                       maxLength: 222
                                       pattern: ^[A-Za-z0-9][A-Za-z0-9._-]*$
                                     prefix:
-                                      description: What the names of all objects begin with, such as tenant-a/.
+                                      description: Prefix for object names, such as tenant-a/.
                                       type: string
                                       maxLength: 256
                                       pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
@@ -1577,20 +1591,21 @@ spec:
                                       pattern: ^[A-Za-z0-9-]+$
                                       default: us-east-1
                                     endpoint:
-                                      description: 'Address of the server, where it is not Amazon''s: https://s3.example:9000.'
+                                      description: URL of an S3-compatible service, such as https://s3.example:9000.
+                                        Omit for Amazon S3.
                                       type: string
                                       maxLength: 512
                                       pattern: ^https?://[A-Za-z0-9.-]+(:[0-9]{1,5})?(/[A-Za-z0-9._~-]+)*/?$
                                     pathStyle:
-                                      description: Whether requests name the bucket in their path, which every server
-                                        understands, or else in the host name.
+                                      description: Whether to put the bucket name in the request path, which all
+                                        servers support, instead of the host name.
                                       type: boolean
                                       default: true
                                     credentialsRef:
                                       description: |-
-                                        Secret with AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and, for those that expire, AWS_SESSION_TOKEN.
+                                        Secret with the keys AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and, for temporary credentials, AWS_SESSION_TOKEN.
 
-                                        Without it the identity of the pod counts (serviceAccountName, or that of its node).
+                                        If omitted, pods use the cloud identity of serviceAccountName or of their node.
                                       type: object
                                       required:
                                         - name
@@ -1601,8 +1616,8 @@ spec:
                                           minLength: 1
                                           maxLength: 253
                                     caRef:
-                                      description: Secret whose ca.crt vouches for the server, where no public authority
-                                        does.
+                                      description: Secret with the server's CA certificate in ca.crt. Not needed
+                                        for a publicly trusted CA.
                                       type: object
                                       required:
                                         - name
@@ -1613,8 +1628,8 @@ spec:
                                           minLength: 1
                                           maxLength: 253
                                     serviceAccountName:
-                                      description: ServiceAccount whose identity at the cloud the pods take on;
-                                        it needs no rights in Kubernetes.
+                                      description: ServiceAccount that provides the cloud identity for accessing
+                                        the store. It needs no RBAC permissions.
                                       type: string
                                       minLength: 1
                                       maxLength: 253
@@ -1631,16 +1646,16 @@ spec:
                                       maxLength: 222
                                       pattern: ^[A-Za-z0-9][A-Za-z0-9._-]*$
                                     prefix:
-                                      description: What the names of all objects begin with, such as tenant-a/.
+                                      description: Prefix for object names, such as tenant-a/.
                                       type: string
                                       maxLength: 256
                                       pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
                                       default: ''
                                     credentialsRef:
                                       description: |-
-                                        Secret whose credentials.json is the key of a service account of Google's.
+                                        Secret with a Google service account key in credentials.json.
 
-                                        Without it the identity of the pod counts (serviceAccountName, or that of its node).
+                                        If omitted, pods use the cloud identity of serviceAccountName or of their node.
                                       type: object
                                       required:
                                         - name
@@ -1651,8 +1666,8 @@ spec:
                                           minLength: 1
                                           maxLength: 253
                                     serviceAccountName:
-                                      description: ServiceAccount whose identity at the cloud the pods take on;
-                                        it needs no rights in Kubernetes.
+                                      description: ServiceAccount that provides the cloud identity for accessing
+                                        the store. It needs no RBAC permissions.
                                       type: string
                                       minLength: 1
                                       maxLength: 253
@@ -1676,13 +1691,13 @@ spec:
                                       maxLength: 63
                                       pattern: ^[a-z0-9][a-z0-9-]*$
                                     prefix:
-                                      description: What the names of all blobs begin with, such as tenant-a/.
+                                      description: Prefix for blob names, such as tenant-a/.
                                       type: string
                                       maxLength: 256
                                       pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
                                       default: ''
                                     endpoint:
-                                      description: Address of the account's blob service, where it is not https://ACCOUNT.blob.core.windows.net.
+                                      description: URL of the Blob service. Defaults to https://ACCOUNT.blob.core.windows.net.
                                       type: string
                                       maxLength: 512
                                       pattern: ^https?://[A-Za-z0-9.-]+(:[0-9]{1,5})?(/[A-Za-z0-9._~-]+)*/?$
@@ -1690,7 +1705,7 @@ spec:
                                       description: |-
                                         Secret with AZURE_STORAGE_ACCOUNT_KEY, or with AZURE_CLIENT_ID, AZURE_CLIENT_SECRET and AZURE_TENANT_ID.
 
-                                        Without it the identity of the pod counts (serviceAccountName, or that of its node).
+                                        If omitted, pods use the cloud identity of serviceAccountName or of their node.
                                       type: object
                                       required:
                                         - name
@@ -1701,39 +1716,39 @@ spec:
                                           minLength: 1
                                           maxLength: 253
                                     serviceAccountName:
-                                      description: ServiceAccount whose identity at the cloud the pods take on;
-                                        it needs no rights in Kubernetes.
+                                      description: ServiceAccount that provides the cloud identity for accessing
+                                        the store. It needs no RBAC permissions.
                                       type: string
                                       minLength: 1
                                       maxLength: 253
                                 volume:
-                                  description: A PersistentVolumeClaim.
+                                  description: A PersistentVolumeClaim in the same namespace.
                                   type: object
                                   required:
                                     - claimName
                                   properties:
                                     claimName:
-                                      description: 'Name of the PersistentVolumeClaim. ReadWriteOnce will do: a
-                                        single pod mounts it for a restore.'
+                                      description: Name of the PersistentVolumeClaim. ReadWriteOnce is sufficient,
+                                        because a restore mounts it in only one pod.
                                       type: string
                                       minLength: 1
                                       maxLength: 253
                                     path:
-                                      description: Folder on the volume; it is made where it is missing.
+                                      description: Directory on the volume. It is created if it does not exist.
                                       type: string
                                       maxLength: 256
                                       pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*(/[A-Za-z0-9_=][A-Za-z0-9._=-]*)*)?$
                                       default: ''
                             name:
-                              description: 'Name of the backup there: that of its EtcdBackup. Its objects are NAME.json
-                                and NAME.ID.db.zst.'
+                              description: Name of the EtcdBackup that created the backup. The stored objects are
+                                NAME.json and NAME.ID.db.zst.
                               type: string
                               minLength: 1
                               maxLength: 253
                               pattern: ^[a-z0-9]([a-z0-9.-]*[a-z0-9])?$
                         backupRef:
-                          description: An EtcdBackup in the same namespace. Until it is there and complete, nothing
-                            is founded.
+                          description: An EtcdBackup in the same namespace. Bootstrap waits until it exists and
+                            is Complete.
                           type: object
                           required:
                             - name
@@ -1744,8 +1759,7 @@ spec:
                               minLength: 1
                               maxLength: 253
                 paused:
-                  description: While true the operator observes and reports and changes nothing, for as long as
-                    a person works by hand.
+                  description: If true, the operator reports status but makes no changes. Use it during manual maintenance.
                   type: boolean
                   default: false
               default:
@@ -1804,42 +1818,42 @@ spec:
                   skipRevisionBump: false
                 paused: false
             status:
-              description: The etcd that was last observed.
+              description: Observed state of the etcd cluster.
               type: object
               properties:
                 observedGeneration:
-                  description: The generation of the spec that this status speaks of.
+                  description: The metadata.generation that this status is based on.
                   type: integer
                 readyMembers:
-                  description: Members that answer and take part.
+                  description: Number of members that respond and participate in the cluster.
                   type: integer
                 selector:
                   description: Label selector of the members' pods, for the scale subresource.
                   type: string
                 summary:
-                  description: The state in a few words; the STATUS column of kubectl get.
+                  description: Short description of the state, shown in the STATUS column of kubectl get.
                   type: string
                 clusterID:
                   description: etcd's cluster ID in hexadecimal, as etcdctl prints it.
                   type: string
                 version:
-                  description: The etcd version that the members run; the lowest while they differ.
+                  description: Lowest etcd version that any member runs.
                   type: string
                 leader:
                   description: Name of the leader.
                   type: string
                 quorum:
-                  description: Healthy voters of all voters, such as 3/3.
+                  description: Number of healthy voters out of all voters, such as 3/3.
                   type: string
                 toleratedFailures:
-                  description: How many members may fail now without loss of service.
+                  description: Number of additional members that can fail without loss of quorum.
                   type: integer
                 endpoints:
-                  description: Where this etcd is reached.
+                  description: Client addresses of the cluster.
                   type: object
                   properties:
                     client:
-                      description: The one address for clients; members that are not ready are not behind it.
+                      description: Stable address for clients. It routes only to ready members.
                       type: string
                     members:
                       description: The client address of each member.
@@ -1848,20 +1862,20 @@ spec:
                       items:
                         type: string
                     external:
-                      description: 'What `client` is outside of this Kubernetes, by spec.proxy.service: up to three
-                        nodes, or a load balancer.'
+                      description: 'Addresses outside the Kubernetes cluster: up to three nodes, or a load balancer.
+                        See spec.proxy.service.'
                       type: array
                       x-kubernetes-list-type: atomic
                       items:
                         type: string
                 members:
-                  description: The members, those of etcd's own list and those of which only the pod is there.
+                  description: Status of each member, including pods that are not in etcd's member list.
                   type: array
                   x-kubernetes-list-map-keys:
                     - name
                   x-kubernetes-list-type: map
                   items:
-                    description: One member, as etcd and Kubernetes last showed it.
+                    description: Observed state of one member.
                     type: object
                     required:
                       - name
@@ -1873,30 +1887,29 @@ spec:
                         description: etcd's member ID in hexadecimal, as etcdctl prints it.
                         type: string
                       role:
-                        description: Voter, or Learner for a member that still catches up and does not vote.
+                        description: 'Role of the member: Voter, or Learner while it catches up and cannot vote.'
                         type: string
                         enum:
                           - Voter
                           - Learner
                       healthy:
-                        description: Whether the member answers and takes part; absent while that is unknown.
+                        description: Whether the member responds and participates in the cluster. Omitted if unknown.
                         type: boolean
                       leader:
-                        description: True for the leader.
+                        description: Whether the member is the leader.
                         type: boolean
                       version:
                         description: The etcd version that the member runs.
                         type: string
                       dbSize:
-                        description: Size of the database file; it counts towards options.quotaBackendBytes.
+                        description: Size of the database file, which counts toward spec.options.quotaBackendBytes.
                         maxLength: 32
                         x-kubernetes-int-or-string: true
                         anyOf:
                           - type: integer
                           - type: string
                       dbInUse:
-                        description: The part of the database file that holds data; defragmentation would free the
-                          difference.
+                        description: Space in use in the database file. Defragmentation frees the rest of dbSize.
                         maxLength: 32
                         x-kubernetes-int-or-string: true
                         anyOf:
@@ -1909,27 +1922,29 @@ spec:
                         description: Why the member is not healthy.
                         type: string
                       external:
-                        description: Its client address from outside of this Kubernetes, by spec.access.members.
+                        description: Client address of the member outside the Kubernetes cluster. See spec.access.members.
                         type: string
                       unwellSince:
                         description: |-
-                          Since when the member has been unwell without a break: what spec.healing.replaceAfter counts from.
+                          Time since which the member has been continuously unhealthy. spec.healing.replaceAfter is measured from it.
 
-                          Absent for members that a replacement would not cure. Times in which the operator saw no quorum do not count.
+                          Periods without an observed quorum do not count. Omitted if replacing the member would not help.
                         type: string
                         format: date-time
                       unwellUntil:
-                        description: Up to when that is written down; it moves in steps of a tenth of replaceAfter.
+                        description: Last time the member was recorded as unhealthy. Updated in steps of one tenth
+                          of spec.healing.replaceAfter.
                         type: string
                         format: date-time
                 pending:
-                  description: Edits of the spec that are not applied yet, each with the reason.
+                  description: Spec changes that are not applied yet, each with the reason.
                   type: array
                   x-kubernetes-list-type: atomic
                   items:
                     type: string
                 bootstrap:
-                  description: Proof that this etcd was founded; it is never founded a second time.
+                  description: Record of the completed bootstrap. It prevents the cluster from being bootstrapped
+                    again.
                   type: object
                   required:
                     - clusterID
@@ -1939,34 +1954,34 @@ spec:
                       description: etcd's cluster ID in hexadecimal.
                       type: string
                     incarnation:
-                      description: Name of the data directory on the volumes that the founding wrote.
+                      description: Bootstrap ID, which is the name of the initial data directory on the volumes.
                       type: string
                     recordedAt:
-                      description: When a quorum had answered and the founding was recorded.
+                      description: Time when the bootstrap was recorded, after a quorum responded.
                       type: string
                       format: date-time
                 quorumLost:
-                  description: The loss of the quorum that stands now; absent while there is a quorum.
+                  description: Details of the ongoing loss of quorum. Omitted while the cluster has a quorum.
                   type: object
                   required:
                     - since
                   properties:
                     since:
-                      description: When it was seen first; this names the loss.
+                      description: Time when the loss was first observed. It also identifies the loss.
                       type: string
                       format: date-time
                     members:
-                      description: The members that were down then.
+                      description: Members that were down when the loss was first observed.
                       type: array
                       x-kubernetes-list-type: atomic
                       items:
                         type: string
                     ignoredForceFrom:
-                      description: spec.recovery.forceFrom as it stood already when the loss was named; it does
-                        not count for this loss.
+                      description: Value that spec.recovery.forceFrom already had when the loss was recorded. It
+                        does not trigger a recovery.
                       type: string
                 recovery:
-                  description: The last rebuild from one member's data; absent where there never was one.
+                  description: Status of the most recent quorum recovery, if any.
                   type: object
                   required:
                     - forceFrom
@@ -1974,18 +1989,19 @@ spec:
                     - state
                   properties:
                     forceFrom:
-                      description: The member that it is rebuilt from; of several that are left the one whose log
-                        goes furthest.
+                      description: Member that the cluster is recovered from. If several survived, the one with
+                        the most recent log.
                       type: string
                     loss:
-                      description: The loss that it is for, by its status.quorumLost.since; spec.recovery.forceFrom
-                        is used up for it.
+                      description: The status.quorumLost.since value of the loss. spec.recovery.forceFrom does not
+                        apply to this loss again.
                       type: string
                       format: date-time
                     state:
-                      description: 'Stopping: the old members stop. Forcing: this member becomes the only one. Bumping:
-                        its data is copied with a higher revision. Switched: the copy is recorded on the volumes.
-                        Rebuilt: the member starts and the others join.'
+                      description: 'Phase of the recovery. Stopping: all members are stopping. Forcing: the source
+                        member is forming a single-member cluster. Bumping: its data is being copied with a higher
+                        revision. Switched: the copy is recorded on the volumes. Rebuilt: the member starts and
+                        the others join.'
                       type: string
                       enum:
                         - Stopping
@@ -1994,11 +2010,11 @@ spec:
                         - Switched
                         - Rebuilt
                     revision:
-                      description: 'The revision that the member had; later writes are lost that never reached it.
-                        Absent: it was not known.'
+                      description: Revision of the source member, if known. Later writes that did not reach it are
+                        lost.
                       type: integer
                 restore:
-                  description: The last restore from a backup; absent where there never was one.
+                  description: Progress of the most recent restore, if any.
                   type: object
                   required:
                     - id
@@ -2007,14 +2023,13 @@ spec:
                     - since
                   properties:
                     id:
-                      description: Which request this is about, or `bootstrap` for the backup that the EtcdCluster
-                        began with.
+                      description: ID of the restore request, or "bootstrap" for spec.bootstrap.from.
                       type: string
                     state:
                       description: |-
-                        Filling: directories with the backup's data are made beside the present ones, while the members serve on.
+                        Phase of the restore. It can be canceled until the members switch to the restored data.
 
-                        Until they are switched to it, all can be withdrawn. Stopping: all members stop. Starting: the restored etcd starts and is checked. Done: it serves what the backup has. Failed: the message says why, and which data is served. RollingBack, RolledBack: the data of before.
+                        Filling: the backup is being staged next to the current data while the members keep serving. Stopping: all members are stopping. Starting: the restored cluster is starting and being checked. Done: it serves the restored data. Failed: the message gives the cause and says which data is served. RollingBack, RolledBack: the cluster is returning or has returned to its previous data.
                       type: string
                       enum:
                         - Filling
@@ -2025,21 +2040,23 @@ spec:
                         - RollingBack
                         - RolledBack
                     message:
-                      description: What happens now, what keeps it from going on, and what can be done.
+                      description: Human-readable description of the current step, anything that blocks it, and
+                        any action to take.
                       type: string
                     trouble:
-                      description: What keeps the volumes from being filled, if anything does; it is tried again,
-                        and may need a person.
+                      description: Problem that blocks staging of the backup, if any. The operator retries, but
+                        you may need to fix the cause.
                       type: string
                     clusterID:
-                      description: etcd's cluster ID of the restored etcd, once the members are switched to it.
+                      description: etcd cluster ID of the restored cluster. Set after the members switch to the
+                        restored data.
                       type: string
                     revision:
-                      description: 'The revision that the restored data begins at: above all that clients of this
-                        etcd have ever seen.'
+                      description: Starting revision of the restored data. It is higher than any revision that clients
+                        of this cluster have seen.
                       type: integer
                     since:
-                      description: When this state began.
+                      description: Time when the restore entered the current state.
                       type: string
                       format: date-time
                 restoreHistory:
@@ -2052,14 +2069,14 @@ spec:
                   items:
                     type: string
                 conditions:
-                  description: 'Available: clients can read and write. Progressing: a change is under way. Degraded:
-                    something needs a person.'
+                  description: 'Conditions of the cluster. Available: clients can read and write. Progressing: a
+                    change is in progress. Degraded: a problem needs attention.'
                   type: array
                   x-kubernetes-list-map-keys:
                     - type
                   x-kubernetes-list-type: map
                   items:
-                    description: One aspect of the object's state, as the Kubernetes API conventions have it.
+                    description: One aspect of the current state of the object.
                     type: object
                     required:
                       - type
@@ -2069,30 +2086,30 @@ spec:
                       - lastTransitionTime
                     properties:
                       type:
-                        description: What the condition is about, such as Available.
+                        description: Type of the condition, such as Available.
                         type: string
                         maxLength: 316
                       status:
-                        description: Whether it holds; Unknown when it could not be observed.
+                        description: 'Status of the condition: True, False, or Unknown if it could not be observed.'
                         type: string
                         enum:
                           - 'True'
                           - 'False'
                           - Unknown
                       reason:
-                        description: One CamelCase word for programs.
+                        description: Machine-readable reason for the status, in CamelCase.
                         type: string
                         maxLength: 1024
                       message:
-                        description: 'A sentence for people: what happens now, and what can be done.'
+                        description: Human-readable description of the current state and of any action to take.
                         type: string
                         maxLength: 32768
                       lastTransitionTime:
-                        description: When `status` last changed.
+                        description: Time when the status of the condition last changed.
                         type: string
                         format: date-time
                       observedGeneration:
-                        description: The generation of the spec that the condition was judged by.
+                        description: The metadata.generation that this condition is based on.
                         type: integer
           x-kubernetes-validations:
             - message: 'metadata.name must be lower case letters, digits and hyphens, begin with a letter and have

@@ -41,9 +41,9 @@ spec:
       schema:
         openAPIV3Schema:
           description: |-
-            One restore of a backup, into an EtcdCluster or as a new one.
+            EtcdRestore restores a backup once, into an existing or a new EtcdCluster.
 
-            It happens once. Deleted before the members change to the restored data, it is withdrawn and nothing has changed; deleted later, it goes on. Recreating it with the same name and backup does not repeat the restore.
+            Deleting it before the members switch to the restored data cancels the restore. After that point, the restore continues. Recreating it with the same name and backup does not repeat the restore.
           type: object
           properties:
             apiVersion:
@@ -55,7 +55,7 @@ spec:
             metadata:
               type: object
             spec:
-              description: The restore that is wanted.
+              description: Desired state of the restore.
               type: object
               required:
                 - from
@@ -70,9 +70,9 @@ spec:
               properties:
                 clusterRef:
                   description: |-
-                    The EtcdCluster that gets the backup's data in place of its own, which is kept beside it for a rollback.
+                    EtcdCluster to restore in place. Its current data is retained for rollback. Immutable.
 
-                    Its spec, names, Services, certificates and clients stay as they are. Writes after the backup was made are gone.
+                    Its spec, names, Services, certificates and clients do not change. Writes made after the backup are lost.
                   type: object
                   required:
                     - name
@@ -86,14 +86,14 @@ spec:
                       minLength: 1
                       maxLength: 253
                 newCluster:
-                  description: An EtcdCluster that is created with the backup's data. It stays when the EtcdRestore
-                    is deleted.
+                  description: EtcdCluster to create from the backup, instead of clusterRef. Deleting the EtcdRestore
+                    does not delete it.
                   type: object
                   required:
                     - name
                   properties:
                     name:
-                      description: Its name.
+                      description: Name of the new EtcdCluster. Immutable.
                       type: string
                       minLength: 1
                       maxLength: 48
@@ -103,13 +103,13 @@ spec:
                           rule: self == oldSelf
                     spec:
                       description: |-
-                        Its spec, as in any EtcdCluster; bootstrap.from is set to the backup. What is refused can be corrected here.
+                        Spec of the new EtcdCluster. The operator sets bootstrap.from. If the spec is rejected, you can correct it here.
 
-                        Its version must be of the minor version that the backup is of, or of the next one.
+                        The etcd minor version must be the same as that of the backup, or one higher.
                       type: object
                       x-kubernetes-preserve-unknown-fields: true
                 from:
-                  description: The backup.
+                  description: Backup to restore. Exactly one field must be set. Immutable.
                   type: object
                   x-kubernetes-validations:
                     - message: must name exactly one of backupRef, scheduleRef and location
@@ -130,8 +130,8 @@ spec:
                           minLength: 1
                           maxLength: 253
                     scheduleRef:
-                      description: 'An EtcdBackupSchedule in the same namespace: its last good backup at the time
-                        when the restore begins.'
+                      description: An EtcdBackupSchedule in the same namespace. Selects its latest successful backup
+                        when the restore starts.
                       type: object
                       required:
                         - name
@@ -142,14 +142,14 @@ spec:
                           minLength: 1
                           maxLength: 253
                     location:
-                      description: A backup in a store, such as one of another Kubernetes cluster.
+                      description: Location of a stored backup, for example one taken in another Kubernetes cluster.
                       type: object
                       required:
                         - store
                         - name
                       properties:
                         store:
-                          description: The store.
+                          description: Storage that contains the backup.
                           type: object
                           x-kubernetes-validations:
                             - message: must name exactly one of s3, gcs, azure and volume
@@ -157,7 +157,7 @@ spec:
                                 each).size() == 1'
                           properties:
                             s3:
-                              description: Amazon S3 and everything that speaks it.
+                              description: Amazon S3 or an S3-compatible service.
                               type: object
                               required:
                                 - bucket
@@ -169,7 +169,7 @@ spec:
                                   maxLength: 222
                                   pattern: ^[A-Za-z0-9][A-Za-z0-9._-]*$
                                 prefix:
-                                  description: What the names of all objects begin with, such as tenant-a/.
+                                  description: Prefix for object names, such as tenant-a/.
                                   type: string
                                   maxLength: 256
                                   pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
@@ -182,20 +182,21 @@ spec:
                                   pattern: ^[A-Za-z0-9-]+$
                                   default: us-east-1
                                 endpoint:
-                                  description: 'Address of the server, where it is not Amazon''s: https://s3.example:9000.'
+                                  description: URL of an S3-compatible service, such as https://s3.example:9000.
+                                    Omit for Amazon S3.
                                   type: string
                                   maxLength: 512
                                   pattern: ^https?://[A-Za-z0-9.-]+(:[0-9]{1,5})?(/[A-Za-z0-9._~-]+)*/?$
                                 pathStyle:
-                                  description: Whether requests name the bucket in their path, which every server
-                                    understands, or else in the host name.
+                                  description: Whether to put the bucket name in the request path, which all servers
+                                    support, instead of the host name.
                                   type: boolean
                                   default: true
                                 credentialsRef:
                                   description: |-
-                                    Secret with AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and, for those that expire, AWS_SESSION_TOKEN.
+                                    Secret with the keys AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and, for temporary credentials, AWS_SESSION_TOKEN.
 
-                                    Without it the identity of the pod counts (serviceAccountName, or that of its node).
+                                    If omitted, pods use the cloud identity of serviceAccountName or of their node.
                                   type: object
                                   required:
                                     - name
@@ -206,8 +207,8 @@ spec:
                                       minLength: 1
                                       maxLength: 253
                                 caRef:
-                                  description: Secret whose ca.crt vouches for the server, where no public authority
-                                    does.
+                                  description: Secret with the server's CA certificate in ca.crt. Not needed for
+                                    a publicly trusted CA.
                                   type: object
                                   required:
                                     - name
@@ -218,8 +219,8 @@ spec:
                                       minLength: 1
                                       maxLength: 253
                                 serviceAccountName:
-                                  description: ServiceAccount whose identity at the cloud the pods take on; it needs
-                                    no rights in Kubernetes.
+                                  description: ServiceAccount that provides the cloud identity for accessing the
+                                    store. It needs no RBAC permissions.
                                   type: string
                                   minLength: 1
                                   maxLength: 253
@@ -236,16 +237,16 @@ spec:
                                   maxLength: 222
                                   pattern: ^[A-Za-z0-9][A-Za-z0-9._-]*$
                                 prefix:
-                                  description: What the names of all objects begin with, such as tenant-a/.
+                                  description: Prefix for object names, such as tenant-a/.
                                   type: string
                                   maxLength: 256
                                   pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
                                   default: ''
                                 credentialsRef:
                                   description: |-
-                                    Secret whose credentials.json is the key of a service account of Google's.
+                                    Secret with a Google service account key in credentials.json.
 
-                                    Without it the identity of the pod counts (serviceAccountName, or that of its node).
+                                    If omitted, pods use the cloud identity of serviceAccountName or of their node.
                                   type: object
                                   required:
                                     - name
@@ -256,8 +257,8 @@ spec:
                                       minLength: 1
                                       maxLength: 253
                                 serviceAccountName:
-                                  description: ServiceAccount whose identity at the cloud the pods take on; it needs
-                                    no rights in Kubernetes.
+                                  description: ServiceAccount that provides the cloud identity for accessing the
+                                    store. It needs no RBAC permissions.
                                   type: string
                                   minLength: 1
                                   maxLength: 253
@@ -281,13 +282,13 @@ spec:
                                   maxLength: 63
                                   pattern: ^[a-z0-9][a-z0-9-]*$
                                 prefix:
-                                  description: What the names of all blobs begin with, such as tenant-a/.
+                                  description: Prefix for blob names, such as tenant-a/.
                                   type: string
                                   maxLength: 256
                                   pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
                                   default: ''
                                 endpoint:
-                                  description: Address of the account's blob service, where it is not https://ACCOUNT.blob.core.windows.net.
+                                  description: URL of the Blob service. Defaults to https://ACCOUNT.blob.core.windows.net.
                                   type: string
                                   maxLength: 512
                                   pattern: ^https?://[A-Za-z0-9.-]+(:[0-9]{1,5})?(/[A-Za-z0-9._~-]+)*/?$
@@ -295,7 +296,7 @@ spec:
                                   description: |-
                                     Secret with AZURE_STORAGE_ACCOUNT_KEY, or with AZURE_CLIENT_ID, AZURE_CLIENT_SECRET and AZURE_TENANT_ID.
 
-                                    Without it the identity of the pod counts (serviceAccountName, or that of its node).
+                                    If omitted, pods use the cloud identity of serviceAccountName or of their node.
                                   type: object
                                   required:
                                     - name
@@ -306,57 +307,57 @@ spec:
                                       minLength: 1
                                       maxLength: 253
                                 serviceAccountName:
-                                  description: ServiceAccount whose identity at the cloud the pods take on; it needs
-                                    no rights in Kubernetes.
+                                  description: ServiceAccount that provides the cloud identity for accessing the
+                                    store. It needs no RBAC permissions.
                                   type: string
                                   minLength: 1
                                   maxLength: 253
                             volume:
-                              description: A PersistentVolumeClaim.
+                              description: A PersistentVolumeClaim in the same namespace.
                               type: object
                               required:
                                 - claimName
                               properties:
                                 claimName:
-                                  description: 'Name of the PersistentVolumeClaim. ReadWriteOnce will do: a single
-                                    pod mounts it for a restore.'
+                                  description: Name of the PersistentVolumeClaim. ReadWriteOnce is sufficient, because
+                                    a restore mounts it in only one pod.
                                   type: string
                                   minLength: 1
                                   maxLength: 253
                                 path:
-                                  description: Folder on the volume; it is made where it is missing.
+                                  description: Directory on the volume. It is created if it does not exist.
                                   type: string
                                   maxLength: 256
                                   pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*(/[A-Za-z0-9_=][A-Za-z0-9._=-]*)*)?$
                                   default: ''
                         name:
-                          description: 'Name of the backup there: that of its EtcdBackup. Its objects are NAME.json
-                            and NAME.ID.db.zst.'
+                          description: Name of the EtcdBackup that created the backup. The stored objects are NAME.json
+                            and NAME.ID.db.zst.
                           type: string
                           minLength: 1
                           maxLength: 253
                           pattern: ^[a-z0-9]([a-z0-9.-]*[a-z0-9])?$
                 safetySnapshot:
-                  description: Back up what the etcd has now first, to the same store, if it still answers. It can
-                    be set to false later, for a snapshot that cannot be made.
+                  description: Whether to back up the current data to the same store first, if etcd still responds.
+                    If that snapshot cannot be taken, change this field to false to continue.
                   type: boolean
                   default: true
                 rollback:
-                  description: Set it to true to have the data back that the etcd had before this restore.
+                  description: Set to true to return to the data that the cluster had before this restore.
                   type: boolean
                   default: false
             status:
-              description: What became of it.
+              description: Observed state of the restore.
               type: object
               properties:
                 observedGeneration:
-                  description: The generation of the spec that this status speaks of.
+                  description: The metadata.generation that this status is based on.
                   type: integer
                 state:
-                  description: 'Waiting: nothing has changed yet. Snapshotting: what the etcd has now is backed
-                    up. Filling, Stopping, Starting: the backup''s data is laid beside that of now, then all members
-                    change to it. Done, Failed, RolledBack, Withdrawn: it is over. Skipped: this object was recreated
-                    after the restore had finished, and the restore did not run again.'
+                  description: |-
+                    Phase of the restore.
+
+                    Waiting: nothing has changed yet. Snapshotting: the current data is being backed up. Filling: the backup is being staged next to the current data. Stopping, Starting: all members are switching to the restored data. RollingBack: they are returning to the previous data. Done, Failed, RolledBack, Withdrawn: the restore has ended. Skipped: this object was recreated after the restore had finished, and the restore did not run again.
                   type: string
                   enum:
                     - Waiting
@@ -371,7 +372,7 @@ spec:
                     - Withdrawn
                     - Skipped
                 summary:
-                  description: The state in a few words; the STATUS column of kubectl get.
+                  description: Short description of the state, shown in the STATUS column of kubectl get.
                   type: string
                 cluster:
                   description: Name of the EtcdCluster.
@@ -380,20 +381,20 @@ spec:
                   description: Name of the backup.
                   type: string
                 source:
-                  description: The backup, from the moment that it was chosen.
+                  description: The selected backup. Newer backups do not change the selection.
                   type: object
                   required:
                     - location
                   properties:
                     location:
-                      description: Where it is.
+                      description: Location of the backup.
                       type: object
                       required:
                         - store
                         - name
                       properties:
                         store:
-                          description: The store.
+                          description: Storage that contains the backup.
                           type: object
                           x-kubernetes-validations:
                             - message: must name exactly one of s3, gcs, azure and volume
@@ -401,7 +402,7 @@ spec:
                                 each).size() == 1'
                           properties:
                             s3:
-                              description: Amazon S3 and everything that speaks it.
+                              description: Amazon S3 or an S3-compatible service.
                               type: object
                               required:
                                 - bucket
@@ -413,7 +414,7 @@ spec:
                                   maxLength: 222
                                   pattern: ^[A-Za-z0-9][A-Za-z0-9._-]*$
                                 prefix:
-                                  description: What the names of all objects begin with, such as tenant-a/.
+                                  description: Prefix for object names, such as tenant-a/.
                                   type: string
                                   maxLength: 256
                                   pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
@@ -424,19 +425,20 @@ spec:
                                   maxLength: 63
                                   pattern: ^[A-Za-z0-9-]+$
                                 endpoint:
-                                  description: 'Address of the server, where it is not Amazon''s: https://s3.example:9000.'
+                                  description: URL of an S3-compatible service, such as https://s3.example:9000.
+                                    Omit for Amazon S3.
                                   type: string
                                   maxLength: 512
                                   pattern: ^https?://[A-Za-z0-9.-]+(:[0-9]{1,5})?(/[A-Za-z0-9._~-]+)*/?$
                                 pathStyle:
-                                  description: Whether requests name the bucket in their path, which every server
-                                    understands, or else in the host name.
+                                  description: Whether to put the bucket name in the request path, which all servers
+                                    support, instead of the host name.
                                   type: boolean
                                 credentialsRef:
                                   description: |-
-                                    Secret with AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and, for those that expire, AWS_SESSION_TOKEN.
+                                    Secret with the keys AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and, for temporary credentials, AWS_SESSION_TOKEN.
 
-                                    Without it the identity of the pod counts (serviceAccountName, or that of its node).
+                                    If omitted, pods use the cloud identity of serviceAccountName or of their node.
                                   type: object
                                   required:
                                     - name
@@ -447,8 +449,8 @@ spec:
                                       minLength: 1
                                       maxLength: 253
                                 caRef:
-                                  description: Secret whose ca.crt vouches for the server, where no public authority
-                                    does.
+                                  description: Secret with the server's CA certificate in ca.crt. Not needed for
+                                    a publicly trusted CA.
                                   type: object
                                   required:
                                     - name
@@ -459,8 +461,8 @@ spec:
                                       minLength: 1
                                       maxLength: 253
                                 serviceAccountName:
-                                  description: ServiceAccount whose identity at the cloud the pods take on; it needs
-                                    no rights in Kubernetes.
+                                  description: ServiceAccount that provides the cloud identity for accessing the
+                                    store. It needs no RBAC permissions.
                                   type: string
                                   minLength: 1
                                   maxLength: 253
@@ -477,15 +479,15 @@ spec:
                                   maxLength: 222
                                   pattern: ^[A-Za-z0-9][A-Za-z0-9._-]*$
                                 prefix:
-                                  description: What the names of all objects begin with, such as tenant-a/.
+                                  description: Prefix for object names, such as tenant-a/.
                                   type: string
                                   maxLength: 256
                                   pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
                                 credentialsRef:
                                   description: |-
-                                    Secret whose credentials.json is the key of a service account of Google's.
+                                    Secret with a Google service account key in credentials.json.
 
-                                    Without it the identity of the pod counts (serviceAccountName, or that of its node).
+                                    If omitted, pods use the cloud identity of serviceAccountName or of their node.
                                   type: object
                                   required:
                                     - name
@@ -496,8 +498,8 @@ spec:
                                       minLength: 1
                                       maxLength: 253
                                 serviceAccountName:
-                                  description: ServiceAccount whose identity at the cloud the pods take on; it needs
-                                    no rights in Kubernetes.
+                                  description: ServiceAccount that provides the cloud identity for accessing the
+                                    store. It needs no RBAC permissions.
                                   type: string
                                   minLength: 1
                                   maxLength: 253
@@ -521,12 +523,12 @@ spec:
                                   maxLength: 63
                                   pattern: ^[a-z0-9][a-z0-9-]*$
                                 prefix:
-                                  description: What the names of all blobs begin with, such as tenant-a/.
+                                  description: Prefix for blob names, such as tenant-a/.
                                   type: string
                                   maxLength: 256
                                   pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
                                 endpoint:
-                                  description: Address of the account's blob service, where it is not https://ACCOUNT.blob.core.windows.net.
+                                  description: URL of the Blob service. Defaults to https://ACCOUNT.blob.core.windows.net.
                                   type: string
                                   maxLength: 512
                                   pattern: ^https?://[A-Za-z0-9.-]+(:[0-9]{1,5})?(/[A-Za-z0-9._~-]+)*/?$
@@ -534,7 +536,7 @@ spec:
                                   description: |-
                                     Secret with AZURE_STORAGE_ACCOUNT_KEY, or with AZURE_CLIENT_ID, AZURE_CLIENT_SECRET and AZURE_TENANT_ID.
 
-                                    Without it the identity of the pod counts (serviceAccountName, or that of its node).
+                                    If omitted, pods use the cloud identity of serviceAccountName or of their node.
                                   type: object
                                   required:
                                     - name
@@ -545,76 +547,77 @@ spec:
                                       minLength: 1
                                       maxLength: 253
                                 serviceAccountName:
-                                  description: ServiceAccount whose identity at the cloud the pods take on; it needs
-                                    no rights in Kubernetes.
+                                  description: ServiceAccount that provides the cloud identity for accessing the
+                                    store. It needs no RBAC permissions.
                                   type: string
                                   minLength: 1
                                   maxLength: 253
                             volume:
-                              description: A PersistentVolumeClaim.
+                              description: A PersistentVolumeClaim in the same namespace.
                               type: object
                               required:
                                 - claimName
                               properties:
                                 claimName:
-                                  description: 'Name of the PersistentVolumeClaim. ReadWriteOnce will do: a single
-                                    pod mounts it for a restore.'
+                                  description: Name of the PersistentVolumeClaim. ReadWriteOnce is sufficient, because
+                                    a restore mounts it in only one pod.
                                   type: string
                                   minLength: 1
                                   maxLength: 253
                                 path:
-                                  description: Folder on the volume; it is made where it is missing.
+                                  description: Directory on the volume. It is created if it does not exist.
                                   type: string
                                   maxLength: 256
                                   pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*(/[A-Za-z0-9_=][A-Za-z0-9._=-]*)*)?$
                         name:
-                          description: 'Name of the backup there: that of its EtcdBackup. Its objects are NAME.json
-                            and NAME.ID.db.zst.'
+                          description: Name of the EtcdBackup that created the backup. The stored objects are NAME.json
+                            and NAME.ID.db.zst.
                           type: string
                           minLength: 1
                           maxLength: 253
                           pattern: ^[a-z0-9]([a-z0-9.-]*[a-z0-9])?$
                     time:
-                      description: When it was made, where that is known.
+                      description: Time when the backup was taken, if known.
                       type: string
                       format: date-time
                     revision:
-                      description: Its revision, where that is known.
+                      description: etcd revision of the backup, if known.
                       type: integer
                     keys:
-                      description: How many keys it has, where that is known.
+                      description: Number of keys in the backup, if known.
                       type: integer
                     sha256:
-                      description: The digest of the snapshot, where it is known.
+                      description: SHA-256 digest of the snapshot, if known.
                       type: string
                     etcdVersion:
-                      description: The version of the etcd that it is of, where that is known.
+                      description: etcd version that produced the snapshot, if known.
                       type: string
                     snapshotBytes:
-                      description: Size of the snapshot, unpacked, where that is known.
+                      description: Uncompressed size of the snapshot in bytes, if known.
                       type: integer
                 safetySnapshot:
-                  description: Name of the EtcdBackup of what the etcd had before. It stays until you delete it.
+                  description: Name of the EtcdBackup of the pre-restore data. It is retained until you delete it.
                   type: string
                 size:
-                  description: Size of the backup's snapshot, unpacked.
+                  description: Uncompressed size of the snapshot.
                   maxLength: 32
                   x-kubernetes-int-or-string: true
                   anyOf:
                     - type: integer
                     - type: string
                 completedAt:
-                  description: When the etcd served the backup's data.
+                  description: Time when the cluster started to serve the restored data.
                   type: string
                   format: date-time
                 conditions:
-                  description: 'Restored: the etcd serves the backup''s data. Degraded: something needs a person.'
+                  description: 'Conditions of the restore. Restored: etcd serves the restored data. Degraded: a
+                    problem needs attention.'
                   type: array
                   x-kubernetes-list-map-keys:
                     - type
                   x-kubernetes-list-type: map
                   items:
-                    description: One aspect of the object's state, as the Kubernetes API conventions have it.
+                    description: One aspect of the current state of the object.
                     type: object
                     required:
                       - type
@@ -624,30 +627,30 @@ spec:
                       - lastTransitionTime
                     properties:
                       type:
-                        description: What the condition is about, such as Available.
+                        description: Type of the condition, such as Available.
                         type: string
                         maxLength: 316
                       status:
-                        description: Whether it holds; Unknown when it could not be observed.
+                        description: 'Status of the condition: True, False, or Unknown if it could not be observed.'
                         type: string
                         enum:
                           - 'True'
                           - 'False'
                           - Unknown
                       reason:
-                        description: One CamelCase word for programs.
+                        description: Machine-readable reason for the status, in CamelCase.
                         type: string
                         maxLength: 1024
                       message:
-                        description: 'A sentence for people: what happens now, and what can be done.'
+                        description: Human-readable description of the current state and of any action to take.
                         type: string
                         maxLength: 32768
                       lastTransitionTime:
-                        description: When `status` last changed.
+                        description: Time when the status of the condition last changed.
                         type: string
                         format: date-time
                       observedGeneration:
-                        description: The generation of the spec that the condition was judged by.
+                        description: The metadata.generation that this condition is based on.
                         type: integer
           required:
             - spec

@@ -51,7 +51,8 @@ spec:
         status: {}
       schema:
         openAPIV3Schema:
-          description: A kube-apiserver whose --etcd-servers follow an EtcdCluster.
+          description: ApiServerBinding configures a kube-apiserver to use an EtcdCluster and keeps --etcd-servers
+            up to date.
           type: object
           properties:
             apiVersion:
@@ -63,14 +64,14 @@ spec:
             metadata:
               type: object
             spec:
-              description: The wiring that is wanted.
+              description: Desired state of the binding.
               type: object
               required:
                 - clusterRef
                 - target
               properties:
                 clusterRef:
-                  description: The etcd.
+                  description: EtcdCluster that the API server uses. Immutable.
                   type: object
                   required:
                     - name
@@ -85,22 +86,22 @@ spec:
                       minLength: 1
                       maxLength: 253
                     namespace:
-                      description: Its namespace, the binding's own where it is left out; another one must allow
-                        it in spec.access.bindings.
+                      description: Namespace of the EtcdCluster. Defaults to the binding's namespace. An EtcdCluster
+                        in another namespace must list the binding's namespace in spec.access.bindings.
                       type: string
                       minLength: 1
                       maxLength: 63
                 endpoints:
-                  description: 'Proxy: the one address that never changes. Members: every member''s address, followed
-                    as members come and go.'
+                  description: Addresses to set in --etcd-servers. Proxy uses the stable client address of the EtcdCluster.
+                    Members lists every member and is updated when members are added or removed.
                   type: string
                   enum:
                     - Proxy
                     - Members
                   default: Proxy
                 prefix:
-                  description: 'Where in the etcd this API server keeps its objects (--etcd-prefix): several can
-                    share one etcd.'
+                  description: Key prefix (--etcd-prefix). API servers with different prefixes can share an etcd
+                    cluster. Immutable.
                   type: string
                   minLength: 2
                   maxLength: 256
@@ -111,24 +112,24 @@ spec:
                       rule: self == oldSelf
                   default: /registry
                 acceptDifferentData:
-                  description: Go on even though the etcd that the API server uses now holds other objects, which
-                    it will not see any more.
+                  description: Allow the switch even if the API server's current etcd contains different objects,
+                    which it will not see.
                   type: boolean
                   default: false
                 allowHostCluster:
-                  description: Go on even though it is the API server that the operator itself depends on.
+                  description: Allow the target to be the API server that the operator itself depends on.
                   type: boolean
                   default: false
                 onDelete:
-                  description: 'What becomes of the API server when the binding is deleted: Keep leaves it as it
-                    is, Restore puts the arguments back that it had before.'
+                  description: What happens when the binding is deleted. Keep leaves the API server unchanged. Restore
+                    reverts it to its original arguments.
                   type: string
                   enum:
                     - Keep
                     - Restore
                   default: Keep
                 target:
-                  description: The kube-apiserver.
+                  description: The kube-apiserver to configure. Exactly one field must be set. Immutable.
                   type: object
                   x-kubernetes-validations:
                     - message: must name exactly one of deployment, statefulSet, kubeadm and manual
@@ -139,7 +140,7 @@ spec:
                       rule: self == oldSelf
                   properties:
                     deployment:
-                      description: A hosted control plane's Deployment.
+                      description: Deployment of a hosted control plane, in the binding's namespace.
                       type: object
                       required:
                         - name
@@ -150,13 +151,13 @@ spec:
                           minLength: 1
                           maxLength: 253
                         container:
-                          description: The container whose arguments are set.
+                          description: Name of the container that runs kube-apiserver. The operator sets its arguments.
                           type: string
                           minLength: 1
                           maxLength: 63
                           default: kube-apiserver
                     statefulSet:
-                      description: A hosted control plane's StatefulSet.
+                      description: StatefulSet of a hosted control plane, in the binding's namespace.
                       type: object
                       required:
                         - name
@@ -167,20 +168,21 @@ spec:
                           minLength: 1
                           maxLength: 253
                         container:
-                          description: The container whose arguments are set.
+                          description: Name of the container that runs kube-apiserver. The operator sets its arguments.
                           type: string
                           minLength: 1
                           maxLength: 63
                           default: kube-apiserver
                     kubeadm:
-                      description: Another cluster, whose control plane kubeadm made.
+                      description: Control plane of another cluster, created by kubeadm.
                       type: object
                       required:
                         - kubeconfigRef
                       properties:
                         kubeconfigRef:
-                          description: An administrator's access to that cluster; credentials in the kubeconfig
-                            itself, no programs and no files.
+                          description: Secret in the binding's namespace with an administrator kubeconfig for the
+                            target cluster. Credentials must be embedded. Credential plugins and file references
+                            are not allowed.
                           type: object
                           required:
                             - name
@@ -191,22 +193,22 @@ spec:
                               minLength: 1
                               maxLength: 253
                             key:
-                              description: Which of its entries.
+                              description: Key in the Secret that contains the kubeconfig.
                               type: string
                               minLength: 1
                               maxLength: 253
                               pattern: ^[-._a-zA-Z0-9]+$
                               default: kubeconfig
                         nodeSelector:
-                          description: Labels of the nodes that run the API servers.
+                          description: Labels that select the nodes that run kube-apiserver.
                           type: object
                           maxProperties: 8
                           additionalProperties:
                             type: string
                             maxLength: 63
                         readyWithin:
-                          description: How long an API server may take to start; after that the node gets its former
-                            manifest back.
+                          description: Timeout for an API server to become ready. If it expires, the node's previous
+                            manifest is restored.
                           type: string
                           maxLength: 32
                           x-kubernetes-validations:
@@ -215,49 +217,50 @@ spec:
                                 && duration(self) <= duration('1h')
                           default: 3m
                     manual:
-                      description: 'An API server that a person configures, such as a systemd unit: status.arguments
-                        tells what to set.'
+                      description: An API server that you configure yourself, such as a systemd unit. Use the flags
+                        in status.arguments.
                       type: object
                       x-kubernetes-preserve-unknown-fields: true
             status:
-              description: The wiring that was last observed.
+              description: Observed state of the binding.
               type: object
               properties:
                 observedGeneration:
-                  description: The generation of the spec that this status speaks of.
+                  description: The metadata.generation that this status is based on.
                   type: integer
                 target:
-                  description: The API server in a word, such as deployment/kube-apiserver.
+                  description: Short name of the target, such as deployment/kube-apiserver.
                   type: string
                 summary:
-                  description: The state in a few words; the STATUS column of kubectl get.
+                  description: Short description of the state, shown in the STATUS column of kubectl get.
                   type: string
                 ready:
-                  description: Instances that are ready and use this etcd, of all, such as 2/2.
+                  description: Number of instances that are ready and use the EtcdCluster, out of the total, such
+                    as 2/2.
                   type: string
                 secretName:
-                  description: The Secret, in the binding's namespace, that holds ca.crt, tls.crt and tls.key for
-                    the API server.
+                  description: Name of the Secret in the binding's namespace that contains ca.crt, tls.crt and tls.key
+                    for the API server.
                   type: string
                 authority:
-                  description: Digest of the authorities that all instances trusted when all were last bound.
+                  description: Digest of the trusted CA bundle, recorded the last time that all instances were bound.
                   type: string
                 certificate:
-                  description: Digest of the client certificate that all nodes of a control plane had when all were
-                    last as wanted.
+                  description: Digest of the client certificate, recorded the last time that all control plane nodes
+                    were up to date.
                   type: string
                 clusterUID:
-                  description: 'Of the cluster that a kubeconfig named when it was told first (the UID of kube-system):
-                    no other one is bound.'
+                  description: UID of the target cluster's kube-system namespace, recorded on first use. No other
+                    cluster can be bound.
                   type: string
                 arguments:
-                  description: The arguments that make the API server use this etcd.
+                  description: Flags that configure kube-apiserver to use the EtcdCluster.
                   type: array
                   x-kubernetes-list-type: atomic
                   items:
                     type: string
                 instances:
-                  description: The API server's pods.
+                  description: Status of each kube-apiserver pod.
                   type: array
                   x-kubernetes-list-map-keys:
                     - name
@@ -274,29 +277,30 @@ spec:
                         description: Name of the pod.
                         type: string
                       node:
-                        description: The node that it runs on.
+                        description: Name of the node that runs the pod.
                         type: string
                       ready:
-                        description: Whether Kubernetes finds it ready.
+                        description: Whether the pod is ready.
                         type: boolean
                       bound:
-                        description: Whether it runs with the arguments that are wanted now.
+                        description: Whether the instance runs with the desired arguments.
                         type: boolean
                       etcdServers:
-                        description: The value of --etcd-servers that it runs with.
+                        description: Value of --etcd-servers that the instance runs with.
                         type: string
                       since:
-                        description: Since when it runs with that.
+                        description: Time since which the instance has used this value of --etcd-servers.
                         type: string
                         format: date-time
                 conditions:
-                  description: 'Bound: all instances use this etcd. Degraded: something needs a person.'
+                  description: 'Conditions of the binding. Bound: all instances use the EtcdCluster. Degraded: a
+                    problem needs attention.'
                   type: array
                   x-kubernetes-list-map-keys:
                     - type
                   x-kubernetes-list-type: map
                   items:
-                    description: One aspect of the object's state, as the Kubernetes API conventions have it.
+                    description: One aspect of the current state of the object.
                     type: object
                     required:
                       - type
@@ -306,30 +310,30 @@ spec:
                       - lastTransitionTime
                     properties:
                       type:
-                        description: What the condition is about, such as Available.
+                        description: Type of the condition, such as Available.
                         type: string
                         maxLength: 316
                       status:
-                        description: Whether it holds; Unknown when it could not be observed.
+                        description: 'Status of the condition: True, False, or Unknown if it could not be observed.'
                         type: string
                         enum:
                           - 'True'
                           - 'False'
                           - Unknown
                       reason:
-                        description: One CamelCase word for programs.
+                        description: Machine-readable reason for the status, in CamelCase.
                         type: string
                         maxLength: 1024
                       message:
-                        description: 'A sentence for people: what happens now, and what can be done.'
+                        description: Human-readable description of the current state and of any action to take.
                         type: string
                         maxLength: 32768
                       lastTransitionTime:
-                        description: When `status` last changed.
+                        description: Time when the status of the condition last changed.
                         type: string
                         format: date-time
                       observedGeneration:
-                        description: The generation of the spec that the condition was judged by.
+                        description: The metadata.generation that this condition is based on.
                         type: integer
           required:
             - spec
@@ -388,7 +392,7 @@ spec:
         status: {}
       schema:
         openAPIV3Schema:
-          description: A snapshot of an EtcdCluster in a store.
+          description: EtcdBackup takes one snapshot of an EtcdCluster and saves it to object storage or a volume.
           type: object
           properties:
             apiVersion:
@@ -400,14 +404,14 @@ spec:
             metadata:
               type: object
             spec:
-              description: The backup that is wanted.
+              description: Desired state of the backup.
               type: object
               required:
                 - clusterRef
                 - store
               properties:
                 clusterRef:
-                  description: The EtcdCluster, in the same namespace.
+                  description: EtcdCluster to back up, in the same namespace. Immutable.
                   type: object
                   required:
                     - name
@@ -421,7 +425,7 @@ spec:
                       minLength: 1
                       maxLength: 253
                 store:
-                  description: Where the backup is kept. It lies there under the name of this EtcdBackup.
+                  description: Storage for the backup. The backup is stored under the name of this EtcdBackup. Immutable.
                   type: object
                   x-kubernetes-validations:
                     - message: must name exactly one of s3, gcs, azure and volume
@@ -431,7 +435,7 @@ spec:
                       rule: self == oldSelf
                   properties:
                     s3:
-                      description: Amazon S3 and everything that speaks it.
+                      description: Amazon S3 or an S3-compatible service.
                       type: object
                       required:
                         - bucket
@@ -443,7 +447,7 @@ spec:
                           maxLength: 222
                           pattern: ^[A-Za-z0-9][A-Za-z0-9._-]*$
                         prefix:
-                          description: What the names of all objects begin with, such as tenant-a/.
+                          description: Prefix for object names, such as tenant-a/.
                           type: string
                           maxLength: 256
                           pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
@@ -456,20 +460,21 @@ spec:
                           pattern: ^[A-Za-z0-9-]+$
                           default: us-east-1
                         endpoint:
-                          description: 'Address of the server, where it is not Amazon''s: https://s3.example:9000.'
+                          description: URL of an S3-compatible service, such as https://s3.example:9000. Omit for
+                            Amazon S3.
                           type: string
                           maxLength: 512
                           pattern: ^https?://[A-Za-z0-9.-]+(:[0-9]{1,5})?(/[A-Za-z0-9._~-]+)*/?$
                         pathStyle:
-                          description: Whether requests name the bucket in their path, which every server understands,
-                            or else in the host name.
+                          description: Whether to put the bucket name in the request path, which all servers support,
+                            instead of the host name.
                           type: boolean
                           default: true
                         credentialsRef:
                           description: |-
-                            Secret with AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and, for those that expire, AWS_SESSION_TOKEN.
+                            Secret with the keys AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and, for temporary credentials, AWS_SESSION_TOKEN.
 
-                            Without it the identity of the pod counts (serviceAccountName, or that of its node).
+                            If omitted, pods use the cloud identity of serviceAccountName or of their node.
                           type: object
                           required:
                             - name
@@ -480,7 +485,8 @@ spec:
                               minLength: 1
                               maxLength: 253
                         caRef:
-                          description: Secret whose ca.crt vouches for the server, where no public authority does.
+                          description: Secret with the server's CA certificate in ca.crt. Not needed for a publicly
+                            trusted CA.
                           type: object
                           required:
                             - name
@@ -491,8 +497,8 @@ spec:
                               minLength: 1
                               maxLength: 253
                         serviceAccountName:
-                          description: ServiceAccount whose identity at the cloud the pods take on; it needs no
-                            rights in Kubernetes.
+                          description: ServiceAccount that provides the cloud identity for accessing the store.
+                            It needs no RBAC permissions.
                           type: string
                           minLength: 1
                           maxLength: 253
@@ -509,16 +515,16 @@ spec:
                           maxLength: 222
                           pattern: ^[A-Za-z0-9][A-Za-z0-9._-]*$
                         prefix:
-                          description: What the names of all objects begin with, such as tenant-a/.
+                          description: Prefix for object names, such as tenant-a/.
                           type: string
                           maxLength: 256
                           pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
                           default: ''
                         credentialsRef:
                           description: |-
-                            Secret whose credentials.json is the key of a service account of Google's.
+                            Secret with a Google service account key in credentials.json.
 
-                            Without it the identity of the pod counts (serviceAccountName, or that of its node).
+                            If omitted, pods use the cloud identity of serviceAccountName or of their node.
                           type: object
                           required:
                             - name
@@ -529,8 +535,8 @@ spec:
                               minLength: 1
                               maxLength: 253
                         serviceAccountName:
-                          description: ServiceAccount whose identity at the cloud the pods take on; it needs no
-                            rights in Kubernetes.
+                          description: ServiceAccount that provides the cloud identity for accessing the store.
+                            It needs no RBAC permissions.
                           type: string
                           minLength: 1
                           maxLength: 253
@@ -554,13 +560,13 @@ spec:
                           maxLength: 63
                           pattern: ^[a-z0-9][a-z0-9-]*$
                         prefix:
-                          description: What the names of all blobs begin with, such as tenant-a/.
+                          description: Prefix for blob names, such as tenant-a/.
                           type: string
                           maxLength: 256
                           pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
                           default: ''
                         endpoint:
-                          description: Address of the account's blob service, where it is not https://ACCOUNT.blob.core.windows.net.
+                          description: URL of the Blob service. Defaults to https://ACCOUNT.blob.core.windows.net.
                           type: string
                           maxLength: 512
                           pattern: ^https?://[A-Za-z0-9.-]+(:[0-9]{1,5})?(/[A-Za-z0-9._~-]+)*/?$
@@ -568,7 +574,7 @@ spec:
                           description: |-
                             Secret with AZURE_STORAGE_ACCOUNT_KEY, or with AZURE_CLIENT_ID, AZURE_CLIENT_SECRET and AZURE_TENANT_ID.
 
-                            Without it the identity of the pod counts (serviceAccountName, or that of its node).
+                            If omitted, pods use the cloud identity of serviceAccountName or of their node.
                           type: object
                           required:
                             - name
@@ -579,34 +585,34 @@ spec:
                               minLength: 1
                               maxLength: 253
                         serviceAccountName:
-                          description: ServiceAccount whose identity at the cloud the pods take on; it needs no
-                            rights in Kubernetes.
+                          description: ServiceAccount that provides the cloud identity for accessing the store.
+                            It needs no RBAC permissions.
                           type: string
                           minLength: 1
                           maxLength: 253
                     volume:
-                      description: A PersistentVolumeClaim.
+                      description: A PersistentVolumeClaim in the same namespace.
                       type: object
                       required:
                         - claimName
                       properties:
                         claimName:
-                          description: 'Name of the PersistentVolumeClaim. ReadWriteOnce will do: a single pod mounts
-                            it for a restore.'
+                          description: Name of the PersistentVolumeClaim. ReadWriteOnce is sufficient, because a
+                            restore mounts it in only one pod.
                           type: string
                           minLength: 1
                           maxLength: 253
                         path:
-                          description: Folder on the volume; it is made where it is missing.
+                          description: Directory on the volume. It is created if it does not exist.
                           type: string
                           maxLength: 256
                           pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*(/[A-Za-z0-9_=][A-Za-z0-9._=-]*)*)?$
                           default: ''
                 verify:
                   description: |-
-                    Checksum: all of it is read back from the store and compared with what etcd sent. None: only a restore reads it, and refuses it where it differs.
+                    How the backup is verified. Immutable.
 
-                    Restore: besides, it is restored in an etcd of its own for a moment, and its keys are compared with those that were saved. That takes room for the data twice on the node's disk.
+                    Checksum reads the whole backup from the store and compares it with the snapshot that etcd sent. Restore also restores it into a temporary etcd and compares the keys, which needs node disk space for two copies of the data. None skips verification, but a later restore still rejects a damaged backup.
                   type: string
                   enum:
                     - None
@@ -618,7 +624,7 @@ spec:
                   default: Checksum
                 deletionPolicy:
                   description: |-
-                    What becomes of the stored backup when this EtcdBackup is deleted.
+                    Whether the stored backup is kept (Retain) or deleted (Delete) when this EtcdBackup is deleted.
 
                     A recreated EtcdBackup keeps the stored backup unless annotation externaletcd.io/owns-stored-backup is its UID.
                   type: string
@@ -627,15 +633,15 @@ spec:
                     - Delete
                   default: Retain
             status:
-              description: The backup as it is.
+              description: Observed state of the backup.
               type: object
               properties:
                 observedGeneration:
-                  description: The generation of the spec that this status speaks of.
+                  description: The metadata.generation that this status is based on.
                   type: integer
                 state:
-                  description: Only a backup that is Complete can be restored. It becomes Failed where a restore
-                    finds damaged what is stored; Failed is final.
+                  description: Phase of the backup. Only a Complete backup can be restored. It changes to Failed
+                    if a restore finds that the stored data is damaged. Failed is final.
                   type: string
                   enum:
                     - Waiting
@@ -643,80 +649,82 @@ spec:
                     - Complete
                     - Failed
                 summary:
-                  description: The state in a few words; the STATUS column of kubectl get.
+                  description: Short description of the state, shown in the STATUS column of kubectl get.
                   type: string
                 size:
-                  description: Of the snapshot, which is what a restore needs room for; while it runs, how much
-                    of it is saved.
+                  description: Size of the snapshot, which is the space a restore needs. While Running, the amount
+                    saved so far.
                   maxLength: 32
                   x-kubernetes-int-or-string: true
                   anyOf:
                     - type: integer
                     - type: string
                 revision:
-                  description: 'etcd''s revision when the snapshot began: everything up to it is in the backup.'
+                  description: etcd revision at the start of the snapshot. The backup contains all writes up to
+                    this revision.
                   type: integer
                 verified:
-                  description: How the backup was proved.
+                  description: Verification that the backup passed. See spec.verify.
                   type: string
                   enum:
                     - None
                     - Checksum
                     - Restore
                 doubt:
-                  description: 'What speaks against the backup although it is whole. Corrupt: etcd said that its
-                    members'' data differs. WithoutQuorum: the last writes before it may be missing.'
+                  description: 'Reason why a complete backup may be unreliable. Corrupt: etcd reported that the
+                    data differs between members. WithoutQuorum: the cluster had no quorum, so the latest writes
+                    may be missing.'
                   type: string
                   enum:
                     - Corrupt
                     - WithoutQuorum
                 took:
-                  description: How long it took, from the first byte to the proof.
+                  description: Duration of the backup, from the first byte to the end of verification.
                   type: string
                 url:
-                  description: Where the backup lies, such as s3://bucket/prefix/name.1a2b3c4d.db.zst.
+                  description: URL of the stored backup, such as s3://bucket/prefix/name.1a2b3c4d.db.zst.
                   type: string
                 clusterID:
                   description: etcd's cluster ID in hexadecimal, as etcdctl prints it.
                   type: string
                 etcdVersion:
-                  description: The version of the etcd that was saved.
+                  description: etcd version that produced the snapshot.
                   type: string
                 member:
-                  description: The member that the snapshot is from.
+                  description: Name of the member that the snapshot was taken from.
                   type: string
                 keys:
-                  description: How many keys etcd had at that revision.
+                  description: Number of keys at status.revision.
                   type: integer
                 snapshotBytes:
-                  description: Size of the snapshot.
+                  description: Uncompressed size of the snapshot, in bytes.
                   type: integer
                 snapshotSHA256:
-                  description: SHA-256 of the snapshot as etcd sent it, and as a restore gets it.
+                  description: SHA-256 digest of the uncompressed snapshot.
                   type: string
                 storedBytes:
-                  description: Size of what is stored.
+                  description: Size of the stored object, in bytes.
                   type: integer
                 storedSHA256:
-                  description: SHA-256 of what is stored.
+                  description: SHA-256 digest of the stored object.
                   type: string
                 startedAt:
-                  description: When the snapshot was begun.
+                  description: Time when the snapshot started.
                   type: string
                   format: date-time
                 completedAt:
-                  description: When the backup was complete.
+                  description: Time when the backup completed.
                   type: string
                   format: date-time
                 conditions:
-                  description: 'Complete: it is in the store, and proved. Failed: it will not be; the message says
-                    why and what is kept.'
+                  description: 'Conditions of the backup. Complete: it is stored and verified. Failed: it cannot
+                    complete, and the message gives the cause and says what was retained.'
                   type: array
                   x-kubernetes-list-map-keys:
                     - type
                   x-kubernetes-list-type: map
                   items:
-                    description: One aspect of the object's state, as the Kubernetes API conventions have it.
+                    description: One aspect of the current state of the object.
                     type: object
                     required:
                       - type
@@ -726,30 +734,30 @@ spec:
                       - lastTransitionTime
                     properties:
                       type:
-                        description: What the condition is about, such as Available.
+                        description: Type of the condition, such as Available.
                         type: string
                         maxLength: 316
                       status:
-                        description: Whether it holds; Unknown when it could not be observed.
+                        description: 'Status of the condition: True, False, or Unknown if it could not be observed.'
                         type: string
                         enum:
                           - 'True'
                           - 'False'
                           - Unknown
                       reason:
-                        description: One CamelCase word for programs.
+                        description: Machine-readable reason for the status, in CamelCase.
                         type: string
                         maxLength: 1024
                       message:
-                        description: 'A sentence for people: what happens now, and what can be done.'
+                        description: Human-readable description of the current state and of any action to take.
                         type: string
                         maxLength: 32768
                       lastTransitionTime:
-                        description: When `status` last changed.
+                        description: Time when the status of the condition last changed.
                         type: string
                         format: date-time
                       observedGeneration:
-                        description: The generation of the spec that the condition was judged by.
+                        description: The metadata.generation that this condition is based on.
                         type: integer
           required:
             - spec
@@ -809,9 +817,9 @@ spec:
       schema:
         openAPIV3Schema:
           description: |-
-            Backups of an EtcdCluster at regular times.
+            EtcdBackupSchedule backs up an EtcdCluster periodically.
 
-            Each run makes an EtcdBackup that is named after the schedule and the time (UTC). They stay when the schedule is deleted, and the data in the store stays when they are.
+            Each run creates an EtcdBackup named after the schedule and the time in UTC. Deleting the schedule does not delete its EtcdBackups, and deleting one of them yourself does not delete its stored data.
           type: object
           properties:
             apiVersion:
@@ -823,7 +831,7 @@ spec:
             metadata:
               type: object
             spec:
-              description: The backups that are wanted.
+              description: Desired state of the backup schedule.
               type: object
               required:
                 - clusterRef
@@ -831,7 +839,7 @@ spec:
                 - store
               properties:
                 clusterRef:
-                  description: The EtcdCluster.
+                  description: EtcdCluster to back up, in the same namespace. Immutable.
                   type: object
                   required:
                     - name
@@ -847,9 +855,9 @@ spec:
                       maxLength: 253
                 schedule:
                   description: |-
-                    When, as cron has it: minute, hour, day of month, month, day of week; or @hourly, @daily, @weekly, @monthly.
+                    Cron expression (minute, hour, day of month, month, day of week), or @hourly, @daily, @weekly, @monthly, @yearly.
 
-                    It begins within that minute, each schedule at a second of its own, so that not all of a large installation begin at once. A run that was missed while the operator was away is made up once.
+                    To spread the load, each schedule starts at its own offset within the minute. If runs were missed while the operator was down, one backup is taken to catch up.
                   type: string
                   minLength: 1
                   maxLength: 128
@@ -863,14 +871,14 @@ spec:
                         +([*]|(0?[1-9]|1[0-2]|[A-Za-z]{3})(-(0?[1-9]|1[0-2]|[A-Za-z]{3}))?)(/[0-9]{1,2})?(,([*]|(0?[1-9]|1[0-2]|[A-Za-z]{3})(-(0?[1-9]|1[0-2]|[A-Za-z]{3}))?)(/[0-9]{1,2})?)*
                         +([*]|([0-7]|[A-Za-z]{3})(-([0-7]|[A-Za-z]{3}))?)(/[0-9]{1,2})?(,([*]|([0-7]|[A-Za-z]{3})(-([0-7]|[A-Za-z]{3}))?)(/[0-9]{1,2})?)*)$')
                 timeZone:
-                  description: The time zone of the schedule by its IANA name, such as Europe/Berlin.
+                  description: IANA name of the time zone for the schedule, such as Europe/Berlin.
                   type: string
                   minLength: 1
                   maxLength: 64
                   pattern: ^[A-Za-z0-9_+-]+(/[A-Za-z0-9_+-]+)*$
                   default: UTC
                 store:
-                  description: Where the backups go.
+                  description: Storage for the backups.
                   type: object
                   x-kubernetes-validations:
                     - message: must name exactly one of s3, gcs, azure and volume
@@ -878,7 +886,7 @@ spec:
                         == 1'
                   properties:
                     s3:
-                      description: Amazon S3 and everything that speaks it.
+                      description: Amazon S3 or an S3-compatible service.
                       type: object
                       required:
                         - bucket
@@ -890,7 +898,7 @@ spec:
                           maxLength: 222
                           pattern: ^[A-Za-z0-9][A-Za-z0-9._-]*$
                         prefix:
-                          description: What the names of all objects begin with, such as tenant-a/.
+                          description: Prefix for object names, such as tenant-a/.
                           type: string
                           maxLength: 256
                           pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
@@ -903,20 +911,21 @@ spec:
                           pattern: ^[A-Za-z0-9-]+$
                           default: us-east-1
                         endpoint:
-                          description: 'Address of the server, where it is not Amazon''s: https://s3.example:9000.'
+                          description: URL of an S3-compatible service, such as https://s3.example:9000. Omit for
+                            Amazon S3.
                           type: string
                           maxLength: 512
                           pattern: ^https?://[A-Za-z0-9.-]+(:[0-9]{1,5})?(/[A-Za-z0-9._~-]+)*/?$
                         pathStyle:
-                          description: Whether requests name the bucket in their path, which every server understands,
-                            or else in the host name.
+                          description: Whether to put the bucket name in the request path, which all servers support,
+                            instead of the host name.
                           type: boolean
                           default: true
                         credentialsRef:
                           description: |-
-                            Secret with AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and, for those that expire, AWS_SESSION_TOKEN.
+                            Secret with the keys AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and, for temporary credentials, AWS_SESSION_TOKEN.
 
-                            Without it the identity of the pod counts (serviceAccountName, or that of its node).
+                            If omitted, pods use the cloud identity of serviceAccountName or of their node.
                           type: object
                           required:
                             - name
@@ -927,7 +936,8 @@ spec:
                               minLength: 1
                               maxLength: 253
                         caRef:
-                          description: Secret whose ca.crt vouches for the server, where no public authority does.
+                          description: Secret with the server's CA certificate in ca.crt. Not needed for a publicly
+                            trusted CA.
                           type: object
                           required:
                             - name
@@ -938,8 +948,8 @@ spec:
                               minLength: 1
                               maxLength: 253
                         serviceAccountName:
-                          description: ServiceAccount whose identity at the cloud the pods take on; it needs no
-                            rights in Kubernetes.
+                          description: ServiceAccount that provides the cloud identity for accessing the store.
+                            It needs no RBAC permissions.
                           type: string
                           minLength: 1
                           maxLength: 253
@@ -956,16 +966,16 @@ spec:
                           maxLength: 222
                           pattern: ^[A-Za-z0-9][A-Za-z0-9._-]*$
                         prefix:
-                          description: What the names of all objects begin with, such as tenant-a/.
+                          description: Prefix for object names, such as tenant-a/.
                           type: string
                           maxLength: 256
                           pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
                           default: ''
                         credentialsRef:
                           description: |-
-                            Secret whose credentials.json is the key of a service account of Google's.
+                            Secret with a Google service account key in credentials.json.
 
-                            Without it the identity of the pod counts (serviceAccountName, or that of its node).
+                            If omitted, pods use the cloud identity of serviceAccountName or of their node.
                           type: object
                           required:
                             - name
@@ -976,8 +986,8 @@ spec:
                               minLength: 1
                               maxLength: 253
                         serviceAccountName:
-                          description: ServiceAccount whose identity at the cloud the pods take on; it needs no
-                            rights in Kubernetes.
+                          description: ServiceAccount that provides the cloud identity for accessing the store.
+                            It needs no RBAC permissions.
                           type: string
                           minLength: 1
                           maxLength: 253
@@ -1001,13 +1011,13 @@ spec:
                           maxLength: 63
                           pattern: ^[a-z0-9][a-z0-9-]*$
                         prefix:
-                          description: What the names of all blobs begin with, such as tenant-a/.
+                          description: Prefix for blob names, such as tenant-a/.
                           type: string
                           maxLength: 256
                           pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
                           default: ''
                         endpoint:
-                          description: Address of the account's blob service, where it is not https://ACCOUNT.blob.core.windows.net.
+                          description: URL of the Blob service. Defaults to https://ACCOUNT.blob.core.windows.net.
                           type: string
                           maxLength: 512
                           pattern: ^https?://[A-Za-z0-9.-]+(:[0-9]{1,5})?(/[A-Za-z0-9._~-]+)*/?$
@@ -1015,7 +1025,7 @@ spec:
                           description: |-
                             Secret with AZURE_STORAGE_ACCOUNT_KEY, or with AZURE_CLIENT_ID, AZURE_CLIENT_SECRET and AZURE_TENANT_ID.
 
-                            Without it the identity of the pod counts (serviceAccountName, or that of its node).
+                            If omitted, pods use the cloud identity of serviceAccountName or of their node.
                           type: object
                           required:
                             - name
@@ -1026,32 +1036,32 @@ spec:
                               minLength: 1
                               maxLength: 253
                         serviceAccountName:
-                          description: ServiceAccount whose identity at the cloud the pods take on; it needs no
-                            rights in Kubernetes.
+                          description: ServiceAccount that provides the cloud identity for accessing the store.
+                            It needs no RBAC permissions.
                           type: string
                           minLength: 1
                           maxLength: 253
                     volume:
-                      description: A PersistentVolumeClaim.
+                      description: A PersistentVolumeClaim in the same namespace.
                       type: object
                       required:
                         - claimName
                       properties:
                         claimName:
-                          description: 'Name of the PersistentVolumeClaim. ReadWriteOnce will do: a single pod mounts
-                            it for a restore.'
+                          description: Name of the PersistentVolumeClaim. ReadWriteOnce is sufficient, because a
+                            restore mounts it in only one pod.
                           type: string
                           minLength: 1
                           maxLength: 253
                         path:
-                          description: Folder on the volume; it is made where it is missing.
+                          description: Directory on the volume. It is created if it does not exist.
                           type: string
                           maxLength: 256
                           pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*(/[A-Za-z0-9_=][A-Za-z0-9._=-]*)*)?$
                           default: ''
                 verify:
-                  description: 'How each backup is proved: read back and compared, or besides restored in an etcd
-                    of its own.'
+                  description: How backups are verified. Checksum reads each backup back and compares it. Restore
+                    also runs a test restore.
                   type: string
                   enum:
                     - Checksum
@@ -1059,9 +1069,9 @@ spec:
                   default: Checksum
                 concurrencyPolicy:
                   description: |-
-                    What happens when a backup of this schedule still runs. Forbid: the next one waits for it. Replace: the next one takes its place, but never twice in a row, as otherwise none might ever end. Allow: both run.
+                    What to do if the previous backup is still running. Forbid waits for it. Allow runs both. Replace cancels it, but never twice in a row, so that slow backups can finish.
 
-                    One that has not begun, as a Secret is missing, say, does not count: the next one always takes its place.
+                    A backup that has not started, for example because a Secret is missing, is always replaced.
                   type: string
                   enum:
                     - Allow
@@ -1069,99 +1079,101 @@ spec:
                     - Replace
                   default: Forbid
                 startingDeadline:
-                  description: How late a run may begin; later ones are left out. Absent, it begins however late
-                    it is.
+                  description: Maximum delay after the scheduled time before a run is skipped. If omitted, there
+                    is no deadline.
                   type: string
                   maxLength: 32
                   x-kubernetes-validations:
                     - message: must be a duration of at least 1m, such as 90m or 336h
                       rule: self.matches('^([0-9]{1,5}(h|m|s|ms)){1,4}$') && duration(self) >= duration('1m')
                 suspend:
-                  description: While true no backup begins.
+                  description: If true, no new backups start.
                   type: boolean
                   default: false
                 maxBackupAge:
                   description: |-
-                    How old the last good backup may become: beyond it, the condition UpToDate is False and a metric says so.
+                    Maximum age of the latest successful backup. If exceeded, condition UpToDate is False and a metric reports it.
 
-                    Absent, that is once three runs in a row have brought none.
+                    If omitted, the limit is reached after three consecutive runs without a successful backup.
                   type: string
                   maxLength: 32
                   x-kubernetes-validations:
                     - message: must be a duration of at least 1m, such as 90m or 336h
                       rule: self.matches('^([0-9]{1,5}(h|m|s|ms)){1,4}$') && duration(self) >= duration('1m')
                 retention:
-                  description: How long the backups stay, in the store as well; absent, for ever.
+                  description: When to delete EtcdBackups and their stored data. A backup is deleted only if it
+                    exceeds every limit that is set and a newer successful backup exists. If omitted, all backups
+                    are retained.
                   type: object
                   x-kubernetes-validations:
                     - message: must say keepLast, maxAge or both; leave it out to keep all
                       rule: has(self.keepLast) || has(self.maxAge)
                   properties:
                     keepLast:
-                      description: So many of the newest good backups stay.
+                      description: Number of most recent successful backups to retain.
                       type: integer
                       minimum: 1
                       maximum: 10000
                     maxAge:
-                      description: 'Backups stay for so long, such as 336h for two weeks, counted back from the
-                        newest good one. Time in which none was made does not count: while there are no new ones,
-                        none goes.'
+                      description: How long to retain backups, such as 336h for two weeks, measured back from the
+                        latest successful backup. Periods without backups do not count, so nothing expires while
+                        no new backups are taken.
                       type: string
                       maxLength: 32
                       x-kubernetes-validations:
                         - message: must be a duration of at least 1m, such as 90m or 336h
                           rule: self.matches('^([0-9]{1,5}(h|m|s|ms)){1,4}$') && duration(self) >= duration('1m')
             status:
-              description: What became of them.
+              description: Observed state of the backup schedule.
               type: object
               properties:
                 observedGeneration:
-                  description: The generation of the spec that this status speaks of.
+                  description: The metadata.generation that this status is based on.
                   type: integer
                 summary:
-                  description: The state in a few words; the STATUS column of kubectl get.
+                  description: Short description of the state, shown in the STATUS column of kubectl get.
                   type: string
                 lastScheduleTime:
-                  description: The time that the last backup was made for.
+                  description: Scheduled time of the most recent backup.
                   type: string
                   format: date-time
                 nextScheduleTime:
-                  description: When the next one is due.
+                  description: Scheduled time of the next backup.
                   type: string
                   format: date-time
                 lastBackup:
-                  description: 'The last good backup: whole, and read back.'
+                  description: Most recent backup that completed and passed verification.
                   type: object
                   required:
                     - name
                     - time
                   properties:
                     name:
-                      description: Name of its EtcdBackup.
+                      description: Name of the EtcdBackup.
                       type: string
                     time:
-                      description: When it was made.
+                      description: Time when the backup was taken.
                       type: string
                       format: date-time
                     size:
-                      description: Size of the snapshot, unpacked.
+                      description: Uncompressed size of the snapshot.
                       maxLength: 32
                       x-kubernetes-int-or-string: true
                       anyOf:
                         - type: integer
                         - type: string
                 sizeTrend:
-                  description: How the size of the snapshots has changed of late, such as +12% in 7d.
+                  description: Recent change in snapshot size, such as +12% in 7d.
                   type: string
                 conditions:
-                  description: 'UpToDate: the last good backup is not older than it may be. Degraded: something
-                    needs a person.'
+                  description: 'Conditions of the schedule. UpToDate: the latest successful backup is within spec.maxBackupAge.
+                    Degraded: a problem needs attention.'
                   type: array
                   x-kubernetes-list-map-keys:
                     - type
                   x-kubernetes-list-type: map
                   items:
-                    description: One aspect of the object's state, as the Kubernetes API conventions have it.
+                    description: One aspect of the current state of the object.
                     type: object
                     required:
                       - type
@@ -1171,30 +1183,30 @@ spec:
                       - lastTransitionTime
                     properties:
                       type:
-                        description: What the condition is about, such as Available.
+                        description: Type of the condition, such as Available.
                         type: string
                         maxLength: 316
                       status:
-                        description: Whether it holds; Unknown when it could not be observed.
+                        description: 'Status of the condition: True, False, or Unknown if it could not be observed.'
                         type: string
                         enum:
                           - 'True'
                           - 'False'
                           - Unknown
                       reason:
-                        description: One CamelCase word for programs.
+                        description: Machine-readable reason for the status, in CamelCase.
                         type: string
                         maxLength: 1024
                       message:
-                        description: 'A sentence for people: what happens now, and what can be done.'
+                        description: Human-readable description of the current state and of any action to take.
                         type: string
                         maxLength: 32768
                       lastTransitionTime:
-                        description: When `status` last changed.
+                        description: Time when the status of the condition last changed.
                         type: string
                         format: date-time
                       observedGeneration:
-                        description: The generation of the spec that the condition was judged by.
+                        description: The metadata.generation that this condition is based on.
                         type: integer
           required:
             - spec
@@ -1261,16 +1273,16 @@ spec:
       schema:
         openAPIV3Schema:
           description: |-
-            An etcd that the operator founds, secures with TLS and keeps healthy.
+            EtcdCluster is an etcd cluster that the operator creates, secures with TLS and keeps healthy.
 
-            The smallest useful one says only how many members:
+            A minimal example:
 
                 apiVersion: externaletcd.io/v1alpha1
                 kind: EtcdCluster
                 metadata: {name: tenant-a}
                 spec: {members: 3}
 
-            Clients reach it at the Service of the same name, with the certificates of the Secret <name>-client.
+            Clients connect to the Service with the same name, using the certificates in the Secret <name>-client.
           type: object
           properties:
             apiVersion:
@@ -1282,14 +1294,14 @@ spec:
             metadata:
               type: object
             spec:
-              description: The etcd that is wanted.
+              description: Desired state of the etcd cluster.
               type: object
               properties:
                 members:
                   description: |-
-                    How many members: 1, 3, 5 or 7. With 3 one may fail, with 5 two, with 7 three; 1 is for experiments.
+                    Number of members: 1, 3, 5 or 7, which tolerate 0, 1, 2 or 3 failures. Use 1 only for testing.
 
-                    An even number is refused: it tolerates no more failures than one fewer. Also: kubectl scale.
+                    Even numbers are rejected because they add no fault tolerance. You can also set this field with kubectl scale.
                   type: integer
                   x-kubernetes-validations:
                     - message: 'must be 1, 3, 5 or 7: an even number of members tolerates no more failures than
@@ -1304,9 +1316,9 @@ spec:
                   default: 3
                 version:
                   description: |-
-                    The etcd version, without a leading v: any patch of 3.5, 3.6 or 3.7; the newest of each is the best tested.
+                    etcd version, without a leading "v". Any 3.5, 3.6 or 3.7 release is accepted. The latest patches are best tested.
 
-                    Of an etcd that runs: another patch, or the next minor version; members restart one by one. Going back to the version before is possible while one member still runs it.
+                    A running cluster can change to another patch release or to the next minor version, with a rolling restart. You can return to the previous version while at least one member still runs it.
                   type: string
                   minLength: 1
                   maxLength: 32
@@ -1316,12 +1328,12 @@ spec:
                       rule: self.matches('^3[.][567][.](0|[1-9][0-9]{0,2})$')
                   default: 3.7.3
                 image:
-                  description: Where the etcd image comes from.
+                  description: Container image for etcd. The tag is spec.version prefixed with "v".
                   type: object
                   properties:
                     repository:
-                      description: The image without its tag. A mirror must keep the tags of the original, such
-                        as v3.7.3.
+                      description: Image repository, without a tag or digest. A mirror must use the upstream tags,
+                        such as v3.7.3.
                       type: string
                       minLength: 1
                       maxLength: 512
@@ -1331,7 +1343,7 @@ spec:
                           rule: '!self.matches(''@|:[^/]*$'')'
                       default: gcr.io/etcd-development/etcd
                     pullPolicy:
-                      description: When the kubelet pulls the image.
+                      description: 'Image pull policy: Always, IfNotPresent or Never.'
                       type: string
                       enum:
                         - Always
@@ -1361,16 +1373,16 @@ spec:
                     repository: gcr.io/etcd-development/etcd
                     pullPolicy: IfNotPresent
                 storage:
-                  description: The volume of each member.
+                  description: Storage for each member.
                   type: object
                   properties:
                     size:
                       description: |-
-                        Size of each member's volume. Once the etcd was founded, it may grow and never shrink.
+                        Size of each member's volume. After bootstrap, it can be increased but not decreased.
 
-                        Where the StorageClass cannot expand volumes, members are replaced one by one, each on a new volume, and the old ones go.
+                        If the StorageClass does not support volume expansion, the operator replaces members one at a time with new volumes and deletes the old claims.
 
-                        Leave room for more than options.quotaBackendBytes: snapshots and the write-ahead log share the volume, and a defragmentation needs the database's size a second time.
+                        Allow more than spec.options.quotaBackendBytes. The volume also holds snapshots and the write-ahead log, and defragmentation needs space for a second copy of the database.
                       maxLength: 32
                       x-kubernetes-int-or-string: true
                       x-kubernetes-validations:
@@ -1384,17 +1396,17 @@ spec:
                         - type: string
                     storageClassName:
                       description: |-
-                        StorageClass of the volumes; absent, the cluster's default class. Immutable once the etcd was founded.
+                        StorageClass of the volumes. If omitted, the default StorageClass is used. Immutable after bootstrap.
 
-                        etcd waits for every write to reach the disk: local SSDs serve it best, network file systems not at all.
+                        etcd syncs every write to disk. Local SSDs work best, and network file systems are not suitable.
                       type: string
                       minLength: 1
                       maxLength: 253
                     medium:
                       description: |-
-                        Disk: a volume for each member. Memory: a tmpfs of that size in each member's pod, for data that may be lost.
+                        Storage medium. Disk gives each member a persistent volume. Memory uses a tmpfs of the given size. Immutable.
 
-                        With Memory the data goes with the pod: a member whose pod goes is replaced by a new one, which needs three members or more, and when more than half of the pods go at once, all data is lost for good. What is stored counts towards the memory of the etcd container: leave room for it below resources.limits.memory. Immutable.
+                        Use Memory only for data that you can afford to lose. A member whose pod is deleted loses its data and is replaced, which requires at least three members. If more than half of the pods are lost at once, all data is lost permanently. The data counts toward the memory usage of the etcd container, so include it in spec.resources.limits.memory.
                       type: string
                       enum:
                         - Disk
@@ -1406,9 +1418,9 @@ spec:
                       default: Disk
                     deletionPolicy:
                       description: |-
-                        What happens to the volumes when the EtcdCluster is deleted and to those of members that are scaled away.
+                        What happens to member volumes when the EtcdCluster is deleted or scaled down.
 
-                        With Retain they stay, and an EtcdCluster of the same name adopts them with their data. With Delete they go, but that of a member that is scaled away not before healing.keepOldData is over for older data on it, as of before a restore.
+                        Retain keeps them, and a new EtcdCluster with the same name adopts them and their data. Delete deletes them. After a scale-down, a volume with old data, such as pre-restore data, is kept until spec.healing.keepOldData expires.
                       type: string
                       enum:
                         - Retain
@@ -1419,7 +1431,7 @@ spec:
                     medium: Disk
                     deletionPolicy: Retain
                 resources:
-                  description: CPU and memory of the etcd container of each member.
+                  description: Compute resources of each member's etcd container.
                   type: object
                   default:
                     requests:
@@ -1427,8 +1439,8 @@ spec:
                       memory: 256Mi
                   properties:
                     requests:
-                      description: What the scheduler sets aside. Where only limits are given, Kubernetes takes
-                        those.
+                      description: Resources that the scheduler reserves for the container. If only limits are set,
+                        requests default to them.
                       type: object
                       maxProperties: 8
                       additionalProperties:
@@ -1441,8 +1453,9 @@ spec:
                           - type: integer
                           - type: string
                     limits:
-                      description: 'What the container may use at most. A CPU limit throttles etcd and can cost
-                        it the leadership: better none. Memory for etcd: at least three times the size of the database.'
+                      description: Maximum resources that the container can use. For etcd, allow memory of at least
+                        three times the database size, and avoid a CPU limit, because throttling can cause leader
+                        elections.
                       type: object
                       maxProperties: 8
                       additionalProperties:
@@ -1455,7 +1468,7 @@ spec:
                           - type: integer
                           - type: string
                 options:
-                  description: etcd's own settings.
+                  description: etcd configuration.
                   type: object
                   x-kubernetes-validations:
                     - message: 'electionTimeout must be at least five times heartbeatInterval: etcd does not start
@@ -1466,9 +1479,9 @@ spec:
                   properties:
                     quotaBackendBytes:
                       description: |-
-                        The size of the database at which etcd stops taking writes until space is freed.
+                        Database size at which etcd rejects writes until space is freed.
 
-                        Keep it well below storage.size, and below 8Gi: etcd's authors advise against more.
+                        Keep it well below spec.storage.size, and below 8Gi, the maximum that etcd recommends.
                       maxLength: 32
                       x-kubernetes-int-or-string: true
                       x-kubernetes-validations:
@@ -1480,8 +1493,8 @@ spec:
                         - type: integer
                         - type: string
                     heartbeatInterval:
-                      description: 'How often the leader tells the others that it is there: about the slowest round
-                        trip between two members.'
+                      description: Interval between leader heartbeats. Set it to about the longest round-trip time
+                        between members.
                       type: string
                       maxLength: 32
                       x-kubernetes-validations:
@@ -1490,9 +1503,9 @@ spec:
                       default: 100ms
                     electionTimeout:
                       description: |-
-                        How long the others wait for a heartbeat before they elect a new leader; at least five heartbeatIntervals.
+                        How long a follower waits for a heartbeat before starting an election. At least five times heartbeatInterval.
 
-                        Shorter means that a lost leader is replaced sooner, and that a slow disk or network is taken for a lost leader.
+                        A shorter timeout replaces a failed leader sooner, but a slow disk or network can then cause needless elections.
                       type: string
                       maxLength: 32
                       x-kubernetes-validations:
@@ -1501,15 +1514,15 @@ spec:
                           rule: self.matches('^([0-9]{1,5}(h|m|s|ms)){1,4}$') && duration(self) <= duration('50s')
                       default: 1s
                     snapshotCount:
-                      description: After how many writes etcd saves a snapshot and drops the log before it. More
-                        of them cost memory.
+                      description: Number of writes after which etcd takes a snapshot and truncates its log. Higher
+                        values use more memory.
                       type: integer
                       minimum: 1
                       maximum: 10000000
                       default: 10000
                     autoCompaction:
-                      description: etcd's own compaction of its history. Leave it out for a kube-apiserver, which
-                        compacts for itself.
+                      description: Automatic compaction of the key history. Omit it for kube-apiserver, which performs
+                        its own compaction.
                       type: object
                       required:
                         - retention
@@ -1523,8 +1536,8 @@ spec:
                           rule: self.mode != 'Revision' || string(self.retention).matches('^[1-9][0-9]{0,17}$')
                       properties:
                         mode:
-                          description: Periodic keeps the history of a span of time, Revision keeps a number of
-                            revisions.
+                          description: Compaction mode. Periodic retains history for a period of time. Revision
+                            retains a number of revisions.
                           type: string
                           enum:
                             - Periodic
@@ -1540,13 +1553,13 @@ spec:
                             - type: string
                     extra:
                       description: |-
-                        Any other setting, by its key in etcd's configuration file for the version in use.
+                        Additional settings, using the keys of the etcd configuration file for spec.version.
 
                             extra:
                               max-request-bytes: 3145728
                               log-level: debug
 
-                        A key that is the operator's business is refused with what to use instead. A key that this version of etcd does not know is not applied; the condition Progressing reports it. A value can have at most 2048 characters.
+                        Keys that the operator manages are rejected, and the error explains what to use instead. Keys unknown to the etcd version are not applied, and the Progressing condition reports them. A value can have at most 2048 characters.
                       type: object
                       maxProperties: 64
                       x-kubernetes-preserve-unknown-fields: true
@@ -1895,7 +1908,7 @@ spec:
                     electionTimeout: 1s
                     snapshotCount: 10000
                 tls:
-                  description: Encryption and authentication, on unless switched off.
+                  description: TLS encryption and authentication. Enabled by default.
                   type: object
                   x-kubernetes-validations:
                     - message: 'renewBefore must be shorter than certificateDuration: certificates would be renewed
@@ -1916,9 +1929,9 @@ spec:
                       properties:
                         mode:
                           description: |-
-                            Managed: the operator issues and renews the certificates, from an authority of this EtcdCluster alone.
+                            Source of peer certificates. Cannot be changed to or from "Off".
 
-                            Provided: from an authority of yours, see secretRef. "Off", in quotes as YAML takes a bare Off for false: no encryption and no authentication between members; for experiments only.
+                            Managed: the operator issues and renews them with a CA dedicated to this EtcdCluster. Provided: it uses the CA in secretRef. "Off": peer traffic is neither encrypted nor authenticated; use only for testing. Quote "Off", or YAML reads it as false.
                           type: string
                           enum:
                             - Managed
@@ -1931,9 +1944,9 @@ spec:
                           default: Managed
                         secretRef:
                           description: |-
-                            A Secret with your authority: its certificate in tls.crt, self-signed, and its key in tls.key, both PEM.
+                            Secret with a self-signed CA certificate in tls.crt and its key in tls.key, both PEM. Required for mode Provided.
 
-                            That of a cert-manager Certificate with isCA is one. Another one in its place is taken over by a rotation.
+                            You can use the Secret of a cert-manager Certificate with isCA set. Replacing the CA starts a CA rotation.
                           type: object
                           required:
                             - name
@@ -1954,9 +1967,9 @@ spec:
                       properties:
                         mode:
                           description: |-
-                            Managed: the operator issues and renews the certificates; clients use those of the Secret <name>-client.
+                            Source of server and client certificates. Cannot be changed to or from "Off".
 
-                            Provided: from an authority of yours, see secretRef; whoever has a client certificate of it may do everything. "Off", in quotes as YAML takes a bare Off for false: everybody who reaches the Service may read and write everything; for experiments only.
+                            Managed: the operator issues and renews them, and clients use the Secret <name>-client. Provided: the operator uses the CA in secretRef, and any client certificate from that CA has full access. "Off": anyone who can reach the Service can read and write all keys; use only for testing. Quote "Off", or YAML reads it as false.
                           type: string
                           enum:
                             - Managed
@@ -1969,9 +1982,9 @@ spec:
                           default: Managed
                         secretRef:
                           description: |-
-                            A Secret with your authority: its certificate in tls.crt, self-signed, and its key in tls.key, both PEM.
+                            Secret with a self-signed CA certificate in tls.crt and its key in tls.key, both PEM. Required for mode Provided.
 
-                            That of a cert-manager Certificate with isCA is one. Another one in its place is taken over by a rotation.
+                            You can use the Secret of a cert-manager Certificate with isCA set. Replacing the CA starts a CA rotation.
                           type: object
                           required:
                             - name
@@ -1982,8 +1995,8 @@ spec:
                               minLength: 1
                               maxLength: 253
                         extraSANs:
-                          description: More DNS names and IP addresses for the server certificates, for clients
-                            that come by another way than the Service, such as a load balancer.
+                          description: Additional DNS names and IP addresses for the server certificates, such as
+                            those of your own load balancer.
                           type: array
                           maxItems: 32
                           x-kubernetes-list-type: set
@@ -1997,9 +2010,9 @@ spec:
                                 rule: isIP(self) || self.matches('^([*][.])?[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$')
                         rotationGrace:
                           description: |-
-                            How long clients are given to take up the Secret <name>-client, twice while their authority is rotated.
+                            How long a client CA rotation waits for clients to reload the Secret <name>-client.
 
-                            First when it tells of the new authority beside the old one, then when it has a certificate of the new one. Mounted Secrets lag by up to two minutes; clients that read it only when they start need to be restarted meanwhile.
+                            The rotation waits twice: after adding the new CA to the Secret, and after issuing a certificate from it. Mounted Secrets take up to two minutes to update. During each wait, restart clients that read the Secret only at startup.
                           type: string
                           maxLength: 32
                           x-kubernetes-validations:
@@ -2010,7 +2023,7 @@ spec:
                         mode: Managed
                         rotationGrace: 5m
                     certificateDuration:
-                      description: How long server, peer and client certificates are valid.
+                      description: Validity period of server, peer and client certificates.
                       type: string
                       maxLength: 32
                       x-kubernetes-validations:
@@ -2019,8 +2032,8 @@ spec:
                           rule: self.matches('^([0-9]{1,5}(h|m|s|ms)){1,4}$') && duration(self) >= duration('10m')
                       default: 2160h
                     renewBefore:
-                      description: How long before its end a certificate is renewed. etcd takes a renewed one up
-                        without a restart.
+                      description: How long before expiry a certificate is renewed. etcd reloads certificates without
+                        a restart.
                       type: string
                       maxLength: 32
                       x-kubernetes-validations:
@@ -2029,8 +2042,8 @@ spec:
                           rule: self.matches('^([0-9]{1,5}(h|m|s|ms)){1,4}$') && duration(self) >= duration('5m')
                       default: 720h
                     authorityDuration:
-                      description: 'How long the authorities are valid that the operator makes: those of new clusters,
-                        and of the next rotation.'
+                      description: Validity period of CAs that the operator creates. A change takes effect at the
+                        next CA rotation.
                       type: string
                       maxLength: 32
                       x-kubernetes-validations:
@@ -2039,8 +2052,7 @@ spec:
                           rule: self.matches('^([0-9]{1,5}(h|m|s|ms)){1,4}$') && duration(self) >= duration('10m')
                       default: 87600h
                     authorityRenewBefore:
-                      description: 'How long before its end an authority is rotated: another one takes its place,
-                        in two restarts in order.'
+                      description: How long before expiry a CA is rotated. A rotation requires two rolling restarts.
                       type: string
                       maxLength: 32
                       x-kubernetes-validations:
@@ -2059,7 +2071,7 @@ spec:
                     authorityDuration: 87600h
                     authorityRenewBefore: 8760h
                 proxy:
-                  description: HAProxy in front of the members.
+                  description: HAProxy load balancer in front of the members.
                   type: object
                   x-kubernetes-validations:
                     - fieldPath: .service.type
@@ -2068,24 +2080,25 @@ spec:
                       rule: self.enabled || self.service.type == 'ClusterIP'
                   properties:
                     enabled:
-                      description: Whether the Service of the EtcdCluster's name leads to the proxy; otherwise to
-                        the members that are ready, and nobody comes from outside by it.
+                      description: Whether the Service named after the EtcdCluster routes to the proxy. If false,
+                        it routes directly to the ready members and cannot be exposed outside the Kubernetes cluster.
                       type: boolean
                       default: true
                     replicas:
-                      description: How many proxies.
+                      description: Number of proxy pods.
                       type: integer
                       minimum: 1
                       maximum: 9
                       default: 2
                     image:
-                      description: An image of HAProxy 2.6 or newer, laid out as the official one.
+                      description: Container image of HAProxy 2.6 or later. It must have the same layout as the
+                        official image.
                       type: string
                       minLength: 1
                       maxLength: 512
                       default: docker.io/library/haproxy:3.0
                     pullPolicy:
-                      description: When the kubelet pulls the image. Pull secrets are those of spec.image.
+                      description: Image pull policy. The proxy uses the pull secrets in spec.image.pullSecrets.
                       type: string
                       enum:
                         - Always
@@ -2093,8 +2106,8 @@ spec:
                         - Never
                       default: IfNotPresent
                     balance:
-                      description: 'Which member a new connection goes to: each in turn, the one with the fewest,
-                        or the first that is well.'
+                      description: 'Load balancing algorithm for new connections: RoundRobin, LeastConnections,
+                        or First (first healthy member).'
                       type: string
                       enum:
                         - RoundRobin
@@ -2102,11 +2115,11 @@ spec:
                         - First
                       default: RoundRobin
                     timeouts:
-                      description: How long the proxy waits before it gives a connection up.
+                      description: Connection timeouts of the proxy.
                       type: object
                       properties:
                         connect:
-                          description: For a member to take a connection.
+                          description: Timeout for connecting to a member.
                           type: string
                           maxLength: 32
                           x-kubernetes-validations:
@@ -2115,8 +2128,8 @@ spec:
                                 && duration(self) <= duration('596h')
                           default: 4s
                         client:
-                          description: 'For a client that says nothing. A watch without events says nothing for
-                            long: etcd''s clients take up another.'
+                          description: Client inactivity timeout. A watch without events can reach it, in which
+                            case etcd clients reconnect.
                           type: string
                           maxLength: 32
                           x-kubernetes-validations:
@@ -2125,7 +2138,7 @@ spec:
                                 && duration(self) <= duration('596h')
                           default: 30m
                         server:
-                          description: For a member that says nothing, on a connection that stands.
+                          description: Member inactivity timeout on an established connection.
                           type: string
                           maxLength: 32
                           x-kubernetes-validations:
@@ -2138,7 +2151,7 @@ spec:
                         client: 30m
                         server: 30m
                     resources:
-                      description: 'CPU and memory of each proxy: a thousand connections take some 40 MiB.'
+                      description: Compute resources of each proxy. 1,000 connections use about 40 MiB of memory.
                       type: object
                       default:
                         requests:
@@ -2146,8 +2159,8 @@ spec:
                           memory: 64Mi
                       properties:
                         requests:
-                          description: What the scheduler sets aside. Where only limits are given, Kubernetes takes
-                            those.
+                          description: Resources that the scheduler reserves for the container. If only limits are
+                            set, requests default to them.
                           type: object
                           maxProperties: 8
                           additionalProperties:
@@ -2160,9 +2173,9 @@ spec:
                               - type: integer
                               - type: string
                         limits:
-                          description: 'What the container may use at most. A CPU limit throttles etcd and can cost
-                            it the leadership: better none. Memory for etcd: at least three times the size of the
-                            database.'
+                          description: Maximum resources that the container can use. For etcd, allow memory of at
+                            least three times the database size, and avoid a CPU limit, because throttling can cause
+                            leader elections.
                           type: object
                           maxProperties: 8
                           additionalProperties:
@@ -2175,7 +2188,7 @@ spec:
                               - type: integer
                               - type: string
                     service:
-                      description: The Service that clients reach the proxy at.
+                      description: Service that exposes the proxy to clients.
                       type: object
                       x-kubernetes-validations:
                         - fieldPath: .nodePort
@@ -2188,9 +2201,9 @@ spec:
                       properties:
                         type:
                           description: |-
-                            How far the Service reaches: this Kubernetes, a port of every node, or an address from outside.
+                            Type of the Service: ClusterIP, NodePort or LoadBalancer.
 
-                            The server certificates name the load balancer's address, and for NodePort those of all nodes. In a Kubernetes of more than 100 nodes they name those nodes that status tells, at least three where so many are ready, and what they named before: name others that your clients use in spec.tls.client.extraSANs. Where the operator may not read nodes, status tells none, and all of them are yours to name.
+                            The server certificates include the load balancer address or, for NodePort, the addresses of all nodes. With more than 100 nodes, they include only previously included addresses and the nodes in status (at least three, if that many are ready). Add other addresses that clients use to spec.tls.client.extraSANs. If the operator has no permission to read nodes, status lists none, and you must add all node addresses yourself.
                           type: string
                           enum:
                             - ClusterIP
@@ -2198,18 +2211,18 @@ spec:
                             - LoadBalancer
                           default: ClusterIP
                         annotations:
-                          description: Annotations of the Service, as load balancers want them.
+                          description: Annotations to add to the Service, for example to configure a load balancer.
                           type: object
                           additionalProperties:
                             type: string
                         nodePort:
-                          description: The nodes' port for gRPC, where it is to be a certain one; Kubernetes chooses
-                            one of its range otherwise.
+                          description: Node port for gRPC. If omitted, Kubernetes allocates one.
                           type: integer
                           minimum: 1
                           maximum: 65535
                         loadBalancerSourceRanges:
-                          description: From where a load balancer lets clients in; everywhere, where there is none.
+                          description: Client IP ranges that the load balancer allows. If empty, all sources are
+                            allowed.
                           type: array
                           maxItems: 32
                           x-kubernetes-list-type: set
@@ -2239,25 +2252,26 @@ spec:
                     service:
                       type: ClusterIP
                 access:
-                  description: Who may reach the etcd over the network.
+                  description: Network access to the cluster.
                   type: object
                   properties:
                     networkPolicy:
-                      description: '"Off", in quotes as YAML takes a bare Off for false: the operator keeps no NetworkPolicies.'
+                      description: Whether the operator creates NetworkPolicies (Managed) or not ("Off"). Quote
+                        "Off", or YAML reads it as false.
                       type: string
                       enum:
                         - Managed
                         - 'Off'
                       default: Managed
                     from:
-                      description: Who may come as a client, to proxies and members, beside bound API servers; everybody,
-                        where nobody is named. Clients from outside, by a node port or a load balancer, may come
-                        with the addresses of nodes.
+                      description: Clients that may connect to the proxies and members, in addition to bound API
+                        servers. If empty, all sources are allowed. Traffic through a node port or load balancer
+                        may have a node's IP address as its source.
                       type: array
                       maxItems: 32
                       x-kubernetes-list-type: atomic
                       items:
-                        description: Pods, or addresses, as in a NetworkPolicy.
+                        description: A source of traffic, as in a NetworkPolicy.
                         type: object
                         x-kubernetes-validations:
                           - message: must name either pods (podSelector, namespaceSelector, or both) or addresses
@@ -2265,12 +2279,12 @@ spec:
                             rule: has(self.ipBlock) != (has(self.podSelector) || has(self.namespaceSelector))
                         properties:
                           podSelector:
-                            description: 'Pods with these labels: of the EtcdCluster''s namespace, or of those that
-                              namespaceSelector selects.'
+                            description: Selects pods in the EtcdCluster's namespace, or in the namespaces that
+                              namespaceSelector selects.
                             type: object
                             properties:
                               matchLabels:
-                                description: Labels, each with its value.
+                                description: Label keys and values that must all match.
                                 type: object
                                 maxProperties: 16
                                 additionalProperties:
@@ -2278,12 +2292,12 @@ spec:
                                   maxLength: 63
                                   pattern: ^([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?$
                               matchExpressions:
-                                description: What else labels must be.
+                                description: Label selector requirements that must all match.
                                 type: array
                                 maxItems: 16
                                 x-kubernetes-list-type: atomic
                                 items:
-                                  description: What one label must be, or must not.
+                                  description: A label selector requirement.
                                   type: object
                                   required:
                                     - key
@@ -2295,13 +2309,14 @@ spec:
                                         > 0)
                                   properties:
                                     key:
-                                      description: The label.
+                                      description: Label key that the requirement applies to.
                                       type: string
                                       minLength: 1
                                       maxLength: 316
                                       pattern: ^([a-z0-9]([-a-z0-9.]*[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$
                                     operator:
-                                      description: How it is judged.
+                                      description: 'Relationship between the key and the values: In, NotIn, Exists
+                                        or DoesNotExist.'
                                       type: string
                                       enum:
                                         - In
@@ -2309,7 +2324,8 @@ spec:
                                         - Exists
                                         - DoesNotExist
                                     values:
-                                      description: What it is to be, or not to be.
+                                      description: Label values. Required for In and NotIn. Must be empty for Exists
+                                        and DoesNotExist.
                                       type: array
                                       maxItems: 32
                                       x-kubernetes-list-type: atomic
@@ -2318,11 +2334,11 @@ spec:
                                         maxLength: 63
                                         pattern: ^([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?$
                           namespaceSelector:
-                            description: Pods of namespaces with these labels; {} for all namespaces.
+                            description: Selects namespaces by label. An empty selector ({}) selects all namespaces.
                             type: object
                             properties:
                               matchLabels:
-                                description: Labels, each with its value.
+                                description: Label keys and values that must all match.
                                 type: object
                                 maxProperties: 16
                                 additionalProperties:
@@ -2330,12 +2346,12 @@ spec:
                                   maxLength: 63
                                   pattern: ^([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?$
                               matchExpressions:
-                                description: What else labels must be.
+                                description: Label selector requirements that must all match.
                                 type: array
                                 maxItems: 16
                                 x-kubernetes-list-type: atomic
                                 items:
-                                  description: What one label must be, or must not.
+                                  description: A label selector requirement.
                                   type: object
                                   required:
                                     - key
@@ -2347,13 +2363,14 @@ spec:
                                         > 0)
                                   properties:
                                     key:
-                                      description: The label.
+                                      description: Label key that the requirement applies to.
                                       type: string
                                       minLength: 1
                                       maxLength: 316
                                       pattern: ^([a-z0-9]([-a-z0-9.]*[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$
                                     operator:
-                                      description: How it is judged.
+                                      description: 'Relationship between the key and the values: In, NotIn, Exists
+                                        or DoesNotExist.'
                                       type: string
                                       enum:
                                         - In
@@ -2361,7 +2378,8 @@ spec:
                                         - Exists
                                         - DoesNotExist
                                     values:
-                                      description: What it is to be, or not to be.
+                                      description: Label values. Required for In and NotIn. Must be empty for Exists
+                                        and DoesNotExist.
                                       type: array
                                       maxItems: 32
                                       x-kubernetes-list-type: atomic
@@ -2370,7 +2388,7 @@ spec:
                                         maxLength: 63
                                         pattern: ^([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?$
                           ipBlock:
-                            description: Whoever has such an address, where it is not a pod's.
+                            description: Selects sources other than pods by IP address.
                             type: object
                             required:
                               - cidr
@@ -2381,7 +2399,7 @@ spec:
                                   || cidr(self.cidr).containsCIDR(each))'
                             properties:
                               cidr:
-                                description: The range, such as 192.0.2.0/24.
+                                description: IP address range in CIDR notation, such as 192.0.2.0/24.
                                 type: string
                                 minLength: 1
                                 maxLength: 64
@@ -2389,7 +2407,7 @@ spec:
                                   - message: must be a range of addresses such as 192.0.2.0/24
                                     rule: isCIDR(self)
                               except:
-                                description: Ranges within it that are not meant.
+                                description: Ranges to exclude. They must be within cidr.
                                 type: array
                                 maxItems: 32
                                 x-kubernetes-list-type: atomic
@@ -2401,8 +2419,8 @@ spec:
                                     - message: must be a range of addresses such as 192.0.2.0/24
                                       rule: isCIDR(self)
                     bindings:
-                      description: Other namespaces whose ApiServerBindings may use this etcd, and get a copy of
-                        its client Secret for that.
+                      description: Other namespaces whose ApiServerBindings may use this cluster. They receive a
+                        copy of its client Secret.
                       type: array
                       maxItems: 256
                       x-kubernetes-list-type: set
@@ -2412,22 +2430,22 @@ spec:
                         pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
                     members:
                       description: |-
-                        How far each member's own address reaches: this Kubernetes, or a port of every node, which status tells.
+                        How individual members are exposed: inside the Kubernetes cluster only (Internal), or on a port of every node (NodePort). External addresses appear in status.members.
 
-                        API servers of other clusters need the latter where their ApiServerBinding says endpoints: Members. The server certificates then name the nodes' addresses, see spec.proxy.service.type. With spec.tls.client.mode Off nothing proves whose etcd answers at a node's port, this one or the proxy's: use that in networks alone that you trust.
+                        An API server in another cluster needs NodePort if its ApiServerBinding sets endpoints to Members. The server certificates then include node addresses; see spec.proxy.service.type. If spec.tls.client.mode is Off, clients cannot verify which etcd answers on a member or proxy node port, so use node ports only on trusted networks.
                       type: string
                       enum:
                         - Internal
                         - NodePort
                       default: Internal
                     metricsFrom:
-                      description: 'Who may read the metrics of members and proxies, and the proxies'' statistics
-                        page: Prometheus, for one.'
+                      description: Sources, such as Prometheus, that may read member and proxy metrics and the HAProxy
+                        statistics page.
                       type: array
                       maxItems: 32
                       x-kubernetes-list-type: atomic
                       items:
-                        description: Pods, or addresses, as in a NetworkPolicy.
+                        description: A source of traffic, as in a NetworkPolicy.
                         type: object
                         x-kubernetes-validations:
                           - message: must name either pods (podSelector, namespaceSelector, or both) or addresses
@@ -2435,12 +2453,12 @@ spec:
                             rule: has(self.ipBlock) != (has(self.podSelector) || has(self.namespaceSelector))
                         properties:
                           podSelector:
-                            description: 'Pods with these labels: of the EtcdCluster''s namespace, or of those that
-                              namespaceSelector selects.'
+                            description: Selects pods in the EtcdCluster's namespace, or in the namespaces that
+                              namespaceSelector selects.
                             type: object
                             properties:
                               matchLabels:
-                                description: Labels, each with its value.
+                                description: Label keys and values that must all match.
                                 type: object
                                 maxProperties: 16
                                 additionalProperties:
@@ -2448,12 +2466,12 @@ spec:
                                   maxLength: 63
                                   pattern: ^([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?$
                               matchExpressions:
-                                description: What else labels must be.
+                                description: Label selector requirements that must all match.
                                 type: array
                                 maxItems: 16
                                 x-kubernetes-list-type: atomic
                                 items:
-                                  description: What one label must be, or must not.
+                                  description: A label selector requirement.
                                   type: object
                                   required:
                                     - key
@@ -2465,13 +2483,14 @@ spec:
                                         > 0)
                                   properties:
                                     key:
-                                      description: The label.
+                                      description: Label key that the requirement applies to.
                                       type: string
                                       minLength: 1
                                       maxLength: 316
                                       pattern: ^([a-z0-9]([-a-z0-9.]*[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$
                                     operator:
-                                      description: How it is judged.
+                                      description: 'Relationship between the key and the values: In, NotIn, Exists
+                                        or DoesNotExist.'
                                       type: string
                                       enum:
                                         - In
@@ -2479,7 +2498,8 @@ spec:
                                         - Exists
                                         - DoesNotExist
                                     values:
-                                      description: What it is to be, or not to be.
+                                      description: Label values. Required for In and NotIn. Must be empty for Exists
+                                        and DoesNotExist.
                                       type: array
                                       maxItems: 32
                                       x-kubernetes-list-type: atomic
@@ -2488,11 +2508,11 @@ spec:
                                         maxLength: 63
                                         pattern: ^([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?$
                           namespaceSelector:
-                            description: Pods of namespaces with these labels; {} for all namespaces.
+                            description: Selects namespaces by label. An empty selector ({}) selects all namespaces.
                             type: object
                             properties:
                               matchLabels:
-                                description: Labels, each with its value.
+                                description: Label keys and values that must all match.
                                 type: object
                                 maxProperties: 16
                                 additionalProperties:
@@ -2500,12 +2520,12 @@ spec:
                                   maxLength: 63
                                   pattern: ^([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?$
                               matchExpressions:
-                                description: What else labels must be.
+                                description: Label selector requirements that must all match.
                                 type: array
                                 maxItems: 16
                                 x-kubernetes-list-type: atomic
                                 items:
-                                  description: What one label must be, or must not.
+                                  description: A label selector requirement.
                                   type: object
                                   required:
                                     - key
@@ -2517,13 +2537,14 @@ spec:
                                         > 0)
                                   properties:
                                     key:
-                                      description: The label.
+                                      description: Label key that the requirement applies to.
                                       type: string
                                       minLength: 1
                                       maxLength: 316
                                       pattern: ^([a-z0-9]([-a-z0-9.]*[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$
                                     operator:
-                                      description: How it is judged.
+                                      description: 'Relationship between the key and the values: In, NotIn, Exists
+                                        or DoesNotExist.'
                                       type: string
                                       enum:
                                         - In
@@ -2531,7 +2552,8 @@ spec:
                                         - Exists
                                         - DoesNotExist
                                     values:
-                                      description: What it is to be, or not to be.
+                                      description: Label values. Required for In and NotIn. Must be empty for Exists
+                                        and DoesNotExist.
                                       type: array
                                       maxItems: 32
                                       x-kubernetes-list-type: atomic
@@ -2540,7 +2562,7 @@ spec:
                                         maxLength: 63
                                         pattern: ^([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?$
                           ipBlock:
-                            description: Whoever has such an address, where it is not a pod's.
+                            description: Selects sources other than pods by IP address.
                             type: object
                             required:
                               - cidr
@@ -2551,7 +2573,7 @@ spec:
                                   || cidr(self.cidr).containsCIDR(each))'
                             properties:
                               cidr:
-                                description: The range, such as 192.0.2.0/24.
+                                description: IP address range in CIDR notation, such as 192.0.2.0/24.
                                 type: string
                                 minLength: 1
                                 maxLength: 64
@@ -2559,7 +2581,7 @@ spec:
                                   - message: must be a range of addresses such as 192.0.2.0/24
                                     rule: isCIDR(self)
                               except:
-                                description: Ranges within it that are not meant.
+                                description: Ranges to exclude. They must be within cidr.
                                 type: array
                                 maxItems: 32
                                 x-kubernetes-list-type: atomic
@@ -2575,26 +2597,26 @@ spec:
                     members: Internal
                 clients:
                   description: |-
-                    Applications with a client certificate each, in Secrets in this namespace and in others that agree.
+                    Applications that each receive a client certificate in a Secret, in this namespace and in others that opt in.
 
-                    While etcd's own authentication is off, as it is unless somebody turned it on, each of them may read and write all that there is.
+                    Every client can read and write all keys unless you enable etcd authentication.
                   type: array
                   maxItems: 32
                   x-kubernetes-list-map-keys:
                     - name
                   x-kubernetes-list-type: map
                   items:
-                    description: An application with a certificate of its own, in a Secret that holds all that it
-                      needs to reach this etcd.
+                    description: An application that receives its own client certificate and the connection details
+                      in a Secret.
                     type: object
                     required:
                       - name
                     properties:
                       name:
                         description: |-
-                          Name of the client: the common name of its certificate, which is how etcd knows a user.
+                          Name of the client. It is the common name of the certificate, which etcd uses as the user name.
 
-                          Its Secret is <cluster>-client-<name>, with ca.crt, tls.crt, tls.key and endpoints, and is renewed in time.
+                          The Secret <cluster>-client-<name> contains ca.crt, tls.crt, tls.key and endpoints, and is renewed automatically.
                         type: string
                         minLength: 1
                         maxLength: 63
@@ -2607,13 +2629,13 @@ spec:
                             rule: '!(self in [''root'', ''external-etcd-operator'', ''ca''])'
                       namespaces:
                         description: |-
-                          Other namespaces that get a copy of the Secret, named <namespace of the cluster>.<cluster>-client-<name>.
+                          Other namespaces that receive a copy of the Secret, named <cluster namespace>.<cluster>-client-<name>.
 
-                          Only where the namespace agrees, by a label that names this EtcdCluster's namespace:
+                          Each namespace must opt in with a label whose value is the namespace of the EtcdCluster:
 
                               kubectl label namespace NAME externaletcd.io/accept-clients-from=NAMESPACE
 
-                          Several are joined by an underscore. A copy goes when the label, the entry here, or the EtcdCluster goes. The EtcdCluster's own namespace has the Secret in any case, and needs no label.
+                          Separate multiple namespaces in the value with underscores. A copy is deleted when you remove the label, this entry or the EtcdCluster. The namespace of the EtcdCluster always has the Secret and needs no label.
                         type: array
                         maxItems: 32
                         x-kubernetes-list-type: set
@@ -2623,27 +2645,28 @@ spec:
                           maxLength: 63
                           pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
                 podTemplate:
-                  description: 'What the members'' pods should have beyond what the operator gives them: labels,
-                    a node selector, tolerations, more containers.'
+                  description: Customizations for member pods, such as labels, a node selector, tolerations or additional
+                    containers.
                   type: object
                   properties:
                     metadata:
-                      description: Labels and annotations of the pods.
+                      description: Labels and annotations for member pods.
                       type: object
                       properties:
                         labels:
-                          description: Labels beyond the operator's own, which cannot be changed.
+                          description: Additional pod labels. They cannot override labels that the operator sets.
                           type: object
                           additionalProperties:
                             type: string
                         annotations:
-                          description: Annotations beyond the operator's own, which cannot be changed.
+                          description: Additional pod annotations. They cannot override annotations that the operator
+                            sets.
                           type: object
                           additionalProperties:
                             type: string
                     spec:
                       description: |-
-                        A pod spec, laid over the operator's own as kubectl patch does it: objects are merged, containers, volumes and the like by name, other lists replaced; null takes a field out.
+                        Partial pod spec that is merged into the generated one, as with kubectl patch. Objects are merged. Lists such as containers and volumes are merged by name, and other lists are replaced. A null value removes a field.
 
                             spec:
                               nodeSelector: {disk: nvme}
@@ -2653,18 +2676,18 @@ spec:
                               - name: log-shipper
                                 image: registry.example.com/shipper:1.4
 
-                        The operator prefers to keep members on different nodes, then in different zones; topology spread constraints or an affinity given here can insist on it. Of the container named etcd, the command, image, ports and probes are the operator's, as are the pod's host name, restart policy and network.
+                        By default, members prefer different nodes, then different zones. Set topologySpreadConstraints or affinity to require this. You cannot override the command, image, ports or probes of the etcd container, or the pod's host name, restart policy or network settings.
                       type: object
                       x-kubernetes-preserve-unknown-fields: true
                 healing:
-                  description: When a member is replaced by a new one.
+                  description: Automatic replacement of failed members.
                   type: object
                   properties:
                     replaceAfter:
                       description: |-
-                        How long a member may be unreachable or unwell, without a break, before it is replaced; or Never.
+                        How long a member can be continuously unreachable or unhealthy before it is replaced, or Never.
 
-                        Only time counts in which a quorum of the others answered and Kubernetes found the member not ready. Members that a new one in their place would not cure wait for a person: an image that cannot be pulled, no node with room, a volume that is full, settings that etcd refuses. Choose more than a node takes to restart.
+                        Choose a value longer than a node restart. Time counts only while the pod is not ready and a quorum of the other members responds. A member is not replaced if that would not help: its image cannot be pulled, no node has capacity, its volume is full, or etcd rejects its configuration.
                       type: string
                       maxLength: 32
                       x-kubernetes-validations:
@@ -2675,9 +2698,9 @@ spec:
                       default: 5m
                     keepOldData:
                       description: |-
-                        How long the data of a member that was replaced is kept on the volume of the one in its place; or Never.
+                        How long a replaced member's data is retained on the volume. Never retains it indefinitely.
 
-                        Counted from when the new member serves, and only while all members are well is anything deleted. `0s` deletes what is kept now. Volumes that a member left behind (deletionPolicy Retain, a node that went away) are not meant.
+                        The period starts when the new member serves requests. Data is deleted only while all members are healthy. Set 0s to delete retained data now. This does not apply to volumes left behind by deletionPolicy Retain or a lost node.
                       type: string
                       maxLength: 32
                       x-kubernetes-validations:
@@ -2690,22 +2713,24 @@ spec:
                     replaceAfter: 5m
                     keepOldData: 168h
                 recovery:
-                  description: How to go on after the quorum was lost for good.
+                  description: Recovery from a permanent loss of quorum, and revision settings for restores.
                   type: object
                   properties:
                     forceFrom:
                       description: |-
-                        The member from whose data the etcd is rebuilt, once, for the loss that status.quorumLost names.
+                        Name of the member to recover the cluster from. Recovery runs once, for the loss in status.quorumLost.
 
-                        Writes that were acknowledged and that no member that is left has got are lost for good; the condition Available tells the revision beforehand. All members are stopped, this one becomes the only one, or another one that is left and whose log goes further, and the others rejoin with empty directories; what was in their old ones stays beside. It counts when it is set after the loss was named: to use it again for another loss, take it out and set it again.
+                        Acknowledged writes that reached no surviving member are lost permanently. Check the revision in the Available condition first. The operator stops all members and forms a single-member cluster from this member, or from another survivor with a more recent log. The others rejoin with empty data directories, and their old data is retained.
+
+                        The field takes effect only if you set it after status.quorumLost appears. For a later loss, remove it and set it again.
                       type: string
                       maxLength: 63
                       x-kubernetes-validations:
                         - message: must be the name of a member, such as tenant-a-2
                           rule: self.matches('^[a-z]([-a-z0-9]*[a-z0-9])?-[0-6]$')
                     acceptDataLoss:
-                      description: Rebuild from just that member, also where one that cannot be asked may have newer
-                        writes, or another has them.
+                      description: Recover from the forceFrom member even if another member has newer writes, or
+                        is unreachable and may have.
                       type: boolean
                       default: false
                     revisionBump:
@@ -2727,28 +2752,29 @@ spec:
                     acceptDataLoss: false
                     skipRevisionBump: false
                 bootstrap:
-                  description: 'How the etcd begins: empty, unless a backup is named.'
+                  description: Initial data for a new cluster. If omitted, the cluster starts empty.
                   type: object
                   properties:
                     from:
                       description: |-
-                        The backup whose data the etcd begins with; absent, it begins empty.
+                        Backup that provides the initial data. If omitted, the cluster starts empty. Immutable after bootstrap.
 
-                        It can be corrected until the etcd was founded, and is immutable from then on. Where volumes of an EtcdCluster of this name were kept, their data goes before it, and status.restore says so.
+                        Data on retained volumes of an EtcdCluster with the same name takes precedence, and status.restore reports this.
                       type: object
                       x-kubernetes-validations:
                         - message: must have exactly one of location and backupRef
                           rule: has(self.location) != has(self.backupRef)
                       properties:
                         location:
-                          description: The backup as it lies in a store; also one from another Kubernetes cluster.
+                          description: Location of a stored backup, for example one taken in another Kubernetes
+                            cluster.
                           type: object
                           required:
                             - store
                             - name
                           properties:
                             store:
-                              description: The store.
+                              description: Storage that contains the backup.
                               type: object
                               x-kubernetes-validations:
                                 - message: must name exactly one of s3, gcs, azure and volume
@@ -2756,7 +2782,7 @@ spec:
                                     each).size() == 1'
                               properties:
                                 s3:
-                                  description: Amazon S3 and everything that speaks it.
+                                  description: Amazon S3 or an S3-compatible service.
                                   type: object
                                   required:
                                     - bucket
@@ -2768,7 +2794,7 @@ spec:
                                       maxLength: 222
                                       pattern: ^[A-Za-z0-9][A-Za-z0-9._-]*$
                                     prefix:
-                                      description: What the names of all objects begin with, such as tenant-a/.
+                                      description: Prefix for object names, such as tenant-a/.
                                       type: string
                                       maxLength: 256
                                       pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
@@ -2781,20 +2807,21 @@ spec:
                                       pattern: ^[A-Za-z0-9-]+$
                                       default: us-east-1
                                     endpoint:
-                                      description: 'Address of the server, where it is not Amazon''s: https://s3.example:9000.'
+                                      description: URL of an S3-compatible service, such as https://s3.example:9000.
+                                        Omit for Amazon S3.
                                       type: string
                                       maxLength: 512
                                       pattern: ^https?://[A-Za-z0-9.-]+(:[0-9]{1,5})?(/[A-Za-z0-9._~-]+)*/?$
                                     pathStyle:
-                                      description: Whether requests name the bucket in their path, which every server
-                                        understands, or else in the host name.
+                                      description: Whether to put the bucket name in the request path, which all
+                                        servers support, instead of the host name.
                                       type: boolean
                                       default: true
                                     credentialsRef:
                                       description: |-
-                                        Secret with AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and, for those that expire, AWS_SESSION_TOKEN.
+                                        Secret with the keys AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and, for temporary credentials, AWS_SESSION_TOKEN.
 
-                                        Without it the identity of the pod counts (serviceAccountName, or that of its node).
+                                        If omitted, pods use the cloud identity of serviceAccountName or of their node.
                                       type: object
                                       required:
                                         - name
@@ -2805,8 +2832,8 @@ spec:
                                           minLength: 1
                                           maxLength: 253
                                     caRef:
-                                      description: Secret whose ca.crt vouches for the server, where no public authority
-                                        does.
+                                      description: Secret with the server's CA certificate in ca.crt. Not needed
+                                        for a publicly trusted CA.
                                       type: object
                                       required:
                                         - name
@@ -2817,8 +2844,8 @@ spec:
                                           minLength: 1
                                           maxLength: 253
                                     serviceAccountName:
-                                      description: ServiceAccount whose identity at the cloud the pods take on;
-                                        it needs no rights in Kubernetes.
+                                      description: ServiceAccount that provides the cloud identity for accessing
+                                        the store. It needs no RBAC permissions.
                                       type: string
                                       minLength: 1
                                       maxLength: 253
@@ -2835,16 +2862,16 @@ spec:
                                       maxLength: 222
                                       pattern: ^[A-Za-z0-9][A-Za-z0-9._-]*$
                                     prefix:
-                                      description: What the names of all objects begin with, such as tenant-a/.
+                                      description: Prefix for object names, such as tenant-a/.
                                       type: string
                                       maxLength: 256
                                       pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
                                       default: ''
                                     credentialsRef:
                                       description: |-
-                                        Secret whose credentials.json is the key of a service account of Google's.
+                                        Secret with a Google service account key in credentials.json.
 
-                                        Without it the identity of the pod counts (serviceAccountName, or that of its node).
+                                        If omitted, pods use the cloud identity of serviceAccountName or of their node.
                                       type: object
                                       required:
                                         - name
@@ -2855,8 +2882,8 @@ spec:
                                           minLength: 1
                                           maxLength: 253
                                     serviceAccountName:
-                                      description: ServiceAccount whose identity at the cloud the pods take on;
-                                        it needs no rights in Kubernetes.
+                                      description: ServiceAccount that provides the cloud identity for accessing
+                                        the store. It needs no RBAC permissions.
                                       type: string
                                       minLength: 1
                                       maxLength: 253
@@ -2880,13 +2907,13 @@ spec:
                                       maxLength: 63
                                       pattern: ^[a-z0-9][a-z0-9-]*$
                                     prefix:
-                                      description: What the names of all blobs begin with, such as tenant-a/.
+                                      description: Prefix for blob names, such as tenant-a/.
                                       type: string
                                       maxLength: 256
                                       pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
                                       default: ''
                                     endpoint:
-                                      description: Address of the account's blob service, where it is not https://ACCOUNT.blob.core.windows.net.
+                                      description: URL of the Blob service. Defaults to https://ACCOUNT.blob.core.windows.net.
                                       type: string
                                       maxLength: 512
                                       pattern: ^https?://[A-Za-z0-9.-]+(:[0-9]{1,5})?(/[A-Za-z0-9._~-]+)*/?$
@@ -2894,7 +2921,7 @@ spec:
                                       description: |-
                                         Secret with AZURE_STORAGE_ACCOUNT_KEY, or with AZURE_CLIENT_ID, AZURE_CLIENT_SECRET and AZURE_TENANT_ID.
 
-                                        Without it the identity of the pod counts (serviceAccountName, or that of its node).
+                                        If omitted, pods use the cloud identity of serviceAccountName or of their node.
                                       type: object
                                       required:
                                         - name
@@ -2905,39 +2932,39 @@ spec:
                                           minLength: 1
                                           maxLength: 253
                                     serviceAccountName:
-                                      description: ServiceAccount whose identity at the cloud the pods take on;
-                                        it needs no rights in Kubernetes.
+                                      description: ServiceAccount that provides the cloud identity for accessing
+                                        the store. It needs no RBAC permissions.
                                       type: string
                                       minLength: 1
                                       maxLength: 253
                                 volume:
-                                  description: A PersistentVolumeClaim.
+                                  description: A PersistentVolumeClaim in the same namespace.
                                   type: object
                                   required:
                                     - claimName
                                   properties:
                                     claimName:
-                                      description: 'Name of the PersistentVolumeClaim. ReadWriteOnce will do: a
-                                        single pod mounts it for a restore.'
+                                      description: Name of the PersistentVolumeClaim. ReadWriteOnce is sufficient,
+                                        because a restore mounts it in only one pod.
                                       type: string
                                       minLength: 1
                                       maxLength: 253
                                     path:
-                                      description: Folder on the volume; it is made where it is missing.
+                                      description: Directory on the volume. It is created if it does not exist.
                                       type: string
                                       maxLength: 256
                                       pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*(/[A-Za-z0-9_=][A-Za-z0-9._=-]*)*)?$
                                       default: ''
                             name:
-                              description: 'Name of the backup there: that of its EtcdBackup. Its objects are NAME.json
-                                and NAME.ID.db.zst.'
+                              description: Name of the EtcdBackup that created the backup. The stored objects are
+                                NAME.json and NAME.ID.db.zst.
                               type: string
                               minLength: 1
                               maxLength: 253
                               pattern: ^[a-z0-9]([a-z0-9.-]*[a-z0-9])?$
                         backupRef:
-                          description: An EtcdBackup in the same namespace. Until it is there and complete, nothing
-                            is founded.
+                          description: An EtcdBackup in the same namespace. Bootstrap waits until it exists and
+                            is Complete.
                           type: object
                           required:
                             - name
@@ -2948,8 +2975,7 @@ spec:
                               minLength: 1
                               maxLength: 253
                 paused:
-                  description: While true the operator observes and reports and changes nothing, for as long as
-                    a person works by hand.
+                  description: If true, the operator reports status but makes no changes. Use it during manual maintenance.
                   type: boolean
                   default: false
               default:
@@ -3008,42 +3034,42 @@ spec:
                   skipRevisionBump: false
                 paused: false
             status:
-              description: The etcd that was last observed.
+              description: Observed state of the etcd cluster.
               type: object
               properties:
                 observedGeneration:
-                  description: The generation of the spec that this status speaks of.
+                  description: The metadata.generation that this status is based on.
                   type: integer
                 readyMembers:
-                  description: Members that answer and take part.
+                  description: Number of members that respond and participate in the cluster.
                   type: integer
                 selector:
                   description: Label selector of the members' pods, for the scale subresource.
                   type: string
                 summary:
-                  description: The state in a few words; the STATUS column of kubectl get.
+                  description: Short description of the state, shown in the STATUS column of kubectl get.
                   type: string
                 clusterID:
                   description: etcd's cluster ID in hexadecimal, as etcdctl prints it.
                   type: string
                 version:
-                  description: The etcd version that the members run; the lowest while they differ.
+                  description: Lowest etcd version that any member runs.
                   type: string
                 leader:
                   description: Name of the leader.
                   type: string
                 quorum:
-                  description: Healthy voters of all voters, such as 3/3.
+                  description: Number of healthy voters out of all voters, such as 3/3.
                   type: string
                 toleratedFailures:
-                  description: How many members may fail now without loss of service.
+                  description: Number of additional members that can fail without loss of quorum.
                   type: integer
                 endpoints:
-                  description: Where this etcd is reached.
+                  description: Client addresses of the cluster.
                   type: object
                   properties:
                     client:
-                      description: The one address for clients; members that are not ready are not behind it.
+                      description: Stable address for clients. It routes only to ready members.
                       type: string
                     members:
                       description: The client address of each member.
@@ -3052,20 +3078,20 @@ spec:
                       items:
                         type: string
                     external:
-                      description: 'What `client` is outside of this Kubernetes, by spec.proxy.service: up to three
-                        nodes, or a load balancer.'
+                      description: 'Addresses outside the Kubernetes cluster: up to three nodes, or a load balancer.
+                        See spec.proxy.service.'
                       type: array
                       x-kubernetes-list-type: atomic
                       items:
                         type: string
                 members:
-                  description: The members, those of etcd's own list and those of which only the pod is there.
+                  description: Status of each member, including pods that are not in etcd's member list.
                   type: array
                   x-kubernetes-list-map-keys:
                     - name
                   x-kubernetes-list-type: map
                   items:
-                    description: One member, as etcd and Kubernetes last showed it.
+                    description: Observed state of one member.
                     type: object
                     required:
                       - name
@@ -3077,30 +3103,29 @@ spec:
                         description: etcd's member ID in hexadecimal, as etcdctl prints it.
                         type: string
                       role:
-                        description: Voter, or Learner for a member that still catches up and does not vote.
+                        description: 'Role of the member: Voter, or Learner while it catches up and cannot vote.'
                         type: string
                         enum:
                           - Voter
                           - Learner
                       healthy:
-                        description: Whether the member answers and takes part; absent while that is unknown.
+                        description: Whether the member responds and participates in the cluster. Omitted if unknown.
                         type: boolean
                       leader:
-                        description: True for the leader.
+                        description: Whether the member is the leader.
                         type: boolean
                       version:
                         description: The etcd version that the member runs.
                         type: string
                       dbSize:
-                        description: Size of the database file; it counts towards options.quotaBackendBytes.
+                        description: Size of the database file, which counts toward spec.options.quotaBackendBytes.
                         maxLength: 32
                         x-kubernetes-int-or-string: true
                         anyOf:
                           - type: integer
                           - type: string
                       dbInUse:
-                        description: The part of the database file that holds data; defragmentation would free the
-                          difference.
+                        description: Space in use in the database file. Defragmentation frees the rest of dbSize.
                         maxLength: 32
                         x-kubernetes-int-or-string: true
                         anyOf:
@@ -3113,27 +3138,29 @@ spec:
                         description: Why the member is not healthy.
                         type: string
                       external:
-                        description: Its client address from outside of this Kubernetes, by spec.access.members.
+                        description: Client address of the member outside the Kubernetes cluster. See spec.access.members.
                         type: string
                       unwellSince:
                         description: |-
-                          Since when the member has been unwell without a break: what spec.healing.replaceAfter counts from.
+                          Time since which the member has been continuously unhealthy. spec.healing.replaceAfter is measured from it.
 
-                          Absent for members that a replacement would not cure. Times in which the operator saw no quorum do not count.
+                          Periods without an observed quorum do not count. Omitted if replacing the member would not help.
                         type: string
                         format: date-time
                       unwellUntil:
-                        description: Up to when that is written down; it moves in steps of a tenth of replaceAfter.
+                        description: Last time the member was recorded as unhealthy. Updated in steps of one tenth
+                          of spec.healing.replaceAfter.
                         type: string
                         format: date-time
                 pending:
-                  description: Edits of the spec that are not applied yet, each with the reason.
+                  description: Spec changes that are not applied yet, each with the reason.
                   type: array
                   x-kubernetes-list-type: atomic
                   items:
                     type: string
                 bootstrap:
-                  description: Proof that this etcd was founded; it is never founded a second time.
+                  description: Record of the completed bootstrap. It prevents the cluster from being bootstrapped
+                    again.
                   type: object
                   required:
                     - clusterID
@@ -3143,34 +3170,34 @@ spec:
                       description: etcd's cluster ID in hexadecimal.
                       type: string
                     incarnation:
-                      description: Name of the data directory on the volumes that the founding wrote.
+                      description: Bootstrap ID, which is the name of the initial data directory on the volumes.
                       type: string
                     recordedAt:
-                      description: When a quorum had answered and the founding was recorded.
+                      description: Time when the bootstrap was recorded, after a quorum responded.
                       type: string
                       format: date-time
                 quorumLost:
-                  description: The loss of the quorum that stands now; absent while there is a quorum.
+                  description: Details of the ongoing loss of quorum. Omitted while the cluster has a quorum.
                   type: object
                   required:
                     - since
                   properties:
                     since:
-                      description: When it was seen first; this names the loss.
+                      description: Time when the loss was first observed. It also identifies the loss.
                       type: string
                       format: date-time
                     members:
-                      description: The members that were down then.
+                      description: Members that were down when the loss was first observed.
                       type: array
                       x-kubernetes-list-type: atomic
                       items:
                         type: string
                     ignoredForceFrom:
-                      description: spec.recovery.forceFrom as it stood already when the loss was named; it does
-                        not count for this loss.
+                      description: Value that spec.recovery.forceFrom already had when the loss was recorded. It
+                        does not trigger a recovery.
                       type: string
                 recovery:
-                  description: The last rebuild from one member's data; absent where there never was one.
+                  description: Status of the most recent quorum recovery, if any.
                   type: object
                   required:
                     - forceFrom
@@ -3178,18 +3205,19 @@ spec:
                     - state
                   properties:
                     forceFrom:
-                      description: The member that it is rebuilt from; of several that are left the one whose log
-                        goes furthest.
+                      description: Member that the cluster is recovered from. If several survived, the one with
+                        the most recent log.
                       type: string
                     loss:
-                      description: The loss that it is for, by its status.quorumLost.since; spec.recovery.forceFrom
-                        is used up for it.
+                      description: The status.quorumLost.since value of the loss. spec.recovery.forceFrom does not
+                        apply to this loss again.
                       type: string
                       format: date-time
                     state:
-                      description: 'Stopping: the old members stop. Forcing: this member becomes the only one. Bumping:
-                        its data is copied with a higher revision. Switched: the copy is recorded on the volumes.
-                        Rebuilt: the member starts and the others join.'
+                      description: 'Phase of the recovery. Stopping: all members are stopping. Forcing: the source
+                        member is forming a single-member cluster. Bumping: its data is being copied with a higher
+                        revision. Switched: the copy is recorded on the volumes. Rebuilt: the member starts and
+                        the others join.'
                       type: string
                       enum:
                         - Stopping
@@ -3198,11 +3226,11 @@ spec:
                         - Switched
                         - Rebuilt
                     revision:
-                      description: 'The revision that the member had; later writes are lost that never reached it.
-                        Absent: it was not known.'
+                      description: Revision of the source member, if known. Later writes that did not reach it are
+                        lost.
                       type: integer
                 restore:
-                  description: The last restore from a backup; absent where there never was one.
+                  description: Progress of the most recent restore, if any.
                   type: object
                   required:
                     - id
@@ -3211,14 +3239,13 @@ spec:
                     - since
                   properties:
                     id:
-                      description: Which request this is about, or `bootstrap` for the backup that the EtcdCluster
-                        began with.
+                      description: ID of the restore request, or "bootstrap" for spec.bootstrap.from.
                       type: string
                     state:
                       description: |-
-                        Filling: directories with the backup's data are made beside the present ones, while the members serve on.
+                        Phase of the restore. It can be canceled until the members switch to the restored data.
 
-                        Until they are switched to it, all can be withdrawn. Stopping: all members stop. Starting: the restored etcd starts and is checked. Done: it serves what the backup has. Failed: the message says why, and which data is served. RollingBack, RolledBack: the data of before.
+                        Filling: the backup is being staged next to the current data while the members keep serving. Stopping: all members are stopping. Starting: the restored cluster is starting and being checked. Done: it serves the restored data. Failed: the message gives the cause and says which data is served. RollingBack, RolledBack: the cluster is returning or has returned to its previous data.
                       type: string
                       enum:
                         - Filling
@@ -3229,21 +3256,23 @@ spec:
                         - RollingBack
                         - RolledBack
                     message:
-                      description: What happens now, what keeps it from going on, and what can be done.
+                      description: Human-readable description of the current step, anything that blocks it, and
+                        any action to take.
                       type: string
                     trouble:
-                      description: What keeps the volumes from being filled, if anything does; it is tried again,
-                        and may need a person.
+                      description: Problem that blocks staging of the backup, if any. The operator retries, but
+                        you may need to fix the cause.
                       type: string
                     clusterID:
-                      description: etcd's cluster ID of the restored etcd, once the members are switched to it.
+                      description: etcd cluster ID of the restored cluster. Set after the members switch to the
+                        restored data.
                       type: string
                     revision:
-                      description: 'The revision that the restored data begins at: above all that clients of this
-                        etcd have ever seen.'
+                      description: Starting revision of the restored data. It is higher than any revision that clients
+                        of this cluster have seen.
                       type: integer
                     since:
-                      description: When this state began.
+                      description: Time when the restore entered the current state.
                       type: string
                       format: date-time
                 restoreHistory:
@@ -3256,14 +3285,14 @@ spec:
                   items:
                     type: string
                 conditions:
-                  description: 'Available: clients can read and write. Progressing: a change is under way. Degraded:
-                    something needs a person.'
+                  description: 'Conditions of the cluster. Available: clients can read and write. Progressing: a
+                    change is in progress. Degraded: a problem needs attention.'
                   type: array
                   x-kubernetes-list-map-keys:
                     - type
                   x-kubernetes-list-type: map
                   items:
-                    description: One aspect of the object's state, as the Kubernetes API conventions have it.
+                    description: One aspect of the current state of the object.
                     type: object
                     required:
                       - type
@@ -3273,30 +3302,30 @@ spec:
                       - lastTransitionTime
                     properties:
                       type:
-                        description: What the condition is about, such as Available.
+                        description: Type of the condition, such as Available.
                         type: string
                         maxLength: 316
                       status:
-                        description: Whether it holds; Unknown when it could not be observed.
+                        description: 'Status of the condition: True, False, or Unknown if it could not be observed.'
                         type: string
                         enum:
                           - 'True'
                           - 'False'
                           - Unknown
                       reason:
-                        description: One CamelCase word for programs.
+                        description: Machine-readable reason for the status, in CamelCase.
                         type: string
                         maxLength: 1024
                       message:
-                        description: 'A sentence for people: what happens now, and what can be done.'
+                        description: Human-readable description of the current state and of any action to take.
                         type: string
                         maxLength: 32768
                       lastTransitionTime:
-                        description: When `status` last changed.
+                        description: Time when the status of the condition last changed.
                         type: string
                         format: date-time
                       observedGeneration:
-                        description: The generation of the spec that the condition was judged by.
+                        description: The metadata.generation that this condition is based on.
                         type: integer
           x-kubernetes-validations:
             - message: 'metadata.name must be lower case letters, digits and hyphens, begin with a letter and have
@@ -3396,9 +3425,9 @@ spec:
       schema:
         openAPIV3Schema:
           description: |-
-            One restore of a backup, into an EtcdCluster or as a new one.
+            EtcdRestore restores a backup once, into an existing or a new EtcdCluster.
 
-            It happens once. Deleted before the members change to the restored data, it is withdrawn and nothing has changed; deleted later, it goes on. Recreating it with the same name and backup does not repeat the restore.
+            Deleting it before the members switch to the restored data cancels the restore. After that point, the restore continues. Recreating it with the same name and backup does not repeat the restore.
           type: object
           properties:
             apiVersion:
@@ -3410,7 +3439,7 @@ spec:
             metadata:
               type: object
             spec:
-              description: The restore that is wanted.
+              description: Desired state of the restore.
               type: object
               required:
                 - from
@@ -3425,9 +3454,9 @@ spec:
               properties:
                 clusterRef:
                   description: |-
-                    The EtcdCluster that gets the backup's data in place of its own, which is kept beside it for a rollback.
+                    EtcdCluster to restore in place. Its current data is retained for rollback. Immutable.
 
-                    Its spec, names, Services, certificates and clients stay as they are. Writes after the backup was made are gone.
+                    Its spec, names, Services, certificates and clients do not change. Writes made after the backup are lost.
                   type: object
                   required:
                     - name
@@ -3441,14 +3470,14 @@ spec:
                       minLength: 1
                       maxLength: 253
                 newCluster:
-                  description: An EtcdCluster that is created with the backup's data. It stays when the EtcdRestore
-                    is deleted.
+                  description: EtcdCluster to create from the backup, instead of clusterRef. Deleting the EtcdRestore
+                    does not delete it.
                   type: object
                   required:
                     - name
                   properties:
                     name:
-                      description: Its name.
+                      description: Name of the new EtcdCluster. Immutable.
                       type: string
                       minLength: 1
                       maxLength: 48
@@ -3458,13 +3487,13 @@ spec:
                           rule: self == oldSelf
                     spec:
                       description: |-
-                        Its spec, as in any EtcdCluster; bootstrap.from is set to the backup. What is refused can be corrected here.
+                        Spec of the new EtcdCluster. The operator sets bootstrap.from. If the spec is rejected, you can correct it here.
 
-                        Its version must be of the minor version that the backup is of, or of the next one.
+                        The etcd minor version must be the same as that of the backup, or one higher.
                       type: object
                       x-kubernetes-preserve-unknown-fields: true
                 from:
-                  description: The backup.
+                  description: Backup to restore. Exactly one field must be set. Immutable.
                   type: object
                   x-kubernetes-validations:
                     - message: must name exactly one of backupRef, scheduleRef and location
@@ -3485,8 +3514,8 @@ spec:
                           minLength: 1
                           maxLength: 253
                     scheduleRef:
-                      description: 'An EtcdBackupSchedule in the same namespace: its last good backup at the time
-                        when the restore begins.'
+                      description: An EtcdBackupSchedule in the same namespace. Selects its latest successful backup
+                        when the restore starts.
                       type: object
                       required:
                         - name
@@ -3497,14 +3526,14 @@ spec:
                           minLength: 1
                           maxLength: 253
                     location:
-                      description: A backup in a store, such as one of another Kubernetes cluster.
+                      description: Location of a stored backup, for example one taken in another Kubernetes cluster.
                       type: object
                       required:
                         - store
                         - name
                       properties:
                         store:
-                          description: The store.
+                          description: Storage that contains the backup.
                           type: object
                           x-kubernetes-validations:
                             - message: must name exactly one of s3, gcs, azure and volume
@@ -3512,7 +3541,7 @@ spec:
                                 each).size() == 1'
                           properties:
                             s3:
-                              description: Amazon S3 and everything that speaks it.
+                              description: Amazon S3 or an S3-compatible service.
                               type: object
                               required:
                                 - bucket
@@ -3524,7 +3553,7 @@ spec:
                                   maxLength: 222
                                   pattern: ^[A-Za-z0-9][A-Za-z0-9._-]*$
                                 prefix:
-                                  description: What the names of all objects begin with, such as tenant-a/.
+                                  description: Prefix for object names, such as tenant-a/.
                                   type: string
                                   maxLength: 256
                                   pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
@@ -3537,20 +3566,21 @@ spec:
                                   pattern: ^[A-Za-z0-9-]+$
                                   default: us-east-1
                                 endpoint:
-                                  description: 'Address of the server, where it is not Amazon''s: https://s3.example:9000.'
+                                  description: URL of an S3-compatible service, such as https://s3.example:9000.
+                                    Omit for Amazon S3.
                                   type: string
                                   maxLength: 512
                                   pattern: ^https?://[A-Za-z0-9.-]+(:[0-9]{1,5})?(/[A-Za-z0-9._~-]+)*/?$
                                 pathStyle:
-                                  description: Whether requests name the bucket in their path, which every server
-                                    understands, or else in the host name.
+                                  description: Whether to put the bucket name in the request path, which all servers
+                                    support, instead of the host name.
                                   type: boolean
                                   default: true
                                 credentialsRef:
                                   description: |-
-                                    Secret with AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and, for those that expire, AWS_SESSION_TOKEN.
+                                    Secret with the keys AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and, for temporary credentials, AWS_SESSION_TOKEN.
 
-                                    Without it the identity of the pod counts (serviceAccountName, or that of its node).
+                                    If omitted, pods use the cloud identity of serviceAccountName or of their node.
                                   type: object
                                   required:
                                     - name
@@ -3561,8 +3591,8 @@ spec:
                                       minLength: 1
                                       maxLength: 253
                                 caRef:
-                                  description: Secret whose ca.crt vouches for the server, where no public authority
-                                    does.
+                                  description: Secret with the server's CA certificate in ca.crt. Not needed for
+                                    a publicly trusted CA.
                                   type: object
                                   required:
                                     - name
@@ -3573,8 +3603,8 @@ spec:
                                       minLength: 1
                                       maxLength: 253
                                 serviceAccountName:
-                                  description: ServiceAccount whose identity at the cloud the pods take on; it needs
-                                    no rights in Kubernetes.
+                                  description: ServiceAccount that provides the cloud identity for accessing the
+                                    store. It needs no RBAC permissions.
                                   type: string
                                   minLength: 1
                                   maxLength: 253
@@ -3591,16 +3621,16 @@ spec:
                                   maxLength: 222
                                   pattern: ^[A-Za-z0-9][A-Za-z0-9._-]*$
                                 prefix:
-                                  description: What the names of all objects begin with, such as tenant-a/.
+                                  description: Prefix for object names, such as tenant-a/.
                                   type: string
                                   maxLength: 256
                                   pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
                                   default: ''
                                 credentialsRef:
                                   description: |-
-                                    Secret whose credentials.json is the key of a service account of Google's.
+                                    Secret with a Google service account key in credentials.json.
 
-                                    Without it the identity of the pod counts (serviceAccountName, or that of its node).
+                                    If omitted, pods use the cloud identity of serviceAccountName or of their node.
                                   type: object
                                   required:
                                     - name
@@ -3611,8 +3641,8 @@ spec:
                                       minLength: 1
                                       maxLength: 253
                                 serviceAccountName:
-                                  description: ServiceAccount whose identity at the cloud the pods take on; it needs
-                                    no rights in Kubernetes.
+                                  description: ServiceAccount that provides the cloud identity for accessing the
+                                    store. It needs no RBAC permissions.
                                   type: string
                                   minLength: 1
                                   maxLength: 253
@@ -3636,13 +3666,13 @@ spec:
                                   maxLength: 63
                                   pattern: ^[a-z0-9][a-z0-9-]*$
                                 prefix:
-                                  description: What the names of all blobs begin with, such as tenant-a/.
+                                  description: Prefix for blob names, such as tenant-a/.
                                   type: string
                                   maxLength: 256
                                   pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
                                   default: ''
                                 endpoint:
-                                  description: Address of the account's blob service, where it is not https://ACCOUNT.blob.core.windows.net.
+                                  description: URL of the Blob service. Defaults to https://ACCOUNT.blob.core.windows.net.
                                   type: string
                                   maxLength: 512
                                   pattern: ^https?://[A-Za-z0-9.-]+(:[0-9]{1,5})?(/[A-Za-z0-9._~-]+)*/?$
@@ -3650,7 +3680,7 @@ spec:
                                   description: |-
                                     Secret with AZURE_STORAGE_ACCOUNT_KEY, or with AZURE_CLIENT_ID, AZURE_CLIENT_SECRET and AZURE_TENANT_ID.
 
-                                    Without it the identity of the pod counts (serviceAccountName, or that of its node).
+                                    If omitted, pods use the cloud identity of serviceAccountName or of their node.
                                   type: object
                                   required:
                                     - name
@@ -3661,57 +3691,57 @@ spec:
                                       minLength: 1
                                       maxLength: 253
                                 serviceAccountName:
-                                  description: ServiceAccount whose identity at the cloud the pods take on; it needs
-                                    no rights in Kubernetes.
+                                  description: ServiceAccount that provides the cloud identity for accessing the
+                                    store. It needs no RBAC permissions.
                                   type: string
                                   minLength: 1
                                   maxLength: 253
                             volume:
-                              description: A PersistentVolumeClaim.
+                              description: A PersistentVolumeClaim in the same namespace.
                               type: object
                               required:
                                 - claimName
                               properties:
                                 claimName:
-                                  description: 'Name of the PersistentVolumeClaim. ReadWriteOnce will do: a single
-                                    pod mounts it for a restore.'
+                                  description: Name of the PersistentVolumeClaim. ReadWriteOnce is sufficient, because
+                                    a restore mounts it in only one pod.
                                   type: string
                                   minLength: 1
                                   maxLength: 253
                                 path:
-                                  description: Folder on the volume; it is made where it is missing.
+                                  description: Directory on the volume. It is created if it does not exist.
                                   type: string
                                   maxLength: 256
                                   pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*(/[A-Za-z0-9_=][A-Za-z0-9._=-]*)*)?$
                                   default: ''
                         name:
-                          description: 'Name of the backup there: that of its EtcdBackup. Its objects are NAME.json
-                            and NAME.ID.db.zst.'
+                          description: Name of the EtcdBackup that created the backup. The stored objects are NAME.json
+                            and NAME.ID.db.zst.
                           type: string
                           minLength: 1
                           maxLength: 253
                           pattern: ^[a-z0-9]([a-z0-9.-]*[a-z0-9])?$
                 safetySnapshot:
-                  description: Back up what the etcd has now first, to the same store, if it still answers. It can
-                    be set to false later, for a snapshot that cannot be made.
+                  description: Whether to back up the current data to the same store first, if etcd still responds.
+                    If that snapshot cannot be taken, change this field to false to continue.
                   type: boolean
                   default: true
                 rollback:
-                  description: Set it to true to have the data back that the etcd had before this restore.
+                  description: Set to true to return to the data that the cluster had before this restore.
                   type: boolean
                   default: false
             status:
-              description: What became of it.
+              description: Observed state of the restore.
               type: object
               properties:
                 observedGeneration:
-                  description: The generation of the spec that this status speaks of.
+                  description: The metadata.generation that this status is based on.
                   type: integer
                 state:
-                  description: 'Waiting: nothing has changed yet. Snapshotting: what the etcd has now is backed
-                    up. Filling, Stopping, Starting: the backup''s data is laid beside that of now, then all members
-                    change to it. Done, Failed, RolledBack, Withdrawn: it is over. Skipped: this object was recreated
-                    after the restore had finished, and the restore did not run again.'
+                  description: |-
+                    Phase of the restore.
+
+                    Waiting: nothing has changed yet. Snapshotting: the current data is being backed up. Filling: the backup is being staged next to the current data. Stopping, Starting: all members are switching to the restored data. RollingBack: they are returning to the previous data. Done, Failed, RolledBack, Withdrawn: the restore has ended. Skipped: this object was recreated after the restore had finished, and the restore did not run again.
                   type: string
                   enum:
                     - Waiting
@@ -3726,7 +3756,7 @@ spec:
                     - Withdrawn
                     - Skipped
                 summary:
-                  description: The state in a few words; the STATUS column of kubectl get.
+                  description: Short description of the state, shown in the STATUS column of kubectl get.
                   type: string
                 cluster:
                   description: Name of the EtcdCluster.
@@ -3735,20 +3765,20 @@ spec:
                   description: Name of the backup.
                   type: string
                 source:
-                  description: The backup, from the moment that it was chosen.
+                  description: The selected backup. Newer backups do not change the selection.
                   type: object
                   required:
                     - location
                   properties:
                     location:
-                      description: Where it is.
+                      description: Location of the backup.
                       type: object
                       required:
                         - store
                         - name
                       properties:
                         store:
-                          description: The store.
+                          description: Storage that contains the backup.
                           type: object
                           x-kubernetes-validations:
                             - message: must name exactly one of s3, gcs, azure and volume
@@ -3756,7 +3786,7 @@ spec:
                                 each).size() == 1'
                           properties:
                             s3:
-                              description: Amazon S3 and everything that speaks it.
+                              description: Amazon S3 or an S3-compatible service.
                               type: object
                               required:
                                 - bucket
@@ -3768,7 +3798,7 @@ spec:
                                   maxLength: 222
                                   pattern: ^[A-Za-z0-9][A-Za-z0-9._-]*$
                                 prefix:
-                                  description: What the names of all objects begin with, such as tenant-a/.
+                                  description: Prefix for object names, such as tenant-a/.
                                   type: string
                                   maxLength: 256
                                   pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
@@ -3779,19 +3809,20 @@ spec:
                                   maxLength: 63
                                   pattern: ^[A-Za-z0-9-]+$
                                 endpoint:
-                                  description: 'Address of the server, where it is not Amazon''s: https://s3.example:9000.'
+                                  description: URL of an S3-compatible service, such as https://s3.example:9000.
+                                    Omit for Amazon S3.
                                   type: string
                                   maxLength: 512
                                   pattern: ^https?://[A-Za-z0-9.-]+(:[0-9]{1,5})?(/[A-Za-z0-9._~-]+)*/?$
                                 pathStyle:
-                                  description: Whether requests name the bucket in their path, which every server
-                                    understands, or else in the host name.
+                                  description: Whether to put the bucket name in the request path, which all servers
+                                    support, instead of the host name.
                                   type: boolean
                                 credentialsRef:
                                   description: |-
-                                    Secret with AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and, for those that expire, AWS_SESSION_TOKEN.
+                                    Secret with the keys AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and, for temporary credentials, AWS_SESSION_TOKEN.
 
-                                    Without it the identity of the pod counts (serviceAccountName, or that of its node).
+                                    If omitted, pods use the cloud identity of serviceAccountName or of their node.
                                   type: object
                                   required:
                                     - name
@@ -3802,8 +3833,8 @@ spec:
                                       minLength: 1
                                       maxLength: 253
                                 caRef:
-                                  description: Secret whose ca.crt vouches for the server, where no public authority
-                                    does.
+                                  description: Secret with the server's CA certificate in ca.crt. Not needed for
+                                    a publicly trusted CA.
                                   type: object
                                   required:
                                     - name
@@ -3814,8 +3845,8 @@ spec:
                                       minLength: 1
                                       maxLength: 253
                                 serviceAccountName:
-                                  description: ServiceAccount whose identity at the cloud the pods take on; it needs
-                                    no rights in Kubernetes.
+                                  description: ServiceAccount that provides the cloud identity for accessing the
+                                    store. It needs no RBAC permissions.
                                   type: string
                                   minLength: 1
                                   maxLength: 253
@@ -3832,15 +3863,15 @@ spec:
                                   maxLength: 222
                                   pattern: ^[A-Za-z0-9][A-Za-z0-9._-]*$
                                 prefix:
-                                  description: What the names of all objects begin with, such as tenant-a/.
+                                  description: Prefix for object names, such as tenant-a/.
                                   type: string
                                   maxLength: 256
                                   pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
                                 credentialsRef:
                                   description: |-
-                                    Secret whose credentials.json is the key of a service account of Google's.
+                                    Secret with a Google service account key in credentials.json.
 
-                                    Without it the identity of the pod counts (serviceAccountName, or that of its node).
+                                    If omitted, pods use the cloud identity of serviceAccountName or of their node.
                                   type: object
                                   required:
                                     - name
@@ -3851,8 +3882,8 @@ spec:
                                       minLength: 1
                                       maxLength: 253
                                 serviceAccountName:
-                                  description: ServiceAccount whose identity at the cloud the pods take on; it needs
-                                    no rights in Kubernetes.
+                                  description: ServiceAccount that provides the cloud identity for accessing the
+                                    store. It needs no RBAC permissions.
                                   type: string
                                   minLength: 1
                                   maxLength: 253
@@ -3876,12 +3907,12 @@ spec:
                                   maxLength: 63
                                   pattern: ^[a-z0-9][a-z0-9-]*$
                                 prefix:
-                                  description: What the names of all blobs begin with, such as tenant-a/.
+                                  description: Prefix for blob names, such as tenant-a/.
                                   type: string
                                   maxLength: 256
                                   pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
                                 endpoint:
-                                  description: Address of the account's blob service, where it is not https://ACCOUNT.blob.core.windows.net.
+                                  description: URL of the Blob service. Defaults to https://ACCOUNT.blob.core.windows.net.
                                   type: string
                                   maxLength: 512
                                   pattern: ^https?://[A-Za-z0-9.-]+(:[0-9]{1,5})?(/[A-Za-z0-9._~-]+)*/?$
@@ -3889,7 +3920,7 @@ spec:
                                   description: |-
                                     Secret with AZURE_STORAGE_ACCOUNT_KEY, or with AZURE_CLIENT_ID, AZURE_CLIENT_SECRET and AZURE_TENANT_ID.
 
-                                    Without it the identity of the pod counts (serviceAccountName, or that of its node).
+                                    If omitted, pods use the cloud identity of serviceAccountName or of their node.
                                   type: object
                                   required:
                                     - name
@@ -3900,76 +3931,77 @@ spec:
                                       minLength: 1
                                       maxLength: 253
                                 serviceAccountName:
-                                  description: ServiceAccount whose identity at the cloud the pods take on; it needs
-                                    no rights in Kubernetes.
+                                  description: ServiceAccount that provides the cloud identity for accessing the
+                                    store. It needs no RBAC permissions.
                                   type: string
                                   minLength: 1
                                   maxLength: 253
                             volume:
-                              description: A PersistentVolumeClaim.
+                              description: A PersistentVolumeClaim in the same namespace.
                               type: object
                               required:
                                 - claimName
                               properties:
                                 claimName:
-                                  description: 'Name of the PersistentVolumeClaim. ReadWriteOnce will do: a single
-                                    pod mounts it for a restore.'
+                                  description: Name of the PersistentVolumeClaim. ReadWriteOnce is sufficient, because
+                                    a restore mounts it in only one pod.
                                   type: string
                                   minLength: 1
                                   maxLength: 253
                                 path:
-                                  description: Folder on the volume; it is made where it is missing.
+                                  description: Directory on the volume. It is created if it does not exist.
                                   type: string
                                   maxLength: 256
                                   pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*(/[A-Za-z0-9_=][A-Za-z0-9._=-]*)*)?$
                         name:
-                          description: 'Name of the backup there: that of its EtcdBackup. Its objects are NAME.json
-                            and NAME.ID.db.zst.'
+                          description: Name of the EtcdBackup that created the backup. The stored objects are NAME.json
+                            and NAME.ID.db.zst.
                           type: string
                           minLength: 1
                           maxLength: 253
                           pattern: ^[a-z0-9]([a-z0-9.-]*[a-z0-9])?$
                     time:
-                      description: When it was made, where that is known.
+                      description: Time when the backup was taken, if known.
                       type: string
                       format: date-time
                     revision:
-                      description: Its revision, where that is known.
+                      description: etcd revision of the backup, if known.
                       type: integer
                     keys:
-                      description: How many keys it has, where that is known.
+                      description: Number of keys in the backup, if known.
                       type: integer
                     sha256:
-                      description: The digest of the snapshot, where it is known.
+                      description: SHA-256 digest of the snapshot, if known.
                       type: string
                     etcdVersion:
-                      description: The version of the etcd that it is of, where that is known.
+                      description: etcd version that produced the snapshot, if known.
                       type: string
                     snapshotBytes:
-                      description: Size of the snapshot, unpacked, where that is known.
+                      description: Uncompressed size of the snapshot in bytes, if known.
                       type: integer
                 safetySnapshot:
-                  description: Name of the EtcdBackup of what the etcd had before. It stays until you delete it.
+                  description: Name of the EtcdBackup of the pre-restore data. It is retained until you delete it.
                   type: string
                 size:
-                  description: Size of the backup's snapshot, unpacked.
+                  description: Uncompressed size of the snapshot.
                   maxLength: 32
                   x-kubernetes-int-or-string: true
                   anyOf:
                     - type: integer
                     - type: string
                 completedAt:
-                  description: When the etcd served the backup's data.
+                  description: Time when the cluster started to serve the restored data.
                   type: string
                   format: date-time
                 conditions:
-                  description: 'Restored: the etcd serves the backup''s data. Degraded: something needs a person.'
+                  description: 'Conditions of the restore. Restored: etcd serves the restored data. Degraded: a
+                    problem needs attention.'
                   type: array
                   x-kubernetes-list-map-keys:
                     - type
                   x-kubernetes-list-type: map
                   items:
-                    description: One aspect of the object's state, as the Kubernetes API conventions have it.
+                    description: One aspect of the current state of the object.
                     type: object
                     required:
                       - type
@@ -3979,30 +4011,30 @@ spec:
                       - lastTransitionTime
                     properties:
                       type:
-                        description: What the condition is about, such as Available.
+                        description: Type of the condition, such as Available.
                         type: string
                         maxLength: 316
                       status:
-                        description: Whether it holds; Unknown when it could not be observed.
+                        description: 'Status of the condition: True, False, or Unknown if it could not be observed.'
                         type: string
                         enum:
                           - 'True'
                           - 'False'
                           - Unknown
                       reason:
-                        description: One CamelCase word for programs.
+                        description: Machine-readable reason for the status, in CamelCase.
                         type: string
                         maxLength: 1024
                       message:
-                        description: 'A sentence for people: what happens now, and what can be done.'
+                        description: Human-readable description of the current state and of any action to take.
                         type: string
                         maxLength: 32768
                       lastTransitionTime:
-                        description: When `status` last changed.
+                        description: Time when the status of the condition last changed.
                         type: string
                         format: date-time
                       observedGeneration:
-                        description: The generation of the spec that the condition was judged by.
+                        description: The metadata.generation that this condition is based on.
                         type: integer
           required:
             - spec

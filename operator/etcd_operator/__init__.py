@@ -1,1 +1,1 @@
-"""external-etcd-operator: runs external etcd clusters on Kubernetes and keeps kube-apiservers wired to them."""
+"""external-etcd-operator: runs external etcd clusters on Kubernetes and configures kube-apiservers to use them."""

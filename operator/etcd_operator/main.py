@@ -1,9 +1,10 @@
-"""The operator's program: puts the parts together, and takes them apart in good order.
+"""Operator entry point: starts the components and shuts them down in order.
 
-Exit codes: 0 after SIGTERM or SIGINT; 1 when something ended that must not, or the kinds are not served; 2 for
-settings that cannot be used. Kubernetes starts the container again, which is the way back from all. Where leadership
-was lost, or the API server is silent, the program takes its own place instead: Kubernetes would let a container that
-ends a few times wait for up to 5 min, and an API server that was away for a while makes both replicas lose their Lease.
+The exit code is 0 after SIGTERM or SIGINT, 1 if a component fails or CRDs are missing, and 2 for invalid settings.
+Kubernetes then restarts the container.
+
+After losing leadership or contact with the API server, the process re-executes itself instead of exiting. An API server
+outage makes both replicas lose the Lease, and CrashLoopBackOff could delay their restart by up to five minutes.
 """
 
 import asyncio
@@ -35,28 +36,28 @@ from etcd_operator.runtime.settings import Settings, SettingsError
 from etcd_operator.runtime.watchdog import Silence, SilenceError
 from etcd_operator.runtime.watches import Edge
 
-#: Seconds that the CRDs may come after the operator (one `kubectl apply` brings both) before it exits.
+#: One `kubectl apply` installs both the CRDs and the operator, so the CRDs may appear slightly later.
 WAIT_FOR_KINDS = 30.0
-#: Seconds that reconciles may go on after SIGTERM. Short: a standby shall act within two seconds, and every
-#: step is safe to die after.
+#: How long reconciles may continue after SIGTERM. A standby should take over within two seconds, and every step is
+#: safe to interrupt.
 STOP_GRACE = 0.7
-#: Seconds for the watches to end, when another replica may lead already.
+#: How long to wait for the watches to stop after the Lease is released.
 WATCHES_GRACE = 2.0
-#: Seconds until an edge that failed is started again: the first and the longest wait.
+#: Initial and maximum delay before failed watches are restarted.
 EDGE_RETRY = (0.5, 10.0)
 
 log = structlog.get_logger(__name__)
 
-#: Makes the controllers of this operator; a parameter, so that tests can run the runtime with others.
+#: Creates the controllers. Tests pass their own factory to run the runtime with other controllers.
 Compose = Callable[[Kube, EventRecorder, Settings, Metrics], Sequence[Controller]]
 
 
 class StartError(Exception):
-    """The operator cannot run here as things are; the message is for the user."""
+    """The operator cannot run in this environment. The message is shown to the user."""
 
 
 def compose(kube: Kube, events: EventRecorder, settings: Settings, metrics: Metrics) -> Sequence[Controller]:
-    """The controllers of this operator: the only place that knows them all."""
+    """Create one controller for each custom resource."""
     from etcd_operator.controllers.backup.controller import EtcdBackupController
     from etcd_operator.controllers.binding.controller import ApiServerBindingController
     from etcd_operator.controllers.cluster.controller.reconciler import EtcdClusterController
@@ -91,17 +92,17 @@ def main() -> None:
     code = asyncio.run(serve(settings, compose))
     logging.shutdown()
     sys.stderr.flush()
-    # The edge's thread may still be closing its watches; there is nothing in it worth waiting for.
+    # Do not wait for the watch thread, which may still be closing connections.
     os._exit(code)
 
 
-async def serve(settings: Settings, compose: Compose) -> int:
-    """Run the operator until SIGTERM or SIGINT; the exit code. Does not return where a new process is to go on."""
+async def serve(settings: Settings, controller_factory: Compose) -> int:
+    """Run the operator until SIGTERM or SIGINT and return the exit code, unless the process re-executes itself."""
     stop = asyncio.Event()
     for number in (signal.SIGTERM, signal.SIGINT):
         asyncio.get_running_loop().add_signal_handler(number, stop.set)
     try:
-        await Operator(settings, compose).run(stop)
+        await Operator(settings, controller_factory).run(stop)
     except (LeadershipLostError, SilenceError) as error:
         lost = isinstance(error, LeadershipLostError)
         log.error("operator.leadership_lost" if lost else "operator.no_answer", error=str(error))
@@ -119,9 +120,9 @@ async def serve(settings: Settings, compose: Compose) -> int:
 
 
 def _begin_anew() -> NoReturn:
-    """Put a new process in the place of this one, at once and without any clean-up: another replica may act already.
+    """Replace this process immediately and without cleanup, because another replica may already be the leader.
 
-    Nothing is left of this one: exec ends all threads, and Python's connections are closed by it (PEP 446).
+    exec ends all threads and closes Python's sockets (PEP 446).
     """
     try:
         sys.stdout.flush()
@@ -132,7 +133,7 @@ def _begin_anew() -> NoReturn:
 
 
 class Operator:
-    """One run of the operator, from the first look at the API server to the last."""
+    """Manages the lifecycle of the operator's components."""
 
     def __init__(self, settings: Settings, compose: Compose) -> None:
         self._settings = settings
@@ -141,16 +142,19 @@ class Operator:
         self._leader: Leader | None = None
         self._reconciler: Reconciler | None = None
         self._edge: Edge | None = None
-        #: Why the kinds cannot be worked on; empty once they can.
+        #: Why the custom resources are unavailable, or "" once the API server serves them.
         self._unserved = "the API server was not asked yet"
-        #: Where the health server listens, once it does.
+        #: Port of the health server, or 0 before it starts.
         self.health_port = 0
 
     async def run(self, stop: asyncio.Event) -> None:
-        """Run until `stop` is set.
+        """Run until `stop` is set. Exceptions from background tasks propagate.
 
-        Raises `LeadershipLostError` (nothing of this process may go on), `SilenceError`, `StartError`,
-        `CredentialsError`, and whatever a part that must not end ended with.
+        Raises:
+            LeadershipLostError: The Lease was lost. The process must stop all work.
+            ApiServerUnreachableError: The API server did not respond for a minute.
+            StartError: The CRDs are not installed.
+            CredentialsError: No usable credentials were found.
         """
         settings = self._settings
         async with contextlib.AsyncExitStack() as stack:
@@ -166,16 +170,16 @@ class Operator:
                 health_port=self.health_port,
             )
 
-            # The election has a client of its own: its renewals queue behind nothing, and no guard holds them back.
-            renewals = Kube(
+            # Leader election has its own client, so renewals bypass the write guard and never wait for other requests.
+            election_client = Kube(
                 await Connection.open(),
                 timeout=REQUEST_TIMEOUT * settings.lease_duration_seconds,
                 retry_delays=(),
                 observer=self._metrics.api_request,
             )
-            stack.push_async_callback(renewals.close)
+            stack.push_async_callback(election_client.close)
             leader = Leader(
-                renewals,
+                election_client,
                 namespace=settings.lease_namespace,
                 name=settings.lease_name,
                 identity=settings.pod_name,
@@ -203,75 +207,78 @@ class Operator:
     ) -> None:
         settings = self._settings
         self._metrics.leads(True)
-        reconciler = Reconciler(
+        dispatcher = Reconciler(
             controllers,
             places=settings.workers,
             timeout=settings.reconcile_timeout_seconds,
             observer=self._metrics.reconciled,
         )
-        self._metrics.watch_queue(reconciler.kinds, reconciler.queue.depth)
-        self._reconciler = reconciler
-        resync = Resync(kube, reconciler, namespaces=settings.watch_namespaces, interval=settings.resync_seconds)
-        edge = Edge(
-            reconciler.kinds,
+        self._metrics.watch_queue(dispatcher.kinds, dispatcher.queue.depth)
+        self._reconciler = dispatcher
+        resync = Resync(kube, dispatcher, namespaces=settings.watch_namespaces, interval=settings.resync_seconds)
+        watcher = Edge(
+            dispatcher.kinds,
             settings.watch_namespaces,
-            on_change=reconciler.add,
+            on_change=dispatcher.add,
             on_list=resync.request,
             observer=self._metrics.api_request,
         )
-        self._edge = edge
-        watching = asyncio.create_task(self._keep_watching(edge, kube, controllers), name="edge")
-        parts = {
+        self._edge = watcher
+        watch_task = asyncio.create_task(self._keep_watching(watcher, kube, controllers), name="edge")
+        tasks = {
             asyncio.create_task(leader.keep(), name="election"),
             asyncio.create_task(resync.run(), name="resync"),
-            watching,
+            watch_task,
         }
         try:
-            await _until_any_ends(parts, stop)
+            await _until_any_ends(tasks, stop)
         finally:
-            edge.stop()
-            for part in parts - {watching}:
-                part.cancel()
-            in_order = leader.may_write()
-            await reconciler.stop(grace=STOP_GRACE if in_order else 0.0)
-            await events.close(grace=0.3 if in_order else 0.0)
+            watcher.stop()
+            for task in tasks - {watch_task}:
+                task.cancel()
+            graceful = leader.may_write()
+            await dispatcher.stop(grace=STOP_GRACE if graceful else 0.0)
+            await events.close(grace=0.3 if graceful else 0.0)
             self._metrics.leads(False)
             await leader.release()
-            if in_order:
-                await asyncio.wait((watching,), timeout=WATCHES_GRACE)
-            watching.cancel()
+            if graceful:
+                await asyncio.wait((watch_task,), timeout=WATCHES_GRACE)
+            watch_task.cancel()
 
-    async def _keep_watching(self, edge: Edge, kube: Kube, controllers: Sequence[Controller]) -> None:
-        """Start the edge again whenever it fails, as long as our kinds are there to be watched."""
+    async def _keep_watching(self, watcher: Edge, kube: Kube, controllers: Sequence[Controller]) -> None:
+        """Restart the watches whenever they fail, as long as the CRDs are installed."""
         wait = EDGE_RETRY[0]
         while True:
-            began = monotonic()
+            started_at = monotonic()
             try:
-                await edge.run()
+                await watcher.run()
                 return
-            except Exception as error:  # noqa: BLE001 - whatever Kopf could not get over, a new start may
+            except Exception as error:  # noqa: BLE001 - a restart may fix any Kopf failure
                 log.warning("edge.failed", error=f"{type(error).__name__}: {error}", again_in_seconds=wait)
             await asyncio.sleep(wait)
-            wait = EDGE_RETRY[0] if monotonic() - began > 2 * EDGE_RETRY[1] else min(2 * wait, EDGE_RETRY[1])
+            wait = EDGE_RETRY[0] if monotonic() - started_at > 2 * EDGE_RETRY[1] else min(2 * wait, EDGE_RETRY[1])
             await self._wait_for_kinds(kube, controllers)
 
     async def _wait_for_kinds(self, kube: Kube, controllers: Sequence[Controller]) -> None:
-        """Wait until the API server serves our kinds; raises `StartError` when it has not for half a minute.
+        """Wait until the API server serves the custom resources.
 
-        While it cannot be asked there is nothing to do but wait: an exit would only have Kubernetes wait for longer.
-        Raises `SilenceError` when it does not answer for a minute.
+        API errors are retried, because exiting would only add container restart backoff.
+
+        Raises:
+            StartError: The CRDs are still missing after `CRD_WAIT_SECONDS`.
+            ApiServerUnreachableError: The API server did not respond for a minute.
         """
         deadline: float | None = None
-        silence = Silence()
+        watchdog = Silence()
         while True:
             try:
                 missing = await _missing_kinds(kube, controllers)
-                silence.heard(None)
+                watchdog.heard(None)
                 problem = _not_served(missing) if missing else ""
                 deadline = deadline or monotonic() + WAIT_FOR_KINDS
             except KubeError as error:
                 problem, deadline = f"the API server cannot be asked: {error}", None
-                silence.heard(error)
+                watchdog.heard(error)
             if not problem:
                 self._unserved = ""
                 return
@@ -283,7 +290,7 @@ class Operator:
             await asyncio.sleep(1.0)
 
     def _problems(self) -> list[str]:
-        """What only a restart can cure."""
+        """Return the problems that only a restart can fix."""
         problems = []
         if self._reconciler is not None and (stuck := self._reconciler.stuck()):
             problems.append(f"reconciles do not end: {', '.join(map(str, stuck[:5]))}")
@@ -292,7 +299,7 @@ class Operator:
         return problems
 
     def _obstacles(self) -> list[str]:
-        """Why this replica could not act, or take over, right now."""
+        """Return the reasons why this replica cannot lead or take over."""
         if self._unserved:
             return [self._unserved]
         if self._leader is None:
@@ -316,24 +323,24 @@ def _not_served(missing: set[str]) -> str:
 
 
 async def _unless(stop: asyncio.Event, work: Coroutine[Any, Any, None]) -> bool:
-    """Do the work unless `stop` is set first; whether it was."""
-    task, stopping = asyncio.ensure_future(work), asyncio.ensure_future(stop.wait())
+    """Run `work`, canceling it if `stop` is set. Return whether `stop` is set."""
+    task, stop_task = asyncio.ensure_future(work), asyncio.ensure_future(stop.wait())
     try:
-        await asyncio.wait((task, stopping), return_when=asyncio.FIRST_COMPLETED)
+        await asyncio.wait((task, stop_task), return_when=asyncio.FIRST_COMPLETED)
         if task.done():
             task.result()
         return stop.is_set()
     finally:
         task.cancel()
-        stopping.cancel()
+        stop_task.cancel()
 
 
-async def _until_any_ends(parts: set[asyncio.Task[None]], stop: asyncio.Event) -> None:
-    """Wait for `stop`; raises what a part ended with, as none of them may end before."""
-    stopping = asyncio.create_task(stop.wait(), name="stop")
-    done, _ = await asyncio.wait((*parts, stopping), return_when=asyncio.FIRST_COMPLETED)
-    stopping.cancel()
-    for part in done & parts:
-        part.result()
+async def _until_any_ends(tasks: set[asyncio.Task[None]], stop: asyncio.Event) -> None:
+    """Wait for `stop`. If a task ends first, raise its exception, or RuntimeError if it returned."""
+    stop_task = asyncio.create_task(stop.wait(), name="stop")
+    done, _ = await asyncio.wait((*tasks, stop_task), return_when=asyncio.FIRST_COMPLETED)
+    stop_task.cancel()
+    for task in done & tasks:
+        task.result()
         if not stop.is_set():
-            raise RuntimeError(f"{part.get_name()} ended by itself")
+            raise RuntimeError(f"{task.get_name()} ended by itself")

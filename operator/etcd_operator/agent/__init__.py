@@ -1,4 +1,4 @@
-"""Programs that run in pods of their own, from the operator's image: beside etcd, and on control-plane nodes.
+"""Programs that run in helper pods from the operator's image, next to etcd or on control plane nodes.
 
-They know nothing of Kubernetes' API and take all they need as arguments and files.
+They do not use the Kubernetes API. Their input comes from arguments, environment variables and files.
 """

@@ -1,6 +1,7 @@
-"""The kinds of externaletcd.io as models, the one source of the CRDs.
+"""Models of the externaletcd.io resources, from which the CRDs are generated.
 
-Pure: no I/O, and no import of any other package of the operator.
+Model and field docstrings become the descriptions that `kubectl explain` shows. This package performs no I/O and
+imports no other operator package.
 """
 
 from etcd_operator.api.backup import EtcdBackup, EtcdBackupSpec, EtcdBackupStatus, Verification

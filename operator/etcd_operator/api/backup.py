@@ -1,7 +1,4 @@
-"""The EtcdBackup: one snapshot of an EtcdCluster, taken now and kept in a store.
-
-Pure. The source of `crds/etcdbackups.yaml`; what is written here is what `kubectl explain` prints.
-"""
+"""The EtcdBackup resource, from which `crds/etcdbackups.yaml` is generated."""
 
 from typing import Annotated, ClassVar, Literal
 
@@ -24,82 +21,83 @@ from etcd_operator.api.units import Quantity
 
 _ONE_MOMENT = immutable("a backup is of one moment; create another one")
 
-#: How a backup is proved.
 Verification = Literal["None", "Checksum", "Restore"]
 
 
 class EtcdBackupSpec(ApiModel):
-    """What is saved, where, and how it is proved."""
+    """Desired state of the backup."""
 
     cluster_ref: Annotated[LocalObjectReference, _ONE_MOMENT]
-    """The EtcdCluster, in the same namespace."""
+    """EtcdCluster to back up, in the same namespace. Immutable."""
     store: Annotated[Store, _ONE_MOMENT]
-    """Where the backup is kept. It lies there under the name of this EtcdBackup."""
+    """Storage for the backup. The backup is stored under the name of this EtcdBackup. Immutable."""
     verify: Annotated[Verification, _ONE_MOMENT] = "Checksum"
-    """Checksum: all of it is read back from the store and compared with what etcd sent. None: only a restore reads it,
-    and refuses it where it differs.
+    """How the backup is verified. Immutable.
 
-    Restore: besides, it is restored in an etcd of its own for a moment, and its keys are compared with those that were
-    saved. That takes room for the data twice on the node's disk.
+    Checksum reads the whole backup from the store and compares it with the snapshot that etcd sent. Restore also
+    restores it into a temporary etcd and compares the keys, which needs node disk space for two copies of the data.
+    None skips verification, but a later restore still rejects a damaged backup.
     """
     deletion_policy: Literal["Retain", "Delete"] = "Retain"
-    """What becomes of the stored backup when this EtcdBackup is deleted.
+    """Whether the stored backup is kept (Retain) or deleted (Delete) when this EtcdBackup is deleted.
 
     A recreated EtcdBackup keeps the stored backup unless annotation externaletcd.io/owns-stored-backup is its UID.
     """
 
 
 class EtcdBackupStatus(ApiModel):
-    """How far the backup is, and all that is known of it once it is complete."""
+    """Observed state of the backup."""
 
     observed_generation: int | None = None
-    """The generation of the spec that this status speaks of."""
+    """The metadata.generation that this status is based on."""
     state: Literal["Waiting", "Running", "Complete", "Failed"] | None = None
-    """Only a backup that is Complete can be restored. It becomes Failed where a restore finds damaged what is stored;
-    Failed is final.
+    """Phase of the backup. Only a Complete backup can be restored. It changes to Failed if a restore finds that the
+    stored data is damaged. Failed is final.
     """
     summary: str | None = None
-    """The state in a few words; the STATUS column of kubectl get."""
+    """Short description of the state, shown in the STATUS column of kubectl get."""
     size: Quantity | None = None
-    """Of the snapshot, which is what a restore needs room for; while it runs, how much of it is saved."""
+    """Size of the snapshot, which is the space a restore needs. While Running, the amount saved so far."""
     revision: int | None = None
-    """etcd's revision when the snapshot began: everything up to it is in the backup."""
+    """etcd revision at the start of the snapshot. The backup contains all writes up to this revision."""
     verified: Verification | None = None
-    """How the backup was proved."""
+    """Verification that the backup passed. See spec.verify."""
     doubt: Literal["Corrupt", "WithoutQuorum"] | None = None
-    """What speaks against the backup although it is whole. Corrupt: etcd said that its members' data differs.
-    WithoutQuorum: the last writes before it may be missing.
+    """Reason why a complete backup may be unreliable. Corrupt: etcd reported that the data differs between members.
+    WithoutQuorum: the cluster had no quorum, so the latest writes may be missing.
     """
     took: str | None = None
-    """How long it took, from the first byte to the proof."""
+    """Duration of the backup, from the first byte to the end of verification."""
     url: str | None = None
-    """Where the backup lies, such as s3://bucket/prefix/name.1a2b3c4d.db.zst."""
+    """URL of the stored backup, such as s3://bucket/prefix/name.1a2b3c4d.db.zst."""
     cluster_id: Annotated[str | None, Field(alias="clusterID")] = None
     """etcd's cluster ID in hexadecimal, as etcdctl prints it."""
     etcd_version: str | None = None
-    """The version of the etcd that was saved."""
+    """etcd version that produced the snapshot."""
     member: str | None = None
-    """The member that the snapshot is from."""
+    """Name of the member that the snapshot was taken from."""
     keys: int | None = None
-    """How many keys etcd had at that revision."""
+    """Number of keys at status.revision."""
     snapshot_bytes: int | None = None
-    """Size of the snapshot."""
+    """Uncompressed size of the snapshot, in bytes."""
     snapshot_sha256: str | None = Field(default=None, alias="snapshotSHA256")
-    """SHA-256 of the snapshot as etcd sent it, and as a restore gets it."""
+    """SHA-256 digest of the uncompressed snapshot."""
     stored_bytes: int | None = None
-    """Size of what is stored."""
+    """Size of the stored object, in bytes."""
     stored_sha256: str | None = Field(default=None, alias="storedSHA256")
-    """SHA-256 of what is stored."""
+    """SHA-256 digest of the stored object."""
     started_at: Time | None = None
-    """When the snapshot was begun."""
+    """Time when the snapshot started."""
     completed_at: Time | None = None
-    """When the backup was complete."""
+    """Time when the backup completed."""
     conditions: Annotated[tuple[Condition, ...], Field(json_schema_extra=BY_TYPE)] = ()
-    """Complete: it is in the store, and proved. Failed: it will not be; the message says why and what is kept."""
+    """Conditions of the backup. Complete: it is stored and verified. Failed: it cannot complete, and the message gives
+    the cause and says what was retained.
+    """
 
 
 class EtcdBackup(ApiModel):
-    """A snapshot of an EtcdCluster in a store."""
+    """EtcdBackup takes one snapshot of an EtcdCluster and saves it to object storage or a volume."""
 
     info: ClassVar[KindInfo] = KindInfo(
         kind="EtcdBackup",
@@ -120,11 +118,11 @@ class EtcdBackup(ApiModel):
     kind: Literal["EtcdBackup"] = "EtcdBackup"
     metadata: ObjectMeta = Field(default_factory=ObjectMeta)
     spec: EtcdBackupSpec
-    """The backup that is wanted."""
+    """Desired state of the backup."""
     status: EtcdBackupStatus = Field(default_factory=EtcdBackupStatus)
-    """The backup as it is."""
+    """Observed state of the backup."""
 
     @property
     def location(self) -> BackupLocation:
-        """Where the backup lies, or will: enough to restore it, also from another Kubernetes cluster."""
+        """Location that the backup is written to and can be restored from."""
         return BackupLocation(store=self.spec.store, name=self.metadata.name)

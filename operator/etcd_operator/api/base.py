@@ -1,7 +1,4 @@
-"""What every kind is made of: the model base, metadata, conditions, and rules that the API server checks.
-
-Pure. Nothing here may name a particular kind.
-"""
+"""Types shared by all resources: the base model, metadata, conditions and CEL validation rules."""
 
 from dataclasses import dataclass
 from datetime import datetime
@@ -15,9 +12,9 @@ API_VERSION: Literal["externaletcd.io/v1alpha1"] = "externaletcd.io/v1alpha1"
 GROUP, VERSION = API_VERSION.split("/")
 
 
-#: The JSON schema of a value that users write as a number or as text.
+#: JSON schema of a Kubernetes IntOrString.
 INT_OR_STRING: dict[str, Any] = {"anyOf": [{"type": "integer"}, {"type": "string"}], "x-kubernetes-int-or-string": True}
-#: How Kubernetes merges a list: as a whole, as a set of texts, or element by element by a key.
+#: List types for server-side apply: replace the whole list, merge it as a set, or merge it by a key.
 ATOMIC: dict[str, Any] = {"x-kubernetes-list-type": "atomic"}
 SET: dict[str, Any] = {"x-kubernetes-list-type": "set"}
 BY_NAME: dict[str, Any] = {"x-kubernetes-list-type": "map", "x-kubernetes-list-map-keys": ["name"]}
@@ -36,33 +33,33 @@ class Column:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class KindInfo:
-    """What the API server must know of a kind beside its schema."""
+    """The parts of a CRD other than its schema."""
 
     kind: str
     plural: str
     short_names: tuple[str, ...]
     columns: tuple[Column, ...]
-    #: Paths for the scale subresource: wanted replicas, present replicas, label selector. None: no such subresource.
+    #: Scale subresource paths: spec replicas, status replicas, label selector. None omits the subresource.
     scale: tuple[str, str, str] | None = None
 
 
 @dataclass(frozen=True, slots=True)
 class Rule:
-    """A CEL rule, for `Annotated` fields or a model's `rules`; the API server answers with `message` when it is false.
+    """A CEL validation rule, used in an `Annotated` field or in a model's `rules`.
 
-    A message completes "spec.members: Invalid value: 4: ...": what must hold, then why or what to do instead.
+    If the rule is false, the API server appends `message` to a prefix such as "spec.members: Invalid value: 4: ".
+    The message states the requirement, then the reason or an alternative.
     """
 
     cel: str
     message: str
-    #: For a rule of a whole object: the field that the API server is to name, such as `.spec.members`.
+    #: Field that the error names when the rule applies to a whole object, such as `.spec.members`.
     field_path: str = ""
 
     def __get_pydantic_json_schema__(self, schema: CoreSchema, handler: GetJsonSchemaHandler) -> dict[str, Any]:
         return with_rules(handler(schema), (self,))
 
 
-#: A range of addresses, as text.
 CIDR = Annotated[
     str,
     Field(min_length=1, max_length=64),
@@ -71,22 +68,22 @@ CIDR = Annotated[
 
 
 def with_rules(schema: dict[str, Any], rules: tuple[Rule, ...]) -> dict[str, Any]:
-    """The JSON schema with the rules appended to those that it already has."""
+    """Return the JSON schema with `rules` appended to its existing validations."""
     if not rules:
         return schema
-    found = schema.get("x-kubernetes-validations", [])
+    existing = schema.get("x-kubernetes-validations", [])
     added = [
         {"rule": rule.cel, "message": rule.message, **({"fieldPath": rule.field_path} if rule.field_path else {})}
         for rule in rules
     ]
-    return {**schema, "x-kubernetes-validations": [*found, *added]}
+    return {**schema, "x-kubernetes-validations": [*existing, *added]}
 
 
 class ApiModel(BaseModel):
-    """A part of a kind: camelCase outside, snake_case inside, never changed once read.
+    """Immutable base model whose fields are camelCase in JSON and snake_case in Python.
 
-    Unknown fields are ignored: the API server has pruned or refused what it does not know, and an object
-    may have been written by a newer release.
+    Unknown fields are ignored because a newer release may have written the object. The API server has already pruned
+    or rejected fields that are not in the CRD.
     """
 
     model_config = ConfigDict(
@@ -108,17 +105,17 @@ class ApiModel(BaseModel):
         return json_schema
 
 
-def _rfc3339(moment: datetime) -> str:
-    """Whole seconds in UTC, as every Kubernetes timestamp."""
-    return moment.strftime("%Y-%m-%dT%H:%M:%SZ")
+def _rfc3339(timestamp: datetime) -> str:
+    """Format a UTC time as a Kubernetes timestamp."""
+    return timestamp.strftime("%Y-%m-%dT%H:%M:%SZ")
 
 
-#: A moment in UTC; Kubernetes keeps whole seconds.
+#: A UTC timestamp, serialized in whole seconds.
 Time = Annotated[datetime, PlainSerializer(_rfc3339, return_type=str, when_used="json")]
 
 
 class ObjectMeta(ApiModel):
-    """The metadata that the operator reads; the API server keeps the rest."""
+    """The subset of object metadata that the operator reads."""
 
     name: str = ""
     namespace: str = ""
@@ -140,17 +137,17 @@ class LocalObjectReference(ApiModel):
 
 
 class Condition(ApiModel):
-    """One aspect of the object's state, as the Kubernetes API conventions have it."""
+    """One aspect of the current state of the object."""
 
     type: str = Field(max_length=316)
-    """What the condition is about, such as Available."""
+    """Type of the condition, such as Available."""
     status: Literal["True", "False", "Unknown"]
-    """Whether it holds; Unknown when it could not be observed."""
+    """Status of the condition: True, False, or Unknown if it could not be observed."""
     reason: str = Field(max_length=1024)
-    """One CamelCase word for programs."""
+    """Machine-readable reason for the status, in CamelCase."""
     message: str = Field(max_length=32768)
-    """A sentence for people: what happens now, and what can be done."""
+    """Human-readable description of the current state and of any action to take."""
     last_transition_time: Time
-    """When `status` last changed."""
+    """Time when the status of the condition last changed."""
     observed_generation: int | None = None
-    """The generation of the spec that the condition was judged by."""
+    """The metadata.generation that this condition is based on."""

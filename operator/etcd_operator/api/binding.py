@@ -1,7 +1,4 @@
-"""The ApiServerBinding: this kube-apiserver uses that EtcdCluster.
-
-Pure. The source of `crds/apiserverbindings.yaml`; what is written here is what `kubectl explain` prints.
-"""
+"""The ApiServerBinding resource, from which `crds/apiserverbindings.yaml` is generated."""
 
 from typing import Annotated, ClassVar, Literal
 
@@ -15,21 +12,23 @@ from etcd_operator.api.units import Duration
 _NAME = Field(min_length=1, max_length=253)
 
 
-#: Whatever an API server was told to use, and that it uses it, belongs to one binding from its first to its last day.
+#: A binding keeps the same API server, EtcdCluster and key prefix for its whole lifetime.
 _IMMUTABLE = Rule(
     "self == oldSelf", "is immutable: the API server would find other data there; delete the binding and create another"
 )
 
 
 class ClusterReference(ApiModel):
-    """An EtcdCluster, maybe of another namespace."""
+    """A reference to an EtcdCluster in any namespace."""
 
     rules: ClassVar[tuple[Rule, ...]] = (_IMMUTABLE,)
 
     name: Annotated[str, _NAME]
     """Name of the EtcdCluster."""
     namespace: Annotated[str, Field(min_length=1, max_length=63)] | None = None
-    """Its namespace, the binding's own where it is left out; another one must allow it in spec.access.bindings."""
+    """Namespace of the EtcdCluster. Defaults to the binding's namespace. An EtcdCluster in another namespace must list
+    the binding's namespace in spec.access.bindings.
+    """
 
 
 class WorkloadTarget(ApiModel):
@@ -38,7 +37,7 @@ class WorkloadTarget(ApiModel):
     name: Annotated[str, _NAME]
     """Name of the Deployment or StatefulSet."""
     container: Annotated[str, Field(min_length=1, max_length=63)] = "kube-apiserver"
-    """The container whose arguments are set."""
+    """Name of the container that runs kube-apiserver. The operator sets its arguments."""
 
 
 class KubeconfigReference(ApiModel):
@@ -47,7 +46,7 @@ class KubeconfigReference(ApiModel):
     name: Annotated[str, _NAME]
     """Name of the Secret."""
     key: Annotated[str, Field(min_length=1, max_length=253, pattern="^[-._a-zA-Z0-9]+$")] = "kubeconfig"
-    """Which of its entries."""
+    """Key in the Secret that contains the kubeconfig."""
 
 
 _NODE_LABELS = {
@@ -64,24 +63,26 @@ _LONG_ENOUGH = Rule(
 
 
 class KubeadmTarget(ApiModel):
-    """The static pods of a cluster that kubeadm made: a short-lived pod on each node changes the node's manifest."""
+    """A kubeadm control plane. A short-lived pod on each node edits the kube-apiserver static pod manifest."""
 
     kubeconfig_ref: KubeconfigReference
-    """An administrator's access to that cluster; credentials in the kubeconfig itself, no programs and no files."""
+    """Secret in the binding's namespace with an administrator kubeconfig for the target cluster. Credentials must be
+    embedded. Credential plugins and file references are not allowed.
+    """
     node_selector: Annotated[dict[str, str], WithJsonSchema(_NODE_LABELS)] = Field(
         default_factory=lambda: {"node-role.kubernetes.io/control-plane": ""}
     )
-    """Labels of the nodes that run the API servers."""
+    """Labels that select the nodes that run kube-apiserver."""
     ready_within: Annotated[Duration, _LONG_ENOUGH] = Duration("3m")
-    """How long an API server may take to start; after that the node gets its former manifest back."""
+    """Timeout for an API server to become ready. If it expires, the node's previous manifest is restored."""
 
 
 class ManualTarget(ApiModel):
-    """A kube-apiserver that nothing here reaches."""
+    """A kube-apiserver that you configure yourself."""
 
 
 class BindingTarget(ApiModel):
-    """Which kube-apiserver it is about: exactly one of these."""
+    """The kube-apiserver to configure. Exactly one field must be set."""
 
     rules: ClassVar[tuple[Rule, ...]] = (
         Rule(
@@ -93,42 +94,44 @@ class BindingTarget(ApiModel):
     )
 
     deployment: WorkloadTarget | None = None
-    """A hosted control plane's Deployment."""
+    """Deployment of a hosted control plane, in the binding's namespace."""
     stateful_set: WorkloadTarget | None = None
-    """A hosted control plane's StatefulSet."""
+    """StatefulSet of a hosted control plane, in the binding's namespace."""
     kubeadm: KubeadmTarget | None = None
-    """Another cluster, whose control plane kubeadm made."""
+    """Control plane of another cluster, created by kubeadm."""
     manual: ManualTarget | None = None
-    """An API server that a person configures, such as a systemd unit: status.arguments tells what to set."""
+    """An API server that you configure yourself, such as a systemd unit. Use the flags in status.arguments."""
 
 
 class ApiServerBindingSpec(ApiModel):
-    """Which kube-apiserver uses which etcd, and how."""
+    """Desired state of the binding."""
 
     cluster_ref: ClusterReference
-    """The etcd."""
+    """EtcdCluster that the API server uses. Immutable."""
     endpoints: Literal["Proxy", "Members"] = "Proxy"
-    """Proxy: the one address that never changes. Members: every member's address, followed as members come and go."""
+    """Addresses to set in --etcd-servers. Proxy uses the stable client address of the EtcdCluster. Members lists every
+    member and is updated when members are added or removed.
+    """
     prefix: Annotated[
         str,
         Field(min_length=2, max_length=256, pattern="^(/[A-Za-z0-9_-][A-Za-z0-9._-]*)+$"),
         _IMMUTABLE,
     ] = "/registry"
-    """Where in the etcd this API server keeps its objects (--etcd-prefix): several can share one etcd."""
+    """Key prefix (--etcd-prefix). API servers with different prefixes can share an etcd cluster. Immutable."""
     accept_different_data: bool = False
-    """Go on even though the etcd that the API server uses now holds other objects, which it will not see any more."""
+    """Allow the switch even if the API server's current etcd contains different objects, which it will not see."""
     allow_host_cluster: bool = False
-    """Go on even though it is the API server that the operator itself depends on."""
+    """Allow the target to be the API server that the operator itself depends on."""
     on_delete: Literal["Keep", "Restore"] = "Keep"
-    """What becomes of the API server when the binding is deleted: Keep leaves it as it is, Restore puts the arguments
-    back that it had before.
+    """What happens when the binding is deleted. Keep leaves the API server unchanged. Restore reverts it to its
+    original arguments.
     """
     target: BindingTarget
-    """The kube-apiserver."""
+    """The kube-apiserver to configure. Exactly one field must be set. Immutable."""
 
 
 class ApiServerBinding(ApiModel):
-    """A kube-apiserver whose --etcd-servers follow an EtcdCluster."""
+    """ApiServerBinding configures a kube-apiserver to use an EtcdCluster and keeps --etcd-servers up to date."""
 
     info: ClassVar[KindInfo] = KindInfo(
         kind="ApiServerBinding",
@@ -153,6 +156,6 @@ class ApiServerBinding(ApiModel):
     kind: Literal["ApiServerBinding"] = "ApiServerBinding"
     metadata: ObjectMeta = Field(default_factory=ObjectMeta)
     spec: ApiServerBindingSpec
-    """The wiring that is wanted."""
+    """Desired state of the binding."""
     status: ApiServerBindingStatus = Field(default_factory=ApiServerBindingStatus)
-    """The wiring that was last observed."""
+    """Observed state of the binding."""

@@ -1,7 +1,4 @@
-"""The status of an ApiServerBinding: what the operator observed.
-
-Pure. Every field may be absent: what was not observed is left out instead of guessed.
-"""
+"""Status of an ApiServerBinding. Values that could not be observed are omitted."""
 
 from typing import Annotated
 
@@ -16,39 +13,39 @@ class InstanceStatus(ApiModel):
     name: str
     """Name of the pod."""
     node: str | None = None
-    """The node that it runs on."""
+    """Name of the node that runs the pod."""
     ready: bool
-    """Whether Kubernetes finds it ready."""
+    """Whether the pod is ready."""
     bound: bool
-    """Whether it runs with the arguments that are wanted now."""
+    """Whether the instance runs with the desired arguments."""
     etcd_servers: str | None = None
-    """The value of --etcd-servers that it runs with."""
+    """Value of --etcd-servers that the instance runs with."""
     since: Time | None = None
-    """Since when it runs with that."""
+    """Time since which the instance has used this value of --etcd-servers."""
 
 
 class ApiServerBindingStatus(ApiModel):
-    """What was last observed of the API server. It changes only when something changed."""
+    """Observed state of the binding."""
 
     observed_generation: int | None = None
-    """The generation of the spec that this status speaks of."""
+    """The metadata.generation that this status is based on."""
     target: str | None = None
-    """The API server in a word, such as deployment/kube-apiserver."""
+    """Short name of the target, such as deployment/kube-apiserver."""
     summary: str | None = None
-    """The state in a few words; the STATUS column of kubectl get."""
+    """Short description of the state, shown in the STATUS column of kubectl get."""
     ready: str | None = None
-    """Instances that are ready and use this etcd, of all, such as 2/2."""
+    """Number of instances that are ready and use the EtcdCluster, out of the total, such as 2/2."""
     secret_name: str | None = None
-    """The Secret, in the binding's namespace, that holds ca.crt, tls.crt and tls.key for the API server."""
+    """Name of the Secret in the binding's namespace that contains ca.crt, tls.crt and tls.key for the API server."""
     authority: str | None = None
-    """Digest of the authorities that all instances trusted when all were last bound."""
+    """Digest of the trusted CA bundle, recorded the last time that all instances were bound."""
     certificate: str | None = None
-    """Digest of the client certificate that all nodes of a control plane had when all were last as wanted."""
+    """Digest of the client certificate, recorded the last time that all control plane nodes were up to date."""
     cluster_uid: Annotated[str | None, Field(alias="clusterUID")] = None
-    """Of the cluster that a kubeconfig named when it was told first (the UID of kube-system): no other one is bound."""
+    """UID of the target cluster's kube-system namespace, recorded on first use. No other cluster can be bound."""
     arguments: Annotated[tuple[str, ...], Field(json_schema_extra=ATOMIC)] = ()
-    """The arguments that make the API server use this etcd."""
+    """Flags that configure kube-apiserver to use the EtcdCluster."""
     instances: Annotated[tuple[InstanceStatus, ...], Field(json_schema_extra=BY_NAME)] = ()
-    """The API server's pods."""
+    """Status of each kube-apiserver pod."""
     conditions: Annotated[tuple[Condition, ...], Field(json_schema_extra=BY_TYPE)] = ()
-    """Bound: all instances use this etcd. Degraded: something needs a person."""
+    """Conditions of the binding. Bound: all instances use the EtcdCluster. Degraded: a problem needs attention."""

@@ -1,7 +1,7 @@
-"""CEL rules that several fields need, built from text.
+"""Builders for common CEL expressions and rules.
 
-Pure. A rule that compares parsed values first asks whether they parse: otherwise a typing error in one
-field would make the API server complain about the evaluation of another rule as well.
+A rule that compares parsed values first checks that they parse. Otherwise a typo in one field would also cause
+evaluation errors in other rules.
 """
 
 from etcd_operator.api.base import Rule
@@ -9,30 +9,30 @@ from etcd_operator.api.units import DURATION_PATTERN
 
 
 def is_duration(expression: str) -> str:
-    """CEL that is true when the text is a duration that this project accepts."""
+    """Return CEL that checks whether `expression` matches DURATION_PATTERN."""
     return f"{expression}.matches('{DURATION_PATTERN}')"
 
 
 def is_quantity(expression: str) -> str:
-    """CEL that is true when the number or text is a Kubernetes quantity."""
+    """Return CEL that checks whether `expression` is a Kubernetes quantity."""
     return f"isQuantity(string({expression}))"
 
 
 def when_durations(*fields: str, rule: str, message: str) -> Rule:
-    """The rule, judged only where all the fields are durations."""
+    """Return a rule that applies only if all `fields` are valid durations."""
     return Rule(f"!({' && '.join(map(is_duration, fields))}) || {rule}", message)
 
 
 def when_quantities(*fields: str, rule: str, message: str, field_path: str) -> Rule:
-    """The rule, judged only where all the fields are quantities."""
+    """Return a rule that applies only if all `fields` are valid quantities."""
     return Rule(f"!({' && '.join(map(is_quantity, fields))}) || {rule}", message, field_path)
 
 
 def at_least(quantity: str) -> str:
-    """CEL that is true when `self` is a quantity of that much or more."""
+    """Return CEL that checks whether `self` is a quantity of at least `quantity`."""
     return f"{is_quantity('self')} && quantity(string(self)).compareTo(quantity('{quantity}')) >= 0"
 
 
-def immutable(why: str) -> Rule:
-    """A rule for a field that keeps its first value."""
-    return Rule("self == oldSelf", f"is immutable: {why}")
+def immutable(reason: str) -> Rule:
+    """Return a rule that rejects any change to the field."""
+    return Rule("self == oldSelf", f"is immutable: {reason}")

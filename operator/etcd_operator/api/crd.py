@@ -1,7 +1,6 @@
-"""CustomResourceDefinitions from the models.
+"""Converts pydantic models to CustomResourceDefinitions with structural schemas.
 
-Pure: gives the manifest as plain data; `hack/generate` writes it. It knows pydantic's JSON schema on one
-side and Kubernetes' structural schemas on the other, and nothing of any particular kind.
+`hack/generate` writes the result to files.
 """
 
 import re
@@ -12,7 +11,7 @@ from etcd_operator.api.base import GROUP, VERSION, Column, KindInfo
 
 Schema = dict[str, Any]
 
-#: Of pydantic's JSON schema, what a structural schema takes over as it stands.
+#: JSON schema keywords that are copied unchanged to the structural schema.
 _KEPT = (
     "type", "format", "enum", "minimum", "maximum", "minLength", "maxLength", "pattern",
     "minItems", "maxItems", "minProperties", "maxProperties", "required",
@@ -22,7 +21,7 @@ _VALIDATIONS = "x-kubernetes-validations"
 
 
 class Kind(Protocol):
-    """A model of a whole object."""
+    """The top-level model of a custom resource."""
 
     info: ClassVar[KindInfo]
 
@@ -31,7 +30,7 @@ class Kind(Protocol):
 
 
 def crd(kind: type[Kind]) -> Schema:
-    """The CustomResourceDefinition of the kind, of one served and stored version."""
+    """Return the CustomResourceDefinition for `kind`, with a single served and stored version."""
     info = kind.info
     return {
         "apiVersion": "apiextensions.k8s.io/v1",
@@ -74,13 +73,13 @@ def _column(column: Column) -> Schema:
 def _subresources(info: KindInfo) -> Schema:
     if info.scale is None:
         return {"status": {}}
-    wanted, present, selector = info.scale
-    scale = {"specReplicasPath": wanted, "statusReplicasPath": present, "labelSelectorPath": selector}
+    spec_replicas, status_replicas, selector = info.scale
+    scale = {"specReplicasPath": spec_replicas, "statusReplicasPath": status_replicas, "labelSelectorPath": selector}
     return {"status": {}, "scale": scale}
 
 
 def object_schema(kind: type[Kind]) -> Schema:
-    """The structural schema of the whole object: the API server itself describes apiVersion, kind and metadata."""
+    """Return the structural schema of a resource. The API server defines apiVersion, kind and metadata itself."""
     raw = kind.model_json_schema()
     defs = raw.get("$defs", {})
     spec = _structural(raw["properties"]["spec"], defs, defaults=True)
@@ -106,7 +105,7 @@ def object_schema(kind: type[Kind]) -> Schema:
 
 
 def _structural(node: Mapping[str, Any], defs: Mapping[str, Schema], *, defaults: bool) -> Schema:
-    """One node of pydantic's schema as a structural one: references resolved, "or null" and titles gone."""
+    """Convert a JSON schema node to a structural schema without references, null alternatives or titles."""
     node = _resolved(node, defs)
     schema: Schema = {}
     if description := node.get("description"):
@@ -130,15 +129,19 @@ def _structural(node: Mapping[str, Any], defs: Mapping[str, Schema], *, defaults
 
 
 def _object(node: Mapping[str, Any], defs: Mapping[str, Schema], *, defaults: bool) -> Schema:
-    """What an object adds: its known properties, or that it is a map."""
+    """Return the schema keywords for an object's properties or map values."""
     schema: Schema = {}
     if properties := node.get("properties"):
         required = node.get("required", ())
         schema["properties"] = {name: _structural(child, defs, defaults=defaults) for name, child in properties.items()}
-        # Pydantic tells no default that a factory makes, while a part that may be absent has the default None.
+        # pydantic omits defaults that come from a factory. Optional fields differ: they have the default None.
         for name, child in schema["properties"].items():
-            if name not in required and "default" not in properties[name] and (below := _defaults_below(child)):
-                child["default"] = below
+            if (
+                name not in required
+                and "default" not in properties[name]
+                and (nested_defaults := _defaults_below(child))
+            ):
+                child["default"] = nested_defaults
     values = node.get("additionalProperties")
     if isinstance(values, Mapping):
         schema["additionalProperties"] = _structural(values, defs, defaults=defaults)
@@ -148,26 +151,26 @@ def _object(node: Mapping[str, Any], defs: Mapping[str, Schema], *, defaults: bo
 
 
 def _defaults_below(schema: Schema) -> Schema:
-    """The default of a part whose fields have defaults: without one they would take no effect where it is left out.
+    """Build an object's default from its field defaults, so that they also apply when the object is omitted.
 
-    It is written out, as the API server judges it by the part's rules before it fills in what lies below.
+    An empty default is not enough: the API server validates it against the CEL rules before applying nested defaults.
     """
     return {name: child["default"] for name, child in schema.get("properties", {}).items() if "default" in child}
 
 
 def _resolved(node: Mapping[str, Any], defs: Mapping[str, Schema]) -> Mapping[str, Any]:
-    """The node without "or null", and with what it refers to below what it says itself."""
+    """Drop the null alternative and inline `$ref`. The node's keywords override those of the referenced schema."""
     alternatives = [choice for choice in node.get("anyOf", ()) if choice.get("type") != "null"]
-    own = {key: value for key, value in node.items() if key not in ("anyOf", "$ref")}
+    overrides = {key: value for key, value in node.items() if key not in ("anyOf", "$ref")}
     if len(alternatives) == 1:
-        return _resolved({**alternatives[0], **own}, defs)
+        return _resolved({**alternatives[0], **overrides}, defs)
     if "anyOf" in node:
-        return {**own, "anyOf": alternatives}
+        return {**overrides, "anyOf": alternatives}
     if "$ref" not in node:
         return node
     target = defs[node["$ref"].removeprefix("#/$defs/")]
-    both = [*target.get(_VALIDATIONS, ()), *own.get(_VALIDATIONS, ())]
-    return _resolved({**target, **own, **({_VALIDATIONS: both} if both else {})}, defs)
+    validations = [*target.get(_VALIDATIONS, ()), *overrides.get(_VALIDATIONS, ())]
+    return _resolved({**target, **overrides, **({_VALIDATIONS: validations} if validations else {})}, defs)
 
 
 def _is_int_or_string(node: Mapping[str, Any]) -> bool:
@@ -175,5 +178,5 @@ def _is_int_or_string(node: Mapping[str, Any]) -> bool:
 
 
 def _prose(docstring: str) -> str:
-    """The docstring without its line breaks: what is indented and what is blank stays as it is."""
+    """Join wrapped lines, preserving indented and blank lines."""
     return re.sub(r"(?<=\S)\n(?=\S)", " ", docstring.strip())

@@ -1,7 +1,4 @@
-"""The EtcdRestore: bring an EtcdCluster back to a backup, or a new one up from it.
-
-Pure. The source of `crds/etcdrestores.yaml`; what is written here is what `kubectl explain` prints.
-"""
+"""The EtcdRestore resource, from which `crds/etcdrestores.yaml` is generated."""
 
 import hashlib
 from typing import Annotated, Any, ClassVar, Literal
@@ -23,34 +20,34 @@ from etcd_operator.api.base import (
 from etcd_operator.api.store import BackupLocation
 from etcd_operator.api.units import Quantity
 
-#: As in EtcdCluster, whose names and Services follow from it.
+#: Same constraints as the name of an EtcdCluster, from which Service names are derived.
 _CLUSTER_NAME = Field(min_length=1, max_length=48, pattern="^[a-z]([-a-z0-9]*[a-z0-9])?$")
-#: Its safety snapshot is named after it, and a Job after that.
+#: The names of the safety snapshot and its Job are derived from the name of the EtcdRestore.
 LONGEST_RESTORE_NAME = 42
 
-#: On the EtcdBackup that is made before a restore in place: the name of the EtcdRestore.
+#: Label on the EtcdBackup taken before an in-place restore. The value is the name of the EtcdRestore.
 SAFETY_SNAPSHOT_LABEL = "externaletcd.io/safety-snapshot-of"
 
-#: States in which a restore is over, whatever becomes of its EtcdCluster.
+#: States in which a restore is finished, regardless of later changes to its EtcdCluster.
 RESTORE_OVER = ("Done", "Failed", "RolledBack", "Skipped")
 
 _IMMUTABLE = Rule("self == oldSelf", "is immutable: delete this EtcdRestore and create another")
 
 
 class NewCluster(ApiModel):
-    """An EtcdCluster that does not exist yet."""
+    """An EtcdCluster to create from the backup."""
 
     name: Annotated[str, _CLUSTER_NAME, _IMMUTABLE]
-    """Its name."""
+    """Name of the new EtcdCluster. Immutable."""
     spec: dict[str, Any] = Field(default_factory=dict)
-    """Its spec, as in any EtcdCluster; bootstrap.from is set to the backup. What is refused can be corrected here.
+    """Spec of the new EtcdCluster. The operator sets bootstrap.from. If the spec is rejected, you can correct it here.
 
-    Its version must be of the minor version that the backup is of, or of the next one.
+    The etcd minor version must be the same as that of the backup, or one higher.
     """
 
 
 class RestoreFrom(ApiModel):
-    """Which backup: exactly one of these."""
+    """Backup to restore. Exactly one field must be set."""
 
     rules: ClassVar[tuple[Rule, ...]] = (
         Rule(
@@ -63,13 +60,13 @@ class RestoreFrom(ApiModel):
     backup_ref: LocalObjectReference | None = None
     """An EtcdBackup in the same namespace."""
     schedule_ref: LocalObjectReference | None = None
-    """An EtcdBackupSchedule in the same namespace: its last good backup at the time when the restore begins."""
+    """An EtcdBackupSchedule in the same namespace. Selects its latest successful backup when the restore starts."""
     location: BackupLocation | None = None
-    """A backup in a store, such as one of another Kubernetes cluster."""
+    """Location of a stored backup, for example one taken in another Kubernetes cluster."""
 
 
 class EtcdRestoreSpec(ApiModel):
-    """What is brought back, and where."""
+    """Desired state of the restore."""
 
     rules: ClassVar[tuple[Rule, ...]] = (
         Rule("has(self.clusterRef) != has(self.newCluster)", "must name either clusterRef or newCluster"),
@@ -81,46 +78,46 @@ class EtcdRestoreSpec(ApiModel):
     )
 
     cluster_ref: Annotated[LocalObjectReference, _IMMUTABLE] | None = None
-    """The EtcdCluster that gets the backup's data in place of its own, which is kept beside it for a rollback.
+    """EtcdCluster to restore in place. Its current data is retained for rollback. Immutable.
 
-    Its spec, names, Services, certificates and clients stay as they are. Writes after the backup was made are gone.
+    Its spec, names, Services, certificates and clients do not change. Writes made after the backup are lost.
     """
     new_cluster: NewCluster | None = None
-    """An EtcdCluster that is created with the backup's data. It stays when the EtcdRestore is deleted."""
+    """EtcdCluster to create from the backup, instead of clusterRef. Deleting the EtcdRestore does not delete it."""
     from_: Annotated[RestoreFrom, Field(alias="from")]
-    """The backup."""
+    """Backup to restore. Exactly one field must be set. Immutable."""
     safety_snapshot: bool = True
-    """Back up what the etcd has now first, to the same store, if it still answers. It can be set to false later, for a
-    snapshot that cannot be made.
+    """Whether to back up the current data to the same store first, if etcd still responds. If that snapshot cannot be
+    taken, change this field to false to continue.
     """
     rollback: bool = False
-    """Set it to true to have the data back that the etcd had before this restore."""
+    """Set to true to return to the data that the cluster had before this restore."""
 
 
 class RestoreSource(ApiModel):
-    """The backup that was chosen; it stays the one, whatever newer ones come."""
+    """The selected backup. Newer backups do not change the selection."""
 
     location: BackupLocation
-    """Where it is."""
+    """Location of the backup."""
     time: Time | None = None
-    """When it was made, where that is known."""
+    """Time when the backup was taken, if known."""
     revision: int | None = None
-    """Its revision, where that is known."""
+    """etcd revision of the backup, if known."""
     keys: int | None = None
-    """How many keys it has, where that is known."""
+    """Number of keys in the backup, if known."""
     sha256: str | None = None
-    """The digest of the snapshot, where it is known."""
+    """SHA-256 digest of the snapshot, if known."""
     etcd_version: str | None = None
-    """The version of the etcd that it is of, where that is known."""
+    """etcd version that produced the snapshot, if known."""
     snapshot_bytes: int | None = None
-    """Size of the snapshot, unpacked, where that is known."""
+    """Uncompressed size of the snapshot in bytes, if known."""
 
 
 class EtcdRestoreStatus(ApiModel):
-    """What became of the restore. It changes only when something changed."""
+    """Observed state of the restore."""
 
     observed_generation: int | None = None
-    """The generation of the spec that this status speaks of."""
+    """The metadata.generation that this status is based on."""
     state: (
         Literal[
             "Waiting",
@@ -137,33 +134,36 @@ class EtcdRestoreStatus(ApiModel):
         ]
         | None
     ) = None
-    """Waiting: nothing has changed yet. Snapshotting: what the etcd has now is backed up. Filling, Stopping, Starting:
-    the backup's data is laid beside that of now, then all members change to it. Done, Failed, RolledBack, Withdrawn:
-    it is over. Skipped: this object was recreated after the restore had finished, and the restore did not run again.
+    """Phase of the restore.
+
+    Waiting: nothing has changed yet. Snapshotting: the current data is being backed up. Filling: the backup is being
+    staged next to the current data. Stopping, Starting: all members are switching to the restored data. RollingBack:
+    they are returning to the previous data. Done, Failed, RolledBack, Withdrawn: the restore has ended. Skipped: this
+    object was recreated after the restore had finished, and the restore did not run again.
     """
     summary: str | None = None
-    """The state in a few words; the STATUS column of kubectl get."""
+    """Short description of the state, shown in the STATUS column of kubectl get."""
     cluster: str | None = None
     """Name of the EtcdCluster."""
     backup: str | None = None
     """Name of the backup."""
     source: RestoreSource | None = None
-    """The backup, from the moment that it was chosen."""
+    """The selected backup. Newer backups do not change the selection."""
     safety_snapshot: str | None = None
-    """Name of the EtcdBackup of what the etcd had before. It stays until you delete it."""
+    """Name of the EtcdBackup of the pre-restore data. It is retained until you delete it."""
     size: Quantity | None = None
-    """Size of the backup's snapshot, unpacked."""
+    """Uncompressed size of the snapshot."""
     completed_at: Time | None = None
-    """When the etcd served the backup's data."""
+    """Time when the cluster started to serve the restored data."""
     conditions: Annotated[tuple[Condition, ...], Field(json_schema_extra=BY_TYPE)] = ()
-    """Restored: the etcd serves the backup's data. Degraded: something needs a person."""
+    """Conditions of the restore. Restored: etcd serves the restored data. Degraded: a problem needs attention."""
 
 
 class EtcdRestore(ApiModel):
-    """One restore of a backup, into an EtcdCluster or as a new one.
+    """EtcdRestore restores a backup once, into an existing or a new EtcdCluster.
 
-    It happens once. Deleted before the members change to the restored data, it is withdrawn and nothing has changed;
-    deleted later, it goes on. Recreating it with the same name and backup does not repeat the restore.
+    Deleting it before the members switch to the restored data cancels the restore. After that point, the restore
+    continues. Recreating it with the same name and backup does not repeat the restore.
     """
 
     info: ClassVar[KindInfo] = KindInfo(
@@ -188,9 +188,9 @@ class EtcdRestore(ApiModel):
     kind: Literal["EtcdRestore"] = "EtcdRestore"
     metadata: ObjectMeta = Field(default_factory=ObjectMeta)
     spec: EtcdRestoreSpec
-    """The restore that is wanted."""
+    """Desired state of the restore."""
     status: EtcdRestoreStatus = Field(default_factory=EtcdRestoreStatus)
-    """What became of it."""
+    """Observed state of the restore."""
 
     @property
     def request_id(self) -> str:

@@ -1,7 +1,4 @@
-"""The EtcdBackupSchedule: backups of an EtcdCluster at the times of a cron expression.
-
-Pure. The source of `crds/etcdbackupschedules.yaml`; what is written here is what `kubectl explain` prints.
-"""
+"""The EtcdBackupSchedule resource, from which `crds/etcdbackupschedules.yaml` is generated."""
 
 from typing import Annotated, ClassVar, Literal
 
@@ -23,12 +20,12 @@ from etcd_operator.api.cel import is_duration
 from etcd_operator.api.store import Store
 from etcd_operator.api.units import Duration, Quantity
 
-#: On the EtcdBackups of a schedule, whose names are its own with a moment: its name.
+#: Label on the EtcdBackups that a schedule creates. The value is the name of the schedule.
 SCHEDULE_LABEL = "externaletcd.io/schedule"
-#: Its name is a label, and with a moment behind it that of EtcdBackups and their Jobs.
+#: The name is used as a label value and, with a timestamp appended, as the name of EtcdBackups and their Jobs.
 LONGEST_SCHEDULE_NAME = 42
 
-#: Minute, hour, day of month, month, day of week: one value of each.
+#: Patterns for one value of each cron field: minute, hour, day of month, month, day of week.
 _VALUES = (
     "[0-5]?[0-9]",
     "([01]?[0-9]|2[0-3])",
@@ -38,14 +35,14 @@ _VALUES = (
 )
 _PARTS = tuple(f"([*]|{value}(-{value})?)(/[0-9]{{1,2}})?" for value in _VALUES)
 _FIELDS = " +".join(f"{part}(,{part})*" for part in _PARTS)
-#: The API server refuses what cannot be a cron expression; what is left is told in the status.
+#: Lets the API server reject malformed cron expressions. The controller reports other errors in the status.
 _CRON = f"^(@(yearly|annually|monthly|weekly|daily|midnight|hourly)|{_FIELDS})$"
 
 
-def _span(shortest: str) -> Rule:
+def _span(minimum: str) -> Rule:
     return Rule(
-        f"{is_duration('self')} && duration(self) >= duration('{shortest}')",
-        f"must be a duration of at least {shortest}, such as 90m or 336h",
+        f"{is_duration('self')} && duration(self) >= duration('{minimum}')",
+        f"must be a duration of at least {minimum}, such as 90m or 336h",
     )
 
 
@@ -53,28 +50,28 @@ _Span = Annotated[Duration, _span("1m")]
 
 
 class Retention(ApiModel):
-    """How long backups stay. One goes only when all that is said here is fulfilled, and a newer good one is there."""
+    """Retention policy. A backup is deleted only if it exceeds every limit and a newer successful backup exists."""
 
     rules: ClassVar[tuple[Rule, ...]] = (
         Rule("has(self.keepLast) || has(self.maxAge)", "must say keepLast, maxAge or both; leave it out to keep all"),
     )
 
     keep_last: Annotated[int, Field(ge=1, le=10000)] | None = None
-    """So many of the newest good backups stay."""
+    """Number of most recent successful backups to retain."""
     max_age: _Span | None = None
-    """Backups stay for so long, such as 336h for two weeks, counted back from the newest good one. Time in which none
-    was made does not count: while there are no new ones, none goes.
+    """How long to retain backups, such as 336h for two weeks, measured back from the latest successful backup.
+    Periods without backups do not count, so nothing expires while no new backups are taken.
     """
 
 
 class EtcdBackupScheduleSpec(ApiModel):
-    """When an EtcdCluster is backed up, and where to."""
+    """Desired state of the backup schedule."""
 
     cluster_ref: Annotated[
         LocalObjectReference,
         Rule("self == oldSelf", "is immutable: backups of one etcd would push out those of another; create a new one"),
     ]
-    """The EtcdCluster."""
+    """EtcdCluster to back up, in the same namespace. Immutable."""
     schedule: Annotated[
         str,
         Field(min_length=1, max_length=128),
@@ -84,73 +81,77 @@ class EtcdBackupScheduleSpec(ApiModel):
             " */30 * * * * for every half hour, or @hourly, @daily, @weekly, @monthly, @yearly",
         ),
     ]
-    """When, as cron has it: minute, hour, day of month, month, day of week; or @hourly, @daily, @weekly, @monthly.
+    """Cron expression (minute, hour, day of month, month, day of week), or @hourly, @daily, @weekly, @monthly, @yearly.
 
-    It begins within that minute, each schedule at a second of its own, so that not all of a large installation begin at
-    once. A run that was missed while the operator was away is made up once.
+    To spread the load, each schedule starts at its own offset within the minute. If runs were missed while the
+    operator was down, one backup is taken to catch up.
     """
     time_zone: Annotated[str, Field(min_length=1, max_length=64, pattern="^[A-Za-z0-9_+-]+(/[A-Za-z0-9_+-]+)*$")] = (
         "UTC"
     )
-    """The time zone of the schedule by its IANA name, such as Europe/Berlin."""
+    """IANA name of the time zone for the schedule, such as Europe/Berlin."""
     store: Store
-    """Where the backups go."""
+    """Storage for the backups."""
     verify: Literal["Checksum", "Restore"] = "Checksum"
-    """How each backup is proved: read back and compared, or besides restored in an etcd of its own."""
+    """How backups are verified. Checksum reads each backup back and compares it. Restore also runs a test restore."""
     concurrency_policy: Literal["Allow", "Forbid", "Replace"] = "Forbid"
-    """What happens when a backup of this schedule still runs. Forbid: the next one waits for it. Replace: the next one
-    takes its place, but never twice in a row, as otherwise none might ever end. Allow: both run.
+    """What to do if the previous backup is still running. Forbid waits for it. Allow runs both. Replace cancels it,
+    but never twice in a row, so that slow backups can finish.
 
-    One that has not begun, as a Secret is missing, say, does not count: the next one always takes its place.
+    A backup that has not started, for example because a Secret is missing, is always replaced.
     """
     starting_deadline: _Span | None = None
-    """How late a run may begin; later ones are left out. Absent, it begins however late it is."""
+    """Maximum delay after the scheduled time before a run is skipped. If omitted, there is no deadline."""
     suspend: bool = False
-    """While true no backup begins."""
+    """If true, no new backups start."""
     max_backup_age: _Span | None = None
-    """How old the last good backup may become: beyond it, the condition UpToDate is False and a metric says so.
+    """Maximum age of the latest successful backup. If exceeded, condition UpToDate is False and a metric reports it.
 
-    Absent, that is once three runs in a row have brought none.
+    If omitted, the limit is reached after three consecutive runs without a successful backup.
     """
     retention: Retention | None = None
-    """How long the backups stay, in the store as well; absent, for ever."""
+    """When to delete EtcdBackups and their stored data. A backup is deleted only if it exceeds every limit that is set
+    and a newer successful backup exists. If omitted, all backups are retained.
+    """
 
 
 class BackupSummary(ApiModel):
-    """A good backup."""
+    """A successful backup."""
 
     name: str
-    """Name of its EtcdBackup."""
+    """Name of the EtcdBackup."""
     time: Time
-    """When it was made."""
+    """Time when the backup was taken."""
     size: Quantity | None = None
-    """Size of the snapshot, unpacked."""
+    """Uncompressed size of the snapshot."""
 
 
 class EtcdBackupScheduleStatus(ApiModel):
-    """What became of the schedule. It changes only when something changed."""
+    """Observed state of the backup schedule."""
 
     observed_generation: int | None = None
-    """The generation of the spec that this status speaks of."""
+    """The metadata.generation that this status is based on."""
     summary: str | None = None
-    """The state in a few words; the STATUS column of kubectl get."""
+    """Short description of the state, shown in the STATUS column of kubectl get."""
     last_schedule_time: Time | None = None
-    """The time that the last backup was made for."""
+    """Scheduled time of the most recent backup."""
     next_schedule_time: Time | None = None
-    """When the next one is due."""
+    """Scheduled time of the next backup."""
     last_backup: BackupSummary | None = None
-    """The last good backup: whole, and read back."""
+    """Most recent backup that completed and passed verification."""
     size_trend: str | None = None
-    """How the size of the snapshots has changed of late, such as +12% in 7d."""
+    """Recent change in snapshot size, such as +12% in 7d."""
     conditions: Annotated[tuple[Condition, ...], Field(json_schema_extra=BY_TYPE)] = ()
-    """UpToDate: the last good backup is not older than it may be. Degraded: something needs a person."""
+    """Conditions of the schedule. UpToDate: the latest successful backup is within spec.maxBackupAge. Degraded: a
+    problem needs attention.
+    """
 
 
 class EtcdBackupSchedule(ApiModel):
-    """Backups of an EtcdCluster at regular times.
+    """EtcdBackupSchedule backs up an EtcdCluster periodically.
 
-    Each run makes an EtcdBackup that is named after the schedule and the time (UTC). They stay when the schedule is
-    deleted, and the data in the store stays when they are.
+    Each run creates an EtcdBackup named after the schedule and the time in UTC. Deleting the schedule does not delete
+    its EtcdBackups, and deleting one of them yourself does not delete its stored data.
     """
 
     info: ClassVar[KindInfo] = KindInfo(
@@ -179,6 +180,6 @@ class EtcdBackupSchedule(ApiModel):
     kind: Literal["EtcdBackupSchedule"] = "EtcdBackupSchedule"
     metadata: ObjectMeta = Field(default_factory=ObjectMeta)
     spec: EtcdBackupScheduleSpec
-    """The backups that are wanted."""
+    """Desired state of the backup schedule."""
     status: EtcdBackupScheduleStatus = Field(default_factory=EtcdBackupScheduleStatus)
-    """What became of them."""
+    """Observed state of the backup schedule."""

@@ -1,7 +1,7 @@
-"""Where backups lie: an object store of S3, Google or Azure, or a volume.
+"""Backup storage: S3, Google Cloud Storage, Azure Blob Storage or a volume.
 
-Pure. Part of every kind that writes or reads a backup. Secrets and claims are of the namespace of the object that
-names the store; nothing here is of one Kubernetes cluster alone but they.
+Secrets and claims are looked up in the namespace of the resource that specifies the store. Nothing else in a store
+is specific to one Kubernetes cluster.
 """
 
 from typing import Annotated, ClassVar
@@ -10,7 +10,7 @@ from pydantic import Field
 
 from etcd_operator.api.base import ApiModel, LocalObjectReference, Rule
 
-#: One part of a path: it cannot be `.` or `..`, and means the same in every store and on a file system.
+#: A path segment that is portable across object stores and file systems. Excludes `.` and `..`.
 _PART = "[A-Za-z0-9_=][A-Za-z0-9._=-]*"
 _Prefix = Annotated[str, Field(max_length=256, pattern=f"^({_PART}/)*({_PART})?$")]
 _Folder = Annotated[str, Field(max_length=256, pattern=f"^({_PART}(/{_PART})*)?$")]
@@ -20,81 +20,81 @@ _Endpoint = Annotated[
 ]
 _ServiceAccount = Annotated[str, Field(min_length=1, max_length=253)]
 
-#: The name of a backup in its store, which is that of its EtcdBackup.
+#: Name of a stored backup, which is the name of its EtcdBackup.
 BackupName = Annotated[str, Field(min_length=1, max_length=253, pattern="^[a-z0-9]([a-z0-9.-]*[a-z0-9])?$")]
 
 
 class S3Store(ApiModel):
-    """A bucket of Amazon S3, or of any server that speaks its protocol."""
+    """A bucket in Amazon S3 or an S3-compatible service."""
 
     bucket: _Bucket
     """Name of the bucket, which must exist."""
     prefix: _Prefix = ""
-    """What the names of all objects begin with, such as tenant-a/."""
+    """Prefix for object names, such as tenant-a/."""
     region: Annotated[str, Field(min_length=1, max_length=63, pattern="^[A-Za-z0-9-]+$")] = "us-east-1"
     """The bucket's region."""
     endpoint: _Endpoint | None = None
-    """Address of the server, where it is not Amazon's: https://s3.example:9000."""
+    """URL of an S3-compatible service, such as https://s3.example:9000. Omit for Amazon S3."""
     path_style: bool = True
-    """Whether requests name the bucket in their path, which every server understands, or else in the host name."""
+    """Whether to put the bucket name in the request path, which all servers support, instead of the host name."""
     credentials_ref: LocalObjectReference | None = None
-    """Secret with AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and, for those that expire, AWS_SESSION_TOKEN.
+    """Secret with the keys AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and, for temporary credentials, AWS_SESSION_TOKEN.
 
-    Without it the identity of the pod counts (serviceAccountName, or that of its node).
+    If omitted, pods use the cloud identity of serviceAccountName or of their node.
     """
     ca_ref: LocalObjectReference | None = None
-    """Secret whose ca.crt vouches for the server, where no public authority does."""
+    """Secret with the server's CA certificate in ca.crt. Not needed for a publicly trusted CA."""
     service_account_name: _ServiceAccount | None = None
-    """ServiceAccount whose identity at the cloud the pods take on; it needs no rights in Kubernetes."""
+    """ServiceAccount that provides the cloud identity for accessing the store. It needs no RBAC permissions."""
 
 
 class GCSStore(ApiModel):
-    """A bucket of Google Cloud Storage."""
+    """A bucket in Google Cloud Storage."""
 
     bucket: _Bucket
     """Name of the bucket, which must exist."""
     prefix: _Prefix = ""
-    """What the names of all objects begin with, such as tenant-a/."""
+    """Prefix for object names, such as tenant-a/."""
     credentials_ref: LocalObjectReference | None = None
-    """Secret whose credentials.json is the key of a service account of Google's.
+    """Secret with a Google service account key in credentials.json.
 
-    Without it the identity of the pod counts (serviceAccountName, or that of its node).
+    If omitted, pods use the cloud identity of serviceAccountName or of their node.
     """
     service_account_name: _ServiceAccount | None = None
-    """ServiceAccount whose identity at the cloud the pods take on; it needs no rights in Kubernetes."""
+    """ServiceAccount that provides the cloud identity for accessing the store. It needs no RBAC permissions."""
 
 
 class AzureStore(ApiModel):
-    """A container of Azure Blob Storage."""
+    """A container in Azure Blob Storage."""
 
     account: Annotated[str, Field(min_length=3, max_length=24, pattern="^[a-z0-9]+$")]
     """Name of the storage account."""
     container: Annotated[str, Field(min_length=3, max_length=63, pattern="^[a-z0-9][a-z0-9-]*$")]
     """Name of the container, which must exist."""
     prefix: _Prefix = ""
-    """What the names of all blobs begin with, such as tenant-a/."""
+    """Prefix for blob names, such as tenant-a/."""
     endpoint: _Endpoint | None = None
-    """Address of the account's blob service, where it is not https://ACCOUNT.blob.core.windows.net."""
+    """URL of the Blob service. Defaults to https://ACCOUNT.blob.core.windows.net."""
     credentials_ref: LocalObjectReference | None = None
     """Secret with AZURE_STORAGE_ACCOUNT_KEY, or with AZURE_CLIENT_ID, AZURE_CLIENT_SECRET and AZURE_TENANT_ID.
 
-    Without it the identity of the pod counts (serviceAccountName, or that of its node).
+    If omitted, pods use the cloud identity of serviceAccountName or of their node.
     """
     service_account_name: _ServiceAccount | None = None
-    """ServiceAccount whose identity at the cloud the pods take on; it needs no rights in Kubernetes."""
+    """ServiceAccount that provides the cloud identity for accessing the store. It needs no RBAC permissions."""
 
 
 class VolumeStore(ApiModel):
-    """A volume of this Kubernetes cluster."""
+    """A PersistentVolumeClaim in the same namespace."""
 
     claim_name: Annotated[str, Field(min_length=1, max_length=253)]
-    """Name of the PersistentVolumeClaim. ReadWriteOnce will do: a single pod mounts it for a restore."""
+    """Name of the PersistentVolumeClaim. ReadWriteOnce is sufficient, because a restore mounts it in only one pod."""
     path: _Folder = ""
-    """Folder on the volume; it is made where it is missing."""
+    """Directory on the volume. It is created if it does not exist."""
 
 
 class Store(ApiModel):
-    """Where backups lie: exactly one of these."""
+    """Storage for backups. Exactly one field must be set."""
 
     rules: ClassVar[tuple[Rule, ...]] = (
         Rule(
@@ -104,19 +104,19 @@ class Store(ApiModel):
     )
 
     s3: S3Store | None = None
-    """Amazon S3 and everything that speaks it."""
+    """Amazon S3 or an S3-compatible service."""
     gcs: GCSStore | None = None
     """Google Cloud Storage."""
     azure: AzureStore | None = None
     """Azure Blob Storage."""
     volume: VolumeStore | None = None
-    """A PersistentVolumeClaim."""
+    """A PersistentVolumeClaim in the same namespace."""
 
 
 class BackupLocation(ApiModel):
-    """A backup as it lies in a store: enough to restore it from another Kubernetes cluster."""
+    """Location of a stored backup. It is sufficient to restore the backup in another Kubernetes cluster."""
 
     store: Store
-    """The store."""
+    """Storage that contains the backup."""
     name: BackupName
-    """Name of the backup there: that of its EtcdBackup. Its objects are NAME.json and NAME.ID.db.zst."""
+    """Name of the EtcdBackup that created the backup. The stored objects are NAME.json and NAME.ID.db.zst."""

@@ -1,8 +1,4 @@
-"""Quantities and durations as Kubernetes users write them: `8Gi`, `100ms`.
-
-Pure values: they keep the text that the user wrote and compare by what it means. They must not know
-which field they stand in; limits belong to the fields.
-"""
+"""Kubernetes quantities and durations, such as `8Gi` and `100ms`. Range limits belong on the fields that use them."""
 
 import math
 import re
@@ -17,18 +13,18 @@ _BINARY: Final = {"Ki": 2**10, "Mi": 2**20, "Gi": 2**30, "Ti": 2**40, "Pi": 2**5
 _DECIMAL: Final = {"n": -9, "u": -6, "m": -3, "": 0, "k": 3, "M": 6, "G": 9, "T": 12, "P": 15, "E": 18}
 _QUANTITY: Final = re.compile(r"([+-]?(?:\d+(?:\.\d*)?|\.\d+))([KMGTPE]i|[eE][+-]?\d+|[numkMGTPE]?)")
 
-#: Larger amounts count as this one, as in Kubernetes; the exponent is bounded only to keep the arithmetic small.
+#: Quantities are capped as in Kubernetes. The exponent is bounded only to keep the arithmetic cheap.
 _LARGEST: Final = 2**63 - 1
 _LARGEST_EXPONENT: Final = 60
 
-#: The JSON schema of a quantity. The length bounds what the API server reckons that a rule may cost.
+#: JSON schema of a quantity. maxLength bounds the API server's cost estimate for CEL rules.
 QUANTITY_SCHEMA: Final[dict[str, Any]] = {
     "anyOf": [{"type": "integer"}, {"type": "string"}],
     "x-kubernetes-int-or-string": True,
     "maxLength": 32,
 }
 
-#: Whole numbers with units, as Gateway API has it, for Python and for RE2 in CEL. So many digits cannot overflow there.
+#: The Gateway API duration format, valid in Python and RE2. The digit limit prevents overflow in CEL.
 DURATION_PATTERN: Final = "^([0-9]{1,5}(h|m|s|ms)){1,4}$"
 _DURATION_PART: Final = re.compile(r"(\d+)(h|ms|m|s)")
 _MILLISECONDS: Final = {"h": 3_600_000, "m": 60_000, "s": 1000, "ms": 1}
@@ -36,7 +32,7 @@ _MILLISECONDS: Final = {"h": 3_600_000, "m": 60_000, "s": 1000, "ms": 1}
 
 @total_ordering
 class _Measure:
-    """A text with a number for a meaning; equal when the meaning is."""
+    """An immutable value that preserves its original text and compares by its parsed number."""
 
     __slots__ = ("text", "value")
     text: str
@@ -84,21 +80,21 @@ class _Measure:
 
 
 class Quantity(_Measure):
-    """An amount of bytes: `8Gi`, `500M`, `1073741824`.
+    """A number of bytes, such as `8Gi`, `500M` or `1073741824`.
 
-    Raises ValueError for text that is no Kubernetes quantity.
+    Raises ValueError if the text is not a Kubernetes quantity.
     """
 
     __slots__ = ()
 
     @property
     def bytes(self) -> int:
-        """Whole bytes, rounded up as Kubernetes rounds."""
+        """Number of bytes, rounded up as in Kubernetes."""
         return self.value
 
     @classmethod
     def from_bytes(cls, count: int) -> Self:
-        """The amount for a person's eyes: rounded to three digits at least, so `24Mi` and not `25165312`."""
+        """Round a byte count for display to the largest unit that leaves at least two digits, such as `24Mi`."""
         unit, scale = "", 1
         for suffix, size in _BINARY.items():
             if count >= 10 * size:
@@ -123,19 +119,17 @@ class Quantity(_Measure):
 
 
 class Duration(_Measure):
-    """A span of time: `100ms`, `30s`, `1h30m`.
+    """A duration such as `100ms`, `30s` or `1h30m`.
 
-    Raises ValueError for text that is no such duration.
+    Raises ValueError if the text does not match DURATION_PATTERN.
     """
 
     __slots__ = ()
 
     def milliseconds(self) -> int:
-        """The whole span in milliseconds."""
         return self.value
 
     def total_seconds(self) -> float:
-        """The whole span in seconds, named as `datetime.timedelta` names it."""
         return self.value / 1000
 
     @staticmethod

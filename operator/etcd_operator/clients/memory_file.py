@@ -1,4 +1,4 @@
-"""A file that is on no disk, for libraries that take keys from files alone (Python's ssl is one)."""
+"""In-memory files for libraries, such as `ssl`, that load private keys only from a path."""
 
 import os
 from collections.abc import Iterator
@@ -7,7 +7,7 @@ from contextlib import contextmanager
 
 @contextmanager
 def memory_file(content: bytes) -> Iterator[str]:
-    """A path under which this process can read the content, for as long as the context lasts."""
+    """Yield a path from which this process can read `content` until the context exits."""
     handle = os.memfd_create("keys", os.MFD_CLOEXEC)
     try:
         os.write(handle, content)

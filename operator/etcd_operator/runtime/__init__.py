@@ -1,4 +1,5 @@
-"""What keeps the controllers running: the Kopf edge, the work queue, leader election, settings, metrics, health.
+"""Controller runtime: watches, the work queue, leader election, settings, metrics and health checks.
 
-Knows nothing of etcd. Controllers meet it in `controller` alone; `main` is the one place that knows them all.
+This package contains no etcd logic. Controllers implement the interface in `controller`, and `etcd_operator.main`
+registers them.
 """

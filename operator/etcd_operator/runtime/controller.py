@@ -1,7 +1,7 @@
-"""What a controller is to the runtime, and all that a controller knows of the runtime.
+"""The interface between the runtime and controllers.
 
-Pure. A controller is level-triggered: it is told *which* object to look at, never what happened to it, so a
-lost or a doubled event changes nothing.
+Controllers are level-triggered. They receive an object's key instead of the event, so lost or duplicate events do not
+affect the result.
 """
 
 from collections.abc import Iterable
@@ -11,7 +11,7 @@ from typing import Protocol
 
 @dataclass(frozen=True, slots=True)
 class Key:
-    """One object of one of the operator's own kinds."""
+    """Identifies one of the operator's custom resources."""
 
     kind: str
     namespace: str
@@ -23,30 +23,32 @@ class Key:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Result:
-    """The end of a reconcile that went well."""
+    """Result of a successful reconcile."""
 
-    #: Seconds after which to look again even if nothing happens; `None`: at the next event or slow resync.
+    #: Seconds until the next reconcile. None waits for a watch event or a resync.
     requeue_after: float | None = None
 
 
 class Controller(Protocol):
-    """Brings the objects of one kind to what their specs ask for."""
+    """Reconciles the objects of one kind."""
 
     @property
     def kind(self) -> str:
-        """The kind of its keys, such as `EtcdCluster`."""
+        """The kind that this controller reconciles, such as `EtcdCluster`."""
         ...
 
     def followers(self, key: Key) -> Iterable[Key]:
-        """The controller's own objects that are to be looked at when an object of another kind changed."""
+        """Return this controller's keys that need a reconcile when `key`, an object of another kind, changes."""
         ...
 
     async def reconcile(self, key: Key, *, changed: bool) -> Result:
-        """Look at one object and take the next steps; called for an object that is gone as well.
+        """Reconcile one object, which may have been deleted. Calls for the same key never overlap.
 
-        `changed` is `True` when a watch event for the object or something it owns, or a resync, came since the
-        last reconcile that went well; `False` when only `requeue_after` elapsed. Never called twice at once for
-        the same key. Any exception means: back off and call again with the same `changed`. May be cancelled at
-        any await: after the hard timeout, and when the operator stops.
+        After an exception, the runtime backs off and retries with `changed` preserved. A timeout or shutdown can cancel
+        the call at any await.
+
+        Args:
+            changed: Whether a resync, or a watch event for the object or something it owns, occurred since the last
+                successful reconcile. False if only `requeue_after` elapsed.
         """
         ...

@@ -1,7 +1,6 @@
-"""Runs the controllers: one task a key, a hard timeout, an outcome for the log and the metrics.
+"""Runs each reconcile in its own task with a timeout, and records the outcome in logs and metrics.
 
-An exception, a timeout or a slow run of one key is that key's own affair; nothing a controller raises gets
-further than here, but the loss of leadership, which ends the process elsewhere.
+Controller exceptions stop here, so a failing or slow key does not affect others. `main` handles loss of leadership.
 """
 
 import asyncio
@@ -15,17 +14,17 @@ from etcd_operator.clients.kube.errors import KubeError
 from etcd_operator.runtime.controller import Controller, Key, Result
 from etcd_operator.runtime.queue import WorkQueue
 
-#: Called at the end of every run with the kind, the outcome (ok, requeued, error, timeout) and the seconds taken.
+#: Called after each reconcile with the kind, the outcome (ok, requeued, error, timeout, cancelled) and the seconds.
 RunObserver = Callable[[str, str, float], None]
 
-#: Keys that the slow round has in the queue at most, and seconds until it looks whether there is room for more.
+#: A resync stops adding keys at this backlog, and polls until there is room.
 AHEAD, PACE = 100, 0.02
 
 log = structlog.get_logger(__name__)
 
 
 class Reconciler:
-    """The work queue together with the controllers that work it off; belongs to one event loop."""
+    """Dispatches keys from the work queue to their controllers. Use it on one event loop."""
 
     def __init__(
         self,
@@ -39,7 +38,7 @@ class Reconciler:
         self._timeout = timeout
         self._observer = observer
         self._tasks: dict[Key, asyncio.Task[None]] = {}
-        #: Objects that were there when last heard of.
+        #: Objects that existed when last observed.
         self._known: set[Key] = set()
         self.queue = WorkQueue(self._start, places=places, clock=asyncio.get_running_loop())
 
@@ -48,45 +47,45 @@ class Reconciler:
         return tuple(self._controllers)
 
     def add(self, key: Key) -> None:
-        """Have a key looked at, as something may have changed, and whoever follows it."""
+        """Queue a key that may have changed, and its dependents."""
         if key.kind in self._controllers:
             self._known.add(key)
             self.queue.add(key)
         for controller in self._controllers.values():
-            for follower in controller.followers(key):
-                self.queue.add(follower)
+            for dependent in controller.followers(key):
+                self.queue.add(dependent)
 
     async def add_all(self, kind: str, namespace: str | None, listed: Sequence[Key]) -> None:
-        """Have all objects of a kind in a namespace (`None`: in all) looked at, and those that are no longer listed.
+        """Queue the listed keys, and known keys of that kind and namespace (None for all) that are no longer listed.
 
-        The latter is how a controller hears of a deletion that no watch reported. It ends when the last ones are
-        queued: there are only ever `AHEAD` in front of an event, however many objects rest.
+        The latter covers deletions that the watches missed. Keys are added gradually, so that a watch event waits
+        behind at most `MAX_RESYNC_BACKLOG` of them. The call returns when all keys are queued.
         """
         known = {key for key in self._known if key.kind == kind and namespace in (None, key.namespace)}
-        vanished = known.difference(listed)
-        for key in (*listed, *vanished):
-            while self.queue.backlog >= AHEAD:  # noqa: ASYNC110 - the queue has no event for it, and needs none elsewhere
+        deleted_keys = known.difference(listed)
+        for key in (*listed, *deleted_keys):
+            while self.queue.backlog >= AHEAD:  # noqa: ASYNC110 - the queue has no event to wait on
                 await asyncio.sleep(PACE)
             self.add(key)
-            if key in vanished:
+            if key in deleted_keys:
                 self._known.discard(key)
 
     def stuck(self) -> list[Key]:
-        """Keys whose run did not even end a while after it was cancelled: a bug; only a restart helps."""
+        """Return keys whose reconcile is still running long after cancellation. This is a bug and needs a restart."""
         return self.queue.running_longer_than(2 * self._timeout + 10)
 
     async def stop(self, *, grace: float) -> None:
-        """Start nothing more; give what runs `grace` seconds, then cancel it (every step is safe to die after)."""
+        """Stop dispatching and cancel running reconciles after `grace` seconds. Every step is safe to interrupt."""
         self.queue.close()
         if self._tasks:
-            _, late = await asyncio.wait(self._tasks.values(), timeout=grace)
-            for task in late:
+            _, pending = await asyncio.wait(self._tasks.values(), timeout=grace)
+            for task in pending:
                 task.cancel()
-            if late:
-                await asyncio.wait(late, timeout=grace)
+            if pending:
+                await asyncio.wait(pending, timeout=grace)
 
     def _start(self, key: Key, changed: bool) -> None:
-        # An empty context: what another key's run has bound for its log lines must not show up in this one's.
+        # Use an empty context, so that the task does not inherit another reconcile's log fields.
         self._tasks[key] = asyncio.get_running_loop().create_task(
             self._run(key, changed), name=f"{key.kind} {key}", context=contextvars.Context()
         )
@@ -107,7 +106,7 @@ class Reconciler:
             )
         except KubeError as error:
             outcome = "error"
-            # Conflicts and outages are daily bread: the sentence tells all, a traceback would only bury it.
+            # Conflicts and outages are routine, so log them without a traceback.
             log.warning("reconcile.failed", outcome=outcome, error=str(error))
         except Exception:
             outcome = "error"

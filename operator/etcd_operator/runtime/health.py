@@ -1,19 +1,19 @@
-"""/healthz, /readyz and /metrics on one small HTTP server.
+"""HTTP server for /healthz, /readyz and /metrics. Responses contain no sensitive data.
 
-It lives on the controllers' event loop on purpose: when that stands still, the probe gets no answer, and the
-kubelet restarts the operator. Says nothing that must be kept secret.
+The server deliberately shares the controllers' event loop. If that loop blocks, the liveness probe fails and the
+kubelet restarts the operator.
 """
 
 from collections.abc import Awaitable, Callable
 
 from aiohttp import web
 
-#: What is wrong right now, one sentence each; empty when all is well.
+#: Returns one message per current problem, or an empty list if the check passes.
 Check = Callable[[], list[str]]
 
 
 class HealthServer:
-    """Answers the kubelet and Prometheus until closed."""
+    """Serves kubelet probes and Prometheus scrapes."""
 
     def __init__(self, *, healthy: Check, ready: Check, metrics: Callable[[], bytes]) -> None:
         self._metrics = metrics
@@ -24,11 +24,11 @@ class HealthServer:
         self._runner = web.AppRunner(app, access_log=None, shutdown_timeout=0.2)
 
     async def open(self, address: str, port: int) -> int:
-        """Listen on an address (empty: all) and port (0: a free one); the port. Raises `OSError`."""
+        """Listen on `address` ("" for all) and `port` (0 for any), and return the bound port. Raises `OSError`."""
         await self._runner.setup()
         await web.TCPSite(self._runner, address or None, port).start()
-        listening: int = self._runner.addresses[0][1]
-        return listening
+        bound_port: int = self._runner.addresses[0][1]
+        return bound_port
 
     async def close(self) -> None:
         await self._runner.cleanup()
@@ -38,8 +38,8 @@ class HealthServer:
 
 
 def _probe(check: Check) -> Callable[[web.Request], Awaitable[web.Response]]:
-    async def answer(_: web.Request) -> web.Response:
+    async def handle(_: web.Request) -> web.Response:
         problems = check()
         return web.Response(status=503 if problems else 200, text="\n".join(problems or ["ok"]) + "\n")
 
-    return answer
+    return handle

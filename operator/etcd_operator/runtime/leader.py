@@ -1,12 +1,10 @@
-"""Leader election by a Lease: of several replicas, the one that holds it acts.
+"""Lease-based leader election, with the same rules as Kubernetes components.
 
-The rules are those of Kubernetes' own components. A candidate takes the Lease over only after it has seen it
-unchanged for the whole lease duration on its *own* clock: clocks of other machines are not trusted. The holder
-renews about five times in that time, gives up after three quarters of it, and may not write after four fifths of
-it (`may_write`), so that it is silent before anybody else can have taken over, even when its event loop stood
-still meanwhile. A holder that stops in good order empties the Lease, and a standby takes it at its next look.
+A candidate takes over only after the Lease has stayed unchanged for the whole lease duration on its own clock. The
+leader renews after 20% of the duration and gives up after 75%. `may_write` blocks writes after 80%, so they stop before
+a takeover even if the event loop stalled. On graceful shutdown, the leader releases the Lease for a standby to acquire.
 
-Who loses leadership must end the process: there may be anything half done in it.
+A process that loses leadership must terminate, because it may have operations in progress.
 """
 
 import asyncio
@@ -25,29 +23,28 @@ from etcd_operator.clients.kube.resources import LEASES
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.runtime.watchdog import Silence
 
-#: Parts of the lease duration: between renewals; for one request of a renewal, so that one that hangs leaves time
-#: for another; until the holder gives up; until it may not write.
+#: Fractions of the lease duration. The request timeout leaves time for a second attempt if a renewal hangs.
 RENEW_EVERY = 0.2
 REQUEST_TIMEOUT = 0.3
 GIVE_UP_AFTER = 0.75
 FENCED_AFTER = 0.8
-#: Seconds between a standby's looks at the Lease, and between attempts to renew after one failed.
+#: Interval between attempts to acquire the Lease, and between retries of a failed renewal.
 LOOK_EVERY = 0.5
 
 log = structlog.get_logger(__name__)
 
 
 class LeadershipLostError(Exception):
-    """Another replica may be acting now, or soon."""
+    """This replica lost the Lease. Another replica may already be the leader."""
 
 
 def machine_clock() -> float:
-    """Seconds since the machine started, its sleep included: a lease runs out while a laptop or a VM sleeps, too."""
+    """Return the seconds since boot, including suspend, because a Lease also expires while a machine is suspended."""
     return time.clock_gettime(time.CLOCK_BOOTTIME) if hasattr(time, "CLOCK_BOOTTIME") else time.monotonic()
 
 
 class Leader:
-    """This replica's part in the election; `kube` must be one of its own, so that renewals queue behind nothing."""
+    """Acquires and renews the Lease. `kube` must be a dedicated client, so that renewals never wait for other calls."""
 
     def __init__(
         self,
@@ -59,19 +56,19 @@ class Leader:
         duration: float,
         clock: Callable[[], float] = machine_clock,
     ) -> None:
-        """`identity` says who we are, for people; a random part is added, as a restarted pod is another holder."""
+        """`duration` is in seconds. `identity` gets a random suffix, so that a restarted pod counts as a new holder."""
         self._kube = kube
         self._namespace = namespace
         self._name = name
         self.identity = f"{identity}_{secrets.token_hex(4)}"
         self._duration = duration
         self._clock = clock
-        #: What keeps this replica from taking part, in words; `None` when it does.
+        #: Why this replica cannot take part in the election, or None if it can.
         self.problem: str | None = None
-        #: The Lease's spec as last seen, and when on our clock it was first seen like that.
+        #: The last observed Lease spec, and the local time when it was first observed.
         self._seen: dict[str, Any] | None = None
         self._seen_at = 0.0
-        #: When on our clock the last successful renewal was *sent*; `None`: not the leader.
+        #: Local time when the last successful renewal was sent, or None if this replica is not the leader.
         self._renewed_at: float | None = None
 
     @property
@@ -79,43 +76,43 @@ class Leader:
         return self._renewed_at is not None
 
     def may_write(self) -> bool:
-        """Whether it is certain that nobody else acts; the guard of every write."""
+        """Return whether no other replica can have taken over yet. Every write checks this."""
         return self._renewed_at is not None and self._clock() - self._renewed_at < FENCED_AFTER * self._duration
 
     async def acquire(self) -> None:
-        """Wait until this replica leads; raises `SilenceError` when the API server does not answer for a minute."""
+        """Wait to become the leader. Raises `ApiServerUnreachableError` after a minute without a response."""
         lease = f"{self._namespace}/{self._name}"
-        told: str | None = None
-        silence = Silence(self._clock)
+        last_logged: str | None = None
+        watchdog = Silence(self._clock)
         while True:
             try:
                 holder = await self._try_to_take()
                 self.problem = None
-                silence.heard(None)
+                watchdog.heard(None)
             except KubeError as error:
                 holder = ""
                 self.problem = f"the Lease {lease} cannot be read or written: {error}"
-                silence.heard(error)
+                watchdog.heard(error)
             if holder == self.identity:
                 log.info("election.leading", lease=lease, identity=self.identity)
                 return
-            if told != (self.problem or holder):
-                told = self.problem or holder
+            if last_logged != (self.problem or holder):
+                last_logged = self.problem or holder
                 log.info("election.standby", lease=lease, leader=holder or None, problem=self.problem)
-            # Jitter, so that two standbys do not meet in the same instant for ever.
+            # Jitter keeps standbys from colliding repeatedly.
             await asyncio.sleep(LOOK_EVERY * random.uniform(0.8, 1.2))
 
     async def keep(self) -> None:
-        """Renew until cancelled; raises `LeadershipLostError` when that did not work for too long."""
+        """Renew the Lease until canceled. Raises `LeadershipLostError` if it is taken over or not renewed in time."""
         assert self._renewed_at is not None, "acquire() comes first"
         while True:
-            # From when the last one was sent: an API server that is slow must not make the next one late as well.
+            # Measure from when the last renewal was sent, so that a slow response does not delay the next one.
             await asyncio.sleep(max(0.0, self._renewed_at + RENEW_EVERY * self._duration - self._clock()))
             deadline = self._renewed_at + GIVE_UP_AFTER * self._duration
             await self._renew_until(deadline)
 
     async def release(self) -> None:
-        """Hand over in good order: empty the Lease. Only once nothing acts any more."""
+        """Clear the Lease holder so that a standby can take over. Call this only after all work has stopped."""
         if self._renewed_at is None:
             return
         self._renewed_at = None
@@ -131,24 +128,24 @@ class Leader:
 
     async def _renew_until(self, deadline: float) -> None:
         error = ""
-        while (left := deadline - self._clock()) > 0:
+        while (remaining := deadline - self._clock()) > 0:
             try:
-                async with asyncio.timeout(left):
+                async with asyncio.timeout(remaining):
                     holder = await self._try_to_take()
                 if holder == self.identity:
                     return
                 self._renewed_at = None
                 raise LeadershipLostError(f"{holder or 'somebody'} holds the Lease {self._namespace}/{self._name} now")
             except (KubeError, TimeoutError) as failure:
-                again, error = bool(error), str(failure) or "no answer"
-                if not again:
-                    log.warning("election.renewal_failed", error=error, give_up_in_seconds=round(left, 1))
+                already_logged, error = bool(error), str(failure) or "no answer"
+                if not already_logged:
+                    log.warning("election.renewal_failed", error=error, give_up_in_seconds=round(remaining, 1))
                 await asyncio.sleep(min(LOOK_EVERY, max(0.0, deadline - self._clock())))
         self._renewed_at = None
         raise LeadershipLostError(f"the Lease {self._namespace}/{self._name} could not be renewed in time: {error}")
 
     async def _try_to_take(self) -> str:
-        """Take or renew the Lease if it is ours, free or expired; who holds it then. Raises `KubeError`."""
+        """Acquire or renew the Lease if possible. Return the holder, or "" if unknown. Raises `KubeError`."""
         sent_at = self._clock()
         lease = await self._kube.get(LEASES, self._namespace, self._name)
         try:
@@ -159,8 +156,7 @@ class Leader:
             else:
                 await self._kube.replace(self._ours(lease))
         except (Conflict, NotFound):
-            # Somebody was faster, or the Lease was just deleted. Who, shows at the next look; if we led, the
-            # next attempt to renew tells.
+            # Another replica wrote first, or the Lease was just deleted. The next attempt finds out who holds it.
             if self._renewed_at is None:
                 return ""
             raise
@@ -168,9 +164,9 @@ class Leader:
         return self.identity
 
     def _holder(self, lease: Manifest | None) -> str:
-        """Who holds the Lease, empty when nobody or when it has expired by our own clock.
+        """Return the holder, or "" if the Lease is free or has expired on the local clock.
 
-        One that was deleted counts as last seen: its holder may write until its next renewal.
+        A deleted Lease is treated as unchanged, because its holder may keep writing until its next renewal.
         """
         spec = (self._seen if lease is None else lease.get("spec")) or {}
         if spec != self._seen:
@@ -192,7 +188,7 @@ class Leader:
         renewal = spec.get("holderIdentity") == self.identity
         acquired = spec.get("acquireTime") if renewal else None
         transitions = int(spec.get("leaseTransitions") or 0) + (0 if renewal else 1)
-        # The metadata's resourceVersion makes the write a Conflict if anybody wrote since our look.
+        # Keeping the resourceVersion makes the write fail with Conflict if the Lease changed after it was read.
         return {**lease, "spec": self._spec(acquired=acquired or _now(), transitions=transitions)}
 
     def _spec(self, *, acquired: str, transitions: int) -> dict[str, Any]:
@@ -206,5 +202,5 @@ class Leader:
 
 
 def _now() -> str:
-    """The wall clock as a MicroTime; for people, as no replica judges by another's clock."""
+    """Return the wall-clock time as a MicroTime. Replicas do not compare it with their own clocks."""
     return datetime.datetime.now(datetime.UTC).strftime("%Y-%m-%dT%H:%M:%S.%fZ")

@@ -1,7 +1,7 @@
-"""Logging: structlog for our own lines, the libraries' lines in the same shape.
+"""Configures structlog, and formats library log records in the same way.
 
-Every line of a reconcile carries `cluster`, and `step` where the controller bound one. Secrets never reach a
-log line, as objects are not logged, only their names.
+Every line logged during a reconcile has a `cluster` field, and a `step` field if the controller bound one. The operator
+logs object names but never contents, so Secret data stays out of the log.
 """
 
 import logging
@@ -11,9 +11,9 @@ from typing import Any, Literal
 
 import structlog
 
-#: Loggers of libraries, and the least that they may say unless debugging.
+#: These loggers emit only warnings and errors unless the log level is debug.
 LIBRARIES = ("aiohttp", "asyncio", "grpc", "kopf", "kubernetes")
-#: Seconds between lines about requests that Kopf repeats: while an API server is away there are hundreds.
+#: Minimum interval between Kopf's retry messages. An API server outage produces hundreds of them.
 REPEAT_EVERY = 10.0
 
 
@@ -59,9 +59,9 @@ def configure(*, format_: Literal["json", "console"], level: str) -> None:
 
 
 class _KopfFilter(logging.Filter):
-    """Takes out of Kopf's lines what is normal here, and thins out what it says of an API server that is away."""
+    """Drops expected Kopf warnings and rate-limits its retry messages."""
 
-    #: True of every start: we run it on a thread of its own, with signals handled elsewhere.
+    #: Logged at every start, because Kopf runs in its own thread and `main` handles signals.
     EXPECTED = ("OS signals are ignored",)
 
     def __init__(self, *, debug: bool) -> None:

@@ -1,7 +1,7 @@
-"""Numbers about the operator for Prometheus.
+"""Prometheus metrics of the operator.
 
-Owns its registry: nothing is global, so that tests and several operators in a process do not share counts.
-Other packages never import this one; they are handed single methods as callbacks.
+Each `Metrics` instance has its own registry, so tests and multiple operators in one process do not share counters.
+Other packages receive individual methods as callbacks instead of importing this module.
 """
 
 import threading
@@ -14,12 +14,12 @@ from prometheus_client.core import GaugeMetricFamily, Metric
 from etcd_operator.runtime.controller import Key
 
 PREFIX = "external_etcd_operator"
-#: Seconds. A reconcile at rest takes some 10 ms, one that waits for a member that hangs some seconds.
+#: A steady-state reconcile takes about 10 ms. One that waits for an unresponsive member takes several seconds.
 BUCKETS = (0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60)
 
 
 class Metrics:
-    """All metrics of one operator process; its methods may be called from any thread."""
+    """All metrics of one operator. The methods are thread-safe."""
 
     def __init__(self) -> None:
         self.registry = registry = prometheus.CollectorRegistry()
@@ -58,26 +58,26 @@ class Metrics:
     def etcd_call(self, method: str, code: str) -> None:
         self._etcd_calls.labels(method, code).inc()
 
-    def leads(self, leads: bool) -> None:
-        self._leads.set(leads)
+    def leads(self, is_leader: bool) -> None:
+        self._leads.set(is_leader)
 
     def conditions(self, key: Key, conditions: Mapping[str, str] | None) -> None:
-        """What an object's conditions say now (type to status), `None` once it is gone."""
+        """Record an object's conditions as a map from type to status. None removes a deleted object."""
         self._conditions.set(key, conditions)
 
     def backups(self, key: Key, state: tuple[float | None, bool] | None) -> None:
-        """When a schedule's last good backup was made, if ever, in Unix time, and whether that is too long ago.
+        """Record the Unix time of a schedule's latest successful backup, if any, and whether it is too old.
 
-        `None` once the schedule is gone.
+        A `state` of None removes a deleted schedule.
         """
         self._backups.set(key, state)
 
     def watch_queue(self, kinds: Iterable[str], depth: Callable[[], Mapping[str, int]]) -> None:
-        """Have the queue's depth read whenever somebody asks for the metrics."""
+        """Register a callback that provides the queue depth on each scrape."""
         self.registry.register(_Depth(tuple(kinds), depth))
 
     def text(self) -> bytes:
-        """Everything in Prometheus' text format."""
+        """Return all metrics in the Prometheus text format."""
         return prometheus.generate_latest(self.registry)
 
 
@@ -97,7 +97,7 @@ class _Depth(prometheus.registry.Collector):
 
 
 class _Conditions(prometheus.registry.Collector):
-    """Counts objects by condition when asked, so that an object that is gone leaves nothing behind."""
+    """Counts objects by condition on each scrape, so that deleted objects leave no stale series."""
 
     def __init__(self) -> None:
         self._by_key: dict[Key, Mapping[str, str]] = {}
@@ -118,7 +118,9 @@ class _Conditions(prometheus.registry.Collector):
         )
         with self._lock:
             counts = Counter(
-                (key.kind, type_, status) for key, each in self._by_key.items() for type_, status in each.items()
+                (key.kind, type_, status)
+                for key, conditions in self._by_key.items()
+                for type_, status in conditions.items()
             )
         for labels, count in sorted(counts.items()):
             gauge.add_metric(list(labels), count)
@@ -126,7 +128,7 @@ class _Conditions(prometheus.registry.Collector):
 
 
 class _Backups(prometheus.registry.Collector):
-    """The last good backup of each schedule; a schedule that is gone leaves nothing behind."""
+    """Reports each schedule's latest successful backup. Deleted schedules leave no stale series."""
 
     def __init__(self) -> None:
         self._by_key: dict[Key, tuple[float | None, bool]] = {}
@@ -152,10 +154,10 @@ class _Backups(prometheus.registry.Collector):
             labels=labels,
         )
         with self._lock:
-            known = sorted(self._by_key.items(), key=lambda item: str(item[0]))
-        for key, (made, too_old) in known:
-            if made is not None:
-                last.add_metric([key.namespace, key.name], made)
+            schedules = sorted(self._by_key.items(), key=lambda item: str(item[0]))
+        for key, (timestamp, too_old) in schedules:
+            if timestamp is not None:
+                last.add_metric([key.namespace, key.name], timestamp)
             old.add_metric([key.namespace, key.name], too_old)
         yield last
         yield old

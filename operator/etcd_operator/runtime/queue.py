@@ -1,13 +1,11 @@
-"""Which key is reconciled when: deduplication, backoff, and fairness between keys.
+"""Work queue with deduplication, backoff and fairness between keys.
 
-Pure scheduling on an event loop's clock: it starts nothing itself but calls back, and hears when a run ended.
-The promises:
+The queue only schedules. It starts a reconcile through a callback and learns the result through `finish`.
 
-- a key never runs twice at once; an event for a running key makes it run once more afterwards;
-- a key that fails waits 0.2 s, then twice as long each time, up to 60 s, with jitter; an event shortens that
-  wait to a second, not to nothing, or a reconcile that fails and causes events would spin;
-- one key never waits for another: keys whose last run was slow or timed out may together take only half of
-  the places, so that a hundred clusters that hang leave room for the ones that do not.
+- A key never runs concurrently with itself. An event during a run causes one more run afterward.
+- A failed key backs off exponentially from 0.2 s to 60 s, with jitter. An event shortens the delay to at most one
+  second. Without any delay, a failing reconcile that causes its own events would spin.
+- Keys whose last run was slow share at most half of the workers, so unresponsive clusters cannot starve the others.
 """
 
 import asyncio
@@ -19,17 +17,16 @@ from typing import Any, Protocol
 
 from etcd_operator.runtime.controller import Key
 
-#: Seconds: the first wait after a failure, the longest, and the longest once an event came for the key.
 FIRST_BACKOFF = 0.2
 LONGEST_BACKOFF = 60.0
 LONGEST_BACKOFF_WITH_EVENT = 1.0
-#: A run that took longer than this, in seconds, makes its key a slow one until a run is quick again. A look at a
-#: cluster with a member that hangs does: that one is asked twice, for 1.5 s each.
+#: A key counts as slow if its last run took longer than this. A cluster with an unresponsive member exceeds it,
+#: because the member is probed twice for 1.5 s.
 SLOW = 2.0
 
 
 class Clock(Protocol):
-    """The two things that the queue needs of an event loop."""
+    """The subset of the event loop interface that the queue uses."""
 
     def time(self) -> float: ...
 
@@ -38,24 +35,24 @@ class Clock(Protocol):
 
 @dataclass(slots=True)
 class _Entry:
-    """What is known of one key that is queued, waiting, running or failing; all other keys cost nothing."""
+    """Scheduling state of a key that is queued, delayed, running or slow. Other keys have no entry."""
 
-    #: An event came that no finished run has seen.
+    #: Whether an event is waiting to be handled.
     changed: bool = False
     queued: bool = False
     running: bool = False
-    #: What the current run was told, to tell it again if it fails.
+    #: The `changed` value passed to the current run. It is passed again if the run fails.
     told_changed: bool = False
     started: float = 0.0
     timer: asyncio.TimerHandle | None = None
     failures: int = 0
-    #: Not before this time, on the clock, even if an event comes.
+    #: Earliest clock time of the next run, even if an event arrives.
     not_before: float = 0.0
     slow: bool = False
 
 
 class WorkQueue:
-    """A deduplicating queue of keys in front of a limited number of places; belongs to one event loop."""
+    """A deduplicating queue of keys for a limited number of workers. Use it on one event loop."""
 
     def __init__(
         self,
@@ -65,7 +62,7 @@ class WorkQueue:
         clock: Clock,
         jitter: Callable[[], float] = random.random,
     ) -> None:
-        """`start(key, changed)` begins a run; its end must be told by `finish`."""
+        """The queue calls `start(key, changed)` to begin a run. The caller must call `finish` when the run ends."""
         self._start = start
         self._places = places
         self._slow_places = max(1, places // 2)
@@ -79,7 +76,7 @@ class WorkQueue:
         self._closed = False
 
     def add(self, key: Key) -> None:
-        """Something happened: run the key as soon as there is a place (after a failure: within a second)."""
+        """Mark a key as changed and run it when a worker is free. After a failure, wait up to one second first."""
         if self._closed:
             return
         entry = self._entries.setdefault(key, _Entry())
@@ -89,13 +86,13 @@ class WorkQueue:
             self._dispatch()
 
     def finish(self, key: Key, *, failed: bool, requeue_after: float | None = None) -> None:
-        """A run ended; `requeue_after` (seconds) is not looked at when it failed."""
+        """Record the end of a run. `requeue_after` is in seconds and is ignored if the run failed."""
         entry = self._entries[key]
         entry.running = False
         self._running -= 1
         self._running_slow -= entry.slow
-        took = self._clock.time() - entry.started
-        entry.slow = took > SLOW
+        duration = self._clock.time() - entry.started
+        entry.slow = duration > SLOW
         if failed:
             self._back_off(key, entry)
         else:
@@ -109,7 +106,7 @@ class WorkQueue:
         self._dispatch()
 
     def close(self) -> None:
-        """Start nothing any more, and forget what waits."""
+        """Stop starting runs and discard all pending keys."""
         self._closed = True
         for entry in self._entries.values():
             if entry.timer is not None:
@@ -120,23 +117,22 @@ class WorkQueue:
 
     @property
     def backlog(self) -> int:
-        """How many keys are in front of one that comes now; those that were slow wait in a line of their own."""
+        """Number of keys ahead of a newly added key. Slow keys have a separate queue and are not counted."""
         return len(self._quick)
 
     def depth(self) -> Counter[str]:
-        """How many keys of each kind wait for a place right now."""
+        """Return the number of keys of each kind that are waiting for a worker."""
         return Counter(key.kind for key, entry in self._entries.items() if entry.queued)
 
     def running_longer_than(self, seconds: float) -> list[Key]:
-        """Keys whose run began longer ago than that."""
         since = self._clock.time() - seconds
         return [key for key, entry in self._entries.items() if entry.running and entry.started < since]
 
     def _back_off(self, key: Key, entry: _Entry) -> None:
         entry.failures += 1
         # The exponent is bounded, as 2.0 ** 1100 raises OverflowError.
-        longest = min(LONGEST_BACKOFF, FIRST_BACKOFF * 2.0 ** min(entry.failures - 1, 20))
-        backoff = longest * (0.5 + 0.5 * self._jitter())
+        max_backoff = min(LONGEST_BACKOFF, FIRST_BACKOFF * 2.0 ** min(entry.failures - 1, 20))
+        backoff = max_backoff * (0.5 + 0.5 * self._jitter())
         with_event = min(backoff, LONGEST_BACKOFF_WITH_EVENT)
         entry.not_before = self._clock.time() + with_event
         wait = with_event if entry.changed else backoff
@@ -144,7 +140,7 @@ class WorkQueue:
         self._wait(key, entry, wait)
 
     def _wait(self, key: Key, entry: _Entry, seconds: float) -> None:
-        """Queue the key after some seconds; whatever it waited for before is forgotten."""
+        """Queue the key after `seconds`, replacing any pending timer."""
         if entry.timer is not None:
             entry.timer.cancel()
             entry.timer = None
@@ -164,7 +160,7 @@ class WorkQueue:
 
     def _dispatch(self) -> None:
         while self._running < self._places:
-            # Slow keys first while they have places left: the quick ones get theirs at the latest when these are full.
+            # Prefer slow keys up to their limit. The remaining workers are always available to fast keys.
             if self._slow and self._running_slow < self._slow_places:
                 key = self._slow.popleft()
             elif self._quick:

@@ -1,7 +1,7 @@
-"""The slow round over all objects of our kinds: what makes a missed event a delay instead of a loss.
+"""Periodically queues all of the operator's custom resources, so that a missed event only causes a delay.
 
-It runs at start, every ten minutes, and half a second after the watches listed (anew): what came up in the list
-is left to it, and what was deleted before a list no watch reports. Reads nothing but names.
+A resync runs at startup, every ten minutes by default, and shortly after a watch lists its objects. The watches ignore
+listed objects and cannot report deletions that happened before the list. A resync reads only object names.
 """
 
 import asyncio
@@ -18,10 +18,10 @@ from etcd_operator.clients.kube.resources import OWN_KINDS
 from etcd_operator.runtime.controller import Key
 from etcd_operator.runtime.dispatcher import Reconciler
 
-#: Seconds without another request until the round begins, as one list comes seldom alone; and the longest wait.
+#: Resync requests are debounced, because several watches usually list at about the same time.
 SETTLE = 0.5
 LONGEST_SETTLE = 5.0
-#: Seconds until a list that failed is asked for again: the first and the longest wait.
+#: Initial and maximum delay before a failed list is retried.
 RETRY = (0.5, 30.0)
 
 #: A kind and the namespace, or `None` for all.
@@ -31,10 +31,10 @@ log = structlog.get_logger(__name__)
 
 
 class Resync:
-    """Adds every object of our kinds to the queue from time to time; belongs to one event loop."""
+    """Runs periodic and requested resyncs. Use it on one event loop."""
 
     def __init__(self, kube: Kube, reconciler: Reconciler, *, namespaces: Sequence[str], interval: float) -> None:
-        """`interval` in seconds; `namespaces` empty: all."""
+        """`interval` is in seconds. An empty `namespaces` means all namespaces."""
         self._kube = kube
         self._reconciler = reconciler
         self._namespaces: tuple[str | None, ...] = tuple(namespaces) or (None,)
@@ -42,16 +42,16 @@ class Resync:
         self._wanted = asyncio.Event()
 
     def request(self) -> None:
-        """Ask for a round soon."""
+        """Request a resync after the debounce delay."""
         self._wanted.set()
 
     async def run(self) -> None:
-        """Go on for ever; a list that fails is asked for again, and keeps no other from being read."""
-        everything = [(kind, namespace) for kind in self._reconciler.kinds for namespace in self._namespaces]
+        """Run until canceled. A failed list is retried and does not block the other lists."""
+        scopes = [(kind, namespace) for kind in self._reconciler.kinds for namespace in self._namespaces]
         while True:
-            failed = await self._round(everything)
+            failed = await self._round(scopes)
             _tell(failed)
-            # Spread, so that operators of many clusters on one API server do not keep step.
+            # Jitter keeps operators that share an API server from resyncing at the same time.
             await self._retry_until(monotonic() + self._interval * random.uniform(0.9, 1.1), list(failed))
             deadline = monotonic() + LONGEST_SETTLE
             while self._wanted.is_set() and monotonic() < deadline:
@@ -60,10 +60,10 @@ class Resync:
             self._wanted.clear()
 
     async def _retry_until(self, deadline: float, failed: Sequence[List]) -> None:
-        """Wait until a round is wanted or due, and ask meanwhile for the lists that failed in the last one."""
+        """Retry the failed lists until the next resync is requested or due."""
         retry = RETRY[0]
-        while not self._wanted.is_set() and (left := deadline - monotonic()) > 0:
-            await self._wanted_within(min(left, retry * random.uniform(0.5, 1.0)) if failed else left)
+        while not self._wanted.is_set() and (remaining := deadline - monotonic()) > 0:
+            await self._wanted_within(min(remaining, retry * random.uniform(0.5, 1.0)) if failed else remaining)
             if failed and not self._wanted.is_set():
                 failed = list(await self._round(failed))
                 retry = min(2 * retry, RETRY[1])
@@ -73,10 +73,10 @@ class Resync:
             async with asyncio.timeout(seconds):
                 await self._wanted.wait()
 
-    async def _round(self, lists: Sequence[List]) -> dict[List, KubeError]:
-        """Queue what these lists hold, one after the other; returns those that failed, and why."""
+    async def _round(self, scopes: Sequence[List]) -> dict[List, KubeError]:
+        """List each scope in turn and queue its objects. Return the errors by scope."""
         failed = {}
-        for kind, namespace in lists:
+        for kind, namespace in scopes:
             try:
                 names = await self._kube.names(OWN_KINDS[kind], namespace)
             except KubeError as error:
@@ -88,12 +88,12 @@ class Resync:
 
 
 def _tell(failed: Mapping[List, KubeError]) -> None:
-    """One line for each namespace, with what to do where the operator was told to serve it without the rights."""
+    """Log one warning per namespace, with a remediation if the operator lacks RBAC permissions there."""
     for namespace in dict.fromkeys(namespace for _, namespace in failed):
-        errors = {kind: error for (kind, place), error in failed.items() if place == namespace}
+        errors = {kind: error for (kind, error_namespace), error in failed.items() if error_namespace == namespace}
         first = next(iter(errors.values()))
-        what_to_do = {}
+        extra = {}
         if namespace and isinstance(first, Forbidden):
             advice = f"apply deploy/watched-namespace in {namespace}, or take it out of WATCH_NAMESPACES"
-            what_to_do = {"what_to_do": advice}
-        log.warning("resync.failed", namespace=namespace or "all", kinds=[*errors], error=str(first), **what_to_do)
+            extra = {"what_to_do": advice}
+        log.warning("resync.failed", namespace=namespace or "all", kinds=[*errors], error=str(first), **extra)

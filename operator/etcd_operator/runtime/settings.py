@@ -1,6 +1,6 @@
-"""The operator's settings: environment variables, read once at start.
+"""Operator settings, read from environment variables at startup.
 
-An invalid value ends the start with one sentence that names the variable; nothing is guessed or clamped.
+An invalid value aborts startup with a message that names the variable. Values are never clamped or corrected.
 """
 
 import os
@@ -14,7 +14,6 @@ from typing import Literal, TypeVar
 
 T = TypeVar("T")
 
-#: Where a pod finds the namespace it runs in.
 OWN_NAMESPACE_FILE = Path("/var/run/secrets/kubernetes.io/serviceaccount/namespace")
 
 _DNS_LABEL = re.compile(r"[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?")
@@ -22,47 +21,47 @@ _DNS_NAME = re.compile(r"[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z
 
 
 class SettingsError(Exception):
-    """A setting has a value that cannot be used; the message is one sentence for the user."""
+    """A setting is invalid. The message is shown to the user."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Settings:
-    """What can be set; the name of the environment variable is the field's in capitals."""
+    """Operator settings. Each environment variable is the field name in upper case."""
 
-    #: Namespaces whose objects are handled, separated by commas; empty: all namespaces.
+    #: Comma-separated namespaces to watch. Empty means all namespaces.
     watch_namespaces: tuple[str, ...] = ()
-    #: Reconciles that may run at once.
+    #: Maximum number of concurrent reconciles.
     workers: int = 32
-    #: Seconds after which one reconcile is cancelled and counts as failed.
+    #: Time after which a reconcile is canceled and counts as failed.
     reconcile_timeout_seconds: float = 60.0
-    #: Seconds between two rounds over all objects, which cover whatever the watches missed.
+    #: Interval between full resyncs, which catch changes that the watches missed.
     resync_seconds: float = 600.0
-    #: The Lease by which the replicas agree who acts.
+    #: Name of the leader election Lease.
     lease_name: str = "external-etcd-operator"
-    #: Its namespace; the pod's own unless said otherwise.
+    #: Namespace of the Lease. Defaults to the pod's namespace.
     lease_namespace: str = "default"
-    #: Where the operator's own pods are.
+    #: Namespace that the operator runs in.
     pod_namespace: str = "default"
-    #: Seconds after which a leader that was killed is replaced. It renews about four times in that time.
+    #: Time after which a standby replaces a leader that stopped renewing the Lease.
     lease_duration_seconds: float = 10.0
-    #: The name of this replica, for the Lease and the events.
+    #: Name of this replica in the Lease and in Events.
     pod_name: str = "external-etcd-operator"
-    #: `json` (one object a line) or `console` (for people); unless set: console on a terminal.
+    #: `json` (one object per line) or `console`. Defaults to `console` on a terminal.
     log_format: Literal["json", "console"] = "json"
     #: `debug`, `info`, `warning` or `error`.
     log_level: Literal["debug", "info", "warning", "error"] = "info"
-    #: Port of /healthz, /readyz and /metrics; 0 takes a free one and logs it.
+    #: Port for /healthz, /readyz and /metrics. 0 selects a free port and logs it.
     health_port: int = 8080
-    #: Address that they listen on; empty: all.
+    #: Listen address for these endpoints. Empty means all addresses.
     health_address: str = ""
-    #: The image of the programs that run beside etcd (`etcd_operator.agent`); empty: the operator's own, from its pod.
+    #: Image for helper pods, which run `etcd_operator.agent`. Empty means the image of the operator's pod.
     agent_image: str = ""
-    #: The DNS domain of this Kubernetes (cluster.local on most); empty: discovered.
+    #: DNS domain of the Kubernetes cluster, such as cluster.local. Empty means automatic discovery.
     cluster_domain: str = ""
 
     @classmethod
     def from_environment(cls, environ: Mapping[str, str] | None = None) -> "Settings":
-        """Read the environment; raises `SettingsError`. A variable that is set but empty counts as not set."""
+        """Read the settings, treating empty variables as unset. Raises `SettingsError`."""
         env = _Environment(os.environ if environ is None else environ)
         return cls(
             watch_namespaces=env.read("WATCH_NAMESPACES", _namespaces, ()),

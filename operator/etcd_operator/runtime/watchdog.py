@@ -1,7 +1,6 @@
-"""When to begin anew with an API server that says nothing.
+"""Detects when the operator should restart because the API server does not respond.
 
-It may be up: its address, and the authority that it is verified with, are read when a process starts, and may have been
-replaced since.
+The API server may be healthy. Its address and CA are read at startup and may have changed since.
 """
 
 from collections.abc import Callable
@@ -9,24 +8,23 @@ from time import monotonic
 
 from etcd_operator.clients.kube.errors import KubeError
 
-#: Seconds without any answer after which a new process is to try. It may take more than one: a pod's files follow the
-#: API server a minute or two later.
+#: More than one restart may be needed, because the files mounted in a pod take a minute or two to update.
 PATIENCE = 60.0
 
 
 class SilenceError(Exception):
-    """The API server has not answered for so long that a new process is to ask it."""
+    """The API server has not responded for too long, and the process should restart."""
 
 
 class Silence:
-    """How long nothing has been heard, for one who goes on asking."""
+    """Tracks how long consecutive requests have received no response."""
 
     def __init__(self, clock: Callable[[], float] = monotonic) -> None:
         self._clock = clock
         self._since: float | None = None
 
     def heard(self, error: KubeError | None) -> None:
-        """How the last request ended; raises `SilenceError` when there has been no answer for too long."""
+        """Record a request's error, or None for success. Raises `ApiServerUnreachableError` after the timeout."""
         if error is None or error.status:
             self._since = None
             return

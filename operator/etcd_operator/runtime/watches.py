@@ -1,12 +1,10 @@
-"""The Kopf edge: watch events in, keys out; nothing else happens here.
+"""Converts Kopf watch events to work queue keys.
 
-Kopf watches our own kinds and what we own, keeps the watches alive, and calls a handler per event; the handler
-names the key. No finalizers, no annotations, no progress, no posted events: Kopf sends no write at all.
+Kopf watches the operator's custom resources and the objects that they own. It writes nothing: no finalizers, progress
+annotations or Events. The watches request only metadata, which saves memory and avoids transferring Secret data.
 
-Kopf runs on a thread with an event loop of its own, because it cancels every task of its loop that is younger
-than itself when it ends: restarting it (after the API server sent something it cannot get over) must not take
-the controllers along. Of the objects only the metadata is asked for: that is all a key needs, Secrets stay
-where they are, and thousands of objects cost little.
+Kopf runs in a separate thread with its own event loop. When it exits, it cancels every task on its loop that started
+after it. On a shared loop, restarting Kopf after an unrecoverable error would also cancel the controllers.
 """
 
 import asyncio
@@ -47,19 +45,19 @@ from etcd_operator.core.kube.names import (
 )
 from etcd_operator.runtime.controller import Key
 
-#: What we own. An event of such an object is one for the EtcdCluster that its labels name, or for whom it works.
+#: Events for these resources are mapped to a custom resource through the object's labels and annotations.
 OWNED = (STATEFULSETS, DEPLOYMENTS, JOBS, PODS, PVCS, SERVICES, CONFIGMAPS, SECRETS, PDBS, NETWORKPOLICIES)
 
 METADATA_WATCH = "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1"
-#: Objects a page of the initial lists.
+#: Objects per page in the initial lists.
 PAGE_SIZE = 500
-#: Seconds between attempts to find credentials.
+#: Interval between attempts to load credentials.
 LOGIN_INTERVAL = 2.0
-#: Seconds between beats of the edge's event loop, and without one until it counts as dead.
+#: The watch thread counts as dead if its event loop produces no heartbeat within the timeout.
 BEAT = 1.0
 DEAD_AFTER = 60.0
 
-#: Kopf's name for the task that holds all watches, and seconds without it until the edge counts as lost.
+#: Name of the Kopf task that runs all watches, and how long it may be missing before the watches are restarted.
 WATCHES_TASK = "multidimensional multitasker"
 LOST_AFTER = 6.0
 
@@ -68,11 +66,11 @@ log = structlog.get_logger(__name__)
 
 
 class EdgeError(Exception):
-    """The watches ended in a way that only a new start cures."""
+    """The watches failed and must be restarted."""
 
 
 class Edge:
-    """Watches in a thread, tells in the event loop that `run` was called in."""
+    """Runs the watches in a thread and delivers callbacks on the event loop that created this object."""
 
     def __init__(
         self,
@@ -83,9 +81,13 @@ class Edge:
         on_list: Callable[[], None],
         observer: RequestObserver = lambda verb, code: None,
     ) -> None:
-        """`on_change` is told each key, `on_list` that a watch listed (anew): deletions may have been missed.
+        """Configure the watches without starting them.
 
-        `namespaces` empty: all. `observer` is called in the edge's own thread.
+        Args:
+            namespaces: Namespaces to watch. Empty means all namespaces.
+            on_change: Called with the key for each event.
+            on_list: Called when a watch lists its objects, which means that deletions may have been missed.
+            observer: Called in the watch thread after each request.
         """
         self._kinds = tuple(kinds)
         self._namespaces = tuple(namespaces)
@@ -94,20 +96,20 @@ class Edge:
         self._observer = observer
         self._loop = asyncio.get_running_loop()
         self._stopped = False
-        #: Makes the edge's event loop look at `_stopped`.
+        #: Signals the watch thread's event loop to stop.
         self._wake: Callable[[], object] = lambda: None
         self._beat = monotonic()
 
     async def run(self) -> None:
-        """Watch until `stop`; raises what Kopf ended with when it gave up, or `EdgeError`."""
-        ended: asyncio.Future[None] = self._loop.create_future()
+        """Watch until `stop` is called. Raises `WatchError` or the exception that terminated Kopf."""
+        result: asyncio.Future[None] = self._loop.create_future()
         self._beat = monotonic()
 
         def finish(error: BaseException | None) -> None:
-            if not ended.done():
-                ended.set_exception(error) if error else ended.set_result(None)
+            if not result.done():
+                result.set_exception(error) if error else result.set_result(None)
 
-        def work() -> None:
+        def run_thread() -> None:
             failure: BaseException | None = None
             try:
                 asyncio.run(self._operate(lambda error: self._tell(finish, error)))
@@ -115,32 +117,32 @@ class Edge:
                 failure = error
             self._tell(finish, failure)
 
-        # A daemon: a watch that does not want to end must not keep the process from ending.
-        threading.Thread(target=work, name="edge", daemon=True).start()
-        await ended
+        # Use a daemon thread, so that a stuck watch cannot prevent the process from exiting.
+        threading.Thread(target=run_thread, name="edge", daemon=True).start()
+        await result
 
     def stop(self) -> None:
-        """End the watches soon; from any thread."""
+        """Signal the watches to stop. Safe to call from any thread."""
         self._stopped = True
-        with contextlib.suppress(RuntimeError):  # that loop is closed: it has ended already
+        with contextlib.suppress(RuntimeError):  # The watch loop is already closed.
             self._wake()
 
     @property
     def alive(self) -> bool:
-        """Whether the edge's event loop turned lately."""
+        """Whether the watch thread produced a heartbeat recently."""
         return monotonic() - self._beat < DEAD_AFTER
 
-    async def _operate(self, give_up: Callable[[EdgeError], None]) -> None:
+    async def _operate(self, report_failure: Callable[[EdgeError], None]) -> None:
         stop = asyncio.Event()
         loop = asyncio.get_running_loop()
-        # What Kopf leaves lying about when it fails (failures of single watches) is told by the failure itself.
+        # A failing Kopf leaves unhandled exceptions from individual watches. They duplicate the error that it raises.
         loop.set_exception_handler(lambda _, context: log.debug("edge.remains", what=str(context.get("message"))))
         self._wake = lambda: loop.call_soon_threadsafe(stop.set)
         if self._stopped:
             stop.set()
-        # Made before Kopf runs, so Kopf leaves it alone.
-        overseer = asyncio.create_task(self._oversee())
-        watching = asyncio.create_task(
+        # Create this task before Kopf starts, so that Kopf does not cancel it.
+        monitor_task = asyncio.create_task(self._oversee())
+        kopf_task = asyncio.create_task(
             kopf.operator(
                 registry=self._registry(),
                 settings=self._settings(),
@@ -149,25 +151,25 @@ class Edge:
                 **({"namespaces": self._namespaces} if self._namespaces else {"clusterwide": True}),
             )
         )
-        await asyncio.wait((overseer, watching), return_when=asyncio.FIRST_COMPLETED)
-        if not watching.done():
-            # Told now: the end of this thread may never come. It holds nothing but its connections.
-            give_up(EdgeError("Kopf lost its watches and does not end"))
-            watching.cancel()
-        overseer.cancel()
-        await watching
+        await asyncio.wait((monitor_task, kopf_task), return_when=asyncio.FIRST_COMPLETED)
+        if not kopf_task.done():
+            # Report the error now, because this thread may never exit. It holds only its own connections.
+            report_failure(EdgeError("Kopf lost its watches and does not end"))
+            kopf_task.cancel()
+        monitor_task.cancel()
+        await kopf_task
 
     async def _oversee(self) -> None:
-        """Show that the event loop turns; end when Kopf's watches ended but Kopf did not.
+        """Update the heartbeat, and return if Kopf keeps running after its watch task has ended.
 
-        Seen when it was stopped while it waited for credentials. The task's name is Kopf's own; were it called
-        otherwise one day, the watches would be started again every few seconds, which tests would show.
+        This was observed when Kopf was stopped while waiting for credentials. The task name is internal to Kopf. If it
+        changes, the watches restart every few seconds, which the tests detect.
         """
-        last_seen = monotonic()  # it may come and go between two beats
-        while self._stopped or monotonic() - last_seen < LOST_AFTER:
+        last_running_at = monotonic()  # The task may start and end between two heartbeats.
+        while self._stopped or monotonic() - last_running_at < LOST_AFTER:
             self._beat = monotonic()
             if any(task.get_name() == WATCHES_TASK for task in asyncio.all_tasks()):
-                last_seen = self._beat
+                last_running_at = self._beat
             await asyncio.sleep(BEAT)
 
     def _registry(self) -> kopf.OperatorRegistry:
@@ -184,7 +186,7 @@ class Edge:
         settings = kopf.OperatorSettings()
         settings.posting.enabled = False
         settings.scanning.disabled = True
-        settings.process.ultimate_exiting_timeout = None  # it kills the whole process
+        settings.process.ultimate_exiting_timeout = None  # This timeout would kill the whole process.
         settings.watching.chunk_size = PAGE_SIZE
         settings.watching.connect_timeout = 5
         settings.networking.connect_timeout = 5
@@ -198,39 +200,40 @@ class Edge:
         return settings
 
     def _handler(self, *, own: str | None) -> Callable[..., Any]:
-        async def tell(event: Any, **_: Any) -> None:
+        async def handle(event: Any, **_: Any) -> None:
             if event["type"] is None:
-                # Part of a list: left to the resync that follows it, which adds every cluster once instead of
-                # once for each thing that it owns.
+                # Ignore listed objects. The following resync queues each cluster once instead of once per owned object.
                 return
             metadata = event["object"].get("metadata") or {}
             if own is not None:
                 self._tell(self._on_change, Key(own, metadata["namespace"], metadata["name"]))
                 return
             labels = metadata.get("labels") or {}
-            works_for = str((metadata.get("annotations") or {}).get(WORKS_FOR, ""))
+            owner = str((metadata.get("annotations") or {}).get(WORKS_FOR, ""))
             for kind in self._kinds:
-                if works_for.startswith(f"{kind}/"):
-                    self._tell(self._on_change, Key(kind, metadata["namespace"], works_for.partition("/")[2]))
+                if owner.startswith(f"{kind}/"):
+                    self._tell(self._on_change, Key(kind, metadata["namespace"], owner.partition("/")[2]))
             if cluster := labels.get(CLUSTER_LABEL):
                 self._tell(self._on_change, Key("EtcdCluster", metadata["namespace"], cluster))
-            elif (cluster := labels.get(CLIENT_CLUSTER)) and self._serves(home := labels.get(CLIENT_NAMESPACE, "")):
-                self._tell(self._on_change, Key("EtcdCluster", home, cluster))
+            elif (cluster := labels.get(CLIENT_CLUSTER)) and self._serves(
+                namespace := labels.get(CLIENT_NAMESPACE, "")
+            ):
+                self._tell(self._on_change, Key("EtcdCluster", namespace, cluster))
 
-        return tell
+        return handle
 
     def _serves(self, namespace: str) -> bool:
-        """Whether EtcdClusters there are the operator's to serve: anybody can write any label."""
+        """Return whether the operator watches `namespace`, which comes from a label that anyone can set."""
         return bool(namespace) and (not self._namespaces or namespace in self._namespaces)
 
     def _tell(self, callback: Callable[..., object], *args: object) -> None:
         try:
             self._loop.call_soon_threadsafe(callback, *args)
         except RuntimeError:
-            self.stop()  # the other loop is closed: nobody listens any more
+            self.stop()  # The controllers' event loop is closed.
 
     async def _login(self, **_: Any) -> kopf.AiohttpSession:
-        """Credentials for Kopf, once; from then on the middleware keeps them fresh."""
+        """Create Kopf's HTTP session. The middleware refreshes the credentials afterward."""
         try:
             connection = await Connection.open()
         except CredentialsError as error:
@@ -246,12 +249,12 @@ class Edge:
 
     def _middleware(self, connection: Connection) -> aiohttp.ClientMiddlewareType:
         async def send(request: aiohttp.ClientRequest, handler: aiohttp.ClientHandlerType) -> aiohttp.ClientResponse:
-            watching, listing = "watch" in request.url.query, "limit" in request.url.query
-            # Per request, as the token of a pod changes every hour.
+            is_watch, is_list = "watch" in request.url.query, "limit" in request.url.query
+            # Set the headers on every request, because the service account token rotates hourly.
             request.headers.update(await connection.headers())
-            if watching or listing:
-                request.headers["Accept"] = METADATA_WATCH if watching else METADATA_LIST
-            verb = "watch" if watching else "list" if listing else "discover" if request.method == "GET" else "other"
+            if is_watch or is_list:
+                request.headers["Accept"] = METADATA_WATCH if is_watch else METADATA_LIST
+            verb = "watch" if is_watch else "list" if is_list else "discover" if request.method == "GET" else "other"
             code = "none"
             try:
                 response = await handler(request)
@@ -259,12 +262,12 @@ class Edge:
             finally:
                 self._observer(verb, code)
             if response.status == 401:
-                # Kopf would drop its session under the other watches, and can be left hanging by that. So the
-                # credentials are read anew here, and Kopf just sees a connection that failed, and tries again.
+                # On a 401, Kopf closes the session that the other watches use, and can hang. Reload the credentials
+                # here and raise a connection error, which Kopf retries.
                 response.release()
                 await connection.reload()
                 raise aiohttp.ClientConnectionError("the API server refused the credentials (401)")
-            if listing and response.ok:
+            if is_list and response.ok:
                 self._tell(self._on_list)
             return response
 
@@ -272,17 +275,17 @@ class Edge:
 
 
 class _Response(aiohttp.ClientResponse):
-    """An answer to Kopf. The API server says `items: null` in an empty list of metadata, which Kopf falls over."""
+    """Replaces `items: null`, which the API server sends for an empty metadata list and Kopf cannot handle."""
 
     async def json(self, **options: Any) -> Any:
-        told = await super().json(**options)
-        if isinstance(told, dict) and told.get("items", ()) is None:
-            told["items"] = []
-        return told
+        body = await super().json(**options)
+        if isinstance(body, dict) and body.get("items", ()) is None:
+            body["items"] = []
+        return body
 
 
 class _Backoffs:
-    """Seconds between attempts of Kopf's requests: without end, as an API server that is away must not end the edge."""
+    """Retry delays for Kopf, in seconds. The sequence is infinite, so the watches survive any API server outage."""
 
     def __iter__(self) -> Iterator[float]:
         wait = 0.2

@@ -1,4 +1,4 @@
-"""Files of a node, changed so that a crash at any moment leaves each of them whole: the old one, or the new one."""
+"""Atomic file updates on a node. After a crash, each file has either its old or its new content."""
 
 import os
 import stat
@@ -7,19 +7,19 @@ from pathlib import Path, PurePosixPath
 
 from etcd_operator.core.apiserver.task import KUBERNETES
 
-#: What a file is called while it is written. The kubelet ignores names that begin with a dot (pkg/kubelet/config,
-#: file.go and file_linux.go), so that it never sees half of a manifest.
+#: The kubelet ignores names that start with a dot (pkg/kubelet/config, file.go and file_linux.go), so it never reads
+#: a partial manifest.
 _ASIDE = ".{}.external-etcd"
 
 
 class Disk:
-    """The single steps, each of which is done or not; a test puts a crash before and after each."""
+    """Primitive file operations. Tests inject a crash before and after each one."""
 
     def write(self, path: Path, data: bytes, mode: int, owner: tuple[int, int] | None) -> None:
-        """Make a file, on the disk when it returns; one that is there is no more what it was."""
+        """Create and fsync a file, replacing any existing one."""
         path.unlink(missing_ok=True)
         descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
-        with open(descriptor, "wb") as file:  # noqa: PTH123 - a descriptor, so that nobody else may read it meanwhile
+        with open(descriptor, "wb") as file:  # noqa: PTH123 - os.open keeps the file private from the start
             file.write(data)
             if owner is not None:
                 os.fchown(descriptor, *owner)
@@ -28,19 +28,19 @@ class Disk:
             os.fsync(descriptor)
 
     def rename(self, old: Path, new: Path) -> None:
-        """Give a file another name, in place of what has it."""
+        """Rename a file, overwriting the target."""
         old.rename(new)
 
     def unlink(self, path: Path) -> None:
-        """Remove a file that may be there."""
+        """Remove a file if it exists."""
         path.unlink(missing_ok=True)
 
     def make_folder(self, path: Path, mode: int) -> None:
-        """Make a folder and those above it."""
+        """Create a directory and its parents."""
         path.mkdir(mode=mode, parents=True, exist_ok=True)
 
     def sync(self, folder: Path) -> None:
-        """Bring the names in a folder to the disk."""
+        """Flush a directory's entries to disk."""
         descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
         try:
             os.fsync(descriptor)
@@ -50,30 +50,30 @@ class Disk:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class NodeFiles:
-    """The node's files by their paths on the node, all below /etc/kubernetes, which is at `root`."""
+    """Accesses files by their paths on the node. `root` is where the node's /etc/kubernetes is mounted."""
 
     root: Path = Path(KUBERNETES)
     disk: Disk = field(default_factory=Disk)
 
     def path(self, name: str) -> Path:
-        """Where this program has a file of the node; PermissionError for one outside of /etc/kubernetes."""
-        pure = PurePosixPath(name)
-        if ".." in pure.parts or not pure.is_relative_to(KUBERNETES):
+        """Map a node path to a local path. Raises PermissionError outside /etc/kubernetes."""
+        node_path = PurePosixPath(name)
+        if ".." in node_path.parts or not node_path.is_relative_to(KUBERNETES):
             raise PermissionError(f"{name} is not below {KUBERNETES}")
-        return self.root / pure.relative_to(KUBERNETES)
+        return self.root / node_path.relative_to(KUBERNETES)
 
     def read(self, name: str) -> bytes | None:
-        """What the file holds; `None` where there is none. Raises `OSError`."""
+        """Return the content, or None if the file does not exist. Raises `OSError`."""
         try:
             return self.path(name).read_bytes()
         except FileNotFoundError:
             return None
 
     def write(self, name: str, data: bytes, *, mode: int | None = 0o600) -> None:
-        """Put a file in place of what is there; mode `None`: mode and owner are those of the former one.
+        """Replace a file atomically. If `mode` is None, keep its mode and owner. Raises `OSError`.
 
-        Its folder is made where it is missing, for root alone. What is there already is but brought to the disk, as a
-        run before may have been killed just then. Raises `OSError`.
+        A missing parent directory is created with mode 0700. The directory is synced even if the content is unchanged,
+        because a previous run may have been killed before the sync.
         """
         path = self.path(name)
         if not path.parent.is_dir():
@@ -82,25 +82,25 @@ class NodeFiles:
         if self.read(name) != data:
             owner = None
             if mode is None:
-                former = path.stat()
-                mode, owner = stat.S_IMODE(former.st_mode), (former.st_uid, former.st_gid)
-            aside = _aside(path)
-            self.disk.write(aside, data, mode, owner)
-            self.disk.rename(aside, path)
+                old_stat = path.stat()
+                mode, owner = stat.S_IMODE(old_stat.st_mode), (old_stat.st_uid, old_stat.st_gid)
+            temp_path = _aside(path)
+            self.disk.write(temp_path, data, mode, owner)
+            self.disk.rename(temp_path, path)
         self.disk.sync(path.parent)
 
     def remove(self, name: str) -> None:
-        """Remove a file that may be there."""
+        """Remove a file if it exists."""
         path = self.path(name)
         if path.exists():
             self.disk.unlink(path)
             self.disk.sync(path.parent)
 
     def clean_up(self, name: str) -> None:
-        """Remove what a run that was killed left of its writing of that file."""
-        aside = _aside(self.path(name))
-        if aside.exists():
-            self.disk.unlink(aside)
+        """Remove the temporary file that an interrupted write left behind."""
+        temp_path = _aside(self.path(name))
+        if temp_path.exists():
+            self.disk.unlink(temp_path)
 
 
 def _aside(path: Path) -> Path:

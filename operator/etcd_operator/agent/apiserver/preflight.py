@@ -1,6 +1,6 @@
-"""Whether a node's API server may be sent to the wanted etcd, which is dialled from that node.
+"""Checks from a node whether its API server can safely switch to the target etcd.
 
-The rules are those of `binding.rules`, for an API server that cannot be stopped meanwhile.
+These are the binding controller's rules, applied to an API server that cannot be stopped during the switch.
 """
 
 import asyncio
@@ -18,12 +18,12 @@ from etcd_operator.core.etcd.comparison import Comparison
 from etcd_operator.core.etcd.model import TLSIdentity
 from etcd_operator.core.kube.names import Manifest
 
-#: Seconds that reading two etcds may take.
+#: Time limit for reading the keys of both etcd clusters.
 LONGEST_READ = 120.0
 
 
 class RefusedError(Exception):
-    """The API server is left as it is; the text says why."""
+    """A check failed, so the API server is not changed."""
 
     def __init__(self, reason: Reason, message: str, comparison: Comparison | None = None) -> None:
         super().__init__(message)
@@ -31,23 +31,22 @@ class RefusedError(Exception):
         self.comparison = comparison
 
     def result(self) -> Result:
-        """As the operator is told."""
-        before, wanted = (self.comparison.before, self.comparison.wanted) if self.comparison else (None, None)
+        """Return the result to report to the operator."""
+        before, target = (self.comparison.before, self.comparison.wanted) if self.comparison else (None, None)
         return Result(
             result="Refused",
             reason=self.reason,
             message=f"{self}; the API server is left as it is",
             before=Amount(keys=before.keys, revision=before.revision) if before else None,
-            wanted=Amount(keys=wanted.keys, revision=wanted.revision) if wanted else None,
+            wanted=Amount(keys=target.keys, revision=target.revision) if target else None,
         )
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Answers:
-    """What the etcds said.
+    """Responses from the target etcd and the current etcd.
 
-    silent: of each wanted address, why it does not read. wanted, present: of each address that answers, the ID of its
-    etcd cluster. present_silent: why the others of now do not. comparison: where both answer and are two.
+    The mappings give the error or the etcd cluster ID by endpoint. `comparison` is None unless the keys were compared.
     """
 
     silent: Mapping[str, str] = field(default_factory=dict)
@@ -58,79 +57,79 @@ class Answers:
 
     @property
     def same_cluster(self) -> bool:
-        """Whether both answer, and nothing but one cluster."""
+        """Whether both sides responded and all endpoints report the same cluster ID."""
         return bool(self.wanted and self.present) and len({*self.wanted.values(), *self.present.values()}) == 1
 
 
-#: Asks the wanted etcd and, if it is given and the wanted one answers, the present one too, and compares them.
+#: Probes the target etcd. If it responds and a current etcd is given, also probes that one and compares their keys.
 Ask = Callable[[Side, Side | None], Answers]
 
 
-def ask_etcd(wanted: Side, present: Side | None) -> Answers:
-    """`Ask`, over the network."""
-    return asyncio.run(_ask(wanted, present))
+def ask_etcd(target: Side, current: Side | None) -> Answers:
+    """Implement `EtcdProber` over the network."""
+    return asyncio.run(_ask(target, current))
 
 
-async def _ask(wanted: Side, present: Side | None) -> Answers:
+async def _ask(target: Side, current: Side | None) -> Answers:
     async with EtcdClient() as etcd:
-        (ids, nameless), told = await asyncio.gather(cluster_ids(etcd, wanted), answers(etcd, wanted))
-        silent = nameless | {server: problem for server, problem in told.items() if problem}
-        said = Answers(silent=silent, wanted=ids)
-        if present is None or len(silent) == len(wanted.servers):
-            return said
-        there, problems = await cluster_ids(etcd, present)
-        said = replace(said, present=there, present_silent=problems)
-        if silent or not there or (said.same_cluster and _is_one_place(present.prefix, wanted.prefix)):
-            return said
-        return replace(said, comparison=await compare(etcd, present=present, wanted=wanted, longest=LONGEST_READ))
+        (ids, id_errors), read_errors = await asyncio.gather(cluster_ids(etcd, target), answers(etcd, target))
+        errors = id_errors | {server: problem for server, problem in read_errors.items() if problem}
+        probe = Answers(silent=errors, wanted=ids)
+        if current is None or len(errors) == len(target.servers):
+            return probe
+        current_ids, problems = await cluster_ids(etcd, current)
+        probe = replace(probe, present=current_ids, present_silent=problems)
+        if errors or not current_ids or (probe.same_cluster and _is_one_place(current.prefix, target.prefix)):
+            return probe
+        return replace(probe, comparison=await compare(etcd, present=current, wanted=target, longest=LONGEST_READ))
 
 
 def judge(
-    plan: Plan, pod: Manifest, wanted: Manifest, *, identity: TLSIdentity | None, files: NodeFiles, ask: Ask
+    plan: Plan, pod: Manifest, desired: Manifest, *, identity: TLSIdentity | None, files: NodeFiles, ask: Ask
 ) -> None:
-    """Raise `RefusedError` unless the wanted etcd answers, is the one meant, and is the present one or holds the same.
+    """Raise `RefusedError` unless the target is reachable, has the expected cluster ID, and the switch loses no data.
 
-    pod, wanted: with the manifest of now and the wanted one. Raises `ManifestError` and `UnreadableArgumentsError`.
+    `pod` is the current static pod. Also raises `ManifestError` and `UnreadableArgumentsError`.
     """
-    servers, prefix = arguments.current(container(wanted, plan.container))
+    servers, prefix = arguments.current(container(desired, plan.container))
     side = Side(servers=split_servers(servers), tls=identity, prefix=prefix)
-    told, present_prefix = arguments.current(container(pod, plan.container))
-    named = split_servers(told)
-    trusted = _is_bound_to_it(plan, pod, named) and _is_one_place(present_prefix, prefix)
-    present = None
-    if named and not plan.accept_different_data:
-        present = _present(plan, pod, Side(servers=named, tls=None, prefix=present_prefix), files, trusted=trusted)
-    said = ask(side, present)
-    _refuse_another_etcd(plan, said.wanted)
-    unheard = trusted and not said.present
-    follows = unheard or (said.same_cluster and _is_one_place(present_prefix, prefix))
-    _refuse_silence(side, said.silent, follows=follows and bool(plan.cluster_id))
-    if present is not None and not follows:
-        _refuse_different_data(present, side, said)
+    current_servers, current_prefix = arguments.current(container(pod, plan.container))
+    endpoints = split_servers(current_servers)
+    trusted = _is_bound_to_it(plan, pod, endpoints) and _is_one_place(current_prefix, prefix)
+    current = None
+    if endpoints and not plan.accept_different_data:
+        current = _present(plan, pod, Side(servers=endpoints, tls=None, prefix=current_prefix), files, trusted=trusted)
+    probe = ask(side, current)
+    _refuse_another_etcd(plan, probe.wanted)
+    assume_same_etcd = trusted and not probe.present
+    same_etcd = assume_same_etcd or (probe.same_cluster and _is_one_place(current_prefix, prefix))
+    _refuse_silence(side, probe.silent, follows=same_etcd and bool(plan.cluster_id))
+    if current is not None and not same_etcd:
+        _refuse_different_data(current, side, probe)
 
 
-def judge_return(plan: Plan, pod: Manifest, wanted: Manifest, *, files: NodeFiles, ask: Ask) -> None:
-    """Raise `RefusedError` unless the API server's former etcd is the present one by other addresses.
+def judge_return(plan: Plan, pod: Manifest, desired: Manifest, *, files: NodeFiles, ask: Ask) -> None:
+    """Raise `RefusedError` unless the original endpoints lead to the etcd cluster that the API server uses now.
 
-    Other API servers of its cluster go on with the present one, and not all can change at once. The certificate is the
-    one that the former arguments name. Raises as `judge`.
+    The other API servers keep using the current etcd, and they cannot all switch at once. Each side is probed with the
+    certificate that its own flags name. Raises the same errors as `check_switch`.
     """
     sides = []
-    for each in (wanted, pod):
-        servers, prefix = arguments.current(container(each, plan.container))
-        named = split_servers(servers)
-        sides.append(Side(servers=named, tls=_present_identity(plan, each, named, files), prefix=prefix))
-    former, present = sides
-    said = ask(former, present)
-    if said.same_cluster and _is_one_place(former.prefix, present.prefix):
+    for manifest in (desired, pod):
+        servers, prefix = arguments.current(container(manifest, plan.container))
+        endpoints = split_servers(servers)
+        sides.append(Side(servers=endpoints, tls=_present_identity(plan, manifest, endpoints, files), prefix=prefix))
+    original, current = sides
+    probe = ask(original, current)
+    if probe.same_cluster and _is_one_place(original.prefix, current.prefix):
         return
-    _refuse_silence(former, said.silent, follows=False)
-    if not said.present:
-        _refuse_silence(present, said.present_silent, follows=False)
+    _refuse_silence(original, probe.silent, follows=False)
+    if not probe.present:
+        _refuse_silence(current, probe.present_silent, follows=False)
     raise RefusedError(
         "AnotherEtcd",
-        f"the API server had another etcd before ({','.join(former.servers) or 'none'}) than it has now"
-        f" ({','.join(present.servers) or 'none'}), which other API servers of its cluster go on with",
+        f"the API server had another etcd before ({','.join(original.servers) or 'none'}) than it has now"
+        f" ({','.join(current.servers) or 'none'}), which other API servers of its cluster go on with",
     )
 
 
@@ -139,18 +138,18 @@ def _is_one_place(one: str, other: str) -> bool:
 
 
 def _is_bound_to_it(plan: Plan, pod: Manifest, servers: Collection[str]) -> bool:
-    """Whether the API server is one that this binding has brought to the wanted etcd already.
+    """Return whether this binding already configured the API server for the target etcd.
 
-    An etcd that does not answer cannot say which it is. Its addresses alone prove nothing: they may have been another
-    one's before. With the binding's own note beside them they are what the binding itself has written.
+    An unreachable etcd cannot report its cluster ID, and its addresses may have belonged to another cluster. The
+    binding's annotation proves that the binding itself wrote them.
     """
-    noted = ((pod.get("metadata") or {}).get("annotations") or {}).get(BOUND_BY)
-    mine = noted is not None and noted == plan.annotations.get(BOUND_BY)
-    return bool(plan.cluster_id) and mine and bool(servers) and set(servers) <= set(plan.ours)
+    bound_by = ((pod.get("metadata") or {}).get("annotations") or {}).get(BOUND_BY)
+    is_ours = bound_by is not None and bound_by == plan.annotations.get(BOUND_BY)
+    return bool(plan.cluster_id) and is_ours and bool(servers) and set(servers) <= set(plan.ours)
 
 
 def _present(plan: Plan, pod: Manifest, side: Side, files: NodeFiles, *, trusted: bool) -> Side | None:
-    """The etcd of now, with the certificate of now; `None` where that cannot be read, and need not be."""
+    """Add the current certificate to `side`. If it is unreadable and `trusted` is set, return None."""
     try:
         return replace(side, tls=_present_identity(plan, pod, side.servers, files))
     except RefusedError:
@@ -160,18 +159,18 @@ def _present(plan: Plan, pod: Manifest, side: Side, files: NodeFiles, *, trusted
 
 
 def _present_identity(plan: Plan, pod: Manifest, servers: tuple[str, ...], files: NodeFiles) -> TLSIdentity | None:
-    """The certificate that the API server uses now; `None` where it needs none. Raises `RefusedError`."""
+    """Return the certificate that the pod's flags name, or None if it uses no TLS. Raises `RefusedError`."""
     if not any(server.startswith("https://") for server in servers):
         return None
-    told = arguments.flags(container(pod, plan.container))
-    held: dict[str, bytes | None] = {}
+    flags = arguments.flags(container(pod, plan.container))
+    content: dict[str, bytes | None] = {}
     for flag in ("etcd-cafile", "etcd-certfile", "etcd-keyfile"):
-        path = told.get(flag, "")
+        path = flags.get(flag, "")
         if not path and flag != "etcd-cafile":
-            held[flag] = None  # an etcd that asks no client for a certificate
+            content[flag] = None  # etcd does not require a client certificate.
             continue
-        held[flag] = _read(plan, pod, flag, path, files)
-    return TLSIdentity(ca=held["etcd-cafile"] or b"", cert=held["etcd-certfile"], key=held["etcd-keyfile"])
+        content[flag] = _read(plan, pod, flag, path, files)
+    return TLSIdentity(ca=content["etcd-cafile"] or b"", cert=content["etcd-certfile"], key=content["etcd-keyfile"])
 
 
 def _read(plan: Plan, pod: Manifest, flag: str, path: str, files: NodeFiles) -> bytes:
@@ -179,46 +178,46 @@ def _read(plan: Plan, pod: Manifest, flag: str, path: str, files: NodeFiles) -> 
     if on_host is None:
         raise RefusedError("FilesUnreadable", f"--{flag} ({path or 'not given'}) is on no folder of the node")
     try:
-        held = files.read(on_host)
+        content = files.read(on_host)
     except OSError as error:
         raise RefusedError("FilesUnreadable", f"--{flag} ({path}) cannot be read: {error.strerror or error}") from None
-    if held is None:
+    if content is None:
         raise RefusedError("FilesUnreadable", f"--{flag} ({path}): there is no {on_host} on the node")
-    return held
+    return content
 
 
 def _refuse_another_etcd(plan: Plan, ids: Mapping[str, str]) -> None:
-    """A port of a node may be another etcd's by now, whose certificate names the same node."""
-    others = sorted((server, each) for server, each in ids.items() if each != plan.cluster_id)
+    """Check the cluster IDs. Another etcd with a certificate for the same node may have taken over a node port."""
+    others = sorted((server, cluster_id) for server, cluster_id in ids.items() if cluster_id != plan.cluster_id)
     if plan.cluster_id and others:
-        told = "; ".join(f"{server}: is another etcd cluster ({each})" for server, each in others)
-        raise RefusedError("AnotherEtcd", f"{told}, not {plan.cluster_id}")
+        details = "; ".join(f"{server}: is another etcd cluster ({cluster_id})" for server, cluster_id in others)
+        raise RefusedError("AnotherEtcd", f"{details}, not {plan.cluster_id}")
 
 
-def _refuse_silence(wanted: Side, silent: Mapping[str, str], *, follows: bool) -> None:
-    """All must answer before the API server is sent there; one is enough to follow an etcd that it uses already."""
-    if not silent or (follows and len(silent) < len(wanted.servers)):
+def _refuse_silence(target: Side, errors: Mapping[str, str], *, follows: bool) -> None:
+    """Require all endpoints to respond. One is enough if the API server already uses this etcd."""
+    if not errors or (follows and len(errors) < len(target.servers)):
         return
-    told = "; ".join(f"{server}: {problem}" for server, problem in sorted(silent.items()))
-    raise RefusedError("EndpointUnreachable", f"from this node, with the client certificate, {told}")
+    details = "; ".join(f"{server}: {problem}" for server, problem in sorted(errors.items()))
+    raise RefusedError("EndpointUnreachable", f"from this node, with the client certificate, {details}")
 
 
-def _refuse_different_data(present: Side, wanted: Side, said: Answers) -> None:
-    comparison = said.comparison
+def _refuse_different_data(current: Side, target: Side, probe: Answers) -> None:
+    comparison = probe.comparison
     if comparison is not None and comparison.same_etcd:
         return
-    there = f"the API server uses another etcd now ({','.join(present.servers)})"
+    summary = f"the API server uses another etcd now ({','.join(current.servers)})"
     if comparison is None or comparison.before is None or comparison.wanted is None:
-        silence = "; ".join(f"{server}: {problem}" for server, problem in sorted(said.present_silent.items()))
-        why = comparison.problem if comparison else silence or "it was not read"
-        raise RefusedError("DataUnknown", f"{there}, whose content cannot be compared: {why}")
+        errors = "; ".join(f"{server}: {problem}" for server, problem in sorted(probe.present_silent.items()))
+        cause = comparison.problem if comparison else errors or "it was not read"
+        raise RefusedError("DataUnknown", f"{summary}, whose content cannot be compared: {cause}")
     before, after = comparison.before, comparison.wanted
     numbers = (
-        f"{before.keys} keys there at revision {before.revision}, {after.keys} below {wanted.prefix} of the wanted one"
+        f"{before.keys} keys there at revision {before.revision}, {after.keys} below {target.prefix} of the wanted one"
         f" at revision {after.revision}"
     )
     if before.digest != after.digest:
-        raise RefusedError("DifferentData", f"{there}, and the two hold different objects: {numbers}", comparison)
+        raise RefusedError("DifferentData", f"{summary}, and the two hold different objects: {numbers}", comparison)
     raise RefusedError(
-        "WritesNotStopped", f"{there} with the same objects ({numbers}), but it goes on writing there", comparison
+        "WritesNotStopped", f"{summary} with the same objects ({numbers}), but it goes on writing there", comparison
     )

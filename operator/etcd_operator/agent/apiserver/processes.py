@@ -1,7 +1,4 @@
-"""The kube-apiservers that run on this machine, by what /proc tells.
-
-I/O, no judgement.
-"""
+"""Lists the node's kube-apiserver processes from /proc."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -10,13 +7,13 @@ from pathlib import Path
 from etcd_operator.core.apiserver import arguments
 from etcd_operator.core.apiserver.arguments import PROGRAM, UnreadableArgumentsError
 
-#: The field behind the program's name in /proc/PID/stat that tells when the process started (proc(5): the 22nd).
+#: Index of `starttime` among the fields after the command name in /proc/PID/stat (field 22 in proc(5)).
 _START = 19
 
 
 @dataclass(frozen=True, order=True, slots=True)
 class ProcessID:
-    """One process and no later one of the same number: boot ID, PID, start in clock ticks since the boot."""
+    """Identifies a process despite PID reuse: boot ID, PID, and start time in clock ticks since boot."""
 
     boot: str
     pid: int
@@ -24,9 +21,9 @@ class ProcessID:
 
 
 def running(proc: Path) -> dict[ProcessID, Mapping[str, str]]:
-    """Each kube-apiserver's etcd flags as `arguments.flags` has them; proc: the machine's /proc, of all its PIDs."""
+    """Return the etcd flags of each kube-apiserver process. `proc` is /proc of the host PID namespace."""
     boot = (proc / "sys/kernel/random/boot_id").read_text().strip()
-    found: dict[ProcessID, Mapping[str, str]] = {}
+    processes: dict[ProcessID, Mapping[str, str]] = {}
     for folder in proc.iterdir():
         if not folder.name.isdecimal():
             continue
@@ -34,14 +31,16 @@ def running(proc: Path) -> dict[ProcessID, Mapping[str, str]]:
             words = (folder / "cmdline").read_bytes().decode(errors="replace").split("\0")[:-1]
             if not any(word.rpartition("/")[2] == PROGRAM for word in words):
                 continue
-            told = arguments.flags({"name": PROGRAM, "command": words})
+            flags = arguments.flags({"name": PROGRAM, "command": words})
             start = (folder / "stat").read_text().rpartition(")")[2].split()[_START]
-        except (OSError, UnreadableArgumentsError):  # it ended meanwhile, or is a shell, a `grep kube-apiserver`, ...
+        except (OSError, UnreadableArgumentsError):  # The process exited, or only mentions the name, as a shell does.
             continue
-        found[ProcessID(boot, int(folder.name), int(start))] = told
-    return found
+        processes[ProcessID(boot, int(folder.name), int(start))] = flags
+    return processes
 
 
-def has_flags(told: Mapping[str, str], wanted: Mapping[str, str]) -> bool:
-    """Whether a process runs with just these etcd flags; values that Kubernetes fills in, `$(NAME)`, may differ."""
-    return told.keys() == wanted.keys() and all("$(" in value or told[name] == value for name, value in wanted.items())
+def has_flags(flags: Mapping[str, str], expected: Mapping[str, str]) -> bool:
+    """Return whether a process has exactly the expected etcd flags. A value with `$(NAME)` matches anything."""
+    return flags.keys() == expected.keys() and all(
+        "$(" in value or flags[name] == value for name, value in expected.items()
+    )

@@ -1,4 +1,4 @@
-"""Waiting for the API server: a process with the right arguments that says that it is ready."""
+"""Waits until a kube-apiserver process with the expected flags is ready."""
 
 import http.client
 import ssl
@@ -10,17 +10,16 @@ from pathlib import Path
 from etcd_operator.agent.apiserver.processes import ProcessID, has_flags, running
 from etcd_operator.core.apiserver.static_pod import Probe
 
-#: Seconds between two looks, and for one answer.
 INTERVAL, ANSWER = 0.5, 5.0
-#: A kube-apiserver that lets nobody ask anonymously serves as well; its answer says no more than that.
+#: A kube-apiserver that rejects anonymous requests reveals only that it is serving, which counts as ready.
 SERVING = frozenset({200, 401, 403})
 _LONGEST = 300
 
 
 def ask(probe: Probe) -> str:
-    """Empty when the API server says that it is ready, else what it says, or why it cannot be asked.
+    """Return "" if the API server is ready, otherwise its response or the connection error.
 
-    Its certificate is not verified, as the kubelet does not either (k8s.io/kubernetes, pkg/probe/http).
+    Like the kubelet, this does not verify the server certificate (k8s.io/kubernetes, pkg/probe/http).
     """
     connection: http.client.HTTPConnection
     if probe.scheme == "HTTPS":
@@ -31,21 +30,21 @@ def ask(probe: Probe) -> str:
         connection = http.client.HTTPConnection(probe.host, probe.port, timeout=ANSWER)
     try:
         connection.request("GET", probe.path)
-        answer = connection.getresponse()
-        said = answer.read(2**16).decode(errors="replace")
+        response = connection.getresponse()
+        body = response.read(2**16).decode(errors="replace")
     except (OSError, http.client.HTTPException) as error:
         return f"{probe.path} does not answer: {error or type(error).__name__}"
     finally:
         connection.close()
-    if answer.status in SERVING:
+    if response.status in SERVING:
         return ""
-    failed = [line for line in said.splitlines() if line.startswith("[-]")]
-    return f"{probe.path} answers {answer.status}: {', '.join(failed) or said.strip()}"[:_LONGEST]
+    failed_checks = [line for line in body.splitlines() if line.startswith("[-]")]
+    return f"{probe.path} answers {response.status}: {', '.join(failed_checks) or body.strip()}"[:_LONGEST]
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Watch:
-    """How to see what the API server does; proc: the machine's /proc; `now` and `sleep` in seconds."""
+    """Observes the node's API server. `proc` is the host's /proc. `now` and `sleep` use seconds."""
 
     proc: Path = Path("/proc")
     ask: Callable[[Probe], str] = ask
@@ -53,36 +52,40 @@ class Watch:
     sleep: Callable[[float], None] = time.sleep
 
     def running(self) -> frozenset[ProcessID]:
-        """All kube-apiservers of this machine, whatever their arguments."""
+        """Return all kube-apiserver processes on the node, regardless of their flags."""
         return frozenset(running(self.proc))
 
     def wait(self, flags: Mapping[str, str], probe: Probe, *, besides: Collection[ProcessID], patience: float) -> str:
-        """Wait until a process with these etcd flags, none of `besides`, is ready.
+        """Wait until a process that has these etcd flags and is not in `exclude` is ready.
 
-        Returns nothing then, and what was seen of it when that took longer than `patience` seconds.
+        Returns "" on success, or a description of the problem after `timeout` seconds.
         """
-        end, started, seen = self.now() + patience, set[ProcessID](), ""
+        deadline, started, last_problem = self.now() + patience, set[ProcessID](), ""
         while True:
-            fresh = self._fresh(flags, besides)
-            started |= fresh
-            if fresh:
+            candidates = self._fresh(flags, besides)
+            started |= candidates
+            if candidates:
                 problem = self.ask(probe)
-                # The answer is another process's where this one ended meanwhile.
-                if not problem and fresh & self._fresh(flags, besides):
+                # If the process exited during the probe, another process may have responded.
+                if not problem and candidates & self._fresh(flags, besides):
                     return ""
-                seen = problem or "it ended just when it was ready"
-            if self.now() >= end:
-                return _told(len(started), bool(fresh), seen)
+                last_problem = problem or "it ended just when it was ready"
+            if self.now() >= deadline:
+                return _told(len(started), bool(candidates), last_problem)
             self.sleep(INTERVAL)
 
-    def _fresh(self, flags: Mapping[str, str], besides: Collection[ProcessID]) -> set[ProcessID]:
-        return {found for found, told in running(self.proc).items() if has_flags(told, flags) and found not in besides}
+    def _fresh(self, flags: Mapping[str, str], exclude: Collection[ProcessID]) -> set[ProcessID]:
+        return {
+            process
+            for process, process_flags in running(self.proc).items()
+            if has_flags(process_flags, flags) and process not in exclude
+        }
 
 
-def _told(started: int, runs: bool, seen: str) -> str:
-    if not started:
+def _told(start_count: int, is_running: bool, last_problem: str) -> str:
+    if not start_count:
         return "the kubelet has started no kube-apiserver with these arguments"
-    times = "once" if started == 1 else f"{started} times"
-    if runs:
-        return f"the kube-apiserver runs, started {times}, but {seen}"
-    return f"the kube-apiserver was started {times} and has ended; while it ran, {seen}"
+    times = "once" if start_count == 1 else f"{start_count} times"
+    if is_running:
+        return f"the kube-apiserver runs, started {times}, but {last_problem}"
+    return f"the kube-apiserver was started {times} and has ended; while it ran, {last_problem}"

@@ -1,7 +1,4 @@
-"""What a run keeps on the node beside the former manifest, so that a later run can finish or undo what it began.
-
-Pure, but for `Records`, which reads and writes it as files.
-"""
+"""State stored on the node so that a later run can finish or roll back an interrupted manifest replacement."""
 
 import hashlib
 import json
@@ -18,19 +15,22 @@ STATE = f"{SAVED_FOLDER}/state.json"
 
 
 def digest(manifest: bytes) -> str:
-    """A manifest in a word."""
+    """Return the SHA-256 of a manifest in hex."""
     return hashlib.sha256(manifest).hexdigest()
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Record:
-    """One replacement of the manifest.
+    """One replacement of the static pod manifest.
 
-    wanted, former: digests of the manifest that comes and of the one that is kept. present: of the one in place until
-    it comes, another than `former` where that had not proved itself. processes: kube-apiservers that ran before.
-    files: what the certificate files held before, by path; `None`: not there. failed: why all is put back; from then
-    on, nothing but that is done. done: whether the API server was seen ready with the wanted manifest; from then on,
-    nothing is put back any more.
+    Attributes:
+        wanted: Digest of the new manifest.
+        former: Digest of the manifest that is saved for rollback.
+        present: Digest of the manifest being replaced. It differs from `former` if it never became ready.
+        processes: kube-apiserver processes that ran before the replacement.
+        files: Previous content of the certificate files by path, or None for a file that did not exist.
+        failed: Reason for the rollback. Once it is set, the replacement can only be rolled back.
+        done: The API server became ready with the new manifest. Once it is set, no rollback happens.
     """
 
     wanted: str
@@ -42,31 +42,37 @@ class Record:
     done: bool = False
 
     def to_json(self) -> bytes:
-        """As `parse` takes it."""
-        told = {
+        data = {
             "wanted": self.wanted,
             "former": self.former,
             "present": self.present,
-            "processes": [[each.boot, each.pid, each.start] for each in sorted(self.processes)],
-            "files": {path: None if held is None else b64encode(held).decode() for path, held in self.files.items()},
+            "processes": [[process.boot, process.pid, process.start] for process in sorted(self.processes)],
+            "files": {
+                path: None if content is None else b64encode(content).decode() for path, content in self.files.items()
+            },
             "failed": self.failed,
             "done": self.done,
         }
-        return json.dumps(told, indent=1).encode()
+        return json.dumps(data, indent=1).encode()
 
     @classmethod
     def parse(cls, text: bytes) -> "Record":
-        """Raises ValueError for what is none."""
+        """Parse the output of `to_json`. Raises ValueError for invalid input."""
         try:
-            told = json.loads(text)
+            data = json.loads(text)
             return cls(
-                wanted=str(told["wanted"]),
-                former=str(told["former"]),
-                present=str(told.get("present") or told["former"]),  # a former release noted none
-                processes=frozenset(ProcessID(str(boot), int(pid), int(at)) for boot, pid, at in told["processes"]),
-                files={str(path): None if held is None else b64decode(held) for path, held in told["files"].items()},
-                failed=str(told["failed"]),
-                done=bool(told["done"]),
+                wanted=str(data["wanted"]),
+                former=str(data["former"]),
+                present=str(data.get("present") or data["former"]),  # An earlier release omitted this key.
+                processes=frozenset(
+                    ProcessID(str(boot), int(pid), int(start)) for boot, pid, start in data["processes"]
+                ),
+                files={
+                    str(path): None if content is None else b64decode(content)
+                    for path, content in data["files"].items()
+                },
+                failed=str(data["failed"]),
+                done=bool(data["done"]),
             )
         except (KeyError, TypeError, AttributeError) as error:
             raise ValueError(f"no record: {error!r}") from None
@@ -74,7 +80,7 @@ class Record:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Records:
-    """The record of a node and the manifest that belongs to it; every method raises `OSError`."""
+    """Stores the record and the rollback manifest on the node. Every method can raise `OSError`."""
 
     files: NodeFiles
 
@@ -84,19 +90,19 @@ class Records:
         return Record.parse(text) if text is not None else None
 
     def former_manifest(self, record: Record) -> bytes | None:
-        """The manifest that the record is about; `None` where it is not there any more."""
+        """Return the rollback manifest, or None if it is missing or does not match the record."""
         saved = self.files.read(SAVED)
         return saved if saved is not None and digest(saved) == record.former else None
 
     def begin(self, record: Record, former: bytes) -> None:
-        """Keep the manifest first: a record without it would be of no use."""
+        """Save the rollback manifest, then the record, which is useless without it."""
         self.files.write(SAVED, former)
         self.files.write(STATE, record.to_json())
 
     def note(self, record: Record) -> None:
-        """Write the record alone."""
+        """Write only the record."""
         self.files.write(STATE, record.to_json())
 
     def forget(self) -> None:
-        """Take away the record; the manifest stays, for people."""
+        """Delete the record. The saved manifest remains for administrators."""
         self.files.remove(STATE)

@@ -1,8 +1,8 @@
-"""How a node's API server is brought to another etcd, so that a run that is killed anywhere harms nothing.
+"""Switches a node's API server to another etcd. The process can safely be killed at any point.
 
-The manifest is replaced in one step, and not before everything that it needs, and all that is needed to put the former
-one back, is on the disk. What a run left half done shows in `Record` and in the manifest itself: while the former one
-is in place it is undone, once the wanted one is, it is seen through.
+The manifest is replaced atomically, after the certificate files and the rollback data are on disk. The next run detects
+an interrupted replacement from the stored record. It undoes the replacement if the old manifest is still in place, and
+continues it if the new one is.
 """
 
 from collections.abc import Collection, Mapping
@@ -23,7 +23,7 @@ from etcd_operator.core.kube.names import Manifest
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class _Found:
-    """The manifest on the node, the pod in it, the pod that is wanted, and the replacement that is under way."""
+    """The node's manifest text, the parsed pod, the desired pod, and any pending replacement."""
 
     text: bytes
     pod: Manifest
@@ -33,9 +33,9 @@ class _Found:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Switch:
-    """One run on one node.
+    """Executes one plan on one node.
 
-    certificate: contents of the files in `FILES`, by their names; empty: none are written.
+    `certificate` maps the certificate file names to their contents. If it is empty, no such files are written.
     """
 
     plan: Plan
@@ -49,11 +49,11 @@ class Switch:
         return Records(files=self.files)
 
     def run(self) -> Result:
-        """Bring about what the plan says; `OSError` for what the node refuses, which is as good as a kill."""
+        """Execute the plan. Raises `OSError`, which leaves the node in the same state as a crash."""
         try:
             return self._run()
-        except RefusedError as refused:
-            return refused.result()
+        except RefusedError as refusal:
+            return refusal.result()
         except PlanInvalidError as error:
             return Result(result="Refused", reason="PlanInvalid", message=str(error))
         except (ManifestError, UnreadableArgumentsError) as error:
@@ -63,27 +63,27 @@ class Switch:
         paths = self._paths()
         for name in (MANIFEST, SAVED, STATE, *paths):
             self.files.clean_up(name)
-        found = self._found()
+        node = self._found()
         if paths:
-            self._refuse_unmounted(found.wanted, paths)
-        if found.wanted == found.pod:
-            return self._carry_on(found, paths)
-        self._refuse_strangers(found)
+            self._refuse_unmounted(node.wanted, paths)
+        if node.wanted == node.pod:
+            return self._carry_on(node, paths)
+        self._refuse_strangers(node)
         if self.plan.check:
-            judge(self.plan, found.pod, found.wanted, identity=self._identity(), files=self.files, ask=self.ask)
+            judge(self.plan, node.pod, node.wanted, identity=self._identity(), files=self.files, ask=self.ask)
         elif self.plan.stay:
-            judge_return(self.plan, found.pod, found.wanted, files=self.files, ask=self.ask)
-        return self._see_through(self._replace(found, paths), found.wanted)
+            judge_return(self.plan, node.pod, node.wanted, files=self.files, ask=self.ask)
+        return self._see_through(self._replace(node, paths), node.wanted)
 
-    def _carry_on(self, found: _Found, paths: Mapping[str, bytes]) -> Result:
-        """What is left to do once the wanted manifest is in place."""
-        if found.under_way and found.under_way.failed:
-            return self._roll_back(found.under_way)
+    def _carry_on(self, node: _Found, paths: Mapping[str, bytes]) -> Result:
+        """Run the remaining steps when the desired manifest is already in place."""
+        if node.under_way and node.under_way.failed:
+            return self._roll_back(node.under_way)
         self._write_certificate(paths)
-        return self._see_through(found.under_way, found.pod) if found.under_way else self._look(found.pod)
+        return self._see_through(node.under_way, node.pod) if node.under_way else self._look(node.pod)
 
     def _paths(self) -> dict[str, bytes]:
-        """What the certificate's files are to hold, by path, in the order of writing; raises `PlanInvalidError`."""
+        """Return the certificate contents by path, in write order. Raises `PlanInvalidError`."""
         if not self.certificate:
             servers = self.plan.flags.get("etcd-servers") or ""
             if self.plan.check and "https://" in servers:
@@ -94,26 +94,30 @@ class Switch:
             path = self.plan.flags.get(flag)
             if file not in self.certificate or path is None:
                 raise PlanInvalidError(f"the plan has a certificate, but no {file} or no --{flag}")
-            if path.rpartition("/")[0] != PKI_FOLDER:  # never a file of kubeadm's
+            if path.rpartition("/")[0] != PKI_FOLDER:  # Never overwrite kubeadm's files.
                 raise PlanInvalidError(f"--{flag} of the plan is outside of {PKI_FOLDER}")
             paths[path] = self.certificate[file]
         return paths
 
     def _identity(self) -> TLSIdentity | None:
-        held = self.certificate
-        return TLSIdentity(ca=held["ca.crt"], cert=held["tls.crt"], key=held["tls.key"]) if held else None
+        cert_files = self.certificate
+        return (
+            TLSIdentity(ca=cert_files["ca.crt"], cert=cert_files["tls.crt"], key=cert_files["tls.key"])
+            if cert_files
+            else None
+        )
 
     def _found(self) -> _Found:
-        """The node as it is once a replacement that was cut short before the manifest's turn is undone."""
+        """Read the node's state, and undo a replacement that stopped before it wrote the manifest."""
         text = self.files.read(MANIFEST)
         if text is None:
             raise RefusedError("ManifestMissing", f"there is no {MANIFEST} on the node")
         pod = static_pod.read(text)
-        wanted = static_pod.changed(pod, self.plan)
-        return _Found(text=text, pod=pod, wanted=wanted, under_way=self._under_way(digest(text)))
+        desired = static_pod.changed(pod, self.plan)
+        return _Found(text=text, pod=pod, wanted=desired, under_way=self._under_way(digest(text)))
 
-    def _under_way(self, present: str) -> Record | None:
-        """The replacement that was begun and has brought the manifest of that digest, which has yet to prove itself."""
+    def _under_way(self, current_digest: str) -> Record | None:
+        """Return the unverified replacement for the current manifest. Undo one that left the old manifest in place."""
         try:
             record = self._records.read()
         except ValueError as error:
@@ -124,52 +128,53 @@ class Switch:
             ) from error
         if record is None or record.done:
             return None
-        if present == record.former:
+        if current_digest == record.former:
             self._put_files_back(record)
             self._records.forget()
             return None
-        if present == record.present:  # another one was to follow it, and never came
+        if current_digest == record.present:  # A second replacement started but never wrote its manifest.
             return replace(record, processes=frozenset())
-        return record if present == record.wanted else None
+        return record if current_digest == record.wanted else None
 
-    def _refuse_unmounted(self, wanted: Manifest, paths: Mapping[str, bytes]) -> None:
+    def _refuse_unmounted(self, desired: Manifest, paths: Mapping[str, bytes]) -> None:
         for path in paths:
-            if static_pod.host_path(wanted, self.plan.container, path) != path:
+            if static_pod.host_path(desired, self.plan.container, path) != path:
                 raise RefusedError(
                     "FilesUnreadable",
                     f"container {self.plan.container} does not see {path} of the node: mount {PKI_FOLDER}, or a folder"
                     " above it, at the same path",
                 )
 
-    def _refuse_strangers(self, found: _Found) -> None:
-        """Raise where somebody else has changed the etcd flags since the operator looked; a run before may have."""
-        present = self._flags(found.pod)
-        if found.under_way or present in (self.plan.before, self._flags(found.wanted)):
+    def _refuse_strangers(self, node: _Found) -> None:
+        """Raise if anything but a previous run changed the etcd flags since the operator read them."""
+        current = self._flags(node.pod)
+        if node.under_way or current in (self.plan.before, self._flags(node.wanted)):
             return
-        told = " ".join(f"--{name}={value}" for name, value in sorted(present.items()))
+        flag_text = " ".join(f"--{name}={value}" for name, value in sorted(current.items()))
         raise RefusedError(
-            "ManifestChanged", f"the etcd arguments in {MANIFEST} are not those that the API server ran with: {told}"
+            "ManifestChanged",
+            f"the etcd arguments in {MANIFEST} are not those that the API server ran with: {flag_text}",
         )
 
     def _flags(self, pod: Manifest) -> dict[str, str]:
         return arguments.flags(static_pod.container(pod, self.plan.container))
 
     def _replace(self, found: _Found, paths: Mapping[str, bytes]) -> Record:
-        """Put the wanted manifest in place, once all that could be needed is on the disk.
+        """Write the rollback data, then the certificate files, then the desired manifest.
 
-        Where the present one never proved itself, the one before it stays the one to go back to.
+        If the current manifest never became ready, its predecessor remains the rollback target.
         """
         text, earlier = static_pod.write(found.wanted), found.under_way
         former = self._records.former_manifest(earlier) if earlier else None
-        held = earlier.files if earlier and former is not None else {path: self.files.read(path) for path in paths}
-        if self.files.read(MANIFEST) != found.text:  # `kubeadm upgrade`, say, while the etcds were read
+        old_files = earlier.files if earlier and former is not None else {path: self.files.read(path) for path in paths}
+        if self.files.read(MANIFEST) != found.text:  # For example, `kubeadm upgrade` ran during the preflight checks.
             raise RefusedError("ManifestChanged", f"somebody else has just written {MANIFEST}")
         record = Record(
             wanted=digest(text),
             former=digest(former or found.text),
             present=digest(found.text),
             processes=self.watch.running(),
-            files=held,
+            files=old_files,
         )
         self._records.begin(record, former or found.text)
         self._write_certificate(paths)
@@ -177,62 +182,62 @@ class Switch:
         return record
 
     def _write_certificate(self, paths: Mapping[str, bytes]) -> None:
-        for path, held in paths.items():
-            self.files.write(path, held)
+        for path, content in paths.items():
+            self.files.write(path, content)
 
     def _see_through(self, record: Record, pod: Manifest) -> Result:
-        """Wait for the API server with the manifest that is in place now; if it does not come, the former one is."""
+        """Wait for the API server to become ready with the new manifest. Roll back on timeout."""
         problem = self._wait(pod, besides=record.processes)
         if problem:
-            told = f"the API server was not ready within {self.plan.patience:.0f} s: {problem}"
-            return self._roll_back(replace(record, failed=told))
+            failure = f"the API server was not ready within {self.plan.patience:.0f} s: {problem}"
+            return self._roll_back(replace(record, failed=failure))
         self._records.note(replace(record, files={}, done=True))
         return Result(result="Applied", message=self._ready(pod))
 
     def _look(self, pod: Manifest) -> Result:
-        """Whether the API server is ready with a manifest that proved itself, or that somebody else wrote."""
+        """Report readiness for a manifest that was already verified or was written externally."""
         problem = self._wait(pod, besides=())
         return Result(result="Unchanged", reason="NotReady" if problem else "", message=problem or self._ready(pod))
 
     def _ready(self, pod: Manifest) -> str:
         servers = self._flags(pod).get("etcd-servers")
-        with_what = "without --etcd-servers" if servers is None else f"with --etcd-servers={servers}"
-        return f"{self.plan.container} is ready {with_what}"
+        detail = "without --etcd-servers" if servers is None else f"with --etcd-servers={servers}"
+        return f"{self.plan.container} is ready {detail}"
 
     def _wait(self, pod: Manifest, *, besides: Collection[ProcessID]) -> str:
         probe = static_pod.probe(pod, self.plan.container)
         return self.watch.wait(self._flags(pod), probe, besides=besides, patience=self.plan.patience)
 
     def _roll_back(self, record: Record) -> Result:
-        """Put the files back, then the manifest: the former API server reads its authority when it starts.
+        """Restore the certificate files, then the manifest, because the API server reads its CA at startup.
 
-        It is noted first. A run after this one must not wait for an API server that was started in between, with the
-        wanted arguments and the former authority.
+        The failure is recorded first. Otherwise a later run could wait for an API server that started with the new
+        flags and the old CA.
         """
-        told = record.failed
-        text, present = self._records.former_manifest(record), self.files.read(MANIFEST)
-        if present is not None and digest(present) not in (record.wanted, record.present, record.former):
-            message = f"{told}; somebody else has written {MANIFEST} meanwhile, which stays"
+        failure = record.failed
+        text, current = self._records.former_manifest(record), self.files.read(MANIFEST)
+        if current is not None and digest(current) not in (record.wanted, record.present, record.former):
+            message = f"{failure}; somebody else has written {MANIFEST} meanwhile, which stays"
             return Result(result="Unchanged", reason="ManifestChanged", message=message)
         if text is None:
-            message = f"{told}; its former manifest is not kept any more, so that it could not be put back"
+            message = f"{failure}; its former manifest is not kept any more, so that it could not be put back"
             return Result(result="Unchanged", reason="NotReady", message=message)
-        # One that ran all the time is as good as a new one: the kubelet may have seen neither of the two changes.
+        # The original process is acceptable too, because the kubelet may have missed both manifest changes.
         self._records.note(record)
-        failed = self.watch.running() - record.processes
+        failed_processes = self.watch.running() - record.processes
         self._put_files_back(record)
         self.files.write(MANIFEST, text, mode=None)
-        worse = self._wait(static_pod.read(text), besides=failed)
+        rollback_problem = self._wait(static_pod.read(text), besides=failed_processes)
         self._records.forget()
-        if worse:
-            message = f"{told}; its former manifest is back, but {worse}"
+        if rollback_problem:
+            message = f"{failure}; its former manifest is back, but {rollback_problem}"
             return Result(result="RolledBack", reason="NotRestored", message=message)
-        message = f"{told}; its former manifest is back, and with that it is ready"
+        message = f"{failure}; its former manifest is back, and with that it is ready"
         return Result(result="RolledBack", reason="NotReady", message=message)
 
     def _put_files_back(self, record: Record) -> None:
-        for path, held in record.files.items():
-            if held is None:
+        for path, content in record.files.items():
+            if content is None:
                 self.files.remove(path)
             else:
-                self.files.write(path, held)
+                self.files.write(path, content)

@@ -1,24 +1,24 @@
-"""Which member a backup is taken from.
+"""Selects the member to take a snapshot from.
 
-Pure. One that has all that was acknowledged, and rather a follower than the leader, which has enough to do; never a
-learner, which may lack anything.
+The best member has every acknowledged write. A follower is preferred to keep load off the leader. A learner is never
+selected, because it can lack any amount of data.
 """
 
 from collections.abc import Mapping
 
 from etcd_operator.core.etcd.model import AlarmKind, Answer, MemberReport, hex_id
 
-#: Entries of the log that a member may be behind the most advanced one.
+#: A member that is further behind the most advanced member ranks lower.
 LAG = 1000
 
 
 def choose(answers: Mapping[str, Answer], *, cluster_id: str) -> str | None:
-    """The name of the best member; `None` where none of that etcd answers that has a vote."""
+    """Return the name of the best member, or None if no voter of this cluster responded."""
     reports = {name: answer.status for name, answer in answers.items() if _fits(answer.status, cluster_id)}
     newest = max((report.raft_applied_index for report in reports.values() if report), default=0)
     corrupt = _said_corrupt(answers)
 
-    def burden(name: str) -> tuple[bool, bool, bool, bool, int]:
+    def rank(name: str) -> tuple[bool, bool, bool, bool, int]:
         report = reports[name]
         assert report is not None
         return (
@@ -29,13 +29,13 @@ def choose(answers: Mapping[str, Answer], *, cluster_id: str) -> str | None:
             -report.raft_applied_index,
         )
 
-    return min(reports, key=burden, default=None)
+    return min(reports, key=rank, default=None)
 
 
 def is_corrupt(answers: Mapping[str, Answer], name: str) -> bool:
-    """Whether etcd says that this member's data is not that of the others, or that one's is and it cannot tell whose.
+    """Return whether a CORRUPT alarm names this member or member 0.
 
-    The latter is an alarm of member 0 (CompactHashCheck in server/etcdserver/corrupt.go).
+    etcd uses 0 if it cannot identify the inconsistent member (CompactHashCheck in server/etcdserver/corrupt.go).
     """
     status = answers[name].status
     return status is not None and bool({0, status.member_id} & _said_corrupt(answers))
@@ -43,24 +43,24 @@ def is_corrupt(answers: Mapping[str, Answer], name: str) -> bool:
 
 def _said_corrupt(answers: Mapping[str, Answer]) -> set[int]:
     reports = [answer.status for answer in answers.values() if answer.status]
-    return {alarm.member_id for each in reports for alarm in each.alarms if alarm.kind is AlarmKind.CORRUPT}
+    return {alarm.member_id for report in reports for alarm in report.alarms if alarm.kind is AlarmKind.CORRUPT}
 
 
 def why_none(answers: Mapping[str, Answer], *, cluster_id: str) -> str:
-    """What each member said instead, where none can be chosen."""
-    told = []
+    """Explain why each member is ineligible. Call this only if `choose_member` returned None."""
+    reasons = []
     for name, answer in sorted(answers.items()):
         if answer.status is None:
-            told.append(f"{name}: {answer.error or 'no answer'}")
+            reasons.append(f"{name}: {answer.error or 'no answer'}")
         elif answer.status.is_learner:
-            told.append(f"{name} is a learner")
+            reasons.append(f"{name} is a learner")
         else:
-            told.append(f"{name} belongs to another etcd, {hex_id(answer.status.cluster_id)}, not {cluster_id}")
-    return "; ".join(told) or "the etcd has no members"
+            reasons.append(f"{name} belongs to another etcd, {hex_id(answer.status.cluster_id)}, not {cluster_id}")
+    return "; ".join(reasons) or "the etcd has no members"
 
 
 def is_another(answers: Mapping[str, Answer], *, cluster_id: str) -> bool:
-    """Whether the members are those of another etcd by now, as after a restore; no other try would find this one."""
+    """Return whether all responding members have another cluster ID, as after a restore. A retry cannot help then."""
     reports = [answer.status for answer in answers.values() if answer.status]
     return bool(reports) and all(hex_id(report.cluster_id) != cluster_id for report in reports)
 

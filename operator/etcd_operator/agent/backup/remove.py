@@ -1,7 +1,7 @@
 """Delete a backup from its store: `python3 -m etcd_operator.agent.backup.remove`.
 
-Only one that was made for the EtcdBackup that is deleted: another one of the name may lie there. The manifest goes
-first, as nothing is a backup without one.
+A backup with the same name that another EtcdBackup wrote is left alone. The manifest is deleted first, because data
+without a manifest does not count as a backup.
 """
 
 import os
@@ -15,13 +15,13 @@ from etcd_operator.core.helper.protocol import NAME_VARIABLE, UID_VARIABLE, data
 
 
 async def remove(store: BackupStore, name: str, *, backup: str) -> dict[str, Any]:
-    """Have nothing left of that EtcdBackup's; whether there was something. Raises `FailedError`."""
+    """Delete the objects with the ID `backup`. "deleted" is false if another ID has the name. Raises `FailedError`."""
     manifest = await stored_manifest(store, name)
-    ours = manifest is None or manifest.backup == backup
-    if manifest is not None and ours:
+    is_ours = manifest is None or manifest.backup == backup
+    if manifest is not None and is_ours:
         await store.delete(manifest_name(name))
     await store.delete(data_name(name, backup))
-    return {"deleted": ours}
+    return {"deleted": is_ours}
 
 
 async def _main() -> dict[str, Any]:

@@ -1,8 +1,7 @@
-"""Make a backup: `python3 -m etcd_operator.agent.backup.save`.
+"""Take a backup: `python3 -m etcd_operator.agent.backup.save`.
 
-What to do comes by the environment: the store (see `resources.store_access`) and the task, as JSON. Nothing is written
-to a disk on the way, and memory does not grow with the data. Safe to run again at any time: a backup that is whole is
-left as it is, anything less is begun anew.
+Environment variables hold the store (see `core.backup.store_access`) and the task as JSON. The snapshot streams to the
+store with constant memory and no temporary file. A rerun keeps a complete backup and restarts an incomplete one.
 """
 
 import argparse
@@ -32,10 +31,13 @@ from etcd_operator.core.helper.protocol import TASK_VARIABLE, data_name
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Task:
-    """Which etcd is to be saved, and for whom.
+    """The backup to take.
 
-    backup: UID of the EtcdBackup. endpoints: `host:port` by the member's name. certificate: the folder with the client
-    certificate, empty where there is no TLS. verify: None, Checksum or Restore.
+    Attributes:
+        backup: UID of the EtcdBackup.
+        endpoints: `host:port` by member name.
+        certificate: Directory with the client certificate, or "" without TLS.
+        verify: "None", "Checksum" or "Restore".
     """
 
     name: str
@@ -68,19 +70,19 @@ class Task:
         return cls(**json.loads(text))
 
     def members(self) -> dict[str, Endpoint]:
-        """Where to ask whom."""
+        """Return the endpoints by member name."""
         tls = identity(Path(self.certificate)) if self.certificate else None
         return {name: Endpoint(address=address, tls=tls) for name, address in self.endpoints.items()}
 
 
 def identity(folder: Path) -> TLSIdentity:
-    """The certificate in a folder, as a Secret is mounted."""
+    """Read a certificate from the directory of a mounted TLS Secret."""
     ca, cert, key = ((folder / name).read_bytes() for name in ("ca.crt", "tls.crt", "tls.key"))
     return TLSIdentity(ca=ca, cert=cert, key=key)
 
 
 class Upload:
-    """A snapshot on its way into the store; why it ended is kept, as the store's library tells it in its own words."""
+    """Compresses a snapshot for upload. `failure` keeps the original error, which the store library would wrap."""
 
     def __init__(self, source: Source, progress: Progress) -> None:
         self._source = source
@@ -90,10 +92,10 @@ class Upload:
         self.sha256 = ""
 
     async def packed(self) -> AsyncGenerator[bytes, None]:
-        """What is to be stored."""
+        """Yield the compressed snapshot."""
         try:
-            async with contextlib.aclosing(self._pieces()) as pieces:
-                async for block in pieces:
+            async with contextlib.aclosing(self._pieces()) as chunks:
+                async for block in chunks:
                     packed = await asyncio.to_thread(self._packer.pack, block)
                     self._progress.done, self._progress.stored = self._packer.snapshot.size, self._packer.size
                     if packed:
@@ -105,18 +107,18 @@ class Upload:
             raise
 
     async def _pieces(self) -> AsyncGenerator[bytes, None]:
-        """The source's pieces; raises TimeoutError when it falls silent."""
-        async with contextlib.aclosing(self._source.pieces) as pieces:
+        """Yield the snapshot's chunks. Raises TimeoutError if the stream stalls."""
+        async with contextlib.aclosing(self._source.pieces) as chunks:
             yield self._source.first
             while True:
                 async with asyncio.timeout(SILENCE):
-                    got = await anext(pieces, None)
-                if got is None:
+                    item = await anext(chunks, None)
+                if item is None:
                     return
-                yield got[0]
+                yield item[0]
 
     def facts(self) -> dict[str, Any]:
-        """Of the manifest."""
+        """Return the sizes and checksums for the manifest."""
         return {
             "snapshot_bytes": self._packer.snapshot.size,
             "snapshot_sha256": self.sha256,
@@ -126,7 +128,7 @@ class Upload:
 
 
 async def save(task: Task, store: BackupStore, client: EtcdClient, progress: Progress) -> dict[str, Any]:
-    """Have the backup in the store; its manifest. Raises `FailedError`."""
+    """Ensure that the backup exists in the store, and return its manifest. Raises `FailedError`."""
     if existing := await stored_manifest(store, task.name):
         result = _what_is_there(task, existing)
         # The earlier object may have reported damage, and its status is lost.
@@ -135,7 +137,7 @@ async def save(task: Task, store: BackupStore, client: EtcdClient, progress: Pro
         return result
     if task.lookup_only:
         raise FailedError(f"this EtcdBackup was recreated, and the store has no backup {task.name}", final=True)
-    progress.phase, began = "Connecting", datetime.now(UTC)
+    progress.phase, started_at = "Connecting", datetime.now(UTC)
     source = await find_source(client, task.members(), cluster_id=task.cluster_id, with_hash=task.verify == "Restore")
     progress.phase, progress.total = "Saving", source.total
     upload = Upload(source, progress)
@@ -152,7 +154,7 @@ async def save(task: Task, store: BackupStore, client: EtcdClient, progress: Pro
         namespace=task.namespace,
         cluster=task.cluster,
         cluster_id=task.cluster_id,
-        began_at=_rfc3339(began),
+        began_at=_rfc3339(started_at),
         ended_at=_rfc3339(datetime.now(UTC)),
         verified="None" if task.verify == "None" else "Checksum",
         **source.facts(),
@@ -164,7 +166,7 @@ async def save(task: Task, store: BackupStore, client: EtcdClient, progress: Pro
 
 
 async def _publish(task: Task, store: BackupStore, manifest: BackupManifest) -> dict[str, Any]:
-    """Write the manifest, which makes it a backup, unless somebody else's has got the name meanwhile."""
+    """Complete the backup by writing its manifest, unless another backup has taken the name."""
     content = manifest.to_json().encode()
     if await store.create(manifest_name(task.name), content):
         return asdict(manifest)
@@ -172,13 +174,13 @@ async def _publish(task: Task, store: BackupStore, manifest: BackupManifest) -> 
     if existing is not None and existing.backup != task.backup:
         await store.delete(data_name(task.name, task.backup))
         return _what_is_there(task, existing)
-    # A pod of this very EtcdBackup that was believed dead: the data that lies there now is that of this run.
+    # A pod of the same EtcdBackup that was presumed dead wrote the manifest. The stored data is from this run.
     await store.put(manifest_name(task.name), content)
     return asdict(manifest)
 
 
 def _what_is_there(task: Task, existing: BackupManifest) -> dict[str, Any]:
-    """A run before this one was done, and only could not tell it; or the name is somebody else's."""
+    """Return the manifest of an earlier run. Raises `FailedError` if it has another owner or failed verification."""
     if not task.owns(existing):
         raise FailedError(
             f"the store has a backup {task.name} already, of {existing.cluster} and {existing.ended_at}, which is left"
@@ -191,11 +193,11 @@ def _what_is_there(task: Task, existing: BackupManifest) -> dict[str, Any]:
 
 
 async def _read_back(store: BackupStore, manifest: BackupManifest, progress: Progress) -> None:
-    """Compare what lies in the store with what was sent there. Raises `FailedError`."""
+    """Download the backup and verify its checksums. Raises `FailedError`."""
     progress.phase, progress.done, progress.total = "Verifying", 0, manifest.snapshot_bytes
     try:
-        async with contextlib.aclosing(snapshot_of(store, manifest, progress)) as pieces:
-            async for _ in pieces:
+        async with contextlib.aclosing(snapshot_of(store, manifest, progress)) as chunks:
+            async for _ in chunks:
                 pass
     except DamagedError as error:
         raise FailedError(f"what the store gives back is not what it was given: {error}", final=True) from error
@@ -218,7 +220,7 @@ async def _main() -> dict[str, Any]:
 
 
 def main(arguments: Sequence[str]) -> int:
-    """Run the program; 0 when the backup is there."""
+    """Return exit code 0 if the backup is stored."""
     parser = argparse.ArgumentParser(prog="etcd_operator.agent.backup.save", description=__doc__)
     parser.add_argument("--result", type=Path, default=TERMINATION_LOG)
     return run(_main, told_to=parser.parse_args(arguments).result)

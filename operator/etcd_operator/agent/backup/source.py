@@ -1,4 +1,4 @@
-"""Where a backup comes from: the member that is asked for its snapshot, and what it said of its data then."""
+"""Starts a snapshot on one member and collects its metadata."""
 
 import asyncio
 from collections.abc import AsyncGenerator, Mapping
@@ -14,17 +14,18 @@ from etcd_operator.core.backup.metadata import KeysHash
 from etcd_operator.core.etcd.errors import EtcdError
 from etcd_operator.core.etcd.model import Answer, Endpoint
 
-#: Seconds that a quorum is waited for; after that the snapshot is taken without one, as it may be the last.
+#: After this time, the snapshot is taken without quorum, because it may be the last chance to save the data.
 PATIENCE = 20.0
 PACE = 1.0
-#: Seconds without a block from etcd until the member is given up.
+#: The snapshot fails if etcd sends no data for this long.
 SILENCE = 60.0
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Source:
-    """A snapshot that has begun: its first bytes, all that follow, and how many there are. For the rest see
-    `BackupManifest`.
+    """An open snapshot stream. `first` is the first chunk, `chunks` yields the rest, and `total` is the size in bytes.
+
+    See `BackupManifest` for the other fields.
     """
 
     member: str
@@ -42,7 +43,7 @@ class Source:
     corrupt: bool = False
 
     def facts(self) -> dict[str, Any]:
-        """Of the manifest."""
+        """Return the fields to copy into the manifest."""
         return {name: getattr(self, name) for name in _FACTS}
 
 
@@ -63,12 +64,12 @@ _FACTS = (
 async def find_source(
     client: EtcdClient, members: Mapping[str, Endpoint], *, cluster_id: str, with_hash: bool
 ) -> Source:
-    """Begin a snapshot at the best member. Raises `FailedError`."""
+    """Start a snapshot on the best member. Raises `FailedError`."""
     answers = await _answers(client, members, cluster_id)
     name = choose(answers, cluster_id=cluster_id)
     if name is None:
-        why, replaced = why_none(answers, cluster_id=cluster_id), is_another(answers, cluster_id=cluster_id)
-        raise FailedError(f"no member can be asked for a snapshot: {why}", final=replaced)
+        reasons, replaced = why_none(answers, cluster_id=cluster_id), is_another(answers, cluster_id=cluster_id)
+        raise FailedError(f"no member can be asked for a snapshot: {reasons}", final=replaced)
     try:
         return await _begin(client, name, members[name], answers, with_hash=with_hash)
     except EtcdError as error:
@@ -76,7 +77,7 @@ async def find_source(
 
 
 async def _answers(client: EtcdClient, members: Mapping[str, Endpoint], cluster_id: str) -> dict[str, Answer]:
-    """What the members say, once a quorum vouches for one that can be chosen, or in the end without."""
+    """Probe the members until the best one serves linearizable reads or time runs out. Return the last responses."""
     deadline = asyncio.get_running_loop().time() + PATIENCE
     while True:
         answers = await ask(client, members)
@@ -89,19 +90,19 @@ async def _answers(client: EtcdClient, members: Mapping[str, Endpoint], cluster_
 async def _begin(
     client: EtcdClient, name: str, endpoint: Endpoint, answers: Mapping[str, Answer], *, with_hash: bool
 ) -> Source:
-    """A snapshot whose facts belong together: begun anew where etcd was compacted in between."""
+    """Start a snapshot. Retry if a concurrent compaction invalidated the hash."""
     answer = answers[name]
     while True:
-        # Linearizable: once it is answered, this member has applied all that was acknowledged before.
+        # After a linearizable read, the member has applied every previously acknowledged write.
         keys, revision = await client.count(endpoint, serializable=not answer.linearizable)
         compacted = await compacted_revision(client, endpoint, revision)
-        hashed = await _hash(client, endpoint, revision, compacted) if with_hash else None
-        pieces = snapshot(endpoint)
+        keys_hash = await _hash(client, endpoint, revision, compacted) if with_hash else None
+        chunks = snapshot(endpoint)
         try:
-            async with asyncio.timeout(SILENCE):  # etcd writes to its disk first, which may hang
-                first, remaining = await anext(pieces)
+            async with asyncio.timeout(SILENCE):  # etcd first writes to its disk, which can hang.
+                first, remaining = await anext(chunks)
             report = await client.status(endpoint)
-            if hashed is None or compacted == await compacted_revision(client, endpoint, revision):
+            if keys_hash is None or compacted == await compacted_revision(client, endpoint, revision):
                 return Source(
                     member=name,
                     members=_names(answers),
@@ -112,37 +113,37 @@ async def _begin(
                     keys=keys,
                     confirmed=answer.linearizable,
                     corrupt=is_corrupt(answers, name),
-                    hash=hashed,
+                    hash=keys_hash,
                     first=first,
                     total=len(first) + remaining,
-                    pieces=pieces,
+                    pieces=chunks,
                 )
         except StopAsyncIteration:
             raise EtcdError("other", "etcd sent an empty snapshot") from None
         except TimeoutError:
             raise EtcdError("timeout", f"etcd sent nothing for {SILENCE:.0f} s") from None
         except BaseException:
-            await pieces.aclose()
+            await chunks.aclose()
             raise
-        await pieces.aclose()
+        await chunks.aclose()
 
 
 async def _hash(client: EtcdClient, endpoint: Endpoint, revision: int, compacted: int) -> KeysHash | None:
-    """The hash of all keys at that revision; `None` where etcd was compacted up to it.
+    """Return the hash of all keys at the revision, or None if etcd was compacted up to it.
 
-    Of such a revision etcd has kept the hash that it made while it compacted, from the compaction before on, which an
-    etcd that is restored cannot know (HashByRev in server/storage/mvcc/hash.go).
+    For such a revision, etcd returns a cached hash that starts at the previous compaction. A restored etcd cannot
+    reproduce it (HashByRev in server/storage/mvcc/hash.go).
     """
     if compacted >= revision:
         return None
-    told = await client.hash_kv(endpoint, revision, timeout=120)
-    return KeysHash(value=told.hash, revision=revision, compacted=told.compact_revision)
+    response = await client.hash_kv(endpoint, revision, timeout=120)
+    return KeysHash(value=response.hash, revision=revision, compacted=response.compact_revision)
 
 
 async def compacted_revision(client: EtcdClient, endpoint: Endpoint, newest: int) -> int:
-    """The revision that etcd was compacted at last; 0: never.
+    """Return the revision of the last compaction, or 0 if there was none.
 
-    No answer of etcd holds it but those that cost much, so it is searched: what is older cannot be read.
+    Only expensive etcd calls report it, so this does a binary search for the oldest readable revision.
     """
     oldest, newest = 1, max(newest, 1)
     while oldest < newest:
@@ -165,6 +166,6 @@ async def _readable(client: EtcdClient, endpoint: Endpoint, revision: int) -> bo
 
 
 def _names(answers: Mapping[str, Answer]) -> tuple[str, ...]:
-    """Of all members that a member list has, or of those that were asked."""
+    """Return the names in etcd's member list, or those of the probed members if none returned a list."""
     lists = [answer.members for answer in answers.values() if answer.members]
     return tuple(sorted(member.name for member in lists[0].members if member.name)) if lists else tuple(sorted(answers))

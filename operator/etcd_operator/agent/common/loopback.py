@@ -1,7 +1,7 @@
-"""A certificate for an etcd that serves within one pod, and for the programs that ask it there.
+"""Issues the certificate that a pod-local etcd and its clients share.
 
-Where authentication was enabled in the data that it serves, etcd takes a client for the user whom the certificate
-names, and lets `root` do all. Nobody else trusts its authority, which goes with the folder.
+The data may have authentication enabled. etcd then takes the user from the common name, so the certificate names
+`root`. The CA is temporary, and nothing outside the pod trusts it.
 """
 
 from datetime import UTC, datetime, timedelta
@@ -10,16 +10,16 @@ from pathlib import Path
 from etcd_operator.core.etcd.model import ROOT_USER
 from etcd_operator.core.pki import issue, new_authority
 
-#: Longer than a pod that fills a volume, or tries a backup, can take.
+#: Longer than any staging pod or test restore can run.
 LIFETIME = timedelta(days=30)
 
 
 def write_identity(folder: Path) -> None:
-    """Put the files into the folder that both sides read."""
+    """Write a new ca.crt, tls.crt and tls.key to the folder."""
     now = datetime.now(UTC)
-    authority = new_authority("loopback", now, LIFETIME)
+    ca = new_authority("loopback", now, LIFETIME)
     leaf = issue(
-        authority,
+        ca,
         common_name=ROOT_USER,
         now=now,
         lifetime=LIFETIME,
@@ -28,5 +28,5 @@ def write_identity(folder: Path) -> None:
         client=True,
     )
     folder.mkdir(mode=0o700, exist_ok=True)
-    for name, content in (("ca.crt", authority.cert_pem), ("tls.crt", leaf.cert_pem), ("tls.key", leaf.key_pem)):
+    for name, content in (("ca.crt", ca.cert_pem), ("tls.crt", leaf.cert_pem), ("tls.key", leaf.key_pem)):
         (folder / name).write_bytes(content)

@@ -1,7 +1,7 @@
-"""How a program that works on backups tells how it ended: a termination message and an exit code.
+"""Reports an agent program's result as a termination message and an exit code.
 
-The message is one JSON object: `{"done": {...}}`, or `{"error": "...", "final": true}` where another try would meet the
-same. Kubernetes keeps 4,096 bytes of it.
+The message is `{"done": {...}}` or `{"error": "...", "final": BOOL}`, where `final` means that a retry cannot succeed.
+Kubernetes keeps 4,096 bytes of it.
 """
 
 import argparse
@@ -16,13 +16,13 @@ from typing import Any, NoReturn
 
 from etcd_operator.core.helper.protocol import AGAIN, FINAL
 
-#: Where the kubelet reads a container's last words (core/v1, Container.terminationMessagePath).
+#: Default of Container.terminationMessagePath (core/v1).
 TERMINATION_LOG = Path("/dev/termination-log")
 _LONGEST = 1500
 
 
 class FailedError(Exception):
-    """The work cannot be done; the message is for people. final: nor later."""
+    """The program failed. The message is shown to the user. `final` means that a retry cannot succeed."""
 
     def __init__(self, message: str, *, final: bool = False) -> None:
         super().__init__(message)
@@ -30,17 +30,17 @@ class FailedError(Exception):
 
 
 def run(work: Callable[[], Coroutine[Any, Any, dict[str, Any]]], *, told_to: Path = TERMINATION_LOG) -> int:
-    """Do the work and tell how it ended; the exit code. SIGTERM ends the work in good order."""
+    """Run `work`, write the termination message, and return the exit code. SIGTERM cancels the work cleanly."""
     code = 0
     try:
-        told: dict[str, Any] = {"done": asyncio.run(_until_stopped(work))}
+        result: dict[str, Any] = {"done": asyncio.run(_until_stopped(work))}
     except FailedError as error:
-        told, code = {"error": str(error)[:_LONGEST], "final": error.final}, FINAL if error.final else AGAIN
+        result, code = {"error": str(error)[:_LONGEST], "final": error.final}, FINAL if error.final else AGAIN
     except asyncio.CancelledError:
-        told, code = {"error": "it was stopped before it was done", "final": False}, AGAIN
-    except Exception as error:  # noqa: BLE001 - a pod that ends without a word tells nobody what to do
-        told, code = {"error": f"{type(error).__name__}: {error}"[:_LONGEST], "final": False}, AGAIN
-    text = json.dumps(told)
+        result, code = {"error": "it was stopped before it was done", "final": False}, AGAIN
+    except Exception as error:  # noqa: BLE001 - every failure must reach the termination message
+        result, code = {"error": f"{type(error).__name__}: {error}"[:_LONGEST], "final": False}, AGAIN
+    text = json.dumps(result)
     print(text, file=sys.stderr if code else sys.stdout)
     print(f"peak memory {peak_memory() >> 20} MiB")
     told_to.write_text(text)
@@ -50,23 +50,23 @@ def run(work: Callable[[], Coroutine[Any, Any, dict[str, Any]]], *, told_to: Pat
 def run_on_directory(
     program: str, description: str | None, arguments: Sequence[str], work: Callable[[Path], dict[str, Any]]
 ) -> int:
-    """`run` for a program that is told nothing but a member's directory: `PROGRAM DIRECTORY`."""
+    """Like `run`, for a program whose only positional argument is a member's data directory."""
     parser = argparse.ArgumentParser(prog=program, description=description)
     parser.add_argument("directory", type=Path)
     parser.add_argument("--result", type=Path, default=TERMINATION_LOG)
-    told = parser.parse_args(arguments)
+    args = parser.parse_args(arguments)
 
-    async def on_it() -> dict[str, Any]:
-        return work(told.directory)
+    async def run_work() -> dict[str, Any]:
+        return work(args.directory)
 
-    return run(on_it, told_to=told.result)
+    return run(run_work, told_to=args.result)
 
 
 def leave(code: int) -> NoReturn:
-    """End the process with that code at once, without taking the interpreter apart.
+    """Exit without shutting down the interpreter.
 
-    A thread of the stores' library that comes back with an answer meanwhile would abort the process, and work that is
-    done would count as failed (github.com/PyO3/pyo3-async-runtimes/issues/40).
+    A store library thread that returns during shutdown would abort the process, so finished work would count as
+    failed (github.com/PyO3/pyo3-async-runtimes/issues/40).
     """
     sys.stdout.flush()
     sys.stderr.flush()
@@ -74,13 +74,13 @@ def leave(code: int) -> NoReturn:
 
 
 def peak_memory() -> int:
-    """Bytes that this process has held at most (getrusage would count what its parent held as well)."""
+    """Return the peak resident memory of this process. getrusage would include the parent's memory."""
     lines = Path("/proc/self/status").read_text().splitlines()
     return next(int(line.split()[1]) << 10 for line in lines if line.startswith("VmHWM:"))
 
 
 async def _until_stopped(work: Callable[[], Coroutine[Any, Any, dict[str, Any]]]) -> dict[str, Any]:
     task = asyncio.ensure_future(work())
-    # The first process of a container is not ended by a signal that it does not handle.
+    # PID 1 in a container ignores signals for which it has no handler.
     asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, task.cancel)
     return await task

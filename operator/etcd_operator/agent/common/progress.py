@@ -1,7 +1,6 @@
-"""How far a backup is, for whoever connects: one line of JSON, then the connection ends.
+"""Serves a backup's progress over TCP, as one line of JSON per connection.
 
-The operator asks the pod itself: that takes no right in Kubernetes, neither for the pod nor to read its log, and writes
-nothing anywhere.
+The operator connects to the pod directly, which requires no RBAC permissions and causes no writes.
 """
 
 import asyncio
@@ -13,9 +12,9 @@ from etcd_operator.core.helper.protocol import PROGRESS_PORT
 
 @dataclass(slots=True)
 class Progress:
-    """Bytes of the snapshot that are done, of all, in this phase; `stored`: bytes in the store.
+    """Progress of the current phase. `done` and `total` count snapshot bytes, and `stored` counts compressed bytes.
 
-    The phases: Opening, while the store is asked what it has; Connecting, while the members are; Saving; Verifying.
+    The phases are Opening (checking the store), Connecting (probing the members), Saving and Verifying.
     """
 
     phase: str = "Opening"

@@ -1,7 +1,7 @@
-"""Delete data that was kept aside: `python3 -m etcd_operator.agent.datadir.clean VOLUME INCARNATION...`.
+"""Delete retained data directories: `python3 -m etcd_operator.agent.datadir.clean VOLUME DIRECTORY_ID...`.
 
-It runs beside a member, on its volume, and deletes just the directories that it was told. It must never delete one that
-an etcd has open, whatever it was told: etcd holds a lock on its database as long as it runs.
+The program shares the volume with a running member and deletes only the listed directories. It never deletes one that
+is in use, which it detects by the lock that etcd holds on its database.
 """
 
 import fcntl
@@ -12,41 +12,42 @@ import sys
 from collections.abc import Sequence
 from pathlib import Path
 
-#: Names of incarnations, as the operator draws them: never a path.
+#: Matches the IDs that the operator generates, and never a path.
 DIRECTORY = re.compile(r"[A-Za-z0-9][A-Za-z0-9-]*")
-#: Beside a directory that is being made from a backup: where that is done; see `agent.fill`.
+#: Marks the working directory of a restore. See `agent.restore.stage`.
 FILLING = ".filling"
-#: What a directory is called while it is deleted: never half a directory under a name that something could start from.
+#: A directory is renamed before deletion, so that etcd cannot start from partially deleted data.
 _GOING = ".going"
 
 
 class RefusedError(Exception):
-    """A directory must not be deleted; the message says why."""
+    """A directory is not safe to delete."""
 
 
-def clean(volume: Path, incarnations: Sequence[str]) -> list[str]:
-    """Delete these directories of the volume; returns a sentence for each. One that is not there has been deleted.
+def clean(volume: Path, directory_ids: Sequence[str]) -> list[str]:
+    """Delete the data directories and return a log message for each. A missing directory counts as deleted.
 
-    Raises `RefusedError`, and deletes none, for a name that is no incarnation's and for data that an etcd has open;
-    `OSError` for what the file system refuses.
+    Raises:
+        RefusedError: An ID is invalid or a directory is in use. Nothing was deleted.
+        OSError: A file operation failed.
     """
-    for incarnation in incarnations:
-        if not DIRECTORY.fullmatch(incarnation):
-            raise RefusedError(f"{incarnation!r} is no directory of a member")
-        if refused := refuse_data_in_use(volume / incarnation):
-            raise RefusedError(refused)
-    return [_delete(volume, incarnation) for incarnation in incarnations]
+    for directory_id in directory_ids:
+        if not DIRECTORY.fullmatch(directory_id):
+            raise RefusedError(f"{directory_id!r} is no directory of a member")
+        if problem := refuse_data_in_use(volume / directory_id):
+            raise RefusedError(problem)
+    return [_delete(volume, directory_id) for directory_id in directory_ids]
 
 
 def refuse_data_in_use(directory: Path) -> str:
-    """Why a directory must not go: an etcd runs on it; empty where none does."""
+    """Return an error message if etcd is running on the directory, otherwise ""."""
     database = directory / "member" / "snap" / "db"
     try:
         descriptor = os.open(database, os.O_RDWR)
     except FileNotFoundError:
         return ""
     try:
-        fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)  # as bbolt locks it
+        fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)  # The same lock that bbolt takes.
     except BlockingIOError:
         return f"{directory} is in use: an etcd runs on it"
     finally:
@@ -54,26 +55,26 @@ def refuse_data_in_use(directory: Path) -> str:
     return ""
 
 
-def _delete(volume: Path, incarnation: str) -> str:
-    directory, going = volume / incarnation, volume / f"{incarnation}{_GOING}"
-    shutil.rmtree(volume / f"{incarnation}{FILLING}", ignore_errors=True)
-    if directory.exists() and not going.exists():
-        directory.rename(going)
-    if not going.exists():
-        return f"{incarnation} is not there"
-    size = sum(each.lstat().st_size for each in going.rglob("*"))
-    shutil.rmtree(going)
-    return f"deleted {incarnation}, {size} bytes"
+def _delete(volume: Path, directory_id: str) -> str:
+    directory, trash = volume / directory_id, volume / f"{directory_id}{_GOING}"
+    shutil.rmtree(volume / f"{directory_id}{FILLING}", ignore_errors=True)
+    if directory.exists() and not trash.exists():
+        directory.rename(trash)
+    if not trash.exists():
+        return f"{directory_id} is not there"
+    size = sum(path.lstat().st_size for path in trash.rglob("*"))
+    shutil.rmtree(trash)
+    return f"deleted {directory_id}, {size} bytes"
 
 
 def main(arguments: Sequence[str]) -> int:
-    """Run the program; 0 when nothing of what it was told is left."""
+    """Return exit code 0 if all listed directories are gone."""
     if len(arguments) < 2:
         print("usage: clean VOLUME INCARNATION...", file=sys.stderr)
         return 2
     try:
-        for told in clean(Path(arguments[0]), arguments[1:]):
-            print(told)
+        for message in clean(Path(arguments[0]), arguments[1:]):
+            print(message)
     except (RefusedError, OSError) as error:
         print(f"nothing more is deleted: {error}", file=sys.stderr)
         return 1

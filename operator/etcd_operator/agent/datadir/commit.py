@@ -1,11 +1,11 @@
-"""Let no write go that a member has in its log: `python3 -m etcd_operator.agent.datadir.commit DIRECTORY`.
+"""Mark a member's whole WAL as committed: `python3 -m etcd_operator.agent.datadir.commit DIRECTORY`.
 
-It runs before etcd is started with `--force-new-cluster`, which throws away what the member does not know to be
-committed. Of that a member hears with the next message, and writes it down with the next entry: when it is killed, the
-last writes that clients were told are safe stand in its log without that. So all of the log is noted as committed, as a
-leader would do that the others had elected. A write that nobody was told of may then have been done as well.
+This runs before `etcd --force-new-cluster`, which discards entries above the stored commit index. A member learns the
+commit index from the next message and persists it with the next entry. A killed member can therefore have acknowledged
+writes above that index. Committing the whole log keeps them, as a newly elected leader would. Unacknowledged writes may
+be committed too.
 
-Safe to be killed, and to run again at any time. What etcd could not read is left as it is: etcd tells why.
+The program is safe to kill and rerun. It leaves an unreadable WAL unchanged, so that etcd reports the error.
 """
 
 import fcntl
@@ -25,19 +25,19 @@ _SEGMENT = re.compile(r"[0-9a-f]{16}-[0-9a-f]{16}\.wal")
 
 
 def commit_all(directory: Path) -> dict[str, Any]:
-    """Note all of the log in a member's data directory as committed; what was and is, or why nothing was done.
+    """Mark the whole WAL as committed. Return the old and new commit index, or the reason for doing nothing.
 
-    Raises `FailedError` where an etcd has it open, `OSError` for what the file system refuses.
+    Raises `FailedError` if etcd is using the directory, and `OSError` if a file operation fails.
     """
-    if refused := refuse_data_in_use(directory):
-        raise FailedError(refused)
-    found = segments(directory)
-    if not found:
+    if problem := refuse_data_in_use(directory):
+        raise FailedError(problem)
+    paths = segments(directory)
+    if not paths:
         return {"left": "there is no log"}
-    *older, newest = found
+    *older, newest = paths
     with newest.open("r+b") as last:
         try:
-            fcntl.lockf(last, fcntl.LOCK_EX | fcntl.LOCK_NB)  # as etcd locks it, which cannot start meanwhile
+            fcntl.lockf(last, fcntl.LOCK_EX | fcntl.LOCK_NB)  # etcd needs the same lock, so it cannot start now.
         except BlockingIOError:
             raise FailedError(f"{directory} is in use: an etcd runs on it") from None
         try:
@@ -51,18 +51,18 @@ def commit_all(directory: Path) -> dict[str, Any]:
 
 
 def segments(directory: Path) -> list[Path]:
-    """The files of a member's log, the newest last."""
-    return sorted(each for each in (directory / "member" / "wal").glob("*.wal") if _SEGMENT.fullmatch(each.name))
+    """Return a member's WAL files, oldest first."""
+    return sorted(path for path in (directory / "member" / "wal").glob("*.wal") if _SEGMENT.fullmatch(path.name))
 
 
 def read_log(older: Sequence[Path], last: BinaryIO) -> Log:
-    """What the log amounts to, from the newest segment on that tells its end: the last may have no entry yet."""
+    """Read enough of the newest segments to find an entry and a hard state. The last one may have no entry yet."""
     for first in range(len(older), -1, -1):
         log = Log()
         for path in older[first:]:
             with path.open("rb") as segment:
                 log.read(segment, _size(segment), last=False)
-        last.seek(0)  # it is not opened again: the lock would go with the first one that is closed
+        last.seek(0)  # Do not reopen the file: closing any of its descriptors releases the lock.
         log.read(last, _size(last), last=True)
         if {Kind.ENTRY, Kind.STATE} <= log.found:
             break
@@ -70,7 +70,7 @@ def read_log(older: Sequence[Path], last: BinaryIO) -> Log:
 
 
 def _append(segment: BinaryIO, offset: int, record: bytes) -> None:
-    """Write a record where the log ends. A torn write behind that goes, as etcd has it go when it starts."""
+    """Append a record at `offset`. Discard any torn write after it, as etcd does at startup."""
     size = _size(segment)
     segment.truncate(offset)
     segment.truncate(size)
@@ -85,7 +85,7 @@ def _size(segment: BinaryIO) -> int:
 
 
 def main(arguments: Sequence[str]) -> int:
-    """Run the program; 0 when etcd may start."""
+    """Return exit code 0 if etcd may start."""
     return run_on_directory("etcd_operator.agent.datadir.commit", __doc__, arguments, commit_all)
 
 

@@ -1,7 +1,7 @@
-"""Tell where a member's log ends: `python3 -m etcd_operator.agent.datadir.last_entry DIRECTORY`.
+"""Report a member's last WAL entry: `python3 -m etcd_operator.agent.datadir.last_entry DIRECTORY`.
 
-Of a majority of members, the one whose last entry has the highest term, and the highest index in that, has every write
-that was acknowledged: so Raft elects its leaders. Nothing is changed.
+In any majority, the member whose last entry has the highest (term, index) has every acknowledged write. Raft elects
+leaders by the same rule. The program is read-only.
 """
 
 import sys
@@ -15,20 +15,20 @@ from etcd_operator.agent.datadir.protobuf import DamagedError
 
 
 def last_entry(directory: Path) -> dict[str, Any]:
-    """Term and index of the last entry that `agent.commit` would keep; 0 where the log cannot be read, and why."""
-    why = "there is none"
+    """Return the term and index of the last entry that `commit_all` keeps, or zeros and the read error."""
+    problem = "there is none"
     try:
-        if found := segments(directory):
-            with found[-1].open("rb") as last:
-                log = read_log(found[:-1], last)
+        if paths := segments(directory):
+            with paths[-1].open("rb") as last:
+                log = read_log(paths[:-1], last)
             return {"term": log.term, "index": log.end}
     except (DamagedError, OSError) as error:
-        why = str(error)
-    return {"term": 0, "index": 0, "unread": why}
+        problem = str(error)
+    return {"term": 0, "index": 0, "unread": problem}
 
 
 def main(arguments: Sequence[str]) -> int:
-    """Run the program; 0 whatever the log is like."""
+    """Return exit code 0, even for an unreadable WAL."""
     return run_on_directory("etcd_operator.agent.datadir.last_entry", __doc__, arguments, last_entry)
 
 

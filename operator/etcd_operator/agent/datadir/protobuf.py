@@ -1,4 +1,4 @@
-"""Protobuf messages of numbers and bytes, without their definitions: enough for etcd's log. Pure."""
+"""A schemaless protobuf codec for varint and length-delimited fields, which are all that etcd's WAL needs."""
 
 from collections.abc import Mapping
 from typing import Any
@@ -7,45 +7,45 @@ _NUMBER, _BYTES = 0, 2
 
 
 class DamagedError(Exception):
-    """These bytes are no such message."""
+    """The bytes are not a valid message."""
 
 
 def fields(encoded: bytes) -> dict[int, Any]:
-    """The fields by their number: an int, or bytes for text and messages. Raises `DamagedError`."""
-    found: dict[int, Any] = {}
-    at, end = 0, len(encoded)
+    """Return the values by field number. Strings and nested messages stay bytes. Raises `DamagedError`."""
+    values: dict[int, Any] = {}
+    offset, end = 0, len(encoded)
     try:
-        while at < end:
-            key, at = _number(encoded, at)
-            value, at = _number(encoded, at)
+        while offset < end:
+            key, offset = _number(encoded, offset)
+            value, offset = _number(encoded, offset)
             if key & 7 == _NUMBER:
-                found[key >> 3] = value
+                values[key >> 3] = value
             elif key & 7 == _BYTES:
-                start, at = at, at + value
-                found[key >> 3] = encoded[start:at]
+                start, offset = offset, offset + value
+                values[key >> 3] = encoded[start:offset]
             else:
                 raise DamagedError(f"a field of type {key & 7}")
     except IndexError:
-        at = end + 1
-    if at > end:
+        offset = end + 1
+    if offset > end:
         raise DamagedError("a field is cut short")
-    return found
+    return values
 
 
-def _number(encoded: bytes, at: int) -> tuple[int, int]:
-    """The number that begins there, and where it ends."""
-    byte = encoded[at]
+def _number(encoded: bytes, offset: int) -> tuple[int, int]:
+    """Return the varint at `offset` and the offset after it."""
+    byte = encoded[offset]
     value, shift = byte & 0x7F, 7
     while byte & 0x80:
-        at += 1
-        byte = encoded[at]
+        offset += 1
+        byte = encoded[offset]
         value |= (byte & 0x7F) << shift
         shift += 7
-    return value, at + 1
+    return value, offset + 1
 
 
 def message(values: Mapping[int, int | bytes]) -> bytes:
-    """The message with these fields."""
+    """Encode a message from its values by field number."""
     encoded = bytearray()
     for field, value in values.items():
         if isinstance(value, bytes):

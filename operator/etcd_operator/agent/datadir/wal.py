@@ -1,9 +1,8 @@
-"""The end of etcd's log on the disk (WAL): what the log has, and how a record is added to it.
+"""Reads the tail of etcd's write-ahead log (WAL) and encodes records to append to it.
 
-Pure but for the stream that it reads. etcd 3.5, 3.6 and 3.7 write and read it alike (encoder.go, decoder.go and wal.go
-in server/storage/wal). A segment is a row of frames: eight bytes with the length, a protobuf message Record (type, crc,
-data), padding to eight bytes. `crc` is the CRC-32C of the data of all records so far, through all segments, so whoever
-adds a record needs to know that of the last one alone. Terms and indices are Raft's.
+etcd 3.5, 3.6 and 3.7 share the format (encoder.go, decoder.go and wal.go in server/storage/wal). A segment is a
+sequence of frames: an 8-byte length, a protobuf Record (type, crc, data), and padding to 8 bytes. `crc` is a running
+CRC-32C of the record data across all segments, so appending requires only the last record's value.
 """
 
 import struct
@@ -14,16 +13,16 @@ from typing import Any, BinaryIO
 
 from etcd_operator.agent.datadir.protobuf import DamagedError, fields, message
 
-#: The length of a record, and above it how much padding follows.
+#: The low 56 bits hold the record length. The top byte holds the padding length.
 _HEAD = struct.Struct("<Q")
 _LENGTH, _PADDED = (1 << 56) - 1, 0x80
 _SECTOR = 512
-#: The type of an entry that changes the membership, and of a change that removes a member (raft.proto).
+#: EntryConfChange and ConfChangeRemoveNode in raft.proto.
 _CONF_CHANGE, _REMOVE_NODE = 1, 1
 
 
 class Kind(IntEnum):
-    """Types of records."""
+    """WAL record types."""
 
     METADATA = 1
     ENTRY = 2
@@ -34,24 +33,27 @@ class Kind(IntEnum):
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class HardState:
-    """What a member remembers of Raft beside its entries; `commit` is the last one that it knows to be committed."""
+    """Raft's persistent state. `commit` is the highest index that the member knows to be committed."""
 
     term: int = 0
     vote: int = 0
     commit: int = 0
 
     def record(self, crc: int) -> bytes:
-        """The frame that adds it to a log with that checksum."""
+        """Encode the state as a frame that follows the running checksum `crc`."""
         return frame(Kind.STATE, message({1: self.term, 2: self.vote, 3: self.commit}), crc)
 
 
 @dataclass(kw_only=True, slots=True)
 class Log:
-    """What the segments amount to that were read, one after the other.
+    """Summary of the WAL segments read so far.
 
-    `term` and `index` are those of its last entry, or of a snapshot that took the place of all entries. `leaves` is the
-    entry that removes the member itself, 0 where there is none. `found` has the types of the records. The next record
-    goes to `offset` of the segment that was read last; `crc` is the checksum so far.
+    Attributes:
+        term, index: Position of the last entry, or of a snapshot that replaced all entries.
+        removal_index: Index of the entry that removes this member, or 0 if there is none.
+        record_kinds: Types of the records read.
+        offset: Byte offset for the next record in the last segment read.
+        crc: Running checksum.
     """
 
     member: int = 0
@@ -64,34 +66,34 @@ class Log:
     crc: int = 0
 
     def read(self, segment: BinaryIO, size: int, *, last: bool) -> None:
-        """Read a segment of that many bytes up to where etcd stops: at its end, at a zero, or at a torn write.
+        """Read a segment of `size` bytes. Like etcd, stop at its end, a zero header, or a torn write.
 
-        That is what a crash cut short, in the last segment: it reaches beyond the end, or one of its sectors is empty
-        and its checksum wrong (isTornEntry in decoder.go). Other checksums are left to etcd, which stops for good at
-        the first wrong one, whatever is behind it. Raises `DamagedError`.
+        A torn write is a record in the last segment that a crash truncated. It extends past the end, or it has a zeroed
+        sector and a wrong checksum (isTornEntry in decoder.go). Other checksums are not verified, because etcd fails at
+        the first mismatch regardless of later records. Raises `DamagedError`.
         """
         self.offset = 0
-        while (left := size - self.offset - _HEAD.size) > 0:
-            (head,) = _HEAD.unpack(segment.read(_HEAD.size))
-            length, padding = head & _LENGTH, head >> 56 & 7
-            if head == 0 or (last and length + padding > left):
+        while (remaining := size - self.offset - _HEAD.size) > 0:
+            (header,) = _HEAD.unpack(segment.read(_HEAD.size))
+            length, padding = header & _LENGTH, header >> 56 & 7
+            if header == 0 or (last and length + padding > remaining):
                 return
-            if length + padding > left:
+            if length + padding > remaining:
                 raise DamagedError("a record reaches beyond its segment")
             body = segment.read(length + padding)
             if last and _has_empty_sector(body, self.offset + _HEAD.size) and not self._goes_on(body[:length]):
                 return
             try:
                 self._add(fields(body[:length]))
-            except TypeError as error:  # a number where bytes should be, or the other way round
+            except TypeError as error:  # A field has the wrong wire type.
                 raise DamagedError("a field is of another type") from error
             self.offset += _HEAD.size + length + padding
 
     def _goes_on(self, record: bytes) -> bool:
-        """Whether this is a whole record, and the next one."""
+        """Return whether the record is complete and continues the running checksum."""
         try:
-            found = fields(record)
-            return found.get(1) == Kind.CRC or found.get(2) == crc32c(found.get(3, b""), self.crc)
+            values = fields(record)
+            return values.get(1) == Kind.CRC or values.get(2) == crc32c(values.get(3, b""), self.crc)
         except (DamagedError, TypeError):
             return False
 
@@ -110,7 +112,7 @@ class Log:
                 self._take_snapshot(index=data.get(1, 0), term=data.get(2, 0))
 
     def _append(self, entry: dict[int, Any]) -> None:
-        """An entry takes the place of those that had its index or a higher one."""
+        """Add an entry, which replaces all entries with the same or a higher index."""
         self.term, self.index = entry.get(2, 0), entry.get(3, 0)
         if self.leaves >= self.index:
             self.leaves = 0
@@ -120,19 +122,19 @@ class Log:
                 self.leaves = self.index
 
     def _take_snapshot(self, *, index: int, term: int) -> None:
-        """A snapshot of the member's own changes nothing; a leader's, newer than the log, takes the place of it all."""
+        """Replace the log with a newer snapshot from a leader. The member's own snapshots change nothing."""
         if index > self.index or term > self.term:
             self.term, self.index, self.leaves = term, index, 0
 
     @property
     def end(self) -> int:
-        """The last entry, but for the member's own removal and what follows that: etcd would end for good with it."""
+        """The last index to commit. It precedes an uncommitted removal of this member, which would stop etcd."""
         return self.leaves - 1 if self.leaves > self.state.commit else self.index
 
     def with_all_committed(self) -> HardState:
-        """The state in which all of the log is committed, as it would be had the others elected this member.
+        """Return the hard state with the whole log committed, as if this member had been elected leader.
 
-        Where a crash cut off a state with a newer term, the entries tell the term, in which the member has not voted.
+        If a crash lost the state record of a newer term, use the last entry's term with no vote.
         """
         if self.end <= self.state.commit:
             return self.state
@@ -140,35 +142,35 @@ class Log:
 
 
 def frame(kind: Kind, data: bytes, crc: int) -> bytes:
-    """A record as it stands in a segment, after records with that checksum."""
+    """Encode a record as a frame that follows the running checksum `crc`."""
     record = message({1: kind, 2: crc32c(data, crc), 3: data})
     padding = -len(record) % 8
-    head = len(record) | ((_PADDED | padding) << 56 if padding else 0)
-    return _HEAD.pack(head) + record + bytes(padding)
+    header = len(record) | ((_PADDED | padding) << 56 if padding else 0)
+    return _HEAD.pack(header) + record + bytes(padding)
 
 
 def _has_empty_sector(body: bytes, offset: int) -> bool:
-    """Whether all that one sector of the disk has of it is zeros."""
-    if bytes(_HEAD.size) not in body:  # all is aligned to that
+    """Return whether the part of `body` in any one disk sector is all zeros."""
+    if bytes(_HEAD.size) not in body:  # Frames are 8-byte aligned.
         return False
     starts = [0, *range(_SECTOR - offset % _SECTOR, len(body), _SECTOR)]
     return any(body.count(0, *part) == part[1] - part[0] for part in pairwise([*starts, len(body)]))
 
 
 def _table() -> tuple[int, ...]:
-    found = []
+    values = []
     for crc in range(256):
         for _ in range(8):
             crc = crc >> 1 ^ (0x82F63B78 if crc & 1 else 0)
-        found.append(crc)
-    return tuple(found)
+        values.append(crc)
+    return tuple(values)
 
 
 _TABLE = _table()
 
 
 def crc32c(data: bytes, crc: int = 0) -> int:
-    """The CRC-32C (Castagnoli) of what had that checksum with `data` after it."""
+    """Extend the CRC-32C (Castagnoli) checksum `crc` with `data`."""
     crc ^= 0xFFFFFFFF
     for byte in data:
         crc = _TABLE[(crc ^ byte) & 0xFF] ^ crc >> 8

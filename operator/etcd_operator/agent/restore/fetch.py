@@ -1,9 +1,8 @@
-"""Fetch a backup: `python3 -m etcd_operator.agent.restore.fetch PATH`.
+"""Download a backup: `python3 -m etcd_operator.agent.restore.fetch PATH`.
 
-The store and the backup's name come by the environment, see `resources.store_access`. The snapshot stands under PATH,
-decompressed, as `etcdctl snapshot save` writes it, once all of it was compared with the manifest; never a part of it.
-It is for a program that reads it at once, and is not forced to the disk: after a crash of the node all begins anew.
-The termination message holds the manifest (see `outcome`).
+Environment variables name the store and the backup (see `core.backup.store_access`). The snapshot appears at PATH in
+the format of `etcdctl snapshot save`, only after it is verified against the manifest. It is not fsynced, because it is
+used immediately and the work restarts after a node crash. The termination message contains the manifest.
 """
 
 import argparse
@@ -25,15 +24,15 @@ from etcd_operator.agent.store.reading import snapshot_of, stored_manifest
 from etcd_operator.agent.store.stream import DamagedError
 from etcd_operator.core.helper.protocol import NAME_VARIABLE, damaged
 
-#: Of a node's disk, the share that a trial restore leaves free. With less the kubelet evicts pods, by its defaults
-#: (imagefs.available<15%): this one, which does not count as a try and is begun anew on the next node, and others.
+#: Share of the node's disk that a test restore leaves free. By default, the kubelet evicts pods below it
+#: (imagefs.available<15%). An eviction does not count as an attempt, so this pod would repeat it on the next node.
 LEFT_FREE = 0.15
 
 
-def check_node(folder: Path, snapshot: int) -> None:
-    """Raise `FailedError` unless the node's disk has room for a snapshot and the database that is made of it."""
+def check_node(folder: Path, snapshot_bytes: int) -> None:
+    """Raise `FailedError` unless the node's disk can hold the snapshot and the restored database."""
     disk = shutil.disk_usage(folder)
-    needed = 2 * snapshot + int(LEFT_FREE * disk.total)
+    needed = 2 * snapshot_bytes + int(LEFT_FREE * disk.total)
     if disk.free < needed:
         raise FailedError(
             f"the node's disk has {disk.free // 2**20} MiB left, and a trial restore needs {needed // 2**20} MiB,"
@@ -42,7 +41,7 @@ def check_node(folder: Path, snapshot: int) -> None:
 
 
 async def fetch(store: Readable, name: str, path: Path) -> dict[str, Any]:
-    """Put the snapshot of that backup under `path`; its manifest. Raises `FailedError`."""
+    """Download and verify the snapshot, write it to `path`, and return its manifest. Raises `FailedError`."""
     manifest = await stored_manifest(store, name)
     if manifest is None:
         raise FailedError(f"there is no backup {name} in the store", final=True)
@@ -51,9 +50,9 @@ async def fetch(store: Readable, name: str, path: Path) -> dict[str, Any]:
     partial = path.with_name(f".{path.name}.partial")
     try:
         with plain_error(str(path)), partial.open("wb", buffering=0) as file:
-            async with contextlib.aclosing(snapshot_of(store, manifest)) as pieces:
-                async for piece in pieces:
-                    await asyncio.to_thread(write_all, file.fileno(), piece)
+            async with contextlib.aclosing(snapshot_of(store, manifest)) as chunks:
+                async for chunk in chunks:
+                    await asyncio.to_thread(write_all, file.fileno(), chunk)
             partial.replace(path)
     except DamagedError as error:
         raise FailedError(f"{damaged(name)}: {error}; restore another one", final=True) from error
@@ -63,23 +62,20 @@ async def fetch(store: Readable, name: str, path: Path) -> dict[str, Any]:
 
 
 def main(arguments: Sequence[str]) -> int:
-    """Run the program, for a trial restore on a node's own disk; 0 when the snapshot is there.
-
-    Beside it is a certificate for the etcd that will serve it.
-    """
+    """Write the snapshot and a loopback certificate to the node's disk for a test restore. Return the exit code."""
     parser = argparse.ArgumentParser(prog="etcd_operator.agent.restore.fetch", description=__doc__)
     parser.add_argument("path", type=Path, metavar="PATH")
     parser.add_argument("--result", type=Path, default=TERMINATION_LOG)
-    told = parser.parse_args(arguments)
+    args = parser.parse_args(arguments)
 
     async def work() -> dict[str, Any]:
         store, name = open_store(os.environ), os.environ[NAME_VARIABLE]
         if manifest := await stored_manifest(store, name):
-            check_node(told.path.parent, manifest.snapshot_bytes)
-        write_identity(told.path.parent / "tls")
-        return await fetch(store, name, told.path)
+            check_node(args.path.parent, manifest.snapshot_bytes)
+        write_identity(args.path.parent / "tls")
+        return await fetch(store, name, args.path)
 
-    return run(work, told_to=told.result)
+    return run(work, told_to=args.result)
 
 
 if __name__ == "__main__":

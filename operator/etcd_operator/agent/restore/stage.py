@@ -1,12 +1,12 @@
-"""Make a directory for a restored etcd on a member's volume: `python3 -m etcd_operator.agent.restore.stage COMMAND VOLUME NAME`.
+"""Stage restored data on a member's volume: `python3 -m etcd_operator.agent.restore.stage COMMAND VOLUME NAME`.
 
-It runs beside a member that serves from another directory of the volume. All is made in `NAME.filling`, and gets the
-name NAME when it is whole. What an earlier try left is deleted first.
+The member keeps serving from another directory. The data is built in `NAME.filling` and moves to NAME when complete.
+Leftovers of an earlier attempt are deleted first.
 
-prepare: make room, also for a copy of what another directory of the volume has, let nothing go of that
-(`agent.commit`), and have a certificate for the etcd that serves it (`agent.loopback`). fetch: make room and bring a
-backup's snapshot there; the environment tells which, see `resources.store_access`. finish: name the directory that
-etcdutl has made.
+- prepare: create the working directory. With --source, also check the free space, commit the source's WAL, and issue a
+  certificate for the etcd that serves the source.
+- fetch: create the working directory and download the backup that the environment names (`core.backup.store_access`).
+- finish: move the directory that etcdutl created to NAME.
 """
 
 import argparse
@@ -27,37 +27,37 @@ from etcd_operator.agent.restore.relay import open_source
 from etcd_operator.agent.store.reading import stored_manifest
 from etcd_operator.core.helper.protocol import NAME_VARIABLE
 
-#: What is left free beside the snapshot and the database that is made of it: etcd sets aside two log files of 64 MB at
-#: its start, and the member that serves from the volume must not run out of room.
+#: Free space required beyond the snapshot and the restored database. etcd preallocates two 64 MB WAL files at startup,
+#: and the running member must not run out of space.
 RESERVE = 256 * 1024 * 1024
 
 
 def prepare(volume: Path, name: str) -> Path:
-    """The empty folder in which all is made; raises `FailedError` where an etcd runs on what would have to go."""
+    """Delete leftovers and return an empty working directory. Raises `FailedError` if etcd is using them."""
     if not DIRECTORY.fullmatch(name):
         raise FailedError(f"{name!r} is no directory of a member", final=True)
     folder = volume / f"{name}{FILLING}"
-    for left in (volume / name, folder):
-        if refused := refuse_data_in_use(left):
-            raise FailedError(refused, final=True)
-        shutil.rmtree(left, ignore_errors=True)
+    for leftover in (volume / name, folder):
+        if problem := refuse_data_in_use(leftover):
+            raise FailedError(problem, final=True)
+        shutil.rmtree(leftover, ignore_errors=True)
     folder.mkdir(mode=0o700, parents=True)
     return folder
 
 
-def check_room(volume: Path, snapshot: int) -> None:
-    """Raise `FailedError` unless the snapshot and its database fit beside what is there."""
-    room = shutil.disk_usage(volume).free
-    needed = 2 * snapshot + RESERVE
-    if room < needed:
+def check_room(volume: Path, snapshot_bytes: int) -> None:
+    """Raise `FailedError` unless the volume has space for the snapshot and the restored database."""
+    free = shutil.disk_usage(volume).free
+    needed = 2 * snapshot_bytes + RESERVE
+    if free < needed:
         raise FailedError(
-            f"the volume has {room // 2**20} MiB left, and {needed // 2**20} MiB are needed beside the present data: "
+            f"the volume has {free // 2**20} MiB left, and {needed // 2**20} MiB are needed beside the present data: "
             "set a larger spec.storage.size"
         )
 
 
 def prepare_copy(volume: Path, name: str, source: str) -> None:
-    """The empty folder for what a kept directory has; raises `FailedError` where that is gone or would not fit."""
+    """Prepare to copy the retained directory `source`. Raises `FailedError` if it is missing or does not fit."""
     folder = prepare(volume, name)
     database = volume / source / "member" / "snap" / "db"
     if not DIRECTORY.fullmatch(source) or not database.is_file():
@@ -68,7 +68,7 @@ def prepare_copy(volume: Path, name: str, source: str) -> None:
 
 
 async def bring(volume: Path, name: str, max_revision: int | None) -> dict[str, Any]:
-    """Bring the snapshot to the volume; what its manifest says. Raises `FailedError`.
+    """Download the snapshot to the volume and return its manifest. Raises `FailedError`.
 
     A backup above `max_revision` is not downloaded. The operator recomputes the revision bump from the returned
     manifest and replaces the pod.
@@ -84,16 +84,16 @@ async def bring(volume: Path, name: str, max_revision: int | None) -> dict[str, 
 
 
 def finish(volume: Path, name: str) -> None:
-    """Give the directory its name, once all of it is on the disk.
+    """Flush the staged directory to disk and move it to its final name.
 
-    The snapshot goes first, as what of it is not on the disk yet then never has to get there.
+    The snapshot is deleted first, so that its dirty pages are never written.
     """
-    folder, whole = volume / f"{name}{FILLING}", volume / name
+    folder, target = volume / f"{name}{FILLING}", volume / name
     (folder / "snapshot.db").unlink()
-    for each in (folder / "data").rglob("*"):
-        _sync(each)
+    for path in (folder / "data").rglob("*"):
+        _sync(path)
     _sync(folder / "data")
-    (folder / "data").rename(whole)
+    (folder / "data").rename(target)
     _sync(volume)
     _sync(volume.parent)  # `prepare` may have created the data root.
     shutil.rmtree(folder)
@@ -108,7 +108,7 @@ def _sync(path: Path) -> None:
 
 
 def main(arguments: Sequence[str]) -> int:
-    """Run the program; 0 when it is done."""
+    """Return exit code 0 if the command succeeded."""
     parser = argparse.ArgumentParser(prog="etcd_operator.agent.restore.stage", description=__doc__)
     parser.add_argument("command", choices=("prepare", "fetch", "finish"))
     parser.add_argument("volume", type=Path)
@@ -116,21 +116,21 @@ def main(arguments: Sequence[str]) -> int:
     parser.add_argument("--source", default="", help="the directory whose data is copied")
     parser.add_argument("--max-revision", type=int, help="do not download a backup with a higher revision")
     parser.add_argument("--result", type=Path, default=TERMINATION_LOG)
-    told = parser.parse_args(arguments)
+    args = parser.parse_args(arguments)
 
     async def work() -> dict[str, Any]:
-        match told.command:
+        match args.command:
             case "fetch":
-                return await bring(told.volume, told.name, told.max_revision)
-            case "prepare" if told.source:
-                prepare_copy(told.volume, told.name, told.source)
+                return await bring(args.volume, args.name, args.max_revision)
+            case "prepare" if args.source:
+                prepare_copy(args.volume, args.name, args.source)
             case "prepare":
-                prepare(told.volume, told.name)
+                prepare(args.volume, args.name)
             case _:
-                finish(told.volume, told.name)
+                finish(args.volume, args.name)
         return {}
 
-    return run(work, told_to=told.result)
+    return run(work, told_to=args.result)
 
 
 if __name__ == "__main__":

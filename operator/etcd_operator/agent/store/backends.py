@@ -1,8 +1,8 @@
-"""Stores of backups as the programs in pods use them: object stores and folders, with one small interface.
+"""One interface for backup stores in object storage and on volumes.
 
-What is written is visible only once it is whole. The store is told by the environment, see `resources.store_access`;
-credentials stand there as well, by the names that the clouds' own tools know, and are read by the library.
-Memory does not grow with what is written or read: parts of `PART` bytes, a few at a time.
+An object becomes visible only when it is complete. Environment variables configure the store (see
+`core.backup.store_access`), and obstore reads credentials from each cloud's standard variables. Memory use is constant,
+because only a few parts are in flight at a time.
 """
 
 import asyncio
@@ -20,16 +20,15 @@ from obstore.store import AzureStore, GCSStore, S3Store
 from etcd_operator.agent.store.errors import StoreError, gist, plain_error
 from etcd_operator.core.helper.protocol import STORE_VARIABLE
 
-#: Bytes of a part that is written: S3 takes 10,000 parts of 5 MiB or more, so 60 GiB; etcd's database ends far below.
+#: S3 allows 10,000 parts of at least 5 MiB. That gives about 60 GiB, far more than an etcd database.
 PART = 6 * 1024 * 1024
-#: Bytes that one request reads.
 READ = 4 * 1024 * 1024
-#: Requests under way at once, beside the part that is being filled, or used.
+#: Memory holds one more part than this: the one being produced or consumed.
 AT_ONCE = 2
-#: What is read as a whole must be smaller.
+#: Size limit for objects that `get` reads into memory.
 SMALL = 1024 * 1024
 
-#: A slow line may take a while for one part; a store that is away is tried for a minute before the pod gives up.
+#: The timeout allows for one part on a slow link. An unavailable store is retried for up to a minute.
 _CLIENT: dict[str, Any] = {"connect_timeout": "10s", "timeout": "180s"}
 _RETRY: dict[str, Any] = {
     "max_retries": 6,
@@ -39,67 +38,67 @@ _RETRY: dict[str, Any] = {
 
 
 class Readable(Protocol):
-    """Where backups can be read. Every method raises `StoreError`."""
+    """Read access to backups. Every method can raise `StoreError`."""
 
     def read(self, name: str) -> AsyncGenerator[bytes, None]:
-        """The object's bytes in order."""
+        """Yield the object's content in order."""
         ...
 
     async def get(self, name: str) -> bytes | None:
-        """A small object, `None` where there is none."""
+        """Return a small object, or None if it does not exist."""
         ...
 
 
 class BackupStore(Readable, Protocol):
-    """Where backups lie. Every method raises `StoreError`."""
+    """Read and write access to backups. Every method can raise `StoreError`."""
 
     async def write(self, name: str, content: AsyncIterator[bytes]) -> None:
-        """Write an object of any size; it is there once this returns, and a former one of the name until then."""
+        """Write an object of any size. It atomically replaces an existing object."""
         ...
 
     async def put(self, name: str, content: bytes) -> None:
-        """Write a small object at once."""
+        """Write a small object."""
         ...
 
     async def create(self, name: str, content: bytes) -> bool:
-        """Write a small object unless there is one of the name; whether it was written."""
+        """Write a small object unless it exists. Return whether it was written."""
         ...
 
     async def delete(self, name: str) -> None:
-        """Delete an object; one that is not there is no error."""
+        """Delete an object if it exists."""
         ...
 
 
 def open_store(environment: Mapping[str, str]) -> BackupStore:
-    """The store that the environment tells. Raises `StoreError` for what cannot be used before somebody corrects it."""
+    """Open the store that the environment configures. Raises `StoreError` if the configuration is invalid."""
     try:
-        told = json.loads(environment[STORE_VARIABLE])
-        if told["kind"] == "volume":
-            return Folder(Path(told["folder"]))
-        return Bucket(_library_store(told), told["prefix"])
+        settings = json.loads(environment[STORE_VARIABLE])
+        if settings["kind"] == "volume":
+            return Folder(Path(settings["folder"]))
+        return Bucket(_library_store(settings), settings["prefix"])
     except (KeyError, ValueError, BaseError, OSError) as error:
         raise StoreError(f"the store cannot be used as it is told: {gist(error)}") from error
 
 
-def _library_store(told: Mapping[str, Any]) -> Any:
-    config, client = dict(told["config"]), dict(_CLIENT)
+def _library_store(settings: Mapping[str, Any]) -> Any:
+    config, client = dict(settings["config"]), dict(_CLIENT)
     if str(config.get("endpoint", "")).startswith("http://"):
         client["allow_http"] = True
-    if "ca" in told:
-        client["root_certificate"] = Path(told["ca"]).read_bytes()
+    if "ca" in settings:
+        client["root_certificate"] = Path(settings["ca"]).read_bytes()
     kinds: dict[str, Any] = {"s3": S3Store, "gcs": GCSStore, "azure": AzureStore}
-    return kinds[told["kind"]](told["bucket"], config=config, client_options=client, retry_config=_RETRY)
+    return kinds[settings["kind"]](settings["bucket"], config=config, client_options=client, retry_config=_RETRY)
 
 
 class Bucket:
-    """An object store; names are put together with the prefix here, as it need not end at a folder."""
+    """An object store. This class prepends the prefix itself, because the prefix need not end with a slash."""
 
     def __init__(self, store: Any, prefix: str) -> None:
         self._store = store
         self._prefix = prefix
 
     async def write(self, name: str, content: AsyncIterator[bytes]) -> None:
-        """A multipart upload: what was sent of one that ends early is never visible."""
+        """Use a multipart upload, which stays invisible if it is interrupted."""
         with plain_error(self._prefix + name):
             await obstore.put_async(
                 self._store,
@@ -111,21 +110,21 @@ class Bucket:
             )
 
     async def read(self, name: str) -> AsyncGenerator[bytes, None]:
-        """Part by part, each a request that is repeated where it fails, the next ones ahead of who reads."""
+        """Read ahead with range requests, each of which is retried separately."""
         path = self._prefix + name
         with plain_error(path):
             size = (await obstore.head_async(self._store, path))["size"]
         starts = iter(range(0, size, READ))
-        ahead: list[asyncio.Task[bytes]] = []
+        pending: list[asyncio.Task[bytes]] = []
         try:
             while True:
-                while len(ahead) < AT_ONCE and (start := next(starts, None)) is not None:
-                    ahead.append(asyncio.create_task(self._range(path, start, min(start + READ, size))))
-                if not ahead:
+                while len(pending) < AT_ONCE and (start := next(starts, None)) is not None:
+                    pending.append(asyncio.create_task(self._range(path, start, min(start + READ, size))))
+                if not pending:
                     return
-                yield await ahead.pop(0)
+                yield await pending.pop(0)
         finally:
-            for task in ahead:
+            for task in pending:
                 task.cancel()
 
     async def _range(self, path: str, start: int, end: int) -> bytes:
@@ -146,7 +145,7 @@ class Bucket:
                 return False
             if "NotImplemented" not in str(error.__cause__):
                 raise
-            # Some servers know no conditions (If-None-Match): looking first is the best that they allow.
+            # Some servers do not support If-None-Match. Fall back to a non-atomic check.
             if await self.get(name) is not None:
                 return False
             await self.put(name, content)
@@ -156,10 +155,10 @@ class Bucket:
         path = self._prefix + name
         try:
             with plain_error(path):
-                found = await obstore.get_async(self._store, path)
-                if found.meta["size"] > SMALL:
+                response = await obstore.get_async(self._store, path)
+                if response.meta["size"] > SMALL:
                     raise StoreError(f"{path} is too large for what it should be", final=True)
-                return bytes(await found.bytes_async())
+                return bytes(await response.bytes_async())
         except StoreError as error:
             if error.missing:
                 return None
@@ -171,12 +170,12 @@ class Bucket:
             with plain_error(path):
                 await obstore.delete_async(self._store, path)
         except StoreError as error:
-            if not error.missing:  # S3 answers that all is well, Google and Azure that there is none
+            if not error.missing:  # For a missing object, S3 reports success, but GCS and Azure report an error.
                 raise
 
 
 class Folder:
-    """A folder on a volume; files come in by being renamed, once they are on the disk."""
+    """A directory on a volume. Each file is fsynced under a temporary name and then renamed."""
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
@@ -201,10 +200,10 @@ class Folder:
                 yield chunk
 
     async def put(self, name: str, content: bytes) -> None:
-        async def once() -> AsyncIterator[bytes]:
+        async def single_chunk() -> AsyncIterator[bytes]:
             yield content
 
-        await self.write(name, once())
+        await self.write(name, single_chunk())
 
     async def create(self, name: str, content: bytes) -> bool:
         with plain_error(str(self._folder / name)):
@@ -228,14 +227,14 @@ class Folder:
 
 
 def write_all(descriptor: int, chunk: bytes) -> None:
-    """All of it, however little the system takes at once. Raises `OSError`."""
+    """Write the whole chunk, continuing after short writes. Raises `OSError`."""
     rest = memoryview(chunk)
     while rest:
         rest = rest[os.write(descriptor, rest) :]
 
 
 def _sync_folder(folder: Path) -> None:
-    """So that the new name outlives a power cut."""
+    """Flush the directory so that a rename survives a power failure."""
     descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
     try:
         os.fsync(descriptor)

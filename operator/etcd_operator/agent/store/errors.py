@@ -1,8 +1,4 @@
-"""What went wrong with a store, in words for people.
-
-Judged from the codes that S3, Google and Azure answer with, which the library keeps in its texts, and from the
-operating system's numbers.
-"""
+"""Translates errno values, and the S3, GCS and Azure codes in obstore's error text, into user-facing messages."""
 
 import errno
 import re
@@ -13,8 +9,7 @@ from obstore.exceptions import BaseError
 
 from etcd_operator.agent.common.outcome import FailedError
 
-#: What a server's code, or the library, says: the first that occurs in the text wins. Codes that are not here are told
-#: with the server's own message.
+#: (substring of the error, message). The first match wins. Other codes are reported with the server's message.
 _SENTENCES: tuple[tuple[str, str], ...] = (
     ("<Code>NoSuchBucket<", "the bucket does not exist"),
     ("<Code>ContainerNotFound<", "the container does not exist"),
@@ -39,15 +34,15 @@ _SENTENCES: tuple[tuple[str, str], ...] = (
     ("Connection refused", "connection refused: nothing listens there"),
     ("TimedOut", "the store gave no answer in time"),
 )
-#: Of a message the first line: Azure goes on with the request's ID and time.
+#: Only the first line of a message is used, because Azure appends the request ID and time.
 _CODE, _MESSAGE = re.compile(r"<Code>(\w+)</Code>"), re.compile(r"<Message>([^<\n]*)")
-#: Codes that say that there is no such object; other things can be missing as well.
+#: Codes for a missing object, as opposed to a missing bucket or container.
 _NO_OBJECT = ("NoSuchKey", "BlobNotFound", "")
 _LONGEST = 300
 
 
 class StoreError(FailedError):
-    """A store did not do as asked. missing: there is no such object."""
+    """A store operation failed. `missing` means that the object does not exist."""
 
     def __init__(self, message: str, *, final: bool = False, missing: bool = False) -> None:
         super().__init__(message, final=final)
@@ -56,23 +51,23 @@ class StoreError(FailedError):
 
 @contextmanager
 def plain_error(path: str) -> Iterator[None]:
-    """What the library, or the file system, raises within, as a `StoreError` about that object."""
+    """Convert obstore and file system errors into a `StoreError` about `path`."""
     try:
         yield
     except (BaseError, OSError) as error:
         code = _CODE.search(str(error))
         missing = isinstance(error, FileNotFoundError) and (code[1] if code else "") in _NO_OBJECT
-        words = f"there is no {path}" if missing else _words(error, path)
-        raise StoreError(words, missing=missing) from error
+        description = f"there is no {path}" if missing else _words(error, path)
+        raise StoreError(description, missing=missing) from error
 
 
 def _words(error: Exception, path: str) -> str:
-    """What is about the whole store names no object."""
+    """Return the user-facing message. It omits the path if the error affects the whole store."""
     if isinstance(error, OSError) and error.errno is not None:
         full = error.errno in (errno.ENOSPC, errno.EDQUOT)
         return "the volume is full" if full else f"{path}: {error.strerror or error}"
     text = str(error)
-    if known := next((words for part, words in _SENTENCES if part in text), ""):
+    if known := next((description for part, description in _SENTENCES if part in text), ""):
         return known
     if (code := _CODE.search(text)) and (message := _MESSAGE.search(text)):
         return f"{path}: {message[1].rstrip('.')} ({code[1]})"[:_LONGEST]
@@ -80,5 +75,5 @@ def _words(error: Exception, path: str) -> str:
 
 
 def gist(error: Exception) -> str:
-    """What the library says, in one line, without the dump of its structures that follows."""
+    """Return obstore's message on one line, without the debug dump that follows it."""
     return re.sub(r"\s+", " ", str(error).strip().split("\n\n")[0])

@@ -1,4 +1,4 @@
-"""Reading a backup back: decompressed and compared with its manifest as it passes."""
+"""Streams a backup from its store, decompressing it and verifying it against its manifest."""
 
 import asyncio
 import contextlib
@@ -13,7 +13,7 @@ from etcd_operator.core.helper.protocol import data_name
 
 
 async def stored_manifest(store: Readable, name: str) -> BackupManifest | None:
-    """What stands beside the backup; `None` where there is no such backup. Raises `FailedError`."""
+    """Return the backup's manifest, or None if the backup does not exist. Raises `FailedError`."""
     text = await store.get(manifest_name(name))
     try:
         return BackupManifest.parse(text) if text is not None else None
@@ -24,12 +24,12 @@ async def stored_manifest(store: Readable, name: str) -> BackupManifest | None:
 async def snapshot_of(
     store: Readable, manifest: BackupManifest, progress: Progress | None = None
 ) -> AsyncGenerator[bytes, None]:
-    """The snapshot, piece by piece. It is whole and true only when this ends without `DamagedError`."""
+    """Yield the snapshot in chunks. The data is valid only if the iteration ends without `DamagedError`."""
     unpacker = Unpacker()
     async with contextlib.aclosing(store.read(data_name(manifest.name, manifest.backup))) as parts:
         async for part in parts:
-            async for piece in _in_thread(unpacker.unpack(part)):
-                yield piece
+            async for chunk in _in_thread(unpacker.unpack(part)):
+                yield chunk
                 if unpacker.snapshot.size > manifest.snapshot_bytes:
                     raise DamagedError("the snapshot is larger than what etcd sent")
                 if progress:
@@ -38,6 +38,6 @@ async def snapshot_of(
 
 
 async def _in_thread(steps: Iterator[bytes]) -> AsyncGenerator[bytes, None]:
-    """What an iterator gives, each step of it in a thread."""
-    while (got := await asyncio.to_thread(next, steps, None)) is not None:
-        yield got
+    """Yield the iterator's items, computing each in a worker thread."""
+    while (chunk := await asyncio.to_thread(next, steps, None)) is not None:
+        yield chunk

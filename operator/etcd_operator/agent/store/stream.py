@@ -1,8 +1,8 @@
-"""The format of a backup: what etcd sends as a snapshot, compressed with zstd as it passes.
+"""Streaming codec for the backup format: an etcd snapshot compressed with zstd.
 
-Pure: bytes in, bytes out, in pieces of any size. etcd ends a snapshot with the SHA-256 of all that came before
-(server/etcdserver/api/v3rpc/maintenance.go), which is kept: decompressed, a backup is just the file that
-`etcdctl snapshot save` writes.
+Chunks can have any size. etcd appends the database's SHA-256 to a snapshot
+(server/etcdserver/api/v3rpc/maintenance.go). The backup keeps it, so the decompressed file is identical to the output
+of `etcdctl snapshot save`.
 """
 
 import hashlib
@@ -15,56 +15,56 @@ if sys.version_info >= (3, 14):
 else:
     from backports import zstd
 
-#: Of zstd: the fastest levels keep up with etcd; each one more costs a fifth of the speed for a few percent.
+#: The fastest levels keep up with etcd. Each higher level is about 20% slower and saves only a few percent.
 LEVEL: Final = 1
-#: A database of etcd is made of pages; what is left over is the checksum.
+#: The database size is a multiple of this value, so the remainder is the checksum.
 _PAGE: Final = 512
 _CHECKSUM: Final = 32
-#: The largest window that is taken when reading: 8 MiB, so that no input makes the program large.
+#: Limits the decompression window to 8 MiB, which bounds memory use for any input.
 _WINDOW_LOG: Final = 23
-#: Bytes that are decompressed at once at most, however much a piece holds.
+#: Limits the output of one decompression call.
 _OUT: Final = 2 * 1024 * 1024
 
 _GOES_ON: Final = "the stored object goes on after the end of the snapshot"
 
 
 class DamagedError(Exception):
-    """The bytes are not what they should be; the message says what differs."""
+    """The data is truncated or corrupt."""
 
 
 class SnapshotCheck:
-    """Follows a snapshot as it passes: its size, its own checksum, the SHA-256 of all of it."""
+    """Tracks a streamed snapshot's size and SHA-256, and verifies etcd's trailing checksum."""
 
     def __init__(self) -> None:
         self.size = 0
         self._database = hashlib.sha256()
         self._last = b""
 
-    def update(self, piece: bytes) -> None:
-        """The next bytes; the last 32 that came are held back, as they may be the checksum."""
-        self.size += len(piece)
-        if len(piece) >= _CHECKSUM:
+    def update(self, chunk: bytes) -> None:
+        """Add a chunk. The last 32 bytes are not hashed yet, because they may be the checksum."""
+        self.size += len(chunk)
+        if len(chunk) >= _CHECKSUM:
             self._database.update(self._last)
-            self._database.update(memoryview(piece)[:-_CHECKSUM])
-            self._last = bytes(piece[-_CHECKSUM:])
+            self._database.update(memoryview(chunk)[:-_CHECKSUM])
+            self._last = bytes(chunk[-_CHECKSUM:])
             return
-        held = self._last + piece
-        self._database.update(held[:-_CHECKSUM])
-        self._last = held[-_CHECKSUM:]
+        tail = self._last + chunk
+        self._database.update(tail[:-_CHECKSUM])
+        self._last = tail[-_CHECKSUM:]
 
     def finish(self) -> str:
-        """The SHA-256 of the whole snapshot, hex. Raises `DamagedError` where etcd's own checksum does not fit."""
+        """Return the whole snapshot's SHA-256 in hex. Raises `DamagedError` if etcd's checksum does not match."""
         if self.size <= _CHECKSUM or self.size % _PAGE != _CHECKSUM:
             raise DamagedError(f"{self.size} bytes are no whole snapshot of etcd: it was cut short")
         if self._database.digest() != self._last:
             raise DamagedError("the data is not what etcd sent: etcd's own checksum does not fit")
-        whole = self._database.copy()
-        whole.update(self._last)
-        return whole.hexdigest()
+        snapshot_hash = self._database.copy()
+        snapshot_hash.update(self._last)
+        return snapshot_hash.hexdigest()
 
 
 class Packer:
-    """Makes the stored form of a snapshot, and knows the size and the SHA-256 of both."""
+    """Compresses a snapshot and tracks the size and SHA-256 of the input and output."""
 
     def __init__(self) -> None:
         self.snapshot = SnapshotCheck()
@@ -76,19 +76,19 @@ class Packer:
         }
         self._compressor = zstd.ZstdCompressor(options=options)
 
-    def pack(self, piece: bytes) -> bytes:
-        """What is to be stored of the next bytes; it may be nothing yet."""
-        self.snapshot.update(piece)
-        return self._count(self._compressor.compress(piece))
+    def pack(self, chunk: bytes) -> bytes:
+        """Compress a chunk. The result can be empty because zstd buffers its input."""
+        self.snapshot.update(chunk)
+        return self._count(self._compressor.compress(chunk))
 
     def finish(self) -> tuple[bytes, str]:
-        """The last bytes to be stored, and the SHA-256 of the snapshot. Raises `DamagedError`."""
+        """Return the remaining compressed bytes and the snapshot's SHA-256. Raises `DamagedError`."""
         sha256 = self.snapshot.finish()
         return self._count(self._compressor.flush(zstd.ZstdCompressor.FLUSH_FRAME)), sha256
 
     @property
     def stored_sha256(self) -> str:
-        """Of what is stored, hex; complete after `finish`."""
+        """The SHA-256 of the compressed data in hex. It is final after `finish`."""
         return self._sha256.hexdigest()
 
     def _count(self, packed: bytes) -> bytes:
@@ -98,7 +98,7 @@ class Packer:
 
 
 class Unpacker:
-    """Gives a snapshot back from its stored form, and finds whatever is not as it was."""
+    """Decompresses a stored snapshot and detects corruption."""
 
     def __init__(self) -> None:
         self.snapshot = SnapshotCheck()
@@ -106,15 +106,15 @@ class Unpacker:
         self._sha256 = hashlib.sha256()
         self._decompressor = zstd.ZstdDecompressor(options={zstd.DecompressionParameter.window_log_max: _WINDOW_LOG})
 
-    def unpack(self, piece: bytes) -> Iterator[bytes]:
-        """The snapshot's next bytes, `_OUT` at most in each. Raises `DamagedError`."""
-        self.size += len(piece)
-        self._sha256.update(piece)
+    def unpack(self, chunk: bytes) -> Iterator[bytes]:
+        """Yield decompressed chunks of at most `_MAX_OUTPUT_BYTES`. Raises `DamagedError`."""
+        self.size += len(chunk)
+        self._sha256.update(chunk)
         if self._decompressor.eof:
             raise DamagedError(_GOES_ON)
         while True:
             try:
-                unpacked = self._decompressor.decompress(piece, max_length=_OUT)
+                unpacked = self._decompressor.decompress(chunk, max_length=_OUT)
             except zstd.ZstdError:
                 raise DamagedError("the stored object is not what was written: it cannot be decompressed") from None
             if unpacked:
@@ -124,10 +124,10 @@ class Unpacker:
                 raise DamagedError(_GOES_ON)
             if self._decompressor.eof or self._decompressor.needs_input:
                 return
-            piece = b""  # what it did not get to yet, the decompressor keeps
+            chunk = b""  # The decompressor buffers unconsumed input.
 
     def finish(self, *, sha256: str, stored_sha256: str) -> None:
-        """Compare with what was written. Raises `DamagedError`."""
+        """Raise `DamagedError` unless the stream is complete and matches both checksums."""
         if not self._decompressor.eof:
             raise DamagedError(f"the stored object was cut short: only {self.size} bytes of it are left")
         if self._sha256.hexdigest() != stored_sha256:

@@ -1,7 +1,4 @@
-"""Who may reach an EtcdCluster over the network.
-
-Pure. See `etcdcluster` for the kind that this is a part of.
-"""
+"""EtcdCluster `spec.access`: network access control."""
 
 from typing import Annotated, ClassVar, Literal
 
@@ -9,7 +6,7 @@ from pydantic import Field, WithJsonSchema
 
 from etcd_operator.api.base import ATOMIC, CIDR, SET, ApiModel, Rule
 
-#: As Kubernetes has it of a label and of its value.
+#: Kubernetes syntax for label keys and values.
 _KEY = "^([a-z0-9]([-a-z0-9.]*[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$"
 _VALUE = "^([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?$"
 _LABELS = {
@@ -21,7 +18,7 @@ _LABEL = Annotated[str, Field(max_length=63, pattern=_VALUE)]
 
 
 class LabelRequirement(ApiModel):
-    """What one label must be, or must not."""
+    """A label selector requirement."""
 
     rules: ClassVar[tuple[Rule, ...]] = (
         Rule(
@@ -32,26 +29,26 @@ class LabelRequirement(ApiModel):
     )
 
     key: Annotated[str, Field(min_length=1, max_length=316, pattern=_KEY)]
-    """The label."""
+    """Label key that the requirement applies to."""
     operator: Literal["In", "NotIn", "Exists", "DoesNotExist"]
-    """How it is judged."""
+    """Relationship between the key and the values: In, NotIn, Exists or DoesNotExist."""
     values: Annotated[tuple[_LABEL, ...], Field(max_length=32, json_schema_extra=ATOMIC)] | None = None
-    """What it is to be, or not to be."""
+    """Label values. Required for In and NotIn. Must be empty for Exists and DoesNotExist."""
 
 
 class LabelSelector(ApiModel):
-    """Whom labels select, as everywhere in Kubernetes; empty: all."""
+    """A standard label selector. An empty selector matches everything."""
 
     match_labels: Annotated[dict[str, str], WithJsonSchema(_LABELS)] | None = None
-    """Labels, each with its value."""
+    """Label keys and values that must all match."""
     match_expressions: (
         Annotated[tuple[LabelRequirement, ...], Field(max_length=16, json_schema_extra=ATOMIC)] | None
     ) = None
-    """What else labels must be."""
+    """Label selector requirements that must all match."""
 
 
 class IPBlock(ApiModel):
-    """A range of addresses, and what of it is not meant."""
+    """An IP address range with optional exceptions."""
 
     rules: ClassVar[tuple[Rule, ...]] = (
         Rule(
@@ -63,15 +60,15 @@ class IPBlock(ApiModel):
     )
 
     cidr: CIDR
-    """The range, such as 192.0.2.0/24."""
+    """IP address range in CIDR notation, such as 192.0.2.0/24."""
     except_: Annotated[tuple[CIDR, ...], Field(max_length=32, json_schema_extra=ATOMIC)] | None = Field(
         default=None, alias="except"
     )
-    """Ranges within it that are not meant."""
+    """Ranges to exclude. They must be within cidr."""
 
 
 class NetworkPolicyPeer(ApiModel):
-    """Pods, or addresses, as in a NetworkPolicy."""
+    """A source of traffic, as in a NetworkPolicy."""
 
     rules: ClassVar[tuple[Rule, ...]] = (
         Rule(
@@ -81,11 +78,11 @@ class NetworkPolicyPeer(ApiModel):
     )
 
     pod_selector: LabelSelector | None = None
-    """Pods with these labels: of the EtcdCluster's namespace, or of those that namespaceSelector selects."""
+    """Selects pods in the EtcdCluster's namespace, or in the namespaces that namespaceSelector selects."""
     namespace_selector: LabelSelector | None = None
-    """Pods of namespaces with these labels; {} for all namespaces."""
+    """Selects namespaces by label. An empty selector ({}) selects all namespaces."""
     ip_block: IPBlock | None = None
-    """Whoever has such an address, where it is not a pod's."""
+    """Selects sources other than pods by IP address."""
 
 
 _NAMESPACE = Annotated[str, Field(max_length=63, pattern="^[a-z0-9]([-a-z0-9]*[a-z0-9])?$")]
@@ -93,26 +90,26 @@ _PEERS = Annotated[tuple[NetworkPolicyPeer, ...], Field(max_length=32, json_sche
 
 
 class AccessSpec(ApiModel):
-    """Who may reach the etcd over the network, beside members, proxies and the operator, and kubelets.
+    """Network access to the cluster. Members, proxies, the operator and kubelets always have access.
 
-    NetworkPolicies say it, so that it counts where the cluster's network enforces those. Whoever reaches it still needs
-    a client certificate.
+    Restrictions apply only if the network plugin enforces NetworkPolicies. Clients still need a client certificate.
     """
 
     network_policy: Literal["Managed", "Off"] = "Managed"
-    """"Off", in quotes as YAML takes a bare Off for false: the operator keeps no NetworkPolicies."""
+    """Whether the operator creates NetworkPolicies (Managed) or not ("Off"). Quote "Off", or YAML reads it as false."""
     from_: Annotated[_PEERS, Field(alias="from")] = ()
-    """Who may come as a client, to proxies and members, beside bound API servers; everybody, where nobody is named.
-    Clients from outside, by a node port or a load balancer, may come with the addresses of nodes.
+    """Clients that may connect to the proxies and members, in addition to bound API servers. If empty, all sources are
+    allowed. Traffic through a node port or load balancer may have a node's IP address as its source.
     """
     bindings: Annotated[tuple[_NAMESPACE, ...], Field(max_length=256, json_schema_extra=SET)] = ()
-    """Other namespaces whose ApiServerBindings may use this etcd, and get a copy of its client Secret for that."""
+    """Other namespaces whose ApiServerBindings may use this cluster. They receive a copy of its client Secret."""
     members: Literal["Internal", "NodePort"] = "Internal"
-    """How far each member's own address reaches: this Kubernetes, or a port of every node, which status tells.
+    """How individual members are exposed: inside the Kubernetes cluster only (Internal), or on a port of every node
+    (NodePort). External addresses appear in status.members.
 
-    API servers of other clusters need the latter where their ApiServerBinding says endpoints: Members. The server
-    certificates then name the nodes' addresses, see spec.proxy.service.type. With spec.tls.client.mode Off nothing
-    proves whose etcd answers at a node's port, this one or the proxy's: use that in networks alone that you trust.
+    An API server in another cluster needs NodePort if its ApiServerBinding sets endpoints to Members. The server
+    certificates then include node addresses; see spec.proxy.service.type. If spec.tls.client.mode is Off, clients
+    cannot verify which etcd answers on a member or proxy node port, so use node ports only on trusted networks.
     """
     metrics_from: _PEERS = ()
-    """Who may read the metrics of members and proxies, and the proxies' statistics page: Prometheus, for one."""
+    """Sources, such as Prometheus, that may read member and proxy metrics and the HAProxy statistics page."""

@@ -1,7 +1,4 @@
-"""Applications that get access to an EtcdCluster, each with a certificate of its own.
-
-Pure. See `etcdcluster` for the kind that this is a part of.
-"""
+"""EtcdCluster `spec.clients`: client certificates for applications."""
 
 from typing import Annotated
 
@@ -11,14 +8,14 @@ from etcd_operator.api.base import SET, ApiModel, Rule
 
 #: A DNS label, for RE2.
 _LABEL = "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$"
-#: Names that are taken: those in certificates of the operator's own, and that of a Secret, `<cluster>-client-ca`.
+#: Common names in the operator's certificates, and "ca", which would collide with the Secret `<cluster>-client-ca`.
 RESERVED_CLIENTS = ("root", "external-etcd-operator", "ca")
 
 _Namespace = Annotated[str, Field(min_length=1, max_length=63, pattern=_LABEL)]
 
 
 class ClientAccess(ApiModel):
-    """An application with a certificate of its own, in a Secret that holds all that it needs to reach this etcd."""
+    """An application that receives its own client certificate and the connection details in a Secret."""
 
     name: Annotated[
         str,
@@ -33,17 +30,17 @@ class ClientAccess(ApiModel):
             f"must be none of {', '.join(RESERVED_CLIENTS)}: these are the operator's own; choose another name",
         ),
     ]
-    """Name of the client: the common name of its certificate, which is how etcd knows a user.
+    """Name of the client. It is the common name of the certificate, which etcd uses as the user name.
 
-    Its Secret is <cluster>-client-<name>, with ca.crt, tls.crt, tls.key and endpoints, and is renewed in time.
+    The Secret <cluster>-client-<name> contains ca.crt, tls.crt, tls.key and endpoints, and is renewed automatically.
     """
     namespaces: Annotated[tuple[_Namespace, ...], Field(max_length=32, json_schema_extra=SET)] = ()
-    """Other namespaces that get a copy of the Secret, named <namespace of the cluster>.<cluster>-client-<name>.
+    """Other namespaces that receive a copy of the Secret, named <cluster namespace>.<cluster>-client-<name>.
 
-    Only where the namespace agrees, by a label that names this EtcdCluster's namespace:
+    Each namespace must opt in with a label whose value is the namespace of the EtcdCluster:
 
         kubectl label namespace NAME externaletcd.io/accept-clients-from=NAMESPACE
 
-    Several are joined by an underscore. A copy goes when the label, the entry here, or the EtcdCluster goes. The
-    EtcdCluster's own namespace has the Secret in any case, and needs no label.
+    Separate multiple namespaces in the value with underscores. A copy is deleted when you remove the label, this entry
+    or the EtcdCluster. The namespace of the EtcdCluster always has the Secret and needs no label.
     """

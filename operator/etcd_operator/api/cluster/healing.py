@@ -1,7 +1,4 @@
-"""When an EtcdCluster replaces a member by itself.
-
-Pure. See `etcdcluster` for the kind that this is a part of.
-"""
+"""EtcdCluster `spec.healing`: automatic member replacement."""
 
 from datetime import timedelta
 from typing import Annotated
@@ -26,11 +23,11 @@ def _unless_never(text: str) -> timedelta | None:
 
 
 class HealingSpec(ApiModel):
-    """When a member is replaced by a new one.
+    """Automatic replacement of failed members.
 
-    A member whose data is proved lost (its volume or the node that holds it is gone, its directory is empty, etcd finds
-    its data corrupt) is replaced at once. In every case one at a time, and only while the other voters are a healthy
-    quorum without it.
+    A member is replaced immediately if its data is known to be lost: its volume or the volume's node was deleted, its
+    data directory is empty, or etcd reports corruption. Members are replaced one at a time, and only while the other
+    voters form a healthy quorum.
     """
 
     replace_after: Annotated[
@@ -42,11 +39,11 @@ class HealingSpec(ApiModel):
             "must be a duration of at least 10s, such as 5m, or Never: less is no sign that a member stays away",
         ),
     ] = "5m"
-    """How long a member may be unreachable or unwell, without a break, before it is replaced; or Never.
+    """How long a member can be continuously unreachable or unhealthy before it is replaced, or Never.
 
-    Only time counts in which a quorum of the others answered and Kubernetes found the member not ready. Members that a
-    new one in their place would not cure wait for a person: an image that cannot be pulled, no node with room, a
-    volume that is full, settings that etcd refuses. Choose more than a node takes to restart.
+    Choose a value longer than a node restart. Time counts only while the pod is not ready and a quorum of the other
+    members responds. A member is not replaced if that would not help: its image cannot be pulled, no node has capacity,
+    its volume is full, or etcd rejects its configuration.
     """
 
     keep_old_data: Annotated[
@@ -58,18 +55,18 @@ class HealingSpec(ApiModel):
             "must be a duration such as 168h, 0s to delete it at once, or Never to keep it for good",
         ),
     ] = "168h"
-    """How long the data of a member that was replaced is kept on the volume of the one in its place; or Never.
+    """How long a replaced member's data is retained on the volume. Never retains it indefinitely.
 
-    Counted from when the new member serves, and only while all members are well is anything deleted. `0s` deletes what
-    is kept now. Volumes that a member left behind (deletionPolicy Retain, a node that went away) are not meant.
+    The period starts when the new member serves requests. Data is deleted only while all members are healthy. Set 0s
+    to delete retained data now. This does not apply to volumes left behind by deletionPolicy Retain or a lost node.
     """
 
     @property
     def kept_for(self) -> timedelta | None:
-        """`keepOldData`; `None` for Never."""
+        """The value of `keepOldData`, or None for Never."""
         return _unless_never(self.keep_old_data)
 
     @property
     def patience(self) -> timedelta | None:
-        """`replaceAfter`; `None` for Never."""
+        """The value of `replaceAfter`, or None for Never."""
         return _unless_never(self.replace_after)

@@ -1,7 +1,4 @@
-"""etcd's own settings in an EtcdCluster.
-
-Pure. See `etcdcluster` for the kind that this is a part of.
-"""
+"""EtcdCluster `spec.options`: etcd configuration."""
 
 from typing import Annotated, Any, ClassVar, Literal
 
@@ -14,7 +11,7 @@ from etcd_operator.api.units import QUANTITY_SCHEMA, Duration, Quantity
 
 
 class AutoCompaction(ApiModel):
-    """etcd's own compaction of its history."""
+    """Automatic compaction of the key history by etcd."""
 
     rules: ClassVar[tuple[Rule, ...]] = (
         Rule(
@@ -31,13 +28,13 @@ class AutoCompaction(ApiModel):
     )
 
     mode: Literal["Periodic", "Revision"] = "Periodic"
-    """Periodic keeps the history of a span of time, Revision keeps a number of revisions."""
+    """Compaction mode. Periodic retains history for a period of time. Revision retains a number of revisions."""
     retention: Annotated[str, BeforeValidator(str), WithJsonSchema(QUANTITY_SCHEMA)]
     """How much history to keep: a duration such as 1h with Periodic, a number such as 1000 with Revision."""
 
 
 class EtcdOptions(ApiModel):
-    """etcd's own settings. The defaults suit a kube-apiserver with members in one region."""
+    """etcd configuration. The defaults suit a kube-apiserver, with all members in one region."""
 
     rules: ClassVar[tuple[Rule, ...]] = (
         when_durations(
@@ -53,9 +50,9 @@ class EtcdOptions(ApiModel):
         Quantity,
         Rule(at_least("1Mi"), "must be a quantity of at least 1Mi, such as 2Gi"),
     ] = Quantity("2Gi")
-    """The size of the database at which etcd stops taking writes until space is freed.
+    """Database size at which etcd rejects writes until space is freed.
 
-    Keep it well below storage.size, and below 8Gi: etcd's authors advise against more.
+    Keep it well below spec.storage.size, and below 8Gi, the maximum that etcd recommends.
     """
     heartbeat_interval: Annotated[
         Duration,
@@ -64,7 +61,7 @@ class EtcdOptions(ApiModel):
             "must be a duration of at least 10ms in whole numbers, such as 100ms",
         ),
     ] = Duration("100ms")
-    """How often the leader tells the others that it is there: about the slowest round trip between two members."""
+    """Interval between leader heartbeats. Set it to about the longest round-trip time between members."""
     election_timeout: Annotated[
         Duration,
         Rule(
@@ -72,21 +69,21 @@ class EtcdOptions(ApiModel):
             "must be a duration in whole numbers of at most 50s, which is etcd's own limit, such as 1s or 1500ms",
         ),
     ] = Duration("1s")
-    """How long the others wait for a heartbeat before they elect a new leader; at least five heartbeatIntervals.
+    """How long a follower waits for a heartbeat before starting an election. At least five times heartbeatInterval.
 
-    Shorter means that a lost leader is replaced sooner, and that a slow disk or network is taken for a lost leader.
+    A shorter timeout replaces a failed leader sooner, but a slow disk or network can then cause needless elections.
     """
     snapshot_count: Annotated[int, Field(ge=1, le=10_000_000)] = 10000
-    """After how many writes etcd saves a snapshot and drops the log before it. More of them cost memory."""
+    """Number of writes after which etcd takes a snapshot and truncates its log. Higher values use more memory."""
     auto_compaction: AutoCompaction | None = None
-    """etcd's own compaction of its history. Leave it out for a kube-apiserver, which compacts for itself."""
+    """Automatic compaction of the key history. Omit it for kube-apiserver, which performs its own compaction."""
     extra: Annotated[dict[str, Any], WithJsonSchema(extra_schema())] = Field(default_factory=dict)
-    """Any other setting, by its key in etcd's configuration file for the version in use.
+    """Additional settings, using the keys of the etcd configuration file for spec.version.
 
         extra:
           max-request-bytes: 3145728
           log-level: debug
 
-    A key that is the operator's business is refused with what to use instead. A key that this version of etcd
-    does not know is not applied; the condition Progressing reports it. A value can have at most 2048 characters.
+    Keys that the operator manages are rejected, and the error explains what to use instead. Keys unknown to the etcd
+    version are not applied, and the Progressing condition reports them. A value can have at most 2048 characters.
     """

@@ -1,7 +1,6 @@
-"""Keys of etcd's configuration file that `spec.options.extra` does not take, with what to use instead.
+"""Configuration keys of etcd 3.5 to 3.7 that the operator manages and `spec.options.extra` rejects.
 
-Pure data; the keys of etcd 3.5 to 3.7 together. Only the operator's own business stands here: whether a
-version of etcd knows a key at all is judged where the configuration file is written.
+The code that writes the configuration file checks separately whether an etcd version supports a key.
 """
 
 from typing import Any
@@ -15,10 +14,10 @@ _DISCOVERY = "members find each other through their Service"
 _TLS = "TLS is set under spec.tls"
 _LOG = "the operator reads etcd's log to tell why a member fails; log-level may be set"
 
-#: How many settings there may be: more than anybody sets, and few enough to judge at every look.
+#: Large enough for real configurations, and small enough to validate on every reconcile.
 MOST_OPTIONS = 64
 
-#: Key of the configuration file -> the clause after "is the operator's business: ".
+#: Maps each key to the explanation in its validation message.
 OWNED_OPTIONS: dict[str, str] = {
     "name": "members are named after the EtcdCluster",
     "data-dir": _STORAGE,
@@ -60,7 +59,7 @@ OWNED_OPTIONS: dict[str, str] = {
 
 _BOOLEAN = {"type": "boolean"}
 _OBJECT = {"type": "object", "x-kubernetes-preserve-unknown-fields": True}
-#: What a user may have written there; a value of another type is refused by its type.
+#: Schemas of the keys that are not IntOrString. A value of another type gets a type error instead of the explanation.
 _SHAPES: dict[str, dict[str, Any]] = {
     "client-transport-security": _OBJECT,
     "peer-transport-security": _OBJECT,
@@ -75,10 +74,9 @@ _SHAPES: dict[str, dict[str, Any]] = {
 
 
 def extra_schema() -> dict[str, Any]:
-    """The JSON schema of `spec.options.extra`: anything goes but the operator's keys.
+    """Return the JSON schema of `spec.options.extra`, which accepts any key except OWNED_OPTIONS.
 
-    CEL sees only declared properties of an object with unknown fields, so each refused key is declared,
-    with a rule that is never true.
+    CEL can access only declared properties, so each forbidden key is declared with a rule that always fails.
     """
     return {
         "type": "object",
@@ -89,7 +87,7 @@ def extra_schema() -> dict[str, Any]:
 
 
 def _refused(key: str) -> dict[str, Any]:
-    clause = OWNED_OPTIONS[key]
-    rule = {"rule": "false", "message": f"is the operator's business: {clause}"}
-    shape = _SHAPES.get(key, INT_OR_STRING)
-    return {"description": f"Not accepted: {clause}.", **shape, "x-kubernetes-validations": [rule]}
+    explanation = OWNED_OPTIONS[key]
+    rule = {"rule": "false", "message": f"is the operator's business: {explanation}"}
+    value_schema = _SHAPES.get(key, INT_OR_STRING)
+    return {"description": f"Not accepted: {explanation}.", **value_schema, "x-kubernetes-validations": [rule]}

@@ -1,7 +1,4 @@
-"""The proxy in front of an EtcdCluster.
-
-Pure. See `etcdcluster` for the kind that this is a part of.
-"""
+"""EtcdCluster `spec.proxy`: the HAProxy load balancer in front of the members."""
 
 from typing import Annotated, ClassVar, Literal
 
@@ -13,7 +10,7 @@ from etcd_operator.api.cluster.resources import ResourceRequirements
 from etcd_operator.api.units import Duration
 
 _TEXTS = {"type": "object", "additionalProperties": {"type": "string"}}
-#: HAProxy does not start over more than 2^31 ms.
+#: HAProxy fails to start with a timeout above 2^31 ms.
 _LONG_ENOUGH = Rule(
     f"{is_duration('self')} && duration(self) >= duration('100ms') && duration(self) <= duration('596h')",
     "must be a duration between 100ms and 596h, such as 4s or 30m",
@@ -21,18 +18,18 @@ _LONG_ENOUGH = Rule(
 
 
 class ProxyTimeouts(ApiModel):
-    """How long the proxy waits before it gives a connection up."""
+    """Connection timeouts of the proxy."""
 
     connect: Annotated[Duration, _LONG_ENOUGH] = Duration("4s")
-    """For a member to take a connection."""
+    """Timeout for connecting to a member."""
     client: Annotated[Duration, _LONG_ENOUGH] = Duration("30m")
-    """For a client that says nothing. A watch without events says nothing for long: etcd's clients take up another."""
+    """Client inactivity timeout. A watch without events can reach it, in which case etcd clients reconnect."""
     server: Annotated[Duration, _LONG_ENOUGH] = Duration("30m")
-    """For a member that says nothing, on a connection that stands."""
+    """Member inactivity timeout on an established connection."""
 
 
 class ProxyService(ApiModel):
-    """The Service that clients reach the proxy at."""
+    """Service that exposes the proxy to clients."""
 
     rules: ClassVar[tuple[Rule, ...]] = (
         Rule(
@@ -49,17 +46,17 @@ class ProxyService(ApiModel):
     )
 
     type: Literal["ClusterIP", "NodePort", "LoadBalancer"] = "ClusterIP"
-    """How far the Service reaches: this Kubernetes, a port of every node, or an address from outside.
+    """Type of the Service: ClusterIP, NodePort or LoadBalancer.
 
-    The server certificates name the load balancer's address, and for NodePort those of all nodes. In a Kubernetes of
-    more than 100 nodes they name those nodes that status tells, at least three where so many are ready, and what they
-    named before: name others that your clients use in spec.tls.client.extraSANs. Where the operator may not read nodes,
-    status tells none, and all of them are yours to name.
+    The server certificates include the load balancer address or, for NodePort, the addresses of all nodes. With more
+    than 100 nodes, they include only previously included addresses and the nodes in status (at least three, if that
+    many are ready). Add other addresses that clients use to spec.tls.client.extraSANs. If the operator has no
+    permission to read nodes, status lists none, and you must add all node addresses yourself.
     """
     annotations: Annotated[dict[str, str], WithJsonSchema(_TEXTS)] = Field(default_factory=dict)
-    """Annotations of the Service, as load balancers want them."""
+    """Annotations to add to the Service, for example to configure a load balancer."""
     node_port: Annotated[int, Field(ge=1, le=65535)] | None = None
-    """The nodes' port for gRPC, where it is to be a certain one; Kubernetes chooses one of its range otherwise."""
+    """Node port for gRPC. If omitted, Kubernetes allocates one."""
     load_balancer_source_ranges: Annotated[
         tuple[
             CIDR,
@@ -67,14 +64,14 @@ class ProxyService(ApiModel):
         ],
         Field(max_length=32, json_schema_extra=SET),
     ] = ()
-    """From where a load balancer lets clients in; everywhere, where there is none."""
+    """Client IP ranges that the load balancer allows. If empty, all sources are allowed."""
 
 
 class ProxySpec(ApiModel):
-    """HAProxy in front of the members: one address for the life of the cluster.
+    """HAProxy load balancer that gives clients one stable address.
 
-    TLS passes through it; each new connection goes to a member that answers linearizable reads. Members are found by
-    DNS, so that a change of them reloads nothing and cuts no connection to one that stays.
+    The proxy passes TLS through and routes each new connection to a member that serves linearizable reads. It discovers
+    members through DNS, so membership changes need no reload and do not interrupt connections to other members.
     """
 
     rules: ClassVar[tuple[Rule, ...]] = (
@@ -87,19 +84,20 @@ class ProxySpec(ApiModel):
     )
 
     enabled: bool = True
-    """Whether the Service of the EtcdCluster's name leads to the proxy; otherwise to the members that are ready,
-    and nobody comes from outside by it."""
+    """Whether the Service named after the EtcdCluster routes to the proxy. If false, it routes directly to the ready
+    members and cannot be exposed outside the Kubernetes cluster.
+    """
     replicas: Annotated[int, Field(ge=1, le=9)] = 2
-    """How many proxies."""
+    """Number of proxy pods."""
     image: Annotated[str, Field(min_length=1, max_length=512)] = "docker.io/library/haproxy:3.0"
-    """An image of HAProxy 2.6 or newer, laid out as the official one."""
+    """Container image of HAProxy 2.6 or later. It must have the same layout as the official image."""
     pull_policy: Literal["Always", "IfNotPresent", "Never"] = "IfNotPresent"
-    """When the kubelet pulls the image. Pull secrets are those of spec.image."""
+    """Image pull policy. The proxy uses the pull secrets in spec.image.pullSecrets."""
     balance: Literal["RoundRobin", "LeastConnections", "First"] = "RoundRobin"
-    """Which member a new connection goes to: each in turn, the one with the fewest, or the first that is well."""
+    """Load balancing algorithm for new connections: RoundRobin, LeastConnections, or First (first healthy member)."""
     timeouts: ProxyTimeouts = Field(default_factory=ProxyTimeouts)
-    """How long the proxy waits before it gives a connection up."""
+    """Connection timeouts of the proxy."""
     resources: ResourceRequirements = ResourceRequirements(requests={"cpu": "50m", "memory": "64Mi"})
-    """CPU and memory of each proxy: a thousand connections take some 40 MiB."""
+    """Compute resources of each proxy. 1,000 connections use about 40 MiB of memory."""
     service: ProxyService = Field(default_factory=ProxyService)
-    """The Service that clients reach the proxy at."""
+    """Service that exposes the proxy to clients."""

@@ -1,7 +1,4 @@
-"""What an EtcdCluster says, and tells, about a quorum that is lost for good.
-
-Pure. See `etcdcluster` for the kind that this is a part of.
-"""
+"""EtcdCluster spec and status fields for recovery from a permanent loss of quorum."""
 
 from typing import Annotated, Literal
 
@@ -24,16 +21,17 @@ class RecoverySpec(ApiModel):
         ]
         | None
     ) = None
-    """The member from whose data the etcd is rebuilt, once, for the loss that status.quorumLost names.
+    """Name of the member to recover the cluster from. Recovery runs once, for the loss in status.quorumLost.
 
-    Writes that were acknowledged and that no member that is left has got are lost for good; the condition Available
-    tells the revision beforehand. All members are stopped, this one becomes the only one, or another one that is left
-    and whose log goes further, and the others rejoin with empty directories; what was in their old ones stays
-    beside. It counts when it is set after the loss was named: to use it again for another loss, take it out and set it
+    Acknowledged writes that reached no surviving member are lost permanently. Check the revision in the Available
+    condition first. The operator stops all members and forms a single-member cluster from this member, or from another
+    survivor with a more recent log. The others rejoin with empty data directories, and their old data is retained.
+
+    The field takes effect only if you set it after status.quorumLost appears. For a later loss, remove it and set it
     again.
     """
     accept_data_loss: bool = False
-    """Rebuild from just that member, also where one that cannot be asked may have newer writes, or another has them."""
+    """Recover from the forceFrom member even if another member has newer writes, or is unreachable and may have."""
     revision_bump: Annotated[int, Field(ge=1, le=2**53)] | None = None
     """How far above the highest known revision the data starts after a restore, a rollback or forceFrom.
 
@@ -49,26 +47,27 @@ class RecoverySpec(ApiModel):
 
 
 class QuorumLost(ApiModel):
-    """A loss of the quorum that has not ended yet."""
+    """An ongoing loss of quorum."""
 
     since: Time
-    """When it was seen first; this names the loss."""
+    """Time when the loss was first observed. It also identifies the loss."""
     members: Annotated[tuple[str, ...], Field(json_schema_extra=ATOMIC)] = ()
-    """The members that were down then."""
+    """Members that were down when the loss was first observed."""
     ignored_force_from: str | None = None
-    """spec.recovery.forceFrom as it stood already when the loss was named; it does not count for this loss."""
+    """Value that spec.recovery.forceFrom already had when the loss was recorded. It does not trigger a recovery."""
 
 
 class RecoveryStatus(ApiModel):
-    """The last rebuild of this etcd from one member's data."""
+    """Status of the most recent quorum recovery."""
 
     force_from: str
-    """The member that it is rebuilt from; of several that are left the one whose log goes furthest."""
+    """Member that the cluster is recovered from. If several survived, the one with the most recent log."""
     loss: Time
-    """The loss that it is for, by its status.quorumLost.since; spec.recovery.forceFrom is used up for it."""
+    """The status.quorumLost.since value of the loss. spec.recovery.forceFrom does not apply to this loss again."""
     state: Literal["Stopping", "Forcing", "Bumping", "Switched", "Rebuilt"]
-    """Stopping: the old members stop. Forcing: this member becomes the only one. Bumping: its data is copied with a
-    higher revision. Switched: the copy is recorded on the volumes. Rebuilt: the member starts and the others join.
+    """Phase of the recovery. Stopping: all members are stopping. Forcing: the source member is forming a single-member
+    cluster. Bumping: its data is being copied with a higher revision. Switched: the copy is recorded on the volumes.
+    Rebuilt: the member starts and the others join.
     """
     revision: int | None = None
-    """The revision that the member had; later writes are lost that never reached it. Absent: it was not known."""
+    """Revision of the source member, if known. Later writes that did not reach it are lost."""

@@ -1,7 +1,4 @@
-"""What containers of an EtcdCluster ask for.
-
-Pure. See `etcdcluster` for the kind that this is a part of.
-"""
+"""Compute resources for the containers of an EtcdCluster."""
 
 from typing import Annotated
 
@@ -25,14 +22,11 @@ _QUANTITIES = {
 
 @with_config(use_attribute_docstrings=True)
 class ResourceRequirements(TypedDict, total=False):
-    """What a container asks for and may use at most, as in any pod.
-
-    Both are plain dictionaries, so that they go into a container unchanged.
-    """
+    """Resource requests and limits, which are copied unchanged to the container."""
 
     requests: Annotated[dict[str, int | str], WithJsonSchema(_QUANTITIES)]
-    """What the scheduler sets aside. Where only limits are given, Kubernetes takes those."""
+    """Resources that the scheduler reserves for the container. If only limits are set, requests default to them."""
     limits: Annotated[dict[str, int | str], WithJsonSchema(_QUANTITIES)]
-    """What the container may use at most. A CPU limit throttles etcd and can cost it the leadership: better none.
-    Memory for etcd: at least three times the size of the database.
+    """Maximum resources that the container can use. For etcd, allow memory of at least three times the database size,
+    and avoid a CPU limit, because throttling can cause leader elections.
     """

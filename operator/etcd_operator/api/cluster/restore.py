@@ -1,7 +1,7 @@
-"""How an EtcdCluster is asked to go back to a backup, or to begin with one, and what it tells of that.
+"""EtcdCluster fields for in-place restores and for bootstrapping from a backup.
 
-Pure. A restore in place is asked for by an annotation instead of the spec: it happens once, and a manifest that is
-applied again later must not bring old data back. EtcdRestore writes that annotation.
+The EtcdRestore controller requests an in-place restore with an annotation. The request is not in the spec, because
+reapplying a manifest must not restore old data again.
 """
 
 from collections.abc import Mapping
@@ -12,34 +12,33 @@ from pydantic import Field, ValidationError
 from etcd_operator.api.base import ApiModel, LocalObjectReference, Rule, Time
 from etcd_operator.api.store import BackupLocation
 
-#: On an EtcdCluster: the JSON of a `RestoreRequest`. Taking it away withdraws the request, until the members are
-#: switched to the restored data.
+#: EtcdCluster annotation that contains a `RestoreRequest` as JSON. Removing it before cutover cancels the request.
 RESTORE_ANNOTATION = "externaletcd.io/restore"
 
 
 class RestoreRequest(ApiModel):
-    """What the annotation `externaletcd.io/restore` holds."""
+    """Value of the `externaletcd.io/restore` annotation."""
 
     id: Annotated[str, Field(min_length=1, max_length=63, pattern="^[A-Za-z0-9][A-Za-z0-9.-]*$")]
     """Identifies the request. A request that completed under this ID does not run again."""
     location: BackupLocation | None = None
-    """The backup. Not needed for a rollback."""
+    """Location of the backup. Not needed for a rollback."""
     rollback: bool = False
-    """Bring back what the etcd had when the restore of this `id` was switched to; only the last one can be."""
+    """Return to the data from before the cutover of restore `id`. Only the latest restore can be rolled back."""
     revision: int | None = None
-    """The backup's revision, where it is known."""
+    """etcd revision of the backup, if known."""
     keys: int | None = None
-    """How many keys the backup has, where that is known."""
+    """Number of keys in the backup, if known."""
     sha256: str | None = None
-    """The digest of the snapshot as etcd sent it, where it is known: nothing else is restored."""
+    """SHA-256 digest of the uncompressed snapshot, if known. A snapshot with another digest is rejected."""
     etcd_version: str | None = None
-    """The version of the etcd that the backup is from, where it is known."""
+    """etcd version that produced the snapshot, if known."""
     snapshot_bytes: int | None = None
-    """Size of the snapshot, unpacked, where it is known."""
+    """Uncompressed size of the snapshot in bytes, if known."""
 
     @classmethod
     def on(cls, annotations: Mapping[str, str]) -> Self | None:
-        """What an EtcdCluster with these annotations is asked for; `None` as well for what nobody can read."""
+        """Parse the request in an EtcdCluster's annotations. Return None if it is missing or invalid."""
         try:
             return cls.model_validate_json(annotations.get(RESTORE_ANNOTATION, ""))
         except ValidationError:
@@ -50,48 +49,48 @@ RestoreState = Literal["Filling", "Stopping", "Starting", "Done", "Failed", "Rol
 
 
 class RestoreProgress(ApiModel):
-    """How far the last restore of this etcd is."""
+    """Progress of the most recent restore."""
 
     id: str
-    """Which request this is about, or `bootstrap` for the backup that the EtcdCluster began with."""
+    """ID of the restore request, or "bootstrap" for spec.bootstrap.from."""
     state: RestoreState
-    """Filling: directories with the backup's data are made beside the present ones, while the members serve on.
+    """Phase of the restore. It can be canceled until the members switch to the restored data.
 
-    Until they are switched to it, all can be withdrawn. Stopping: all members stop. Starting: the restored etcd starts
-    and is checked. Done: it serves what the backup has. Failed: the message says why, and which data is served.
-    RollingBack, RolledBack: the data of before.
+    Filling: the backup is being staged next to the current data while the members keep serving. Stopping: all members
+    are stopping. Starting: the restored cluster is starting and being checked. Done: it serves the restored data.
+    Failed: the message gives the cause and says which data is served. RollingBack, RolledBack: the cluster is returning
+    or has returned to its previous data.
     """
     message: str
-    """What happens now, what keeps it from going on, and what can be done."""
+    """Human-readable description of the current step, anything that blocks it, and any action to take."""
     trouble: str | None = None
-    """What keeps the volumes from being filled, if anything does; it is tried again, and may need a person."""
+    """Problem that blocks staging of the backup, if any. The operator retries, but you may need to fix the cause."""
     cluster_id: Annotated[str | None, Field(alias="clusterID")] = None
-    """etcd's cluster ID of the restored etcd, once the members are switched to it."""
+    """etcd cluster ID of the restored cluster. Set after the members switch to the restored data."""
     revision: int | None = None
-    """The revision that the restored data begins at: above all that clients of this etcd have ever seen."""
+    """Starting revision of the restored data. It is higher than any revision that clients of this cluster have seen."""
     since: Time
-    """When this state began."""
+    """Time when the restore entered the current state."""
 
 
 class BackupSource(ApiModel):
-    """A backup to begin with: exactly one of these."""
+    """Backup that provides the initial data. Exactly one field must be set."""
 
     rules: ClassVar[tuple[Rule, ...]] = (
         Rule("has(self.location) != has(self.backupRef)", "must have exactly one of location and backupRef"),
     )
 
     location: BackupLocation | None = None
-    """The backup as it lies in a store; also one from another Kubernetes cluster."""
+    """Location of a stored backup, for example one taken in another Kubernetes cluster."""
     backup_ref: LocalObjectReference | None = None
-    """An EtcdBackup in the same namespace. Until it is there and complete, nothing is founded."""
+    """An EtcdBackup in the same namespace. Bootstrap waits until it exists and is Complete."""
 
 
 class BootstrapSpec(ApiModel):
-    """How the etcd begins."""
+    """Initial data for a new cluster."""
 
     from_: Annotated[BackupSource | None, Field(alias="from")] = None
-    """The backup whose data the etcd begins with; absent, it begins empty.
+    """Backup that provides the initial data. If omitted, the cluster starts empty. Immutable after bootstrap.
 
-    It can be corrected until the etcd was founded, and is immutable from then on. Where volumes of an EtcdCluster of
-    this name were kept, their data goes before it, and status.restore says so.
+    Data on retained volumes of an EtcdCluster with the same name takes precedence, and status.restore reports this.
     """

@@ -1,8 +1,4 @@
-"""The kind EtcdCluster: what a user says about an etcd.
-
-Pure. The CRD is generated from these models, so that the docstrings here are what `kubectl explain` shows
-and the rules here are what the API server enforces. Only fields that some code applies stand here.
-"""
+"""The EtcdCluster resource and its spec, from which `crds/etcdclusters.yaml` is generated."""
 
 from typing import Annotated, Any, ClassVar, Literal
 
@@ -33,18 +29,18 @@ from etcd_operator.api.cluster.tls import TLSSpec
 from etcd_operator.api.cluster.upgrades import patch_rules
 from etcd_operator.api.units import Quantity
 
-#: The newest etcd that this release was tested with.
+#: The latest etcd version that this release was tested with.
 DEFAULT_VERSION = "3.7.3"
-#: The minor versions that the operator knows the configuration and the pitfalls of.
+#: Minor versions whose configuration and known issues the operator handles.
 SUPPORTED_MINORS = ("3.5", "3.6", "3.7")
 
-#: A StatefulSet labels its pods with "<name>-<hash of up to 10>", and a label holds 63 characters; the rest is
-#: left to names that later objects derive. More can be allowed later, fewer cannot.
+#: A StatefulSet labels its pods with "<name>-<hash of up to 10 characters>", and a label value is limited to 63.
+#: The remainder is reserved for future name suffixes, because this limit can be raised but never lowered.
 LONGEST_NAME = 48
 
 
 class ImageSpec(ApiModel):
-    """Where the etcd image comes from. Its tag is `v` and spec.version."""
+    """Container image for etcd. The tag is spec.version prefixed with "v"."""
 
     repository: Annotated[
         str,
@@ -54,15 +50,15 @@ class ImageSpec(ApiModel):
             "must be a repository without tag or digest: the tag is v and spec.version, so set spec.version instead",
         ),
     ] = "gcr.io/etcd-development/etcd"
-    """The image without its tag. A mirror must keep the tags of the original, such as v3.7.3."""
+    """Image repository, without a tag or digest. A mirror must use the upstream tags, such as v3.7.3."""
     pull_policy: Literal["Always", "IfNotPresent", "Never"] = "IfNotPresent"
-    """When the kubelet pulls the image."""
+    """Image pull policy: Always, IfNotPresent or Never."""
     pull_secrets: Annotated[tuple[LocalObjectReference, ...], Field(max_length=16, json_schema_extra=BY_NAME)] = ()
     """Secrets of type kubernetes.io/dockerconfigjson in the same namespace, for a private registry."""
 
 
 class StorageSpec(ApiModel):
-    """The volume of each member."""
+    """Storage for each member."""
 
     size: Annotated[
         Quantity,
@@ -71,35 +67,34 @@ class StorageSpec(ApiModel):
             "must be a quantity of at least 128Mi, such as 8Gi: etcd sets aside two log files of 64 MB at the start",
         ),
     ] = Quantity("8Gi")
-    """Size of each member's volume. Once the etcd was founded, it may grow and never shrink.
+    """Size of each member's volume. After bootstrap, it can be increased but not decreased.
 
-    Where the StorageClass cannot expand volumes, members are replaced one by one, each on a new volume, and the old
-    ones go.
+    If the StorageClass does not support volume expansion, the operator replaces members one at a time with new volumes
+    and deletes the old claims.
 
-    Leave room for more than options.quotaBackendBytes: snapshots and the write-ahead log share the volume,
-    and a defragmentation needs the database's size a second time.
+    Allow more than spec.options.quotaBackendBytes. The volume also holds snapshots and the write-ahead log, and
+    defragmentation needs space for a second copy of the database.
     """
     storage_class_name: Annotated[str, Field(min_length=1, max_length=253)] | None = None
-    """StorageClass of the volumes; absent, the cluster's default class. Immutable once the etcd was founded.
+    """StorageClass of the volumes. If omitted, the default StorageClass is used. Immutable after bootstrap.
 
-    etcd waits for every write to reach the disk: local SSDs serve it best, network file systems not at all.
+    etcd syncs every write to disk. Local SSDs work best, and network file systems are not suitable.
     """
     medium: Annotated[
         Literal["Disk", "Memory"],
         immutable("data does not move between volumes and memory; create a new EtcdCluster instead"),
     ] = "Disk"
-    """Disk: a volume for each member. Memory: a tmpfs of that size in each member's pod, for data that may be lost.
+    """Storage medium. Disk gives each member a persistent volume. Memory uses a tmpfs of the given size. Immutable.
 
-    With Memory the data goes with the pod: a member whose pod goes is replaced by a new one, which needs three members
-    or more, and when more than half of the pods go at once, all data is lost for good. What is stored counts towards
-    the memory of the etcd container: leave room for it below resources.limits.memory. Immutable.
+    Use Memory only for data that you can afford to lose. A member whose pod is deleted loses its data and is replaced,
+    which requires at least three members. If more than half of the pods are lost at once, all data is lost permanently.
+    The data counts toward the memory usage of the etcd container, so include it in spec.resources.limits.memory.
     """
     deletion_policy: Literal["Retain", "Delete"] = "Retain"
-    """What happens to the volumes when the EtcdCluster is deleted and to those of members that are scaled away.
+    """What happens to member volumes when the EtcdCluster is deleted or scaled down.
 
-    With Retain they stay, and an EtcdCluster of the same name adopts them with their data. With Delete they go, but
-    that of a member that is scaled away not before healing.keepOldData is over for older data on it, as of before a
-    restore.
+    Retain keeps them, and a new EtcdCluster with the same name adopts them and their data. Delete deletes them. After
+    a scale-down, a volume with old data, such as pre-restore data, is kept until spec.healing.keepOldData expires.
     """
 
 
@@ -108,22 +103,22 @@ _TEXTS = {"type": "object", "additionalProperties": {"type": "string"}}
 
 @with_config(use_attribute_docstrings=True)
 class PodTemplateMetadata(TypedDict, total=False):
-    """Labels and annotations for the pods, in plain dictionaries."""
+    """Labels and annotations for member pods."""
 
     labels: Annotated[dict[str, str], WithJsonSchema(_TEXTS)]
-    """Labels beyond the operator's own, which cannot be changed."""
+    """Additional pod labels. They cannot override labels that the operator sets."""
     annotations: Annotated[dict[str, str], WithJsonSchema(_TEXTS)]
-    """Annotations beyond the operator's own, which cannot be changed."""
+    """Additional pod annotations. They cannot override annotations that the operator sets."""
 
 
 class PodTemplate(ApiModel):
-    """What the members' pods should have beyond what the operator gives them."""
+    """Customizations for member pods."""
 
     metadata: PodTemplateMetadata = Field(default_factory=PodTemplateMetadata)
-    """Labels and annotations of the pods."""
+    """Labels and annotations for member pods."""
     spec: dict[str, Any] = Field(default_factory=dict)
-    """A pod spec, laid over the operator's own as kubectl patch does it: objects are merged, containers, volumes and
-    the like by name, other lists replaced; null takes a field out.
+    """Partial pod spec that is merged into the generated one, as with kubectl patch. Objects are merged. Lists such as
+    containers and volumes are merged by name, and other lists are replaced. A null value removes a field.
 
         spec:
           nodeSelector: {disk: nvme}
@@ -133,9 +128,9 @@ class PodTemplate(ApiModel):
           - name: log-shipper
             image: registry.example.com/shipper:1.4
 
-    The operator prefers to keep members on different nodes, then in different zones; topology spread constraints or
-    an affinity given here can insist on it. Of the container named etcd, the command, image, ports and probes are
-    the operator's, as are the pod's host name, restart policy and network.
+    By default, members prefer different nodes, then different zones. Set topologySpreadConstraints or affinity to
+    require this. You cannot override the command, image, ports or probes of the etcd container, or the pod's host name,
+    restart policy or network settings.
     """
 
 
@@ -162,64 +157,61 @@ _VERSION_RULE = Rule(
 
 
 class EtcdClusterSpec(ApiModel):
-    """The etcd that is wanted. Every field has a default that suits production."""
+    """Desired state of the etcd cluster. The defaults are suitable for production."""
 
     members: Annotated[int, *_MEMBERS_RULES] = 3
-    """How many members: 1, 3, 5 or 7. With 3 one may fail, with 5 two, with 7 three; 1 is for experiments.
+    """Number of members: 1, 3, 5 or 7, which tolerate 0, 1, 2 or 3 failures. Use 1 only for testing.
 
-    An even number is refused: it tolerates no more failures than one fewer. Also: kubectl scale.
+    Even numbers are rejected because they add no fault tolerance. You can also set this field with kubectl scale.
     """
     version: Annotated[str, Field(min_length=1, max_length=32), _VERSION_RULE] = DEFAULT_VERSION
-    """The etcd version, without a leading v: any patch of 3.5, 3.6 or 3.7; the newest of each is the best tested.
+    """etcd version, without a leading "v". Any 3.5, 3.6 or 3.7 release is accepted. The latest patches are best tested.
 
-    Of an etcd that runs: another patch, or the next minor version; members restart one by one. Going back to the
-    version before is possible while one member still runs it.
+    A running cluster can change to another patch release or to the next minor version, with a rolling restart. You can
+    return to the previous version while at least one member still runs it.
     """
     image: ImageSpec = Field(default_factory=ImageSpec)
-    """Where the etcd image comes from."""
+    """Container image for etcd. The tag is spec.version prefixed with "v"."""
     storage: StorageSpec = Field(default_factory=StorageSpec)
-    """The volume of each member."""
+    """Storage for each member."""
     resources: ResourceRequirements = ResourceRequirements(requests={"cpu": "100m", "memory": "256Mi"})
-    """CPU and memory of the etcd container of each member."""
+    """Compute resources of each member's etcd container."""
     options: EtcdOptions = Field(default_factory=EtcdOptions)
-    """etcd's own settings."""
+    """etcd configuration."""
     tls: TLSSpec = Field(default_factory=TLSSpec)
-    """Encryption and authentication, on unless switched off."""
+    """TLS encryption and authentication. Enabled by default."""
     proxy: ProxySpec = Field(default_factory=ProxySpec)
-    """HAProxy in front of the members."""
+    """HAProxy load balancer in front of the members."""
     access: AccessSpec = Field(default_factory=AccessSpec)
-    """Who may reach the etcd over the network."""
+    """Network access to the cluster."""
     clients: Annotated[tuple[ClientAccess, ...], Field(max_length=32, json_schema_extra=BY_NAME)] = ()
-    """Applications with a client certificate each, in Secrets in this namespace and in others that agree.
+    """Applications that each receive a client certificate in a Secret, in this namespace and in others that opt in.
 
-    While etcd's own authentication is off, as it is unless somebody turned it on, each of them may read and write all
-    that there is.
+    Every client can read and write all keys unless you enable etcd authentication.
     """
     pod_template: PodTemplate = Field(default_factory=PodTemplate)
-    """What the members' pods should have beyond what the operator gives them: labels, a node selector,
-    tolerations, more containers.
-    """
+    """Customizations for member pods, such as labels, a node selector, tolerations or additional containers."""
     healing: HealingSpec = Field(default_factory=HealingSpec)
-    """When a member is replaced by a new one."""
+    """Automatic replacement of failed members."""
     recovery: RecoverySpec = Field(default_factory=RecoverySpec)
-    """How to go on after the quorum was lost for good."""
+    """Recovery from a permanent loss of quorum, and revision settings for restores."""
     bootstrap: BootstrapSpec = Field(default_factory=BootstrapSpec)
-    """How the etcd begins: empty, unless a backup is named."""
+    """Initial data for a new cluster. If omitted, the cluster starts empty."""
     paused: bool = False
-    """While true the operator observes and reports and changes nothing, for as long as a person works by hand."""
+    """If true, the operator reports status but makes no changes. Use it during manual maintenance."""
 
 
 class EtcdCluster(ApiModel):
-    """An etcd that the operator founds, secures with TLS and keeps healthy.
+    """EtcdCluster is an etcd cluster that the operator creates, secures with TLS and keeps healthy.
 
-    The smallest useful one says only how many members:
+    A minimal example:
 
         apiVersion: externaletcd.io/v1alpha1
         kind: EtcdCluster
         metadata: {name: tenant-a}
         spec: {members: 3}
 
-    Clients reach it at the Service of the same name, with the certificates of the Secret <name>-client.
+    Clients connect to the Service with the same name, using the certificates in the Secret <name>-client.
     """
 
     info: ClassVar[KindInfo] = KindInfo(
@@ -280,7 +272,7 @@ class EtcdCluster(ApiModel):
             "!has(oldSelf.status) || !has(oldSelf.status.bootstrap)"
             " || !(oldSelf.spec.version.startsWith('3.5.') && self.spec.version.startsWith('3.7.')"
             " || oldSelf.spec.version.startsWith('3.7.') && self.spec.version.startsWith('3.5.'))"
-            # Back to what runs: a wish that was refused can always be withdrawn.
+            # Always allow a return to the running minor version, so that a rejected change can be reverted.
             " || has(oldSelf.status.version)"
             " && oldSelf.status.version.substring(0, 4) == self.spec.version.substring(0, 4)",
             "cannot skip a minor version: etcd goes up, or back, one at a time; set a version of 3.6 first, and go on"
@@ -317,6 +309,6 @@ class EtcdCluster(ApiModel):
     kind: Literal["EtcdCluster"] = "EtcdCluster"
     metadata: ObjectMeta = Field(default_factory=ObjectMeta)
     spec: EtcdClusterSpec = Field(default_factory=EtcdClusterSpec)
-    """The etcd that is wanted."""
+    """Desired state of the etcd cluster."""
     status: EtcdClusterStatus = Field(default_factory=EtcdClusterStatus)
-    """The etcd that was last observed."""
+    """Observed state of the etcd cluster."""

@@ -1,7 +1,4 @@
-"""The status of an EtcdCluster: what the operator observed.
-
-Pure. Every field may be absent: what was not observed is left out instead of guessed.
-"""
+"""Status of an EtcdCluster. Values that could not be observed are omitted."""
 
 from typing import Annotated, Literal
 
@@ -16,98 +13,102 @@ Role = Literal["Voter", "Learner"]
 
 
 class MemberStatus(ApiModel):
-    """One member, as etcd and Kubernetes last showed it."""
+    """Observed state of one member."""
 
     name: str
     """Name of the member and of its pod."""
     id: str | None = None
     """etcd's member ID in hexadecimal, as etcdctl prints it."""
     role: Role | None = None
-    """Voter, or Learner for a member that still catches up and does not vote."""
+    """Role of the member: Voter, or Learner while it catches up and cannot vote."""
     healthy: bool | None = None
-    """Whether the member answers and takes part; absent while that is unknown."""
+    """Whether the member responds and participates in the cluster. Omitted if unknown."""
     leader: bool | None = None
-    """True for the leader."""
+    """Whether the member is the leader."""
     version: str | None = None
     """The etcd version that the member runs."""
     db_size: Quantity | None = None
-    """Size of the database file; it counts towards options.quotaBackendBytes."""
+    """Size of the database file, which counts toward spec.options.quotaBackendBytes."""
     db_in_use: Quantity | None = None
-    """The part of the database file that holds data; defragmentation would free the difference."""
+    """Space in use in the database file. Defragmentation frees the rest of dbSize."""
     node: str | None = None
     """The node that the member runs on."""
     reason: str | None = None
     """Why the member is not healthy."""
     external: str | None = None
-    """Its client address from outside of this Kubernetes, by spec.access.members."""
+    """Client address of the member outside the Kubernetes cluster. See spec.access.members."""
     unwell_since: Time | None = None
-    """Since when the member has been unwell without a break: what spec.healing.replaceAfter counts from.
+    """Time since which the member has been continuously unhealthy. spec.healing.replaceAfter is measured from it.
 
-    Absent for members that a replacement would not cure. Times in which the operator saw no quorum do not count.
+    Periods without an observed quorum do not count. Omitted if replacing the member would not help.
     """
     unwell_until: Time | None = None
-    """Up to when that is written down; it moves in steps of a tenth of replaceAfter."""
+    """Last time the member was recorded as unhealthy. Updated in steps of one tenth of spec.healing.replaceAfter."""
 
 
 class Endpoints(ApiModel):
-    """Where this etcd is reached."""
+    """Client addresses of the cluster."""
 
     client: str | None = None
-    """The one address for clients; members that are not ready are not behind it."""
+    """Stable address for clients. It routes only to ready members."""
     members: Annotated[tuple[str, ...], Field(json_schema_extra=ATOMIC)] = ()
     """The client address of each member."""
     external: Annotated[tuple[str, ...], Field(json_schema_extra=ATOMIC)] | None = None
-    """What `client` is outside of this Kubernetes, by spec.proxy.service: up to three nodes, or a load balancer."""
+    """Addresses outside the Kubernetes cluster: up to three nodes, or a load balancer. See spec.proxy.service."""
 
 
 class Bootstrap(ApiModel):
-    """Proof that this etcd was founded; it is never founded a second time."""
+    """Record of the completed bootstrap. It prevents the cluster from being bootstrapped again."""
 
     cluster_id: Annotated[str, Field(alias="clusterID")]
     """etcd's cluster ID in hexadecimal."""
     incarnation: str
-    """Name of the data directory on the volumes that the founding wrote."""
+    """Bootstrap ID, which is the name of the initial data directory on the volumes."""
     recorded_at: Time | None = None
-    """When a quorum had answered and the founding was recorded."""
+    """Time when the bootstrap was recorded, after a quorum responded."""
 
 
 class EtcdClusterStatus(ApiModel):
-    """What was last observed of this etcd. It changes only when something changed."""
+    """Observed state of the etcd cluster."""
 
     observed_generation: int | None = None
-    """The generation of the spec that this status speaks of."""
+    """The metadata.generation that this status is based on."""
     ready_members: int | None = None
-    """Members that answer and take part."""
+    """Number of members that respond and participate in the cluster."""
     selector: str | None = None
     """Label selector of the members' pods, for the scale subresource."""
     summary: str | None = None
-    """The state in a few words; the STATUS column of kubectl get."""
+    """Short description of the state, shown in the STATUS column of kubectl get."""
     cluster_id: Annotated[str | None, Field(alias="clusterID")] = None
     """etcd's cluster ID in hexadecimal, as etcdctl prints it."""
     version: str | None = None
-    """The etcd version that the members run; the lowest while they differ."""
+    """Lowest etcd version that any member runs."""
     leader: str | None = None
     """Name of the leader."""
     quorum: str | None = None
-    """Healthy voters of all voters, such as 3/3."""
+    """Number of healthy voters out of all voters, such as 3/3."""
     tolerated_failures: int | None = None
-    """How many members may fail now without loss of service."""
+    """Number of additional members that can fail without loss of quorum."""
     endpoints: Endpoints | None = None
+    """Client addresses of the cluster."""
     members: Annotated[tuple[MemberStatus, ...], Field(json_schema_extra=BY_NAME)] = ()
-    """The members, those of etcd's own list and those of which only the pod is there."""
+    """Status of each member, including pods that are not in etcd's member list."""
     pending: Annotated[tuple[str, ...], Field(json_schema_extra=ATOMIC)] = ()
-    """Edits of the spec that are not applied yet, each with the reason."""
+    """Spec changes that are not applied yet, each with the reason."""
     bootstrap: Bootstrap | None = None
+    """Record of the completed bootstrap. It prevents the cluster from being bootstrapped again."""
     quorum_lost: QuorumLost | None = None
-    """The loss of the quorum that stands now; absent while there is a quorum."""
+    """Details of the ongoing loss of quorum. Omitted while the cluster has a quorum."""
     recovery: RecoveryStatus | None = None
-    """The last rebuild from one member's data; absent where there never was one."""
+    """Status of the most recent quorum recovery, if any."""
     restore: RestoreProgress | None = None
-    """The last restore from a backup; absent where there never was one."""
+    """Progress of the most recent restore, if any."""
     restore_history: Annotated[tuple[str, ...], Field(json_schema_extra=ATOMIC)] | None = None
     """Finished restore requests (ID, ID/rollback, ID/abandoned) and former etcd cluster IDs (ID/replaced).
 
     The list is also stored on the members' PersistentVolumeClaims. A recreated EtcdRestore that is listed is skipped.
     """
     conditions: Annotated[tuple[Condition, ...], Field(json_schema_extra=BY_TYPE)] = ()
-    """Available: clients can read and write. Progressing: a change is under way. Degraded: something needs a person."""
+    """Conditions of the cluster. Available: clients can read and write. Progressing: a change is in progress.
+    Degraded: a problem needs attention.
+    """

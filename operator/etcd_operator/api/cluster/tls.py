@@ -1,7 +1,4 @@
-"""Encryption and authentication in an EtcdCluster.
-
-Pure. See `etcdcluster` for the kind that this is a part of.
-"""
+"""EtcdCluster `spec.tls`: encryption and authentication."""
 
 from typing import Annotated, ClassVar, Literal
 
@@ -15,7 +12,7 @@ from etcd_operator.api.units import Duration
 _DNS_NAME = "^([*][.])?[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$"
 
 
-#: Between Managed and Provided lies a rotation of the authority; there is no way from or to Off.
+#: Switching between Managed and Provided rotates the CA. Switching to or from Off is not supported.
 _STAYS_ON_OR_OFF = "(self == 'Off') == (oldSelf == 'Off')"
 _NAMES_ITS_SECRET = Rule(
     "(self.mode == 'Provided') == has(self.secretRef)", "secretRef is needed where mode is Provided, and only there"
@@ -35,15 +32,16 @@ class PeerTLS(ApiModel):
             " instead",
         ),
     ] = "Managed"
-    """Managed: the operator issues and renews the certificates, from an authority of this EtcdCluster alone.
+    """Source of peer certificates. Cannot be changed to or from "Off".
 
-    Provided: from an authority of yours, see secretRef. "Off", in quotes as YAML takes a bare Off for false: no
-    encryption and no authentication between members; for experiments only.
+    Managed: the operator issues and renews them with a CA dedicated to this EtcdCluster. Provided: it uses the CA in
+    secretRef. "Off": peer traffic is neither encrypted nor authenticated; use only for testing. Quote "Off", or YAML
+    reads it as false.
     """
     secret_ref: LocalObjectReference | None = None
-    """A Secret with your authority: its certificate in tls.crt, self-signed, and its key in tls.key, both PEM.
+    """Secret with a self-signed CA certificate in tls.crt and its key in tls.key, both PEM. Required for mode Provided.
 
-    That of a cert-manager Certificate with isCA is one. Another one in its place is taken over by a rotation.
+    You can use the Secret of a cert-manager Certificate with isCA set. Replacing the CA starts a CA rotation.
     """
 
 
@@ -60,16 +58,16 @@ class ClientTLS(ApiModel):
             " off; create a new EtcdCluster instead",
         ),
     ] = "Managed"
-    """Managed: the operator issues and renews the certificates; clients use those of the Secret <name>-client.
+    """Source of server and client certificates. Cannot be changed to or from "Off".
 
-    Provided: from an authority of yours, see secretRef; whoever has a client certificate of it may do everything.
-    "Off", in quotes as YAML takes a bare Off for false: everybody who reaches the Service may read and write
-    everything; for experiments only.
+    Managed: the operator issues and renews them, and clients use the Secret <name>-client. Provided: the operator uses
+    the CA in secretRef, and any client certificate from that CA has full access. "Off": anyone who can reach the
+    Service can read and write all keys; use only for testing. Quote "Off", or YAML reads it as false.
     """
     secret_ref: LocalObjectReference | None = None
-    """A Secret with your authority: its certificate in tls.crt, self-signed, and its key in tls.key, both PEM.
+    """Secret with a self-signed CA certificate in tls.crt and its key in tls.key, both PEM. Required for mode Provided.
 
-    That of a cert-manager Certificate with isCA is one. Another one in its place is taken over by a rotation.
+    You can use the Secret of a cert-manager Certificate with isCA set. Replacing the CA starts a CA rotation.
     """
     extra_sans: Annotated[
         tuple[
@@ -85,23 +83,21 @@ class ClientTLS(ApiModel):
         ],
         Field(alias="extraSANs", max_length=32, json_schema_extra=SET),
     ] = ()
-    """More DNS names and IP addresses for the server certificates, for clients that come by another way
-    than the Service, such as a load balancer.
-    """
+    """Additional DNS names and IP addresses for the server certificates, such as those of your own load balancer."""
 
     rotation_grace: Annotated[
         Duration,
         Rule(is_duration("self"), "must be a duration such as 5m"),
     ] = Duration("5m")
-    """How long clients are given to take up the Secret <name>-client, twice while their authority is rotated.
+    """How long a client CA rotation waits for clients to reload the Secret <name>-client.
 
-    First when it tells of the new authority beside the old one, then when it has a certificate of the new one. Mounted
-    Secrets lag by up to two minutes; clients that read it only when they start need to be restarted meanwhile.
+    The rotation waits twice: after adding the new CA to the Secret, and after issuing a certificate from it. Mounted
+    Secrets take up to two minutes to update. During each wait, restart clients that read the Secret only at startup.
     """
 
 
 class TLSSpec(ApiModel):
-    """Encryption and authentication, on unless switched off."""
+    """TLS encryption and authentication. Enabled by default."""
 
     rules: ClassVar[tuple[Rule, ...]] = (
         when_durations(
@@ -119,7 +115,9 @@ class TLSSpec(ApiModel):
     )
 
     peer: PeerTLS = Field(default_factory=PeerTLS)
+    """TLS between members."""
     client: ClientTLS = Field(default_factory=ClientTLS)
+    """TLS between clients and members."""
     certificate_duration: Annotated[
         Duration,
         Rule(
@@ -127,7 +125,7 @@ class TLSSpec(ApiModel):
             "must be a duration of at least 10m, such as 2160h: a renewed certificate takes minutes to reach the pods",
         ),
     ] = Duration("2160h")
-    """How long server, peer and client certificates are valid."""
+    """Validity period of server, peer and client certificates."""
     renew_before: Annotated[
         Duration,
         Rule(
@@ -135,7 +133,7 @@ class TLSSpec(ApiModel):
             "must be a duration of at least 5m, such as 720h: a renewed certificate takes minutes to reach the pods",
         ),
     ] = Duration("720h")
-    """How long before its end a certificate is renewed. etcd takes a renewed one up without a restart."""
+    """How long before expiry a certificate is renewed. etcd reloads certificates without a restart."""
     authority_duration: Annotated[
         Duration,
         Rule(
@@ -143,7 +141,7 @@ class TLSSpec(ApiModel):
             "must be a duration of at least 10m, such as 87600h: a rotation restarts every member twice",
         ),
     ] = Duration("87600h")
-    """How long the authorities are valid that the operator makes: those of new clusters, and of the next rotation."""
+    """Validity period of CAs that the operator creates. A change takes effect at the next CA rotation."""
     authority_renew_before: Annotated[
         Duration,
         Rule(
@@ -151,4 +149,4 @@ class TLSSpec(ApiModel):
             "must be a duration of at least 5m, such as 8760h: a rotation restarts every member twice",
         ),
     ] = Duration("8760h")
-    """How long before its end an authority is rotated: another one takes its place, in two restarts in order."""
+    """How long before expiry a CA is rotated. A rotation requires two rolling restarts."""

@@ -1,11 +1,11 @@
-"""Asking etcd and telling it, over gRPC: the only module that knows gRPC and its generated messages.
+"""gRPC client for etcd's unary calls.
 
-Every method takes the endpoint of one member and returns values of `model` or raises `EtcdError`; no gRPC exception
-leaves. There is no retry and no choice of endpoint here: who calls knows which member it means. Connections serve the
-calls of one round and close when idle, so that a resting cluster holds none.
+Each method calls one member and converts gRPC failures to `EtcdError`. The client does not retry or fail over, because
+callers target specific members. Idle connections are closed, so a cluster in steady state holds none. All timeouts are
+in seconds.
 """
 
-# ruff: noqa: ASYNC109 - a timeout here is a deadline that gRPC tells etcd, which then stops working on the call
+# ruff: noqa: ASYNC109 - timeouts are gRPC deadlines, which also make etcd stop working on the call
 
 import asyncio
 import contextlib
@@ -15,7 +15,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any
 
-# gRPC's core writes its own lines about every failed handshake to stderr; each failure is told by an EtcdError instead.
+# gRPC core logs every failed handshake to stderr. EtcdError already reports these failures.
 os.environ.setdefault("GRPC_VERBOSITY", "NONE")
 
 import grpc
@@ -36,15 +36,15 @@ from etcd_operator.core.etcd.model import (
     Page,
 )
 
-#: Seconds that a connection is kept after its last call: long enough for the steps of one round.
+#: Long enough to reuse a connection for all calls of one reconcile.
 IDLE = 3.0
 
-#: The largest answer accepted, bytes; etcd's own limit for one request is 1.5 MiB unless configured otherwise.
+#: For comparison, etcd's default limit for a request is 1.5 MiB.
 MAX_ANSWER = 16 * 1024 * 1024
 
 _OPTIONS: tuple[tuple[str, Any], ...] = (
-    ("grpc.enable_http_proxy", 0),  # the environment's proxy is not for pod addresses
-    ("grpc.use_local_subchannel_pool", 1),  # each channel dials for itself: no shared back-off
+    ("grpc.enable_http_proxy", 0),  # Proxy environment variables must not apply to pod addresses.
+    ("grpc.use_local_subchannel_pool", 1),  # Channels must not share reconnect backoff.
     ("grpc.initial_reconnect_backoff_ms", 100),
     ("grpc.max_reconnect_backoff_ms", 1000),
     ("grpc.enable_retries", 0),
@@ -52,16 +52,16 @@ _OPTIONS: tuple[tuple[str, Any], ...] = (
     ("grpc.max_receive_message_length", MAX_ANSWER),
 )
 
-#: Failures after which the next call dials anew instead of meeting the old connection's back-off.
+#: After these errors, the next call opens a new connection to avoid the old one's reconnect backoff.
 _BROKEN = frozenset({"timeout", "refused", "unreachable", "tls", "unavailable"})
 
-# Fields of StatusResponse and HashKVResponse that came with etcd 3.6, newer than the generated messages
-# (api/etcdserverpb/rpc.proto). Protobuf keeps what it does not know, so they are read by number.
+# Fields that etcd 3.6 added to StatusResponse and HashKVResponse (api/etcdserverpb/rpc.proto). The generated messages
+# are older, but protobuf preserves unknown fields, so we read them by number.
 _STORAGE_VERSION, _DB_QUOTA, _DOWNGRADE_INFO, _DOWNGRADE_TARGET, _HASH_REVISION = 11, 12, 13, 2, 4
 
 
 def _no_count(_method: str, _outcome: str) -> None:
-    """Count nothing."""
+    """Default metrics callback, which does nothing."""
 
 
 @dataclass(slots=True)
@@ -73,10 +73,11 @@ class _Connection:
 
 
 class EtcdClient:
-    """A client of any number of clusters; use it within one event loop and `aclose` it.
+    """Client for any number of etcd clusters. Use it on one event loop and close it with `aclose`.
 
-    count: called with the method ("Status") and "ok" or the error's kind after each call, for metrics.
-    idle: seconds after which an unused connection is closed.
+    Args:
+        count: Metrics callback. Receives the method, such as "Status", and "ok" or the error kind after each call.
+        idle: Seconds after which an unused connection is closed.
     """
 
     def __init__(self, *, count: Callable[[str, str], None] = _no_count, idle: float = IDLE) -> None:
@@ -93,7 +94,7 @@ class EtcdClient:
         await self.aclose()
 
     async def aclose(self) -> None:
-        """Close every connection; calls under way, and any after this, end with an error."""
+        """Close all connections. In-flight and later calls raise `EtcdError`."""
         self._closed = True
         for endpoint in list(self._connections):
             self._drop(endpoint)
@@ -102,88 +103,87 @@ class EtcdClient:
 
     @property
     def open_connections(self) -> int:
-        """How many connections are held now."""
         return len(self._connections)
 
-    # What a member says
+    # Queries
 
     async def status(self, endpoint: Endpoint, *, timeout: float = 2.0) -> MemberReport:
-        """What this member says of itself; it needs no quorum and no leader."""
-        said = await self._call(endpoint, "Maintenance", "Status", rpc.StatusRequest(), rpc.StatusResponse, timeout)
-        newer = _unknown_fields(said)
-        downgrade = newer.get(_DOWNGRADE_INFO)
+        """Return the member's own status. This works without a quorum or a leader."""
+        response = await self._call(endpoint, "Maintenance", "Status", rpc.StatusRequest(), rpc.StatusResponse, timeout)
+        extra_fields = _unknown_fields(response)
+        downgrade = extra_fields.get(_DOWNGRADE_INFO)
         return MemberReport(
-            cluster_id=said.header.cluster_id,
-            member_id=said.header.member_id,
-            version=said.version,
-            leader_id=said.leader,
-            is_learner=said.isLearner,
-            raft_index=said.raftIndex,
-            raft_applied_index=said.raftAppliedIndex,
-            raft_term=said.raftTerm,
-            revision=said.header.revision,
-            db_size=said.dbSize,
-            db_size_in_use=said.dbSizeInUse,
-            db_quota=newer.get(_DB_QUOTA),
-            storage_version=_text(newer.get(_STORAGE_VERSION)),
+            cluster_id=response.header.cluster_id,
+            member_id=response.header.member_id,
+            version=response.version,
+            leader_id=response.leader,
+            is_learner=response.isLearner,
+            raft_index=response.raftIndex,
+            raft_applied_index=response.raftAppliedIndex,
+            raft_term=response.raftTerm,
+            revision=response.header.revision,
+            db_size=response.dbSize,
+            db_size_in_use=response.dbSizeInUse,
+            db_quota=extra_fields.get(_DB_QUOTA),
+            storage_version=_text(extra_fields.get(_STORAGE_VERSION)),
             downgrade_target=_downgrade_target(downgrade) if downgrade else None,
-            errors=tuple(said.errors),
+            errors=tuple(response.errors),
         )
 
     async def members(self, endpoint: Endpoint, *, linearizable: bool, timeout: float = 2.0) -> MemberList:
-        """The member list; linearizable: confirmed by a quorum, else as this member has it. Learners refuse."""
+        """Return the member list: confirmed by a quorum if `linearizable`, otherwise local. Learners reject this."""
         request = rpc.MemberListRequest(linearizable=linearizable)
-        said = await self._call(endpoint, "Cluster", "MemberList", request, rpc.MemberListResponse, timeout)
-        return _member_list(said)
+        response = await self._call(endpoint, "Cluster", "MemberList", request, rpc.MemberListResponse, timeout)
+        return _member_list(response)
 
     async def alarms(self, endpoint: Endpoint, *, timeout: float = 2.0) -> tuple[Alarm, ...]:
-        """The alarms raised in the cluster, as a quorum has them."""
+        """Return the cluster's active alarms. This requires a quorum."""
         request = rpc.AlarmRequest(action=rpc.AlarmRequest.GET)
-        said = await self._call(endpoint, "Maintenance", "Alarm", request, rpc.AlarmResponse, timeout)
-        return tuple(Alarm(member_id=alarm.memberID, kind=_alarm_kind(alarm.alarm)) for alarm in said.alarms)
+        response = await self._call(endpoint, "Maintenance", "Alarm", request, rpc.AlarmResponse, timeout)
+        return tuple(Alarm(member_id=alarm.memberID, kind=_alarm_kind(alarm.alarm)) for alarm in response.alarms)
 
     async def hash_kv(self, endpoint: Endpoint, revision: int = 0, *, timeout: float = 30.0) -> KeyHash:
-        """The hash of this member's keys up to a revision (0: its newest); members compare equal or are corrupt."""
+        """Hash the member's keys up to `revision` (0 for the latest). A mismatch between members means corruption."""
         request = rpc.HashKVRequest(revision=revision)
-        said = await self._call(endpoint, "Maintenance", "HashKV", request, rpc.HashKVResponse, timeout)
+        response = await self._call(endpoint, "Maintenance", "HashKV", request, rpc.HashKVResponse, timeout)
         return KeyHash(
-            revision=said.header.revision,
-            hash=said.hash,
-            compact_revision=said.compact_revision,
-            hash_revision=_unknown_fields(said).get(_HASH_REVISION),
+            revision=response.header.revision,
+            hash=response.hash,
+            compact_revision=response.compact_revision,
+            hash_revision=_unknown_fields(response).get(_HASH_REVISION),
         )
 
-    # What a member is told
+    # Membership and maintenance
 
     async def member_add(
         self, endpoint: Endpoint, peer_urls: tuple[str, ...], *, learner: bool = True, timeout: float = 5.0
     ) -> tuple[Member, MemberList]:
-        """Add a member; the new entry and the list with it."""
+        """Add a member, and return it with the updated member list."""
         request = rpc.MemberAddRequest(peerURLs=peer_urls, isLearner=learner)
-        said = await self._call(endpoint, "Cluster", "MemberAdd", request, rpc.MemberAddResponse, timeout)
-        return _member(said.member), _member_list(said)
+        response = await self._call(endpoint, "Cluster", "MemberAdd", request, rpc.MemberAddResponse, timeout)
+        return _member(response.member), _member_list(response)
 
     async def member_remove(self, endpoint: Endpoint, member_id: int, *, timeout: float = 5.0) -> MemberList:
-        """Remove a member for good: its ID never comes back. The list without it."""
+        """Remove a member and return the updated member list. Its ID can never rejoin."""
         request = rpc.MemberRemoveRequest(ID=member_id)
         return _member_list(
             await self._call(endpoint, "Cluster", "MemberRemove", request, rpc.MemberRemoveResponse, timeout)
         )
 
     async def member_promote(self, endpoint: Endpoint, member_id: int, *, timeout: float = 5.0) -> MemberList:
-        """Make a voter of a learner. The list with it."""
+        """Promote a learner to a voter and return the updated member list."""
         request = rpc.MemberPromoteRequest(ID=member_id)
         return _member_list(
             await self._call(endpoint, "Cluster", "MemberPromote", request, rpc.MemberPromoteResponse, timeout)
         )
 
     async def move_leader(self, endpoint: Endpoint, target_id: int, *, timeout: float = 5.0) -> None:
-        """Move the lead to a voter; only the leader's own endpoint does this (`not_leader` from the others)."""
+        """Transfer leadership to a voter. Fails with `not_leader` unless `endpoint` is the current leader."""
         request = rpc.MoveLeaderRequest(targetID=target_id)
         await self._call(endpoint, "Maintenance", "MoveLeader", request, rpc.MoveLeaderResponse, timeout)
 
     async def disarm(self, endpoint: Endpoint, alarm: Alarm, *, timeout: float = 5.0) -> None:
-        """Take back an alarm; etcd raises it again where its cause remains. Of an OTHER kind: ValueError."""
+        """Clear an alarm, which recurs if its cause remains. Raises ValueError for AlarmKind.OTHER."""
         if alarm.kind is AlarmKind.OTHER:
             raise ValueError("only alarms of a known kind can be disarmed")
         kind = rpc.NOSPACE if alarm.kind is AlarmKind.NOSPACE else rpc.CORRUPT
@@ -191,9 +191,9 @@ class EtcdClient:
         await self._call(endpoint, "Maintenance", "Alarm", request, rpc.AlarmResponse, timeout)
 
     async def defragment(self, endpoint: Endpoint, *, timeout: float = 10.0) -> None:
-        """Have this member write its database anew, without free space; meanwhile it answers nobody.
+        """Rewrite the member's database file to release unused space. The member serves no requests meanwhile.
 
-        Returns after the timeout in any case: etcd goes on until it is done (Defrag, server/storage/backend).
+        A timeout is not an error, because etcd continues until it finishes (Defrag in server/storage/backend).
         """
         try:
             request = rpc.DefragmentRequest()
@@ -203,72 +203,72 @@ class EtcdClient:
                 raise
 
     async def commit(self, endpoint: Endpoint) -> None:
-        """Have every member commit to its database: only then does it tell of space that a compaction freed.
+        """Force a backend commit on every member, so that its status shows the space that a compaction freed.
 
-        That takes a write, which an alarm NOSPACE forbids but for alarms: that of a member which never was comes and
-        goes. While no such alarm stands, this would raise one.
+        A commit needs a write, and during NOSPACE only alarms can be written. This method therefore raises and clears
+        an alarm for a nonexistent member. Call it only during NOSPACE, or it briefly puts the cluster in that state.
         """
         for action in (rpc.AlarmRequest.ACTIVATE, rpc.AlarmRequest.DEACTIVATE):
             request = rpc.AlarmRequest(action=action, memberID=1, alarm=rpc.NOSPACE)
             await self._call(endpoint, "Maintenance", "Alarm", request, rpc.AlarmResponse, 5.0)
 
     async def write_nothing(self, endpoint: Endpoint, *, timeout: float = 5.0) -> None:
-        """Put an entry into the log that changes nothing: no key, no revision, no alarm, as no member has the ID 0.
+        """Append a no-op entry to the Raft log by disarming an alarm for member ID 0, which never exists.
 
-        AlarmStore.Deactivate, server/etcdserver/api/v3alarm in 3.6.
+        No key, revision or alarm changes. See AlarmStore.Deactivate in server/etcdserver/api/v3alarm (etcd 3.6).
         """
         request = rpc.AlarmRequest(action=rpc.AlarmRequest.DEACTIVATE, memberID=0, alarm=rpc.NOSPACE)
         await self._call(endpoint, "Maintenance", "Alarm", request, rpc.AlarmResponse, timeout)
 
-    # Keys: for tests and tools, and to compare what two etcds hold; the operator never writes any
+    # Key-value access for tests, tools and keyspace comparison. The operator never writes keys.
 
     async def put(self, endpoint: Endpoint, key: bytes, value: bytes, *, timeout: float = 5.0) -> int:
-        """Write a key; the revision that it got."""
+        """Write a key and return the new revision."""
         request = rpc.PutRequest(key=key, value=value)
-        said = await self._call(endpoint, "KV", "Put", request, rpc.PutResponse, timeout)
-        return int(said.header.revision)
+        response = await self._call(endpoint, "KV", "Put", request, rpc.PutResponse, timeout)
+        return int(response.header.revision)
 
     async def get(
         self, endpoint: Endpoint, key: bytes, *, revision: int = 0, serializable: bool = False, timeout: float = 5.0
     ) -> bytes | None:
-        """Read a key, None where there is none, as it was at a revision (0: the newest).
+        """Return the value of a key at `revision` (0 for the latest), or None if it does not exist.
 
-        serializable: as this member has it, without a quorum.
+        A `serializable` read uses the member's local data and needs no quorum.
         """
         request = rpc.RangeRequest(key=key, revision=revision, serializable=serializable)
-        said = await self._call(endpoint, "KV", "Range", request, rpc.RangeResponse, timeout)
-        return bytes(said.kvs[0].value) if said.kvs else None
+        response = await self._call(endpoint, "KV", "Range", request, rpc.RangeResponse, timeout)
+        return bytes(response.kvs[0].value) if response.kvs else None
 
     async def range(
         self, endpoint: Endpoint, start: bytes, end: bytes, *, limit: int, revision: int = 0, timeout: float = 10.0
     ) -> Page:
-        """The first keys from `start` up to, without, `end`, linearizable; revision 0: the newest."""
+        """Read up to `limit` keys in [start, end) at `revision` (0 for the latest). The read is linearizable."""
         request = rpc.RangeRequest(key=start, range_end=end, limit=limit, revision=revision)
-        said = await self._call(endpoint, "KV", "Range", request, rpc.RangeResponse, timeout)
-        pairs = tuple(KeyValue(key=each.key, value=each.value, lease=each.lease) for each in said.kvs)
-        return Page(pairs=pairs, more=bool(said.more), revision=int(said.header.revision))
+        response = await self._call(endpoint, "KV", "Range", request, rpc.RangeResponse, timeout)
+        pairs = tuple(KeyValue(key=pair.key, value=pair.value, lease=pair.lease) for pair in response.kvs)
+        return Page(pairs=pairs, more=bool(response.more), revision=int(response.header.revision))
 
     async def count(
         self, endpoint: Endpoint, *, revision: int = 0, serializable: bool = False, timeout: float = 10.0
     ) -> tuple[int, int]:
-        """How many keys there are at a revision (0: the newest), and the store's newest revision."""
+        """Return the number of keys at `revision` (0 for the latest), and the current revision."""
         request = rpc.RangeRequest(
             key=b"\0", range_end=b"\0", count_only=True, revision=revision, serializable=serializable
         )
-        said = await self._call(endpoint, "KV", "Range", request, rpc.RangeResponse, timeout)
-        return int(said.count), int(said.header.revision)
+        response = await self._call(endpoint, "KV", "Range", request, rpc.RangeResponse, timeout)
+        return int(response.count), int(response.header.revision)
 
     # Connections
 
     async def _call(
-        self, endpoint: Endpoint, service: str, method: str, request: Any, response: Any, timeout: float
+        self, endpoint: Endpoint, service: str, method: str, request: Any, response_type: Any, timeout: float
     ) -> Any:
         connection = self._connect(endpoint)
         connection.calls += 1
-        answer, error, outcome = None, None, "cancelled"
+        result, error, outcome = None, None, "cancelled"
         try:
-            answer, error = await _ask(
-                connection.channel, f"/etcdserverpb.{service}/{method}", request, response, timeout
+            result, error = await _ask(
+                connection.channel, f"/etcdserverpb.{service}/{method}", request, response_type, timeout
             )
             outcome = error.kind if error else "ok"
         finally:
@@ -278,7 +278,7 @@ class EtcdClient:
             self._count(method, outcome)
         if error:
             raise error
-        return answer
+        return result
 
     def _connect(self, endpoint: Endpoint) -> _Connection:
         if self._closed:
@@ -292,7 +292,7 @@ class EtcdClient:
         return connection
 
     def _rest(self, endpoint: Endpoint, connection: _Connection) -> None:
-        """Close a connection that broke, at its last call's end, and any other after a while without calls."""
+        """Release a connection. After its last call, close it if it is broken, or else start its idle timer."""
         if self._connections.get(endpoint) is not connection:
             if not connection.calls:
                 self._close(connection)
@@ -315,25 +315,28 @@ class EtcdClient:
         task.add_done_callback(self._closing.discard)
 
 
-async def _ask(channel: Any, path: str, request: Any, response: Any, timeout: float) -> tuple[Any, EtcdError | None]:
-    """Make one call; the error is returned, as one raised here would keep the call, and with it the channel, alive.
+async def _ask(
+    channel: Any, path: str, request: Any, response_type: Any, timeout: float
+) -> tuple[Any, EtcdError | None]:
+    """Make one call and return (response, None) or (None, error).
 
-    A channel that is kept alive dials on, closed or not (seen with grpcio 1.85).
+    Raising the error here would keep the call and its channel referenced. A referenced channel keeps reconnecting even
+    after it is closed (observed with grpcio 1.85).
     """
     try:
         call = channel.unary_unary(
-            path, request_serializer=type(request).SerializeToString, response_deserializer=response.FromString
+            path, request_serializer=type(request).SerializeToString, response_deserializer=response_type.FromString
         )
         return await call(request, timeout=timeout), None
-    except grpc.aio.AioRpcError as failed:
-        return None, error_from(failed.code().name, failed.details() or "")
-    except grpc.aio.UsageError as failed:  # the channel was closed by `aclose` before the call
-        return None, EtcdError("unavailable", "the client is closing", detail=str(failed))
+    except grpc.aio.AioRpcError as error:
+        return None, error_from(error.code().name, error.details() or "")
+    except grpc.aio.UsageError as error:  # the channel was closed by `aclose` before the call
+        return None, EtcdError("unavailable", "the client is closing", detail=str(error))
     except asyncio.CancelledError:
         task = asyncio.current_task()
         if task is None or task.cancelling():
             raise
-        # `aclose` during the call: gRPC raises this although nobody cancelled the caller.
+        # gRPC raises CancelledError when `aclose` closes the channel, although the caller was not canceled.
         return None, EtcdError("unavailable", "the client is closing")
 
 
@@ -355,7 +358,7 @@ def _open_channel(endpoint: Endpoint) -> Any:
 
 
 def _target(address: str) -> str:
-    """The gRPC target of host:port, so written that an IP address is never taken for a name."""
+    """Convert host:port to a gRPC target whose scheme prevents a DNS lookup of an IP address."""
     host, _, _port = address.rpartition(":")
     try:
         version = ipaddress.ip_address(host.strip("[]")).version
@@ -364,19 +367,19 @@ def _target(address: str) -> str:
     return f"ipv{version}:{address}"
 
 
-def _member(said: Any) -> Member:
+def _member(message: Any) -> Member:
     return Member(
-        id=said.ID,
-        name=said.name,
-        peer_urls=tuple(said.peerURLs),
-        client_urls=tuple(said.clientURLs),
-        is_learner=said.isLearner,
+        id=message.ID,
+        name=message.name,
+        peer_urls=tuple(message.peerURLs),
+        client_urls=tuple(message.clientURLs),
+        is_learner=message.isLearner,
     )
 
 
-def _member_list(said: Any) -> MemberList:
-    members = sorted((_member(member) for member in said.members), key=lambda member: member.id)
-    return MemberList(cluster_id=said.header.cluster_id, members=tuple(members))
+def _member_list(response: Any) -> MemberList:
+    members = sorted((_member(member) for member in response.members), key=lambda member: member.id)
+    return MemberList(cluster_id=response.header.cluster_id, members=tuple(members))
 
 
 def _alarm_kind(number: int) -> AlarmKind:
@@ -385,7 +388,7 @@ def _alarm_kind(number: int) -> AlarmKind:
 
 
 def _unknown_fields(message: Any) -> dict[int, Any]:
-    """The fields that the generated message has no name for, by number."""
+    """Return the fields that the generated message does not define, keyed by field number."""
     return {unknown.field_number: unknown.data for unknown in UnknownFieldSet(message)}
 
 
@@ -394,5 +397,5 @@ def _text(data: Any) -> str | None:
 
 
 def _downgrade_target(downgrade_info: bytes) -> str | None:
-    # Any message without fields does for reading a nested one by number.
+    # StatusRequest has no fields, so parsing with it exposes all fields of the nested message by number.
     return _text(_unknown_fields(rpc.StatusRequest.FromString(downgrade_info)).get(_DOWNGRADE_TARGET))

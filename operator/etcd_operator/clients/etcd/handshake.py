@@ -1,10 +1,10 @@
-"""Shaking hands with members over TLS, to see which certificate they show and which authority they trust.
+"""TLS probes that determine which certificate a member presents and which CA it trusts.
 
-It observes only. etcd reads its authorities when it starts and tells nobody which; a handshake is the proof. Nothing is
-sent but a request for the version, and who answers is not verified here: what it showed is handed back to be judged.
+etcd loads its CAs at startup and has no API that reports them, so a handshake is the only evidence. A probe sends only
+a version request. It does not verify the server, and returns the certificate for the caller to evaluate.
 """
 
-# ruff: noqa: ASYNC109 - the whole of one handshake is bounded
+# ruff: noqa: ASYNC109 - the timeout applies to each member separately
 
 import asyncio
 import contextlib
@@ -17,39 +17,39 @@ from etcd_operator.core.etcd.model import Handshake, TLSIdentity
 
 K = TypeVar("K")
 
-#: A request that every one of etcd's HTTP listeners answers. In TLS 1.3 a server tells only with its first answer
-#: whether it took the client's certificate.
+#: Every etcd HTTP listener answers this request. In TLS 1.3, a client learns whether the server accepted its
+#: certificate only from the first response.
 _REQUEST = b"GET /version HTTP/1.0\r\n\r\n"
 
-#: A member that refuses resets the connection, at times before its alert was read. One that ends does so too, but only
-#: once: then nobody answers. So many resets, each after a whole handshake, are a refusal.
+#: A member that rejects a certificate may reset the connection before we read its alert. A member that shuts down also
+#: resets it, but only once. This many resets, each after a complete handshake, count as a rejection.
 _TRIES = 3
 
 
 async def shake_hands(targets: Mapping[K, tuple[str, TLSIdentity]], *, timeout: float) -> dict[K, Handshake]:
-    """Shake hands with each `host:port` as who the identity says; those that gave no clear answer are left out."""
-    done = await asyncio.gather(*(_with_one(address, who, timeout) for address, who in targets.values()))
-    return {key: seen for key, seen in zip(targets, done, strict=True) if seen is not None}
+    """Probe each `host:port` with its client identity for up to `timeout` seconds. Omit inconclusive results."""
+    results = await asyncio.gather(*(_with_one(address, identity, timeout) for address, identity in targets.values()))
+    return {key: result for key, result in zip(targets, results, strict=True) if result is not None}
 
 
-async def _with_one(address: str, who: TLSIdentity, timeout: float) -> Handshake | None:
-    context = _context(who)
+async def _with_one(address: str, identity: TLSIdentity, timeout: float) -> Handshake | None:
+    context = _context(identity)
     with contextlib.suppress(OSError, EOFError, TimeoutError):  # ssl.SSLError is an OSError
         async with asyncio.timeout(timeout):
             for attempt in range(_TRIES):
-                seen, certain = await _once(address, context)
-                if certain or attempt == _TRIES - 1:
-                    return seen
+                result, is_final = await _once(address, context)
+                if is_final or attempt == _TRIES - 1:
+                    return result
     return None
 
 
 async def _once(address: str, context: ssl.SSLContext) -> tuple[Handshake | None, bool]:
-    """What was seen, and whether it cannot mean anything else."""
+    """Return the result of one handshake, and whether it is final or needs a retry to confirm it."""
     host, _, port = address.rpartition(":")
     reader, writer = await asyncio.open_connection(host.strip("[]"), int(port))
     try:
-        # Not in one step with the connection: given up there, asyncio says goodbye over TLS, and when the member
-        # refuses us meanwhile, SSL_shutdown() leaves its alert to the thread's next connection (seen).
+        # Start TLS separately. If a TLS open_connection() is canceled, asyncio performs a TLS shutdown. If the member
+        # rejects us at that moment, SSL_shutdown() leaks the alert to the thread's next connection (observed).
         await writer.start_tls(context)
         return await _seen(reader, writer)
     finally:
@@ -57,10 +57,10 @@ async def _once(address: str, context: ssl.SSLContext) -> tuple[Handshake | None
 
 
 async def _seen(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> tuple[Handshake | None, bool]:
-    shown = writer.get_extra_info("ssl_object").getpeercert(binary_form=True)
-    if not shown:
+    certificate_der = writer.get_extra_info("ssl_object").getpeercert(binary_form=True)
+    if not certificate_der:
         return None, True
-    certificate = ssl.DER_cert_to_PEM_cert(shown).encode()
+    certificate = ssl.DER_cert_to_PEM_cert(certificate_der).encode()
     try:
         writer.write(_REQUEST)
         await writer.drain()
@@ -72,10 +72,10 @@ async def _seen(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> t
     return Handshake(certificate=certificate, accepted=True) if answered else None, True
 
 
-def _context(who: TLSIdentity) -> ssl.SSLContext:
+def _context(identity: TLSIdentity) -> ssl.SSLContext:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
     context.verify_mode = ssl.CERT_NONE
-    with memory_file((who.cert or b"") + b"\n" + (who.key or b"")) as path:
+    with memory_file((identity.cert or b"") + b"\n" + (identity.key or b"")) as path:
         context.load_cert_chain(path)
     return context

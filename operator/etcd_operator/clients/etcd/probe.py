@@ -1,11 +1,10 @@
-"""Asking all members of a cluster at once, within a bound, and telling what each one answered.
+"""Read-only, concurrent queries of all members of a cluster.
 
-It observes only: it changes nothing and concludes nothing. A timeout is retried once before it is told, as one lost
-packet must not make a member look dead; so is a connection that broke, as one left over from the last round tells of
-then, and only a new one tells whether anything listens now. The whole round ends within `BUDGET`.
+A probe retries a timeout once, so that a lost packet does not make a member appear down. It also retries a broken
+connection once, because the connection may be left over from the previous reconcile.
 """
 
-# ruff: noqa: ASYNC109 - a timeout here is a deadline that gRPC tells etcd, which then stops working on the call
+# ruff: noqa: ASYNC109 - timeouts are gRPC deadlines, which also make etcd stop working on the call
 
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Mapping
@@ -18,22 +17,22 @@ from etcd_operator.core.etcd.model import Answer, Endpoint, KeyHash, MemberList,
 
 T = TypeVar("T")
 
-#: Seconds that a whole round may take, whatever the members do.
+#: Time limit for probing all members, including retries.
 BUDGET = 4.5
 
-#: Seconds that members may take to hash all their keys: gigabytes, from a disk.
+#: Hashing all keys may read gigabytes from disk.
 COMPARED_WITHIN = 60.0
 
-#: A report older than this is asked for anew before it is believed about the leader: an election is that fast.
+#: An election can finish within this time, so an older status is refreshed before its leader ID is used.
 _FRESH = 0.5
 
-#: Seconds for one try to ask a member whose process has only just begun, or is about to end.
+#: Timeout per attempt for a member that is starting or shutting down.
 _BRIEFLY = 0.3
 
-#: Seconds between two looks at whether an election is over; etcd tells nobody by itself.
+#: etcd sends no notification when an election ends, so the probe polls.
 _ELECTION_PACE = 0.1
 
-#: Seconds of the budget kept for the member's own list, when no quorum confirmed it.
+#: Part of the budget reserved for reading the local member list if the linearizable read fails.
 _LAST_WORD = 0.4
 
 
@@ -47,23 +46,22 @@ async def ask(
     election: float = 2.0,
     budget: float = BUDGET,
 ) -> dict[str, Answer]:
-    """Ask every member at once, by name.
+    """Query each member's status and member list, and return the results by member name.
 
-    starting: names of members whose process has only just begun: it accepts connections long before it answers, so that
-    its silence means nothing yet and is not waited for.
-    leaving: names of those that were removed from etcd and whose processes end: neither an answer nor a leader, which
-    they have no more, is waited for.
-
-    In seconds: `timeout` for one try, `election` for how long a member without a leader may look for one before that
-    is told, `budget` for the round.
+    Args:
+        starting: Members that just started. They accept connections long before they respond, so the wait is short.
+        leaving: Removed members that are shutting down. The waits for a response and for a leader are both short.
+        timeout: Seconds per attempt.
+        election: Seconds to wait for a member to have a leader.
+        budget: Seconds for the whole probe.
     """
-    briefly = {*starting, *leaving}
+    transitioning = {*starting, *leaving}
     answers = await asyncio.gather(
         *(
             _ask_one(
                 client,
                 endpoint,
-                _BRIEFLY if name in briefly else timeout,
+                _BRIEFLY if name in transitioning else timeout,
                 _BRIEFLY if name in leaving else election,
                 budget,
             )
@@ -74,73 +72,73 @@ async def ask(
 
 
 async def compare(client: EtcdClient, endpoints: Mapping[str, Endpoint], revision: int) -> dict[str, KeyHash]:
-    """The hash of every member's keys at one revision, by name; without those that gave none in time.
+    """Return each member's key hash at `revision`, by name. Members that fail or time out are omitted.
 
     Raises:
         EtcdError: A member denied access. Waiting does not help in that case.
     """
-    told = await asyncio.gather(
+    results = await asyncio.gather(
         *(client.hash_kv(endpoint, revision, timeout=COMPARED_WITHIN) for endpoint in endpoints.values()),
         return_exceptions=True,
     )
-    for each in told:
-        if isinstance(each, BaseException) and not isinstance(each, EtcdError):
-            raise each
-        if isinstance(each, EtcdError) and each.kind == "auth":
-            raise each
-    return {name: each for name, each in zip(endpoints, told, strict=True) if isinstance(each, KeyHash)}
+    for result in results:
+        if isinstance(result, BaseException) and not isinstance(result, EtcdError):
+            raise result
+        if isinstance(result, EtcdError) and result.kind == "auth":
+            raise result
+    return {name: result for name, result in zip(endpoints, results, strict=True) if isinstance(result, KeyHash)}
 
 
 async def _ask_one(client: EtcdClient, endpoint: Endpoint, timeout: float, election: float, budget: float) -> Answer:
     asked_at = datetime.now(UTC)
     started = asyncio.get_running_loop().time()
-    ends = started + budget
+    deadline = started + budget
 
-    def left(keep: float = 0.0) -> float:
-        """Seconds for the next try, with `keep` seconds left for those after it."""
-        return min(timeout, max(ends - keep - asyncio.get_running_loop().time(), 0.05))
+    def next_timeout(keep: float = 0.0) -> float:
+        """Return the timeout for the next attempt, reserving `keep` seconds of the budget for later ones."""
+        return min(timeout, max(deadline - keep - asyncio.get_running_loop().time(), 0.05))
 
-    def answer(status: MemberReport | None, members: MemberList | None, error: EtcdError | None) -> Answer:
+    def build_result(status: MemberReport | None, members: MemberList | None, error: EtcdError | None) -> Answer:
         confirmed = members is not None and error is None
         return Answer(status=status, members=members, linearizable=confirmed, error=error, asked_at=asked_at)
 
     try:
-        status = await _twice(lambda: client.status(endpoint, timeout=left()))
+        status = await _twice(lambda: client.status(endpoint, timeout=next_timeout()))
     except EtcdError as error:
-        return answer(None, None, error)
+        return build_result(None, None, error)
     if status.is_learner:
-        return answer(status, None, None)
+        return build_result(status, None, None)
 
     async def confirmed() -> MemberList:
         nonlocal status
-        if ends - asyncio.get_running_loop().time() < budget - _FRESH:
-            status = await client.status(endpoint, timeout=left(keep=_LAST_WORD))
+        if deadline - asyncio.get_running_loop().time() < budget - _FRESH:
+            status = await client.status(endpoint, timeout=next_timeout(keep=_LAST_WORD))
         while not status.leader_id:
             if asyncio.get_running_loop().time() > started + election:
                 raise EtcdError("no_leader", "no leader")
             await asyncio.sleep(_ELECTION_PACE)
-            status = await client.status(endpoint, timeout=left(keep=_LAST_WORD))
+            status = await client.status(endpoint, timeout=next_timeout(keep=_LAST_WORD))
         try:
-            return await client.members(endpoint, linearizable=True, timeout=left(keep=_LAST_WORD))
+            return await client.members(endpoint, linearizable=True, timeout=next_timeout(keep=_LAST_WORD))
         except EtcdError as error:
-            if error.kind == "leader_changed":  # whom it follows now, if anybody: the next try wants to know
-                status = await client.status(endpoint, timeout=left(keep=_LAST_WORD))
+            if error.kind == "leader_changed":  # The retry needs the current leader ID.
+                status = await client.status(endpoint, timeout=next_timeout(keep=_LAST_WORD))
             raise
 
     try:
-        listed = await _twice(confirmed)  # before `status` is read: it may change meanwhile
-        return answer(status, listed, None)
+        member_list = await _twice(confirmed)  # This may update `status`, so it must run first.
+        return build_result(status, member_list, None)
     except EtcdError as error:
-        unconfirmed = error
+        quorum_error = error
     try:
-        own = await client.members(endpoint, linearizable=False, timeout=left())
+        local_list = await client.members(endpoint, linearizable=False, timeout=next_timeout())
     except EtcdError:
-        own = None
-    return answer(status, own, unconfirmed)
+        local_list = None
+    return build_result(status, local_list, quorum_error)
 
 
 async def _twice(attempt: Callable[[], Awaitable[T]]) -> T:
-    """Try again once after a timeout, a connection that broke, or when an election came between."""
+    """Retry once after a timeout, a broken connection or a leader change."""
     try:
         return await attempt()
     except EtcdError as error:

@@ -1,9 +1,8 @@
-"""A snapshot of one member's data, as it streams.
+"""Streams a snapshot from an etcd member with libcurl.
 
-Apart from `client`, whose calls all have one answer: a gigabyte comes in pieces of 32 KiB, and for each of them gRPC's
-own library takes twice the processor's time that libcurl takes. So gRPC is spoken here as it is written down
-(doc/PROTOCOL-HTTP2.md of github.com/grpc/grpc): a POST, answered by messages, each behind five bytes that end with its
-length, and by how the call ended.
+A snapshot arrives in 32 KiB messages, on which grpcio spends twice the CPU time of libcurl. This module therefore
+implements the gRPC wire protocol (doc/PROTOCOL-HTTP2.md in github.com/grpc/grpc). The response to a POST is a sequence
+of messages, each with a five-byte prefix that ends in its length, followed by trailers with the status.
 """
 
 import asyncio
@@ -19,53 +18,52 @@ from grpc import StatusCode
 from etcd_operator.core.etcd.errors import EtcdError, error_from
 from etcd_operator.core.etcd.model import Endpoint
 
-#: Bytes that are handed on at once, so that a change of thread is worth its while, and how many such blocks may wait.
+#: Large blocks amortize the cost of passing data between threads.
 BLOCK, AHEAD = 1024 * 1024, 2
 
 _PATH = "/etcdserverpb.Maintenance/Snapshot"
 _PREFIX = 5
 _CODES = {str(code.value[0]): code.name for code in StatusCode}
 
-#: The next bytes, and how many of the database remain after them.
+#: Snapshot data, and the number of database bytes that remain after it.
 Block = tuple[bytes, int]
 
 
 async def snapshot(endpoint: Endpoint) -> AsyncGenerator[Block, None]:
-    """The database in blocks of `BLOCK` or a little more.
+    """Yield the database in blocks of about `BLOCK_BYTES`, followed by its 32-byte checksum. Raises `EtcdError`.
 
-    After it come 32 bytes, its checksum. etcd keeps the state of the moment of the call, and what it writes meanwhile
-    takes room of its own: read on. Raises `EtcdError`.
+    Read promptly: etcd preserves the state from the start of the call, so concurrent writes use additional space.
     """
     call = _Call(endpoint)
     call.begin()
     try:
-        while (got := await call.blocks.get()) is not None:
-            if isinstance(got, EtcdError):
-                raise got
-            yield got
+        while (item := await call.blocks.get()) is not None:
+            if isinstance(item, EtcdError):
+                raise item
+            yield item
     finally:
         call.give_up()
 
 
 class Messages:
-    """What was received and not handed on: messages, which come cut at any place.
+    """Reassembles gRPC messages from chunks that are split at arbitrary positions.
 
-    Pure. The room for them never grows, which took a third of the time.
+    The buffer has a fixed size, because resizing it took a third of the total time.
     """
 
     def __init__(self) -> None:
         self._received = memoryview(bytearray(2 * BLOCK))
-        #: Bytes that wait: at the end of the call there must be none.
+        #: Number of buffered bytes. Must be zero at the end of the call.
         self.size = 0
 
-    def add(self, piece: bytes) -> None:
-        """The next bytes; fewer than `BLOCK`, and whole messages are taken once that many wait."""
-        end = self.size + len(piece)
-        self._received[self.size : end] = piece
+    def add(self, chunk: bytes) -> None:
+        """Append a chunk smaller than `BLOCK_BYTES`. The caller must call `take` once that many bytes are buffered."""
+        end = self.size + len(chunk)
+        self._received[self.size : end] = chunk
         self.size = end
 
     def take(self) -> Block | None:
-        """What the messages hold that have come in full; `None` where there is none. Raises `DecodeError`."""
+        """Remove all complete messages and return their data, or None if there are none. Raises `DecodeError`."""
         blobs, remaining, start = [], 0, 0
         while self.size >= (begin := start + _PREFIX):
             end = begin + int.from_bytes(self._received[start + 1 : begin], "big")
@@ -81,7 +79,7 @@ class Messages:
 
 
 class _Call:
-    """One call, which a thread makes; `blocks` has what comes, and at the end `None` or the error."""
+    """A Snapshot call in a worker thread. `blocks` receives the data, followed by None or an error."""
 
     def __init__(self, endpoint: Endpoint) -> None:
         self.blocks: asyncio.Queue[Block | EtcdError | None] = asyncio.Queue(AHEAD)
@@ -92,14 +90,14 @@ class _Call:
         self._curl = _request(endpoint)
         self._curl.setopt(pycurl.WRITEFUNCTION, self._receive)
         self._curl.setopt(pycurl.HEADERFUNCTION, self._note)
-        self._curl.setopt(pycurl.NOPROGRESS, 0)  # libcurl asks about once a second, also when nothing comes
+        self._curl.setopt(pycurl.NOPROGRESS, 0)  # Checks for cancellation about once a second, even without data.
         self._curl.setopt(pycurl.XFERINFOFUNCTION, lambda *_: self._given_up)
 
     def begin(self) -> None:
         self._loop.run_in_executor(None, self._run)
 
     def give_up(self) -> None:
-        """Have the thread end soon: what it hands over from now on is let go."""
+        """Signal the thread to stop, and discard queued and future blocks."""
         self._given_up = True
         while not self.blocks.empty():
             self.blocks.get_nowait()
@@ -109,47 +107,47 @@ class _Call:
             self._curl.perform()
             if rest := self._messages.take():
                 self._hand_over(rest)
-            failed = self._failure()
-            if failed is None and self._messages.size:
-                failed = EtcdError("other", "what etcd sent ends within a message")
+            failure = self._failure()
+            if failure is None and self._messages.size:
+                failure = EtcdError("other", "what etcd sent ends within a message")
         except pycurl.error as error:
-            number = self._curl.getinfo(pycurl.OS_ERRNO)
-            failed = error_from("UNAVAILABLE", f"{error.args[1]} {os.strerror(number) if number else ''}")
+            errno = self._curl.getinfo(pycurl.OS_ERRNO)
+            failure = error_from("UNAVAILABLE", f"{error.args[1]} {os.strerror(errno) if errno else ''}")
         except DecodeError as error:
-            failed = EtcdError("other", "what etcd sent is no snapshot", detail=str(error))
+            failure = EtcdError("other", "what etcd sent is no snapshot", detail=str(error))
         self._curl.close()
-        self._hand_over(failed)
+        self._hand_over(failure)
 
-    def _hand_over(self, what: Block | EtcdError | None) -> None:
-        """Wait until there is room for it."""
+    def _hand_over(self, item: Block | EtcdError | None) -> None:
+        """Pass an item to the event loop, blocking while the queue is full."""
 
         async def put() -> None:
             if not self._given_up:
-                await self.blocks.put(what)
+                await self.blocks.put(item)
 
         asyncio.run_coroutine_threadsafe(put(), self._loop).result()
 
-    def _receive(self, piece: bytes) -> None:
-        """The next bytes, 16 KiB at most (CURL_MAX_WRITE_SIZE)."""
-        self._messages.add(piece)
+    def _receive(self, chunk: bytes) -> None:
+        """Handle a body chunk of at most 16 KiB (CURL_MAX_WRITE_SIZE)."""
+        self._messages.add(chunk)
         if self._messages.size >= BLOCK and (block := self._messages.take()):
             self._hand_over(block)
 
     def _note(self, line: bytes) -> None:
-        """A line of the headers, or of those after the messages."""
+        """Record a header or trailer line."""
         name, _, value = line.decode("latin-1").partition(":")
         self._headers[name.lower()] = value.strip()
 
     def _failure(self) -> EtcdError | None:
-        """How the call ended, unless it ended well."""
+        """Return the error for the gRPC status, or None if the status is OK."""
         code = _CODES.get(self._headers.get("grpc-status", ""), "UNAVAILABLE")
         return None if code == "OK" else error_from(code, unquote(self._headers.get("grpc-message", "")))
 
 
 def _request(endpoint: Endpoint) -> pycurl.Curl:
     curl = pycurl.Curl()
-    curl.setopt(pycurl.NOSIGNAL, 1)  # it is used by a thread
-    curl.setopt(pycurl.PROXY, "")  # the environment's proxy is not for pod addresses
+    curl.setopt(pycurl.NOSIGNAL, 1)  # Required for use in a thread.
+    curl.setopt(pycurl.PROXY, "")  # Proxy environment variables must not apply to pod addresses.
     curl.setopt(pycurl.HTTPHEADER, ["content-type: application/grpc", "te: trailers"])
     curl.setopt(pycurl.POSTFIELDS, bytes(_PREFIX))  # a message without fields
     if endpoint.tls is None:
@@ -161,7 +159,7 @@ def _request(endpoint: Endpoint) -> pycurl.Curl:
     curl.setopt(pycurl.URL, f"https://{endpoint.server_name or host}:{port}{_PATH}")
     curl.setopt(pycurl.CONNECT_TO, [f"::{endpoint.address}"])
     curl.setopt(pycurl.CAINFO_BLOB, endpoint.tls.ca)
-    curl.unsetopt(pycurl.CAPATH)  # nobody whom the system trusts besides
+    curl.unsetopt(pycurl.CAPATH)  # Do not trust the system CAs.
     if endpoint.tls.cert:
         curl.setopt(pycurl.SSLCERT_BLOB, endpoint.tls.cert)
         curl.setopt(pycurl.SSLKEY_BLOB, endpoint.tls.key)

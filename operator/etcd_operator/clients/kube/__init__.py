@@ -1,4 +1,4 @@
-"""What Kubernetes says and is told. I/O, but no judgement: nothing here knows what an etcd is, nor Kopf."""
+"""Kubernetes API client. It contains no etcd logic and does not depend on Kopf."""
 
 from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.connection import Connection, CredentialsError

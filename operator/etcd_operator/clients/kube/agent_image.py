@@ -1,6 +1,6 @@
-"""Which image the programs beside etcd run from: the operator's own, which its own pod tells.
+"""Determines the image for helper pods, which defaults to the operator's own image.
 
-Reads only, and only when such a program is needed. Outside of a pod nothing is known, and none of them runs.
+The image is read from the operator's pod on first use. If it is unknown, no helper pods run.
 """
 
 import structlog
@@ -11,12 +11,12 @@ from etcd_operator.clients.kube.resources import PODS
 
 log = structlog.get_logger(__name__)
 
-#: The operator's container in its own pod.
+#: Name of the container in the operator's pod.
 CONTAINER = "operator"
 
 
 class AgentImage:
-    """The image, looked up once for all clusters of one operator, in its pod; unless it is `given`."""
+    """Provides the configured image, or reads it from the operator's pod and caches it."""
 
     def __init__(self, kube: Kube, *, given: str, namespace: str, pod: str) -> None:
         self._kube = kube
@@ -24,7 +24,7 @@ class AgentImage:
         self._found: str | None = given or None
 
     async def name(self) -> str:
-        """The image; empty where it is not known, as the operator may not read its pod, or runs in none."""
+        """Return the image, or "" if the operator cannot read its pod or does not run in one."""
         if self._found is None:
             self._found = await self._of_own_pod()
         return self._found or ""
@@ -37,9 +37,9 @@ class AgentImage:
             log.warning("agent.image_unknown", hint="set AGENT_IMAGE to the operator's image", error=str(error))
             return "" if not error.retryable else None
         containers = pod["spec"]["containers"] if pod else []
-        found = next((str(each["image"]) for each in containers if each["name"] == CONTAINER), "")
-        if not found:
+        image = next((str(container["image"]) for container in containers if container["name"] == CONTAINER), "")
+        if not image:
             log.warning(
                 "agent.image_unknown", hint="set AGENT_IMAGE to the operator's image", pod=f"{namespace}/{name}"
             )
-        return found
+        return image

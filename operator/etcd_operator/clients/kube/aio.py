@@ -1,8 +1,7 @@
-"""What the operator uses of `kubernetes.aio`, without the package's synchronous half.
+"""Imports `kubernetes.aio` without loading the synchronous client.
 
-`kubernetes/__init__.py` imports that half, with HTTP, OAuth and WebSocket libraries of its own, which take 7 MiB of the
-operator's memory and would never be used. So the package stands in its place without what its `__init__` does; where
-somebody has imported it as a whole already, nothing is changed.
+`kubernetes/__init__.py` imports the synchronous client and its HTTP, OAuth and WebSocket libraries, which would waste
+7 MiB of memory. Unless the package is already imported, this module registers it without running its `__init__`.
 """
 
 import importlib.util

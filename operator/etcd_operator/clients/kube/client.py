@@ -1,8 +1,7 @@
-"""One small client for everything the operator asks of the API server: plain paths, plain dicts, typed errors.
+"""A small Kubernetes client that works with plain dictionaries and raises typed errors.
 
-Writes go by server-side apply wherever an object is ours: the API server merges, tells conflicts, removes what
-we no longer say, and writes nothing when nothing changed. Must not decide anything: a caller that wants to
-know whether a write is needed compares before it calls.
+The operator writes the objects that it owns with server-side apply. The API server then merges fields, reports
+conflicts, removes omitted fields and skips no-op updates. The client sends every write, so callers compare first.
 """
 
 import asyncio
@@ -33,25 +32,24 @@ from etcd_operator.clients.kube.errors import (
 from etcd_operator.clients.kube.resources import Resource, resource_of
 from etcd_operator.core.kube.names import MANAGER, Manifest
 
-#: Seconds that one attempt may take in all, and to connect. A caller that can wait less says so per client.
+#: Timeouts per attempt. A client can be constructed with a shorter one.
 REQUEST_TIMEOUT = 10.0
 CONNECT_TIMEOUT = 3.0
-#: Waits before the second and the third attempt of a request that may be repeated safely, in seconds. Anything
-#: longer is the business of the work queue, which backs off without holding a worker.
+#: Delays before the second and third attempts. The work queue handles longer backoff without occupying a worker.
 RETRY_DELAYS = (0.1, 0.4)
-#: Longest wait that the API server may impose on a worker (Retry-After), in seconds; longer ones go to the caller.
+#: If Retry-After is longer than this, the client raises the error instead of waiting.
 LONGEST_RETRY_AFTER = 2.0
-#: Objects a page; a list is read in pages, so that a huge one needs neither much memory nor much time at once.
+#: Objects per page. Pagination bounds the memory and time that one request needs.
 PAGE_SIZE = 500
-#: Of a server that somebody else chose: bytes of an answer, and pages of a list, that are read at most.
+#: Limits for an untrusted server, which is one named in a user's kubeconfig.
 FOREIGN_BYTES = 16 * 1024 * 1024
 FOREIGN_PAGES = 20
-#: What selects the metadata of objects alone: a fraction of the bytes where only names matter.
+#: Accept header for listing only object metadata.
 METADATA_LIST = "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1"
 
 #: Called after every attempt with the verb (get, list, create, apply, patch, ...) and the code ("200", "none").
 RequestObserver = Callable[[str, str], None]
-#: Called before every write; whether this process may still write.
+#: Called before every write. Returns whether this process may still write.
 WriteGuard = Callable[[], bool]
 
 #: A JSON patch or a JSON merge patch.
@@ -61,7 +59,7 @@ _CONTENT_TYPES = {"json": "application/json-patch+json", "merge": "application/m
 
 
 class Kube:
-    """The API server as the operator uses it; safe for any number of concurrent callers on one event loop."""
+    """Kubernetes API client. Safe for concurrent use on one event loop."""
 
     def __init__(
         self,
@@ -76,9 +74,9 @@ class Kube:
         self._timeout = aiohttp.ClientTimeout(total=timeout, sock_connect=min(timeout, CONNECT_TIMEOUT))
         self._retry_delays = retry_delays
         self._observer = observer
-        #: Whether this process may still change anything; guard writes to others than the API server by it as well.
+        #: Returns whether this process may still write. Check it before writes to other systems, too.
         self.may_write = may_write
-        #: What the API server's clock showed when it last answered, and our own seconds then.
+        #: The Date header of the last response, and the local monotonic time when it arrived.
         self._told_time: tuple[datetime, float] | None = None
 
     async def close(self) -> None:
@@ -86,10 +84,10 @@ class Kube:
 
     @property
     def server_time(self) -> datetime | None:
-        """The time of now by the API server's clock, to the second; `None` before it has answered.
+        """Current time on the API server's clock, accurate to a second, or None before the first response.
 
-        It goes on between two answers: while nothing changes nobody is asked, and what is to be renewed in time is
-        renewed by this (seen: certificates of a cluster at rest were not).
+        The time is extrapolated from the last response, because the operator sends no requests in steady state.
+        Without extrapolation, certificates of an idle cluster were not renewed (observed).
         """
         if self._told_time is None:
             return None
@@ -97,7 +95,7 @@ class Kube:
         return then + timedelta(seconds=monotonic() - at)
 
     async def get(self, resource: Resource, namespace: str | None, name: str) -> Manifest | None:
-        """The object as it is now (a quorum read), `None` when it does not exist."""
+        """Return the object from a consistent read, or None if it does not exist."""
         try:
             return await self._send("get", "GET", resource.path(namespace, name))
         except NotFound:
@@ -114,12 +112,15 @@ class Kube:
         metadata_only: bool = False,
         most: int | None = None,
     ) -> list[Manifest]:
-        """All objects of a kind, in one namespace or (`None`) in all, as they are now (a quorum read).
+        """List objects with a consistent read, in one namespace or in all if `namespace` is None.
 
-        Selected by `labels`, or by a `selector` as the API takes it. Each carries its apiVersion and kind, which the
-        API server leaves out in lists. With `metadata_only`,
-        nothing but metadata is filled in; with `most`, no more than so many are read. A list whose page token expired
-        is begun anew, once.
+        Each item gets its apiVersion and kind, which the API server omits in lists. If the continue token expires,
+        the list restarts once.
+
+        Args:
+            labels: Labels to match. Takes precedence over the label selector string `selector`.
+            fields: Field selector.
+            most: Maximum number of objects to read.
         """
         query = {"limit": str(most or PAGE_SIZE)}
         if labels:
@@ -139,19 +140,19 @@ class Kube:
         return items
 
     async def names(self, resource: Resource, namespace: str | None) -> Sequence[tuple[str, str]]:
-        """Namespace and name of all objects of a kind, in one namespace or (`None`) in all.
+        """Return (namespace, name) of every object, in one namespace or in all if `namespace` is None.
 
-        Of tens of thousands, such as EtcdBackups, nothing else is kept meanwhile: metadata takes 12 KB each.
+        Pages are discarded as they are read. There can be tens of thousands of EtcdBackups with 12 KB of metadata each.
         """
 
-        async def once() -> Sequence[tuple[str, str]]:
+        async def list_names() -> Sequence[tuple[str, str]]:
             pages = self._pages(resource.path(namespace), {"limit": str(PAGE_SIZE)}, True, one=False)
             return [(item["metadata"]["namespace"], item["metadata"]["name"]) async for item in pages]
 
         try:
-            return await once()
+            return await list_names()
         except Gone:
-            return await once()
+            return await list_names()
 
     async def _pages(
         self, path: str, query: Mapping[str, str], metadata_only: bool, *, one: bool
@@ -171,9 +172,11 @@ class Kube:
                 return
 
     async def create(self, manifest: Manifest, *, dry_run: bool = False) -> Manifest:
-        """Create an object that must not exist yet; raises `Conflict` (`already_exists`) when it does.
+        """Create an object. A `dry_run` passes through admission but stores nothing.
 
-        After `Unavailable` it may exist all the same. A `dry_run` passes through admission and stores nothing.
+        Raises:
+            Conflict: The object already exists.
+            Unavailable: The outcome is unknown. The object may have been created.
         """
         resource = resource_of(manifest)
         path = resource.path(manifest["metadata"].get("namespace"))
@@ -181,21 +184,20 @@ class Kube:
         return await self._send("create", "POST", path, query=query, body=manifest, repeatable=False)
 
     async def apply(self, manifest: Manifest, *, force: bool = True, dry_run: bool = False) -> Manifest:
-        """Make the object be as the manifest says (server-side apply), creating it where needed.
+        """Create or update an object with server-side apply.
 
-        Fields that an earlier apply set and this one leaves out are removed. With `force`, fields that somebody
-        else set to another value become ours; without, that is a `Conflict`. A `metadata.uid` in the manifest
-        is a precondition: the object is neither created nor another one of the same name changed. A `dry_run` changes
-        nothing, and is answered as if it did.
+        Fields that an earlier apply set and this one omits are removed. `force` takes ownership of conflicting fields
+        instead of raising `Conflict`. A `metadata.uid` is a precondition: the call neither creates an object nor
+        changes another one with the same name. A `dry_run` returns the result without storing it.
         """
         query = {"force": "true" if force else "false", **({"dryRun": "All"} if dry_run else {})}
         return await self._apply("apply", manifest, None, query)
 
     async def apply_status(self, manifest: Manifest) -> Manifest:
-        """Make `status` be what the manifest says; what earlier ones said and this one does not goes away.
+        """Apply the status subresource. Fields that an earlier apply set and this one omits are removed.
 
-        The manifest needs apiVersion, kind, metadata (name, namespace, better also uid) and the whole status.
-        Raises `NotFound` when the object is gone.
+        The manifest needs apiVersion, kind, name, namespace and the complete status, and should include the UID.
+        Raises `NotFound` if the object does not exist.
         """
         return await self._apply("apply_status", manifest, "status", {"force": "true"})
 
@@ -211,7 +213,7 @@ class Kube:
             )
         except Invalid as error:
             if any(cause.get("field") == "metadata.uid" for cause in error.details.get("causes", ())):
-                # How the API server says that an object of the name exists, but another one.
+                # The API server reports a UID mismatch as a validation error.
                 raise Conflict(
                     status=409, reason="Conflict", message=error.message, details=error.details, request=error.request
                 ) from error
@@ -227,9 +229,9 @@ class Kube:
         kind: Literal["json", "merge"],
         subresource: str | None = None,
     ) -> Manifest:
-        """Change single fields of an object that is not (wholly) ours.
+        """Patch an object that the operator does not fully own.
 
-        Not repeated by itself when the answer is lost: a JSON patch may not be one that can be applied twice.
+        A JSON patch is not retried after a lost response, because it may not be idempotent.
         """
         path = resource.path(namespace, name, subresource)
         return await self._send(
@@ -243,7 +245,7 @@ class Kube:
         )
 
     async def replace(self, manifest: Manifest) -> Manifest:
-        """Write the whole object; with a `resourceVersion` in it, raises `Conflict` when somebody was faster."""
+        """Replace the whole object. Raises `Conflict` if the manifest has a stale `resourceVersion`."""
         metadata = manifest["metadata"]
         path = resource_of(manifest).path(metadata.get("namespace"), metadata["name"])
         return await self._send("replace", "PUT", path, body=manifest, repeatable=False)
@@ -259,10 +261,10 @@ class Kube:
         grace: int | None = None,
         dry_run: bool = False,
     ) -> bool:
-        """Delete an object; `False` when it was gone, or when `uid` is given and it is another object by now.
+        """Delete an object. Return False if it does not exist or its UID differs from `uid`.
 
-        `grace` in seconds. `True` means that deletion has begun: finalizers may keep the object for a while.
-        A `dry_run` passes through admission and deletes nothing.
+        True means that deletion has started, although finalizers may delay it. `grace` is in seconds.
+        A `dry_run` passes through admission but deletes nothing.
         """
         options: dict[str, Any] = {"apiVersion": "v1", "kind": "DeleteOptions"}
         if uid is not None:
@@ -284,12 +286,12 @@ class Kube:
         return True
 
     async def served_kinds(self, group: str, version: str) -> frozenset[str]:
-        """The kinds that the API server serves in a group version; empty when it does not know the group."""
+        """Return the kinds that the API server serves in a group version, or an empty set if it is unknown."""
         try:
-            found = await self._send("discover", "GET", f"/apis/{group}/{version}")
+            discovery = await self._send("discover", "GET", f"/apis/{group}/{version}")
         except NotFound:
             return frozenset()
-        return frozenset(each["kind"] for each in found.get("resources") or () if "/" not in each["name"])
+        return frozenset(item["kind"] for item in discovery.get("resources") or () if "/" not in item["name"])
 
     async def _send(
         self,
@@ -303,17 +305,17 @@ class Kube:
         accept: str | None = None,
         repeatable: bool = True,
     ) -> Manifest:
-        """Send one request, repeating it a few times where that is safe; raises `KubeError`."""
+        """Send a request, with retries where they are safe. Raises `KubeError`."""
         url = self._connection.server + path + (f"?{urlencode(query)}" if query else "")
-        what = f"{method} {path}"
+        request = f"{method} {path}"
         headers = {"Accept": accept or "application/json", "Content-Type": content_type, "User-Agent": MANAGER}
         delays = iter(self._retry_delays)
         reloaded = False
         while True:
             if method != "GET" and not self.may_write():
-                raise Fenced(what)
+                raise Fenced(request)
             try:
-                return await self._attempt(verb, method, url, what=what, headers=headers, body=body)
+                return await self._attempt(verb, method, url, what=request, headers=headers, body=body)
             except KubeError as error:
                 if error.status == 401 and not reloaded:
                     reloaded = True
@@ -337,43 +339,43 @@ class Kube:
                 body=body,
                 _request_timeout=self._timeout,
             )
-            foreign = self._connection.foreign
-            content = await (_read_some(response.response, what=what) if foreign else response.read())
+            untrusted = self._connection.foreign
+            content = await (_read_some(response.response, what=what) if untrusted else response.read())
             if (date := _time_told(response.headers.get("Date"))) is not None:
                 self._told_time = date, monotonic()
             code = str(response.status)
-            if response.status >= (300 if foreign else 400):
+            if response.status >= (300 if untrusted else 400):
                 raise error_from_response(
                     response.status,
                     content,
                     request=what,
                     retry_after=response.headers.get("Retry-After"),
-                    quoted=not foreign,
+                    quoted=not untrusted,
                 )
-            answer: Manifest = json.loads(content)
-            if foreign and not isinstance(answer, dict):
+            result: Manifest = json.loads(content)
+            if untrusted and not isinstance(result, dict):
                 raise _unusable(what, "it answered with no object")
-            return answer
+            return result
         except (aiohttp.ClientError, OSError, ValueError, RuntimeError) as error:
-            # TimeoutError is an OSError; ValueError: an answer cut short; RuntimeError: the session was closed
-            # under us when another caller re-read the credentials.
-            silent = isinstance(error, TimeoutError)
-            told = f"no answer within {monotonic() - started:.1f} s" if silent else self._told(error)
+            # OSError includes TimeoutError. ValueError means a truncated response. RuntimeError means that another
+            # caller closed the session by reloading the credentials.
+            timed_out = isinstance(error, TimeoutError)
+            message = f"no answer within {monotonic() - started:.1f} s" if timed_out else self._told(error)
             raise Unavailable(
-                status=0, reason="Timeout" if silent else "ConnectionFailed", message=told, request=what
+                status=0, reason="Timeout" if timed_out else "ConnectionFailed", message=message, request=what
             ) from error
         finally:
             self._observer(verb, code)
 
     def _told(self, error: Exception) -> str:
-        """What went wrong; without what a foreign server said, as aiohttp quotes what it cannot read."""
+        """Describe an error without quoting an untrusted server. aiohttp errors include unparsable response data."""
         if self._connection.foreign and not isinstance(error, aiohttp.ClientConnectorError | ssl.SSLError):
             return type(error).__name__
         return str(error) or type(error).__name__
 
 
 def _time_told(date: str | None) -> datetime | None:
-    """The time of an answer's `Date` header (RFC 9110, 6.6.1), which Go's servers always send."""
+    """Parse a `Date` header (RFC 9110, 6.6.1), which Go servers always send. Return None if missing or invalid."""
     try:
         return parsedate_to_datetime(date) if date else None
     except ValueError:
@@ -381,7 +383,7 @@ def _time_told(date: str | None) -> datetime | None:
 
 
 async def _read_some(response: aiohttp.ClientResponse, *, what: str) -> bytes:
-    """The body, if it is no longer than `FOREIGN_BYTES`; raises `KubeError`."""
+    """Read the response body. Raises `KubeError` if it exceeds `MAX_UNTRUSTED_BYTES`."""
     content = bytearray()
     async for chunk in response.content.iter_any():
         content += chunk
@@ -392,23 +394,23 @@ async def _read_some(response: aiohttp.ClientResponse, *, what: str) -> bytes:
 
 
 def _refuse_page(page: Manifest, number: int, *, what: str) -> None:
-    """Raises `KubeError` for what is no page of a list, or one too many."""
+    """Raise `KubeError` if the page is malformed or the list exceeds `MAX_UNTRUSTED_PAGES`."""
     items, metadata = page.get("items") or [], page.get("metadata") or {}
-    if not (isinstance(items, list) and all(isinstance(each, dict) for each in items) and isinstance(metadata, dict)):
+    if not (isinstance(items, list) and all(isinstance(item, dict) for item in items) and isinstance(metadata, dict)):
         raise _unusable(what, "it answered with no list")
     if number >= FOREIGN_PAGES and metadata.get("continue"):
         raise _unusable(what, f"its list is longer than {FOREIGN_PAGES} pages")
 
 
-def _unusable(what: str, message: str) -> KubeError:
-    return KubeError(status=200, reason="Unusable", message=message, request=what)
+def _unusable(request: str, message: str) -> KubeError:
+    return KubeError(status=200, reason="Unusable", message=message, request=request)
 
 
 def _repeat_after(error: KubeError, delay: float | None, *, repeatable: bool) -> float | None:
-    """Seconds until the next attempt, `None` when the caller should hear of the error now.
+    """Return the seconds to wait before retrying, or None to raise the error.
 
-    429 is told before anything was done, so even a create is repeated; after every other failure a request
-    that is not repeatable may have taken effect.
+    The API server returns 429 before it processes a request, so even a create can be retried. After any other failure,
+    a non-idempotent request may already have taken effect.
     """
     if delay is None or not isinstance(error, Unavailable) or not (repeatable or error.status == 429):
         return None

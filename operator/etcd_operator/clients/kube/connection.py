@@ -1,7 +1,6 @@
-"""Where the API server is and who we are there: from the pod's service account, or from KUBECONFIG.
+"""Loads the API server address and credentials from the pod's service account or from KUBECONFIG.
 
-Both clients of the operator take their credentials from here: `Kube` (the controllers) and the watches of
-the runtime. A `Connection` belongs to one event loop. It must not send requests of its own.
+Both `Kube` and the watches get their credentials here. A `Connection` belongs to one event loop and sends no requests.
 """
 
 import os
@@ -17,16 +16,16 @@ from etcd_operator.clients.kube.aio import (
     load_kube_config,
 )
 
-#: Credentials that were refused are read anew at most this often, in seconds.
+#: Minimum interval between reloads of rejected credentials.
 RELOAD_INTERVAL = 5.0
 
 
 class CredentialsError(Exception):
-    """No usable credentials; the message says where they were looked for."""
+    """No usable credentials were found. The message names the location that was tried."""
 
 
 class Connection:
-    """The address and credentials of an API server, kept fresh: projected tokens change every hour or so."""
+    """An API server's address and credentials. Credentials are refreshed, as projected tokens rotate about hourly."""
 
     def __init__(
         self,
@@ -37,19 +36,19 @@ class Connection:
         rest: RESTClientObject | None = None,
         foreign: bool = False,
     ) -> None:
-        """`environ`: where to look for newer credentials, `None` where there will be none."""
+        """`environ` is used to reload the credentials. None disables reloading."""
         self._configuration = configuration
         self._environ = environ
         self._loaded_at = time.monotonic()
         self.rest = rest or RESTClientObject(configuration)
-        #: Where the credentials came from, for people.
+        #: Human-readable source of the credentials.
         self.origin = origin
-        #: Whether somebody else chose the server, so that its answers are to be bounded, and not told on.
+        #: Whether a user chose the server. If so, the client limits response sizes and does not quote raw responses.
         self.foreign = foreign
 
     @classmethod
     async def open(cls, environ: Mapping[str, str] = os.environ) -> "Connection":
-        """Load the credentials: KUBECONFIG where set, else the pod's own, else ~/.kube/config.
+        """Load credentials from KUBECONFIG, the pod's service account or ~/.kube/config, in that order of preference.
 
         Raises `CredentialsError`.
         """
@@ -58,7 +57,7 @@ class Connection:
 
     @classmethod
     def of_kubeconfig(cls, text: bytes, *, origin: str) -> "Connection":
-        """To another cluster, by a kubeconfig that holds all in itself. Raises `KubeconfigError`."""
+        """Create a connection to another cluster from a self-contained kubeconfig. Raises `KubeconfigError`."""
         configuration, rest = kubeconfig.configuration(text)
         return cls(configuration, environ=None, origin=origin, rest=rest, foreign=True)
 
@@ -68,14 +67,14 @@ class Connection:
         return str(self._configuration.host).rstrip("/")
 
     async def headers(self) -> dict[str, str]:
-        """The headers that carry our identity; empty with a client certificate. Re-reads a token file once a minute."""
+        """Return the authentication headers, which are empty without a token. A token file is reread once a minute."""
         token = await self._configuration.get_api_key_with_prefix("BearerToken", alias="authorization")
         return {"Authorization": token} if token else {}
 
     async def reload(self) -> bool:
-        """Read the credentials anew after the API server refused them; whether that was done (at most every 5 s).
+        """Reload rejected credentials, subject to a rate limit. Return whether they were reloaded.
 
-        A reload that fails keeps the old credentials: the file may be half written right now.
+        A failed reload keeps the old credentials, because the file may be partially written.
         """
         if self._environ is None or time.monotonic() - self._loaded_at < RELOAD_INTERVAL:
             return False
@@ -104,6 +103,6 @@ async def _load(environ: Mapping[str, str]) -> tuple[Configuration, str]:
         path = path or f"{environ.get('HOME', '')}/.kube/config"
         await load_kube_config(config_file=path, client_configuration=configuration, persist_config=False)
     except (ConfigException, OSError, ValueError, KeyError, TypeError) as error:
-        where = f"KUBECONFIG {path}" if path else "the pod's service account"
-        raise CredentialsError(f"no credentials for the API server in {where}: {error}") from error
+        source = f"KUBECONFIG {path}" if path else "the pod's service account"
+        raise CredentialsError(f"no credentials for the API server in {source}: {error}") from error
     return configuration, path

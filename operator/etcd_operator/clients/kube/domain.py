@@ -1,17 +1,17 @@
-"""The DNS domain of this Kubernetes: `cluster.local` on most, and never assumed to be.
+"""Discovers the cluster's DNS domain, which is not always `cluster.local`.
 
-Reads one file. Every pod's resolver searches `<namespace>.svc.<domain>` first (Kubernetes: DNS for Services and Pods).
+A pod's resolver searches `<namespace>.svc.<domain>` first. See "DNS for Services and Pods" in the Kubernetes docs.
 """
 
 from pathlib import Path
 
 RESOLV_CONF = Path("/etc/resolv.conf")
-#: What kubeadm and nearly everybody else uses; taken only where the resolver says nothing of Services.
+#: The kubeadm default. Used only if the search list contains no Service domain.
 USUAL = "cluster.local"
 
 
 def cluster_domain(resolv_conf: Path = RESOLV_CONF) -> str:
-    """The domain by this pod's own resolver; `USUAL` where the resolver is no pod's, as on a developer's machine."""
+    """Return the domain from resolv.conf, or `DEFAULT_CLUSTER_DOMAIN` when running outside a pod."""
     try:
         lines = resolv_conf.read_text().splitlines()
     except OSError:
@@ -20,17 +20,17 @@ def cluster_domain(resolv_conf: Path = RESOLV_CONF) -> str:
 
 
 def domain_in(lines: list[str]) -> str | None:
-    """The domain in the search list of a pod's resolv.conf; the last `search` line counts (resolv.conf(5))."""
-    searched: list[str] = []
+    """Extract the cluster domain, or return None. Only the last `search` line counts (resolv.conf(5))."""
+    search_list: list[str] = []
     for line in lines:
         keyword, *names = line.split()[:32] or [""]
         if keyword == "search":
-            searched = names
-    for name in searched:
+            search_list = names
+    for name in search_list:
         head, _, domain = name.rstrip(".").partition(".svc.")
         if domain and "." not in head:
             return domain
-    for name in searched:
+    for name in search_list:
         if name.startswith("svc.") and len(name) > 4:
             return name.rstrip(".").removeprefix("svc.")
     return None

@@ -1,9 +1,9 @@
-"""What can go wrong between the operator and the API server, sorted by what the caller can do about it.
+"""Kubernetes API errors, classified by how the caller can respond.
 
-Pure. The API server answers errors with a `Status` object; its reason and message are kept word for word,
-as they are what a user is told. Nothing of the HTTP library leaks out of this package.
+Errors preserve the reason and message of the API server's `Status`, because users see them. Exceptions from the HTTP
+library never leave this package.
 """
-# ruff: noqa: N818 - `except Conflict` reads as the API server says it; all of them end in KubeError anyway.
+# ruff: noqa: N818 - class names match the API server's terms, and all of them derive from KubeError
 
 import json
 import math
@@ -12,14 +12,16 @@ from typing import Any, ClassVar
 
 
 class KubeError(Exception):
-    """A request that the API server refused, or never answered.
+    """The API server rejected a request or did not respond.
 
-    `status` is the HTTP status, 0 when there was no answer; `reason` the machine-readable word of Kubernetes
-    (`AlreadyExists`, `Expired`, ...); `details` what the API server adds, such as the causes of a validation
-    error; `request` says what was asked ("PATCH /api/v1/...").
+    Attributes:
+        status: HTTP status code, or 0 if there was no response.
+        reason: Machine-readable reason, such as `AlreadyExists` or `Expired`.
+        details: `Status.details`, such as the causes of a validation error.
+        request: Method and path, such as "PATCH /api/v1/...".
     """
 
-    #: Whether the same request may succeed a moment later without anybody changing anything.
+    #: Whether the same request may succeed later without intervention.
     retryable: ClassVar[bool] = False
 
     def __init__(
@@ -38,20 +40,20 @@ class KubeError(Exception):
         self.message = message
         self.details: Mapping[str, Any] = details or {}
         self.request = request
-        #: Seconds that the API server asked to wait.
+        #: Retry delay in seconds that the API server requested, if any.
         self.retry_after = retry_after
 
     def __str__(self) -> str:
-        where = f"{self.request}: " if self.request else ""
-        return f"{where}{self.status or 'no answer'} {self.reason}: {self.message}"
+        prefix = f"{self.request}: " if self.request else ""
+        return f"{prefix}{self.status or 'no answer'} {self.reason}: {self.message}"
 
 
 class NotFound(KubeError):
-    """404: the object, or the kind itself, is not there."""
+    """404: the object or its resource type does not exist."""
 
 
 class Conflict(KubeError):
-    """409: somebody was faster, a precondition does not hold, or the object exists already: look again, then retry."""
+    """409: the object changed, already exists or failed a precondition. Read it again before retrying."""
 
     @property
     def already_exists(self) -> bool:
@@ -59,7 +61,7 @@ class Conflict(KubeError):
 
 
 class Forbidden(KubeError):
-    """403: a right is missing, a quota or a policy says no, or the namespace is going away."""
+    """403: RBAC, a quota or a policy denied the request, or the namespace is terminating."""
 
     @property
     def namespace_terminating(self) -> bool:
@@ -67,20 +69,20 @@ class Forbidden(KubeError):
 
 
 class Unauthorized(KubeError):
-    """401: the credentials are not (or no longer) accepted, even after reading them anew."""
+    """401: the credentials were rejected, even after a reload."""
 
     retryable = True
 
 
 class Invalid(KubeError):
-    """400, 415 or 422: the API server will never take this object as it is.
+    """400, 415 or 422: the object is invalid.
 
-    Also the 500 by which server-side apply answers to a field that its schema does not know, or of a wrong type.
+    Also covers the 500 that server-side apply returns for an unknown field or a wrong type.
     """
 
 
 class Gone(KubeError):
-    """410: a page token or a resource version is too old; begin the list anew."""
+    """410: a continue token or resource version has expired. Restart the list."""
 
 
 class Unavailable(KubeError):
@@ -90,7 +92,7 @@ class Unavailable(KubeError):
 
 
 class Fenced(KubeError):
-    """This process may no longer write, as it cannot prove that it is still the leader. Nothing was sent."""
+    """The write was not sent, because this process may no longer be the leader."""
 
     def __init__(self, request: str) -> None:
         super().__init__(
@@ -98,7 +100,7 @@ class Fenced(KubeError):
         )
 
 
-#: How server-side apply begins to say, with a 500, that an object does not fit its schema
+#: Message prefix of the 500 that server-side apply returns when an object does not match its schema
 #: (apimachinery/pkg/util/managedfields/internal/structuredmerge.go).
 MISFIT = "failed to create typed patch object"
 
@@ -118,23 +120,23 @@ _BY_STATUS: Mapping[int, type[KubeError]] = {
 def error_from_response(
     status: int, body: bytes, *, request: str, retry_after: str | None = None, quoted: bool = True
 ) -> KubeError:
-    """The error for an answer of 400 and above, and any other that is none.
+    """Convert an unsuccessful HTTP response to an error.
 
-    A body that is no `Status` is quoted, cut to 200 characters, where that may be told to everybody.
+    If the body is not a `Status` and `quoted` is true, its first 200 characters become the message.
     """
-    kind = _BY_STATUS.get(status, Unavailable if status >= 500 else KubeError)
+    error_type = _BY_STATUS.get(status, Unavailable if status >= 500 else KubeError)
     try:
-        told = json.loads(body)
+        payload = json.loads(body)
     except ValueError:
-        told = None
-    if not isinstance(told, dict) or told.get("kind") != "Status":
-        told = {"message": body.decode(errors="replace").strip()[:200] if quoted else f"answered {status}"}
-    details, message = _details(told.get("details")), str(told.get("message") or "the API server gave no message")
+        payload = None
+    if not isinstance(payload, dict) or payload.get("kind") != "Status":
+        payload = {"message": body.decode(errors="replace").strip()[:200] if quoted else f"answered {status}"}
+    details, message = _details(payload.get("details")), str(payload.get("message") or "the API server gave no message")
     if message.startswith(MISFIT):
-        kind = Invalid
-    return kind(
+        error_type = Invalid
+    return error_type(
         status=status,
-        reason=str(told.get("reason") or f"Http{status}"),
+        reason=str(payload.get("reason") or f"Http{status}"),
         message=message,
         details=details,
         request=request,
@@ -142,13 +144,13 @@ def error_from_response(
     )
 
 
-def _details(told: object) -> Mapping[str, Any]:
-    """As Kubernetes says them: another server may say anything."""
-    if not isinstance(told, dict):
+def _details(payload: object) -> Mapping[str, Any]:
+    """Drop malformed parts of `Status.details`, because an untrusted server can send anything."""
+    if not isinstance(payload, dict):
         return {}
-    causes = told.get("causes")
-    listed = [each for each in causes if isinstance(each, dict)] if isinstance(causes, list) else []
-    return {**told, **({"causes": listed} if "causes" in told else {})}
+    causes = payload.get("causes")
+    valid_causes = [cause for cause in causes if isinstance(cause, dict)] if isinstance(causes, list) else []
+    return {**payload, **({"causes": valid_causes} if "causes" in payload else {})}
 
 
 def _seconds(value: object) -> float | None:

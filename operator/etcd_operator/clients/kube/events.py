@@ -1,9 +1,8 @@
-"""Kubernetes Events: the story of each change, told once.
+"""Records Kubernetes Events without blocking or failing a reconcile.
 
-Telling must never hurt what is told of: an event is queued and posted in the background, in order, again for half a
-minute where the API server does not answer, and dropped with a line in the log after that. The same sentence about
-the same object is told again after a pause that doubles with every time, from seconds to ten minutes: a change that
-is made twice is told twice, and what comes and goes without end does not flood anybody.
+A background task posts events in order. It retries for about 30 seconds, then logs and drops the event. Duplicates are
+suppressed for an interval that doubles each time, up to ten minutes. A repeated change is thus reported again, but a
+flapping condition does not flood the API server.
 """
 
 import asyncio
@@ -21,15 +20,14 @@ from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.errors import Conflict, Forbidden, KubeError
 from etcd_operator.core.kube.names import MANAGER, Manifest
 
-#: Seconds in which the same (object, reason, message) is not told again: at first, and at the most.
+#: Bounds of the interval in which the same (object, reason, message) is suppressed.
 SHORTEST_PAUSE, LONGEST_PAUSE = 10.0, 600.0
-#: Sentences remembered against repetition, and events waiting to be posted; the oldest go first.
+#: When either limit is reached, the oldest entry is dropped.
 MOST_REMEMBERED = 4096
 MOST_WAITING = 1000
-#: Waits before an event is posted once more, in seconds: an API server under load is back by then, and what a person
-#: looks for after trouble is just what was told while it lasted.
+#: Long enough for an overloaded API server to recover. Events from an incident are the ones that users need most.
 RETRY_DELAYS = (0.2, 1.0, 3.0, 10.0, 15.0)
-#: The API server refuses longer messages and reasons.
+#: The API server rejects longer messages and reasons.
 LONGEST_MESSAGE = 1024
 LONGEST_REASON = 128
 
@@ -37,25 +35,25 @@ log = structlog.get_logger(__name__)
 
 
 class EventRecorder:
-    """Posts events about objects; `emit` neither waits nor raises. Belongs to one event loop."""
+    """Posts Kubernetes Events from one event loop. `emit` never blocks or raises."""
 
     def __init__(self, kube: Kube, *, instance: str, retry_delays: tuple[float, ...] = RETRY_DELAYS) -> None:
         self._kube = kube
         self._retry_delays = retry_delays
-        #: Which operator pod tells.
+        #: Name of the reporting operator pod.
         self._instance = instance[:128]
-        #: When a sentence was told last, and the pause that follows.
+        #: For each event, when it was last emitted and for how many seconds duplicates are suppressed.
         self._told: OrderedDict[tuple[str, str, str], tuple[float, float]] = OrderedDict()
         self._waiting: asyncio.Queue[Manifest] = asyncio.Queue(MOST_WAITING)
         self._poster: asyncio.Task[None] | None = None
 
     def emit(self, involved: Manifest, type_: Literal["Normal", "Warning"], reason: str, message: str) -> None:
-        """Tell something about an object (its manifest, or at least apiVersion, kind and metadata)."""
+        """Queue an event about `involved`, which needs at least apiVersion, kind and metadata."""
         message = message if len(message) <= LONGEST_MESSAGE else message[: LONGEST_MESSAGE - 1] + "…"
         if self._told_lately((_identity(involved), reason, message)):
             return
         if self._poster is None or self._poster.done():
-            # An empty context: the log lines of one cluster's run must not bear the name of another's.
+            # Use an empty context, so that the shared task does not inherit this reconcile's log fields.
             self._poster = asyncio.get_running_loop().create_task(
                 self._post_all(), name="event poster", context=contextvars.Context()
             )
@@ -65,7 +63,7 @@ class EventRecorder:
         self._waiting.put_nowait(self._manifest(involved, type_, reason[:LONGEST_REASON], message))
 
     async def close(self, *, grace: float = 1.0) -> None:
-        """Post what still waits, for at most `grace` seconds, then stop."""
+        """Flush queued events for at most `grace` seconds, then stop."""
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(grace):
                 await self._waiting.join()
@@ -78,8 +76,8 @@ class EventRecorder:
         last, pause = self._told.get(key, (now, 0.0))
         if now - last < pause:
             return True
-        again = key in self._told and now - last < LONGEST_PAUSE
-        self._told[key] = (now, min(2 * pause, LONGEST_PAUSE) if again else SHORTEST_PAUSE)
+        is_repeat = key in self._told and now - last < LONGEST_PAUSE
+        self._told[key] = (now, min(2 * pause, LONGEST_PAUSE) if is_repeat else SHORTEST_PAUSE)
         self._told.move_to_end(key)
         if len(self._told) > MOST_REMEMBERED:
             self._told.popitem(last=False)
@@ -91,10 +89,10 @@ class EventRecorder:
             try:
                 await self._post(event)
             except Conflict:
-                pass  # its name is its own: an attempt that was not answered had posted it
+                pass  # Names are unique, so an earlier attempt succeeded and its response was lost.
             except KubeError as error:
                 if isinstance(error, Forbidden) and error.namespace_terminating:
-                    continue  # nobody will read it, and hundreds may follow
+                    continue  # Do not log: deleting a namespace can cause hundreds of these.
                 subject = f"{event['metadata']['namespace']}/{event['involvedObject']['name']}"
                 log.warning(
                     "event.dropped", about=subject, reason=event["reason"], message=event["message"], error=str(error)
@@ -103,7 +101,7 @@ class EventRecorder:
                 self._waiting.task_done()
 
     async def _post(self, event: Manifest) -> None:
-        """Post one event, again where that may help. Raises KubeError."""
+        """Post one event, retrying transient errors. Raises `KubeError`."""
         for delay in self._retry_delays:
             try:
                 await self._kube.create(event)

@@ -1,8 +1,8 @@
-"""The address and credentials of another cluster, from a kubeconfig that somebody else wrote.
+"""Loads another cluster's address and credentials from an untrusted kubeconfig.
 
-Whoever may write a Secret is not to make the operator run a program, read a file or trust everybody: what a kubeconfig
-can ask for beyond data is refused. Nor is it to cost much: it is short, and says nothing by reference. The server that
-it names is as foreign: it is asked without any proxy, and sends nobody elsewhere. Sends nothing by itself.
+A user who can write a Secret must not be able to make the operator run a program, read a file or skip TLS verification.
+Only inline data is accepted. Size limits and a ban on YAML aliases bound the cost of parsing. The server is also
+untrusted, so requests to it use no proxy and follow no redirects.
 """
 
 import base64
@@ -17,28 +17,26 @@ import yaml
 from etcd_operator.clients.kube.aio import Configuration, RESTClientObject, RESTResponse
 from etcd_operator.clients.memory_file import memory_file
 
-#: Of a cluster and of a user: what is understood.
 _CLUSTER = frozenset({"server", "certificate-authority-data", "tls-server-name"})
 _USER = frozenset({"client-certificate-data", "client-key-data", "token"})
-#: Bytes of a kubeconfig, its YAML events (a value is one, as is its name), and how deep it may be: one has five levels,
-#: but for what extensions say.
+#: Parser limits. Each key and each value is one YAML event. A kubeconfig without extensions is five levels deep.
 _LONGEST = 64 * 1024
 _MOST = 10_000
 _DEEPEST = 20
-#: A cluster has a handful of API servers; one binding needs few connections.
+#: A cluster has only a few API servers, so a binding needs few connections.
 _CONNECTIONS = 8
 
 
 class KubeconfigError(Exception):
-    """A kubeconfig that cannot be used; the message says what to change, and tells no secret."""
+    """The kubeconfig cannot be used. The message says what to change and contains no credentials."""
 
 
 class _Other:
-    """What YAML takes for a number, where no field that is read has one."""
+    """Placeholder for a YAML number. No supported field is numeric."""
 
 
 class _Loader(yaml.CSafeLoader):
-    """Makes strings, booleans, maps and lists, and no numbers: long ones take long to read."""
+    """Constructs strings, booleans, maps and lists. It skips numbers, because very long ones are slow to parse."""
 
 
 _KNOWN = ("str", "null", "bool", "seq", "map")
@@ -56,7 +54,7 @@ for _number in ("int", "float"):
 
 
 class ForeignClient(RESTClientObject):  # type: ignore[misc]
-    """Sends requests to a server that somebody else named, and to no other: no proxies, redirects or cookies."""
+    """HTTP client for an untrusted server, without proxies, redirects or cookies."""
 
     pool_manager: aiohttp.ClientSession | None
 
@@ -64,7 +62,7 @@ class ForeignClient(RESTClientObject):  # type: ignore[misc]
         return aiohttp.ClientSession(
             connector=self._create_connector(),
             trust_env=False,
-            auto_decompress=False,  # some kilobytes can be made to hold gigabytes
+            auto_decompress=False,  # Prevents decompression bombs.
             cookie_jar=aiohttp.DummyCookieJar(),
         )
 
@@ -77,7 +75,7 @@ class ForeignClient(RESTClientObject):  # type: ignore[misc]
         post_params: None = None,
         _request_timeout: aiohttp.ClientTimeout | None = None,
     ) -> RESTResponse:
-        """As the class above, with a JSON body."""
+        """Send a request, encoding `body` as JSON."""
         if self.pool_manager is None:
             self.pool_manager = self._create_pool_manager()
         response = await self.pool_manager.request(
@@ -93,26 +91,26 @@ class ForeignClient(RESTClientObject):  # type: ignore[misc]
 
 
 def configuration(text: bytes) -> tuple[Configuration, RESTClientObject]:
-    """What the current context of a kubeconfig says, and the client that goes with it. Raises `KubeconfigError`."""
+    """Return the configuration and HTTP client for the kubeconfig's current context. Raises `KubeconfigError`."""
     cluster, user = _current(text)
-    found = Configuration(host=_text(cluster, "server").rstrip("/"))
-    found.connection_pool_maxsize = _CONNECTIONS
-    found.tls_server_name = _text(cluster, "tls-server-name") if cluster.get("tls-server-name") else None
-    found.ca_cert_data = _data(cluster, "certificate-authority-data").decode(errors="replace")
+    config = Configuration(host=_text(cluster, "server").rstrip("/"))
+    config.connection_pool_maxsize = _CONNECTIONS
+    config.tls_server_name = _text(cluster, "tls-server-name") if cluster.get("tls-server-name") else None
+    config.ca_cert_data = _data(cluster, "certificate-authority-data").decode(errors="replace")
     if "token" in user:
-        found.api_key = {"BearerToken": _text(user, "token")}
-        found.api_key_prefix = {"BearerToken": "Bearer"}
+        config.api_key = {"BearerToken": _text(user, "token")}
+        config.api_key_prefix = {"BearerToken": "Bearer"}
     try:
         with ExitStack() as stack:
             if "client-certificate-data" in user:
-                if b"ENCRYPTED" in _data(user, "client-key-data"):  # ssl would ask the terminal for its password
+                if b"ENCRYPTED" in _data(user, "client-key-data"):  # ssl would prompt for the passphrase.
                     raise KubeconfigError("its client-key-data is encrypted")
-                found.cert_file = stack.enter_context(memory_file(_data(user, "client-certificate-data")))
-                found.key_file = stack.enter_context(memory_file(_data(user, "client-key-data")))
-            client = ForeignClient(found)  # reads the files now, and never again
+                config.cert_file = stack.enter_context(memory_file(_data(user, "client-certificate-data")))
+                config.key_file = stack.enter_context(memory_file(_data(user, "client-key-data")))
+            client = ForeignClient(config)  # Only the constructor reads the files.
     except (OSError, ValueError) as error:  # ssl.SSLError is an OSError
         raise KubeconfigError(f"its certificates cannot be read: {error}") from error
-    return found, client
+    return config, client
 
 
 def _current(text: bytes) -> tuple[dict[str, Any], dict[str, Any]]:
@@ -122,11 +120,11 @@ def _current(text: bytes) -> tuple[dict[str, Any], dict[str, Any]]:
     context = _named(config, "contexts", config.get("current-context"), "context")
     cluster = _named(config, "clusters", context.get("cluster"), "cluster")
     user = _named(config, "users", context.get("user"), "user")
-    for holder, known, what in ((cluster, _CLUSTER, "cluster"), (user, _USER, "user")):
-        foreign = sorted(str(key) for key, value in holder.items() if key not in known and value)
-        if foreign:
-            told = ", ".join(sorted(known))
-            raise KubeconfigError(f"its {what} says {foreign[0]}, which the operator does not follow, but only {told}")
+    for section, allowed, kind in ((cluster, _CLUSTER, "cluster"), (user, _USER, "user")):
+        unknown = sorted(str(key) for key, value in section.items() if key not in allowed and value)
+        if unknown:
+            names = ", ".join(sorted(allowed))
+            raise KubeconfigError(f"its {kind} says {unknown[0]}, which the operator does not follow, but only {names}")
     if not _text(cluster, "server").startswith("https://"):
         raise KubeconfigError("its server is no https:// address")
     if "certificate-authority-data" not in cluster:
@@ -137,7 +135,7 @@ def _current(text: bytes) -> tuple[dict[str, Any], dict[str, Any]]:
 
 
 def _read(text: bytes) -> Any:
-    """What the YAML says; `None` for what is none. Aliases are refused: a few lines with them make a giant."""
+    """Parse YAML, or return None if it is invalid or too complex. Reject aliases, which can expand exponentially."""
     if len(text) > _LONGEST:
         raise KubeconfigError("it is larger than 64 KiB")
     depth = 0
@@ -153,24 +151,24 @@ def _read(text: bytes) -> Any:
         return None
 
 
-def _text(holder: Mapping[str, Any], key: str) -> str:
-    held = holder.get(key)
-    if not isinstance(held, str):
+def _text(section: Mapping[str, Any], key: str) -> str:
+    value = section.get(key)
+    if not isinstance(value, str):
         raise KubeconfigError(f"its {key} is no text")
-    return held
+    return value
 
 
-def _named(config: Mapping[str, Any], listed: str, name: object, field: str) -> dict[str, Any]:
-    entries = config.get(listed)
-    for each in entries if isinstance(entries, list) else ():
-        if isinstance(each, Mapping) and each.get("name") == name and isinstance(each.get(field), Mapping):
-            return dict(each[field])
-    told = name[:100] if name and isinstance(name, str) else "entry for the current context"
-    raise KubeconfigError(f"its {listed} have no {told}")
+def _named(config: Mapping[str, Any], list_key: str, name: object, field: str) -> dict[str, Any]:
+    entries = config.get(list_key)
+    for entry in entries if isinstance(entries, list) else ():
+        if isinstance(entry, Mapping) and entry.get("name") == name and isinstance(entry.get(field), Mapping):
+            return dict(entry[field])
+    description = name[:100] if name and isinstance(name, str) else "entry for the current context"
+    raise KubeconfigError(f"its {list_key} have no {description}")
 
 
-def _data(holder: Mapping[str, Any], key: str) -> bytes:
+def _data(section: Mapping[str, Any], key: str) -> bytes:
     try:
-        return base64.b64decode(_text(holder, key), validate=True)
+        return base64.b64decode(_text(section, key), validate=True)
     except ValueError as error:
         raise KubeconfigError(f"its {key} is no base64") from error

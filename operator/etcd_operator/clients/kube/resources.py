@@ -1,7 +1,4 @@
-"""The Kubernetes kinds that the operator speaks of, and the paths under which the API server has them.
-
-Pure. Written down instead of discovered: the operator knows what it was built for, and a path costs no request.
-"""
+"""The Kubernetes resources that the operator uses, and their API paths. A static list avoids discovery requests."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -14,7 +11,7 @@ VERSION = "v1alpha1"
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Resource:
-    """A kind together with the place where the API server serves it."""
+    """A Kubernetes API resource type."""
 
     group: str
     version: str
@@ -27,10 +24,9 @@ class Resource:
         return f"{self.group}/{self.version}" if self.group else self.version
 
     def path(self, namespace: str | None = None, name: str | None = None, subresource: str | None = None) -> str:
-        """The path of one object, or of the collection without a name.
+        """Return the API path of an object, or of the collection if `name` is None.
 
-        Raises `ValueError` for a single object of a namespaced kind without its namespace: left out, the
-        request would reach another place than the caller means.
+        Raises `ValueError` if a namespaced object has no namespace, because the path would refer to something else.
         """
         if name is not None and self.namespaced and not namespace:
             raise ValueError(f"{self.kind} {name}: a namespace is needed")
@@ -92,7 +88,7 @@ _BY_KIND: Mapping[tuple[str, str], Resource] = {(each.api_version, each.kind): e
 
 
 def resource_of(manifest: Manifest) -> Resource:
-    """The resource that a manifest's apiVersion and kind name; `LookupError` for one that is not listed here."""
+    """Look up the resource for a manifest's apiVersion and kind. Raises `LookupError` if it is not listed here."""
     key = (manifest["apiVersion"], manifest["kind"])
     try:
         return _BY_KIND[key]

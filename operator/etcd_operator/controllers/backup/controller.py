@@ -1,7 +1,7 @@
-"""One reconcile of one EtcdBackup: observe, judge, act, status.
+"""The EtcdBackup reconcile loop: observe, plan, execute, update the status.
 
-Holds nothing that matters: what it remembers between rounds (who waits for which EtcdCluster) comes back by itself. The
-operator may die at any point: the Job goes on, and its name leads back to it.
+The operator can restart at any point. The Job keeps running and is found again by its name. The next reconcile
+recomputes the in-memory map of waiting backups.
 """
 
 from collections.abc import Iterable
@@ -29,14 +29,14 @@ from etcd_operator.runtime.settings import Settings
 
 log = structlog.get_logger(__name__)
 
-#: Seconds until the next look while something that no watch reports is in the way.
+#: Poll interval while the backup is blocked by a problem that no watch reports.
 IN_THE_WAY = 10.0
-#: The same while a Job runs: a share of the time that it has run, within these bounds. Its end comes by a watch.
+#: A running Job is polled at a fraction of its age, within these bounds. A watch reports its completion.
 SHORTEST, LONGEST, SHARE = 2.0, 15.0, 0.1
 
 
 class EtcdBackupController:
-    """Has Jobs save what EtcdBackups ask for, and tells how they fare."""
+    """Runs a Job for each EtcdBackup and reports its progress."""
 
     kind = "EtcdBackup"
 
@@ -50,11 +50,11 @@ class EtcdBackupController:
         self._waiting: dict[Key, Key] = {}
 
     def followers(self, key: Key) -> Iterable[Key]:
-        """The backups that wait for an EtcdCluster."""
+        """Return the backups that wait for this EtcdCluster."""
         return [backup for backup, cluster in self._waiting.items() if cluster == key]
 
     async def reconcile(self, key: Key, *, changed: bool) -> Result:
-        """One round; raises what kept it from being carried out."""
+        """Reconcile one EtcdBackup. A write conflict requeues it, and unexpected errors propagate."""
         observed = await self._observer.seen(key.namespace, key.name)
         self._waiting.pop(key, None)
         if observed is None:
@@ -64,40 +64,40 @@ class EtcdBackupController:
                 return Result(requeue_after=await self._removal.go_on(observed))
             return await self._keep(key, observed)
         except Conflict as error:
-            log.info("backup.conflict", error=str(error))  # somebody was faster: look again
+            log.info("backup.conflict", error=str(error))
             return Result(requeue_after=0.2)
 
     async def _keep(self, key: Key, observed: Observation) -> Result:
-        wanted = observed.backup.spec.deletion_policy == "Delete"
-        if await keep_finalizer(self._kube, observed.raw, STORED_BACKUP, wanted=wanted):
+        needs_finalizer = observed.backup.spec.deletion_policy == "Delete"
+        if await keep_finalizer(self._kube, observed.raw, STORED_BACKUP, wanted=needs_finalizer):
             return Result(requeue_after=0.0)
         if observed.ended:
             return Result()
-        stands: Obstacle | None = None
+        problem: Obstacle | None = None
         if observed.job is None:
-            stands = plan.obstacle(observed) or await self._begin(observed)
+            problem = plan.obstacle(observed) or await self._begin(observed)
         elif observed.job_state == "Complete" and observed.result is None:
-            # Its pod was gone before anybody read how it ended: the next one finds the backup and tells it again.
+            # The pod was deleted before its result was read. A new Job finds the stored backup and reports it again.
             await self._kube.delete(JOBS, key.namespace, observed.job["metadata"]["name"], propagation="Background")
             return Result(requeue_after=SHORTEST)
-        if stands is not None:
+        if problem is not None:
             self._waiting[key] = Key("EtcdCluster", key.namespace, observed.backup.spec.cluster_ref.name)
-        told = verdict(observed, stands)
+        report = verdict(observed, problem)
         if observed.job is not None and observed.lost_node:
-            # Else it begins anew once the node is back. It stays until its pod is gone, which may be writing still.
+            # Otherwise the Job retries when the node returns. Foreground deletion waits for a pod that may be writing.
             await self._kube.delete(JOBS, key.namespace, observed.job["metadata"]["name"], propagation="Foreground")
-        if told.state in ("Complete", "Failed") and not has_unreadable_id(observed.backup):
+        if report.state in ("Complete", "Failed") and not has_unreadable_id(observed.backup):
             # The annotation comes first, because a finished backup is not evaluated again.
             await ensure_annotation(
                 self._kube, observed.raw, BACKUP_ID, backup_id_annotation(observed.backup, observed.backup_id)
             )
-        await self._tell(observed, told)
-        if told.state in ("Complete", "Failed"):
+        await self._tell(observed, report)
+        if report.state in ("Complete", "Failed"):
             return Result()
-        return Result(requeue_after=IN_THE_WAY if stands else _next_look(observed))
+        return Result(requeue_after=IN_THE_WAY if problem else _next_look(observed))
 
     async def _begin(self, observed: Observation) -> Obstacle | None:
-        """Create the Job; what the API server has against it."""
+        """Create the Job. Return a problem if the API server rejects it."""
         if is_recreated(observed.backup):
             job = lookup_job(observed.backup, observed.cluster, image=observed.image)
             message = "looking for the stored backup of this recreated EtcdBackup"
@@ -112,24 +112,26 @@ class EtcdBackupController:
         self._events.emit(observed.raw, "Normal", "Started", message)
         return None
 
-    async def _tell(self, observed: Observation, told: Verdict) -> None:
-        new = status(observed, told)
-        if not has_changed(observed.raw, new):
+    async def _tell(self, observed: Observation, report: Verdict) -> None:
+        new_status = status(observed, report)
+        if not has_changed(observed.raw, new_status):
             return
         try:
-            await self._kube.apply_status(status_manifest(observed.raw, as_json(new)))
+            await self._kube.apply_status(status_manifest(observed.raw, as_json(new_status)))
         except NotFound:
             return
-        before = {each.reason for each in observed.backup.status.conditions if each.type == "Complete"}
-        if told.reason not in before:
-            log.info("backup.status", summary=told.summary, reason=told.reason)
-            if told.state == "Complete" or told.reason in ("Failed", "TryingAgain"):
+        previous_reasons = {
+            condition.reason for condition in observed.backup.status.conditions if condition.type == "Complete"
+        }
+        if report.reason not in previous_reasons:
+            log.info("backup.status", summary=report.summary, reason=report.reason)
+            if report.state == "Complete" or report.reason in ("Failed", "TryingAgain"):
                 self._events.emit(
-                    observed.raw, "Normal" if told.state == "Complete" else "Warning", told.reason, told.message
+                    observed.raw, "Normal" if report.state == "Complete" else "Warning", report.reason, report.message
                 )
 
 
 def _next_look(observed: Observation) -> float:
-    """Seconds until a running Job is asked again how far it is."""
-    began = datetime.fromisoformat(observed.job["metadata"]["creationTimestamp"]) if observed.job else observed.at
-    return min(max(SHARE * (observed.at - began).total_seconds(), SHORTEST), LONGEST)
+    """Return the seconds until the next progress poll of a running Job."""
+    started_at = datetime.fromisoformat(observed.job["metadata"]["creationTimestamp"]) if observed.job else observed.at
+    return min(max(SHARE * (observed.at - started_at).total_seconds(), SHORTEST), LONGEST)

@@ -1,6 +1,6 @@
-"""An EtcdBackup that is deleted with `spec.deletionPolicy: Delete`: what is stored goes first, by a Job.
+"""Finalizes an EtcdBackup with `spec.deletionPolicy: Delete`. A Job deletes the stored backup first.
 
-I/O with Kubernetes. Whoever does not want to wait for a store that does not answer sets the policy to Retain.
+If the store is unreachable, the user can unblock the deletion by setting the policy to Retain.
 """
 
 from datetime import datetime, timedelta
@@ -15,15 +15,15 @@ from etcd_operator.controllers.backup.state import Observation
 from etcd_operator.core.backup.identity import owns_stored_backup
 from etcd_operator.core.kube.names import OWNS_STORED_BACKUP, STORED_BACKUP
 
-#: Seconds until the next look: while a Job runs or ends, and when something is in the way.
+#: Poll intervals while a Job runs or terminates, and while the deletion is blocked.
 SOON, LATER = 2.0, 30.0
-#: A Job that failed is followed by another one after half of the time for which it has been tried, within these bounds.
+#: A failed Job is retried after half of the time that the deletion has taken so far, within these bounds.
 AGAIN_AT_LEAST, AGAIN_AT_MOST = timedelta(seconds=LATER), timedelta(minutes=30)
 _GIVE_UP = "set spec.deletionPolicy: Retain to leave it there"
 
 
 class Removal:
-    """Takes one step of it at a time."""
+    """Deletes the stored backup, then removes the finalizer."""
 
     def __init__(self, kube: Kube, events: EventRecorder, observer: Observer) -> None:
         self._kube = kube
@@ -31,7 +31,7 @@ class Removal:
         self._observer = observer
 
     async def go_on(self, observed: Observation) -> float | None:
-        """The next step for an EtcdBackup that is being deleted; seconds until another one is due, if any."""
+        """Run the next deletion step. Return the seconds until the following step, or None when finished."""
         if STORED_BACKUP not in observed.backup.metadata.finalizers:
             return None
         if observed.backup.spec.deletion_policy == "Retain" or observed.job_state == "Complete":
@@ -46,24 +46,24 @@ class Removal:
             self._events.emit(observed.raw, "Warning", "StoredBackupKept", message)
             await self._let_go(observed)
             return None
-        saving = await self._observer.job(observed, "save")
-        if saving is not None:  # it could write what was just deleted
-            return await self._stop(saving)
+        save_job = await self._observer.job(observed, "save")
+        if save_job is not None:  # The save Job could write the backup again after its deletion.
+            return await self._stop(save_job)
         if observed.job is None:
             return await self._begin(observed)
         if observed.job_state == "Failed":
             self._complain(observed, observed.problem or observed.job_problem)
-            # Until then it stays: that it goes is an event, and would be the next look at once.
-            pause = (_again_at(observed) - observed.at).total_seconds()
-            return pause if pause > 0 else await self._stop(observed.job)
+            # Keep the failed Job until the retry is due. Deleting it triggers an immediate reconcile.
+            delay = (_again_at(observed) - observed.at).total_seconds()
+            return delay if delay > 0 else await self._stop(observed.job)
         return SOON
 
     async def _begin(self, observed: Observation) -> float | None:
         if plan.no_claim(observed):
-            await self._let_go(observed)  # what was stored is gone with the volume
+            await self._let_go(observed)  # The backup was deleted with its volume.
             return None
-        if stands := plan.unreadable_id(observed) or plan.no_image(observed):
-            self._complain(observed, stands.message)
+        if problem := plan.unreadable_id(observed) or plan.no_image(observed):
+            self._complain(observed, problem.message)
             return LATER
         job = removing_job(observed.backup, image=observed.image)
         try:
@@ -74,17 +74,17 @@ class Removal:
                 return None
             self._complain(observed, error.message)
             return LATER
-        # Not before now: where the whole namespace goes, its Secrets may be the first, and only a refusal tells that.
-        if stands := plan.no_secret(observed):
-            self._complain(observed, f"{stands.message}; Job {job['metadata']['name']} waits for it")
+        # Check Secrets last. They may be missing because the namespace is terminating, which only the create reveals.
+        if problem := plan.no_secret(observed):
+            self._complain(observed, f"{problem.message}; Job {job['metadata']['name']} waits for it")
             return SOON
-        # `kubectl delete` waits meanwhile and says nothing, and a store that is away is tried for minutes.
-        doing = f"Job {job['metadata']['name']} deletes what is stored, and then the EtcdBackup goes; {_GIVE_UP}"
-        self._events.emit(observed.raw, "Normal", "DeletingStored", doing)
+        # `kubectl delete` blocks silently, and the Job retries an unreachable store for minutes, so explain the wait.
+        message = f"Job {job['metadata']['name']} deletes what is stored, and then the EtcdBackup goes; {_GIVE_UP}"
+        self._events.emit(observed.raw, "Normal", "DeletingStored", message)
         return SOON
 
     async def _stop(self, job: Manifest) -> float:
-        """Delete a Job, and have it stay until its pods are gone."""
+        """Delete a Job in the foreground, so that it exists until its pods are gone."""
         metadata = job["metadata"]
         if not metadata.get("deletionTimestamp"):
             await self._kube.delete(JOBS, metadata["namespace"], metadata["name"], propagation="Foreground")
@@ -93,12 +93,14 @@ class Removal:
     async def _let_go(self, observed: Observation) -> None:
         await keep_finalizer(self._kube, observed.raw, STORED_BACKUP, wanted=False)
 
-    def _complain(self, observed: Observation, why: str) -> None:
-        self._events.emit(observed.raw, "Warning", "NotDeleted", f"the stored backup is still there: {why}; {_GIVE_UP}")
+    def _complain(self, observed: Observation, cause: str) -> None:
+        self._events.emit(
+            observed.raw, "Warning", "NotDeleted", f"the stored backup is still there: {cause}; {_GIVE_UP}"
+        )
 
 
 def _again_at(observed: Observation) -> datetime:
-    """When a deletion that failed is tried again."""
-    ended, began = observed.job_ended_at, observed.backup.metadata.deletion_timestamp
-    tried = ended - began if began else timedelta()
-    return ended + min(max(tried / 2, AGAIN_AT_LEAST), AGAIN_AT_MOST)
+    """Return when to retry a failed deletion."""
+    failed_at, deleted_at = observed.job_ended_at, observed.backup.metadata.deletion_timestamp
+    elapsed = failed_at - deleted_at if deleted_at else timedelta()
+    return failed_at + min(max(elapsed / 2, AGAIN_AT_LEAST), AGAIN_AT_MOST)

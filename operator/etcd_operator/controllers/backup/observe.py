@@ -1,10 +1,7 @@
-"""Reading what an EtcdBackup is judged by: of one that has ended, nothing but itself.
+"""Reads an EtcdBackup, its Job, and the objects that the Job needs.
 
-I/O, no judgement.
-
-Asking a running backup how far it is, at its pod's own address; see `agent.progress`.
-
-I/O. A pod that does not answer, because a network policy keeps the operator off or it has only just begun, is no news.
+A running backup serves its progress at its pod IP. A pod that does not respond is not an error: it may have just
+started, or a NetworkPolicy may block the operator.
 """
 
 import asyncio
@@ -25,15 +22,15 @@ from etcd_operator.core.helper.protocol import PROGRESS_PORT
 #: Set by Kubernetes on a Job's pods.
 _JOB_NAME = "batch.kubernetes.io/job-name"
 
-#: Seconds to connect and to answer; bytes that are read.
+#: Limits of a progress request. The timeout covers both connecting and reading.
 PATIENCE, LONGEST = 1.0, 1024
-#: Seconds for which an answer holds. It changes the EtcdBackup's status, which has that looked at again: were the
-#: program asked anew then, there would be no pause between two questions and two writes.
+#: New progress changes the status, which triggers another reconcile. Without this cache, progress requests and status
+#: writes would alternate in a tight loop.
 HOLDS = 1.0
 
 
 class Observer:
-    """Reads EtcdBackups; safe for any number of concurrent callers."""
+    """Reads EtcdBackups. Safe for concurrent use."""
 
     def __init__(self, kube: Kube, images: AgentImage) -> None:
         self._kube = kube
@@ -41,7 +38,7 @@ class Observer:
         self._progresses = Progresses()
 
     async def seen(self, namespace: str, name: str) -> Observation | None:
-        """The EtcdBackup and what there is of its Job, or else what a Job would need; `None` when it is gone."""
+        """Read the EtcdBackup and, if it has work left, its Job. Return None if the EtcdBackup does not exist."""
         raw = await self._kube.get(ETCDBACKUPS, namespace, name)
         if raw is None:
             return None
@@ -51,11 +48,11 @@ class Observer:
         return observed if observed.ended else await self._with_job(observed, "save")
 
     async def job(self, observed: Observation, purpose: str) -> Manifest | None:
-        """One of the EtcdBackup's Jobs."""
+        """Return the backup's "save" or "remove" Job, or None if it does not exist."""
         return await self._kube.get(JOBS, observed.backup.metadata.namespace, job_name(observed.backup, purpose))
 
     async def _with_job(self, observed: Observation, purpose: str) -> Observation:
-        """The same with that Job, or with what it needs where there is none."""
+        """Add the Job, its pods and its progress to the observation. If there is no Job, add its prerequisites."""
         namespace = observed.backup.metadata.namespace
         job = await self.job(observed, purpose)
         if job is None:
@@ -92,34 +89,34 @@ async def _nothing() -> Manifest | None:
 
 
 def _saving_at(pod: Manifest) -> str:
-    """The address of a pod that saves a backup just now; empty for any other."""
+    """Return the pod's IP if it is saving a backup, otherwise an empty string."""
     return str(pod["status"].get("podIP") or "") if saves(pod) else ""
 
 
 class Progresses:
-    """How far running backups are, each asked once in `HOLDS` seconds at most."""
+    """Queries each running backup at most once per `PROGRESS_TTL_SECONDS`."""
 
     def __init__(self) -> None:
         self._told: dict[str, tuple[float, HowFar | None]] = {}
 
     async def at(self, address: str) -> HowFar | None:
-        """What the program at that address said last."""
+        """Return the latest progress of the pod at this IP address, or None if it is unknown."""
         now = monotonic()
-        self._told = {pod: told for pod, told in self._told.items() if now - told[0] < HOLDS}
+        self._told = {pod: entry for pod, entry in self._told.items() if now - entry[0] < HOLDS}
         if address not in self._told:
             self._told[address] = (now, await how_far(address))
         return self._told[address][1]
 
 
 async def how_far(address: str, port: int = PROGRESS_PORT) -> HowFar | None:
-    """What the program at that address says; `None` where it says nothing that makes sense."""
+    """Query a backup pod for its progress. Return None if it is unreachable or its response is invalid."""
     try:
         async with asyncio.timeout(PATIENCE):
             reader, writer = await asyncio.open_connection(address, port)
             try:
-                told = json.loads(await reader.read(LONGEST))
+                response = json.loads(await reader.read(LONGEST))
             finally:
                 writer.close()
-        return HowFar(phase=str(told["phase"])[:20], done=int(told["done"]), total=int(told["total"]))
+        return HowFar(phase=str(response["phase"])[:20], done=int(response["done"]), total=int(response["total"]))
     except (OSError, ValueError, KeyError, TypeError):  # TimeoutError is an OSError
         return None

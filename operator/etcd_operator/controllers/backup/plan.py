@@ -1,6 +1,6 @@
-"""Why an EtcdBackup cannot begin yet: one small function for each reason, the first that speaks wins.
+"""Preconditions for starting an EtcdBackup. The first rule that returns a problem wins.
 
-Pure. All of them pass by themselves once somebody has done what the message says.
+No problem is permanent: the backup starts as soon as the cause is fixed.
 """
 
 from collections.abc import Callable
@@ -14,7 +14,7 @@ from etcd_operator.core.kube.names import BACKUP_ID, RECORD_UNREADABLE
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Obstacle:
-    """Why nothing is done now: one word, a few words, a sentence."""
+    """Why the backup cannot start: a condition reason, a summary for the STATUS column, and a condition message."""
 
     reason: str
     summary: str
@@ -25,9 +25,9 @@ Rule = Callable[[Observation], Obstacle | None]
 
 
 def obstacle(observed: Observation) -> Obstacle | None:
-    """What is in the way of saving."""
+    """Return the first problem that blocks the backup, or None if it can start."""
     rules = LOOKUP_RULES if is_recreated(observed.backup) else RULES
-    return next((found for rule in rules if (found := rule(observed))), None)
+    return next((problem for rule in rules if (problem := rule(observed))), None)
 
 
 def unreadable_id(observed: Observation) -> Obstacle | None:
@@ -42,7 +42,7 @@ def unreadable_id(observed: Observation) -> Obstacle | None:
 
 
 def no_image(observed: Observation) -> Obstacle | None:
-    """Without an image there is no Job."""
+    """Require a known image for the Job."""
     if observed.image:
         return None
     return Obstacle(
@@ -53,7 +53,7 @@ def no_image(observed: Observation) -> Obstacle | None:
 
 
 def no_cluster(observed: Observation) -> Obstacle | None:
-    """The EtcdCluster may come later, when both are applied together."""
+    """Wait for the EtcdCluster, which may be created later when both objects are applied together."""
     if observed.cluster is not None:
         return None
     name = observed.backup.spec.cluster_ref.name
@@ -65,7 +65,7 @@ def no_cluster(observed: Observation) -> Obstacle | None:
 
 
 def not_founded(observed: Observation) -> Obstacle | None:
-    """There is nothing to be saved, or nobody knows yet where."""
+    """Wait until the cluster has bootstrapped and published its member endpoints."""
     assert observed.cluster is not None
     status = observed.cluster.status
     if status.bootstrap and status.cluster_id and status.endpoints and status.endpoints.members:
@@ -79,8 +79,8 @@ def not_founded(observed: Observation) -> Obstacle | None:
 
 
 def no_secret(observed: Observation) -> Obstacle | None:
-    """A pod would wait for it as well, but with words that fewer people understand."""
-    for name, needed in store_access(observed.backup.spec.store, observed.backup.metadata.name).secrets.items():
+    """Wait for the store's Secrets and their keys. The pod would also wait, but with a less helpful message."""
+    for name, required_keys in store_access(observed.backup.spec.store, observed.backup.metadata.name).secrets.items():
         keys = observed.secrets.get(name)
         if keys is None:
             return Obstacle(
@@ -88,7 +88,7 @@ def no_secret(observed: Observation) -> Obstacle | None:
                 summary=f"Waiting: no Secret {name}",
                 message=f"there is no Secret {name} in this namespace, which spec.store names",
             )
-        if missing := [key for key in needed if key not in keys]:
+        if missing := [key for key in required_keys if key not in keys]:
             return Obstacle(
                 reason="SecretIncomplete",
                 summary=f"Waiting: Secret {name} lacks {missing[0]}",
@@ -98,7 +98,7 @@ def no_secret(observed: Observation) -> Obstacle | None:
 
 
 def no_claim(observed: Observation) -> Obstacle | None:
-    """Of a store on a volume."""
+    """Wait for the claim of a volume store."""
     volume = observed.backup.spec.store.volume
     if volume is None or observed.claim:
         return None

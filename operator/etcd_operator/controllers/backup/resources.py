@@ -1,12 +1,7 @@
-"""The Jobs of an EtcdBackup: one that saves it, one that deletes it from its store.
+"""Builds the Jobs that save an EtcdBackup to its store and delete it from there.
 
-Pure. They run the operator's own image; what they do is told by `etcd_operator.agent.backup.save` and `.remove`. Kubernetes
-starts a pod again that was evicted or that failed, but for a failure that another try would only meet again.
-
-What a backup's pod has beside the program that saves it, where `spec.verify` is Restore: an etcd of its own.
-
-Pure. One after the other in one pod: the backup is saved, fetched back from the store, restored by the etcd's own
-`etcdutl` into an empty directory, served on the loopback, and compared there. All of it goes with the pod.
+The Jobs run `etcd_operator.agent.backup.save` and `.remove` from the operator's image. Kubernetes retries evicted and
+failed pods, unless the exit code marks the failure as permanent.
 """
 
 import json
@@ -22,17 +17,16 @@ from etcd_operator.core.kube.names import CLIENT_OF, MANAGED_BY_LABEL, MANAGER, 
 from etcd_operator.core.kube.pod_security import restricted_container, restricted_pod
 
 CONTAINER = "backup"
-#: How often a failed pod is followed by another one; Kubernetes waits 10 s at first, twice as long each time.
+#: Retries after a pod fails. Kubernetes waits 10 s before the first retry and doubles the delay each time.
 TRIES_AGAIN = 5
-#: Seconds after which a Job is given up, whatever it waits for.
 LONGEST = 6 * 3600
-#: Seconds for which an ended Job stays, for its log; the EtcdBackup's status has all that counts.
+#: A finished Job is kept only for its logs. The result is in the EtcdBackup's status.
 KEPT = 3600
 
 _CERTIFICATE_PATH = "/etcd-client"
 
 COMPARING = "compare"
-#: The containers that run the operator's image beside the one that saves, by the program that each runs.
+#: The test restore containers that run the operator's image. Each is named after its program.
 PROGRAMS = ("fetch", COMPARING)
 
 _FOLDER = "/trial"
@@ -43,12 +37,12 @@ _CLIENT = "https://127.0.0.1:2379"
 
 
 def job_name(backup: EtcdBackup, purpose: str) -> str:
-    """Of this very EtcdBackup, and no later one of its name; pods bear it as a label, so it is short."""
+    """Return a Job name that is specific to the EtcdBackup's UID and short enough for a pod label."""
     return f"{backup.metadata.name[:40].rstrip('.-')}-{backup.metadata.uid[:8]}-{purpose}"
 
 
 def saving_job(backup: EtcdBackup, cluster: EtcdCluster, *, image: str) -> Manifest:
-    """Save the EtcdCluster's data in the store."""
+    """Build the Job that saves a snapshot of the cluster to the store."""
     access = store_access(backup.spec.store, backup.metadata.name)
     names = Names(name=cluster.metadata.name, namespace=cluster.metadata.namespace, domain="")
     members = cluster.status.endpoints.members if cluster.status.endpoints else ()
@@ -96,7 +90,7 @@ def lookup_job(backup: EtcdBackup, cluster: EtcdCluster | None, *, image: str) -
 
 
 def removing_job(backup: EtcdBackup, *, image: str) -> Manifest:
-    """Delete the backup from the store."""
+    """Build the Job that deletes the backup from the store."""
     access = store_access(backup.spec.store, backup.metadata.name)
     return _job(backup, access, "remove", image=image, env={UID_VARIABLE: stored_backup_id(backup)})
 
@@ -120,7 +114,7 @@ def _job(backup: EtcdBackup, access: StoreAccess, purpose: str, *, image: str, e
             "backoffLimit": TRIES_AGAIN,
             "activeDeadlineSeconds": LONGEST,
             "ttlSecondsAfterFinished": KEPT,
-            "podReplacementPolicy": "Failed",  # never two that write one object
+            "podReplacementPolicy": "Failed",  # Two pods must never write the same object at once.
             "podFailurePolicy": {"rules": _failure_rules(CONTAINER)},
             "template": {
                 "metadata": {"labels": {**labels, **access.labels}, "annotations": dict(annotations)},
@@ -131,11 +125,11 @@ def _job(backup: EtcdBackup, access: StoreAccess, purpose: str, *, image: str, e
 
 
 def _failure_rules(*containers: str) -> list[Manifest]:
-    """A pod that Kubernetes took away does not count as a try."""
+    """Fail the Job on a permanent error in these containers. Do not count a disrupted pod as an attempt."""
     return [
         *(
-            {"action": "FailJob", "onExitCodes": {"containerName": each, "operator": "In", "values": [FINAL]}}
-            for each in containers
+            {"action": "FailJob", "onExitCodes": {"containerName": container, "operator": "In", "values": [FINAL]}}
+            for container in containers
         ),
         {"action": "Ignore", "onPodConditions": [{"type": "DisruptionTarget", "status": "True"}]},
     ]
@@ -149,7 +143,7 @@ def _pod(access: StoreAccess, purpose: str, *, image: str, env: dict[str, str]) 
         "command": ["python3", "-m", f"etcd_operator.agent.backup.{purpose}"],
         "env": [*access.env, *({"name": name, "value": value} for name, value in env.items())],
         "ports": [{"name": "progress", "containerPort": PROGRESS_PORT}],
-        # Little, so that members on a busy node come first: who has asked for more gets more of the processor.
+        # CPU time is shared in proportion to requests, so a small request favors etcd members on a busy node.
         "resources": {"requests": {"cpu": "10m", "memory": "96Mi"}, "limits": {"memory": "256Mi"}},
         "securityContext": restricted_container(),
         "terminationMessagePolicy": "FallbackToLogsOnError",
@@ -168,21 +162,29 @@ def _pod(access: StoreAccess, purpose: str, *, image: str, env: dict[str, str]) 
 
 
 def _member(url: str) -> str:
-    """Its name, by which its address begins."""
+    """Return the first DNS label of a member's URL, which is the member's name."""
     return url.partition("://")[2].partition(".")[0]
 
 
 def add_trial_restore(pod: Manifest, cluster: EtcdCluster) -> None:
-    """Have the pod, whose only container saves the backup, go on with all that proves it."""
-    (saving,) = pod["containers"]
-    fetching = {
-        **saving,
+    """Add a test restore (`spec.verify: Restore`) to a pod spec whose only container saves the backup.
+
+    The containers run in order: save the backup, download it, restore it into an emptyDir with the cluster's own
+    `etcdutl`, serve it on the loopback interface, and compare the keys. The copy is deleted with the pod.
+    """
+    (save_container,) = pod["containers"]
+    fetch_container = {
+        **save_container,
         "name": "fetch",
         "command": [*_program("restore.fetch"), f"{_FOLDER}/snapshot.db"],
         "ports": [],
     }
-    fetching["volumeMounts"] = [*saving["volumeMounts"], _MOUNT]
-    comparing = {**fetching, "name": COMPARING, "command": [*_program("backup.compare"), f"{_FOLDER}/tls"]}
+    fetch_container["volumeMounts"] = [*save_container["volumeMounts"], _MOUNT]
+    compare_container = {
+        **fetch_container,
+        "name": COMPARING,
+        "command": [*_program("backup.compare"), f"{_FOLDER}/tls"],
+    }
     restore = ["/usr/local/bin/etcdutl", "snapshot", "restore", f"{_FOLDER}/snapshot.db", f"--data-dir={_FOLDER}/data"]
     restore += [f"--initial-cluster=default={_PEER}", f"--initial-advertise-peer-urls={_PEER}"]
     serve = ["/usr/local/bin/etcd", f"--data-dir={_FOLDER}/data", "--unsafe-no-fsync", "--log-level=warn"]
@@ -194,12 +196,12 @@ def add_trial_restore(pod: Manifest, cluster: EtcdCluster) -> None:
     ]
     serve += [f"--initial-cluster=default={_PEER}", f"--initial-advertise-peer-urls={_PEER}"]
     pod["initContainers"] = [
-        saving,
-        fetching,
+        save_container,
+        fetch_container,
         _etcd(cluster, "restore", restore),
-        {**_etcd(cluster, "etcd", serve), "restartPolicy": "Always"},  # a sidecar: it runs while the rest does
+        {**_etcd(cluster, "etcd", serve), "restartPolicy": "Always"},  # A sidecar: runs during the comparison.
     ]
-    pod["containers"] = [comparing]
+    pod["containers"] = [compare_container]
     pod["volumes"] = [*pod["volumes"], _VOLUME]
 
 

@@ -1,7 +1,4 @@
-"""What one round saw of an EtcdBackup: everything that its rules may judge by, and nothing else.
-
-Pure. What was not read is `None` or empty.
-"""
+"""The observed state of an EtcdBackup, which is the only input to its rules and status."""
 
 import json
 from collections.abc import Mapping
@@ -15,13 +12,13 @@ from etcd_operator.core.backup.identity import stored_backup_id
 from etcd_operator.core.kube.names import Manifest
 
 ENDED = ("Complete", "Failed")
-#: So long after a pod should have been gone its node is taken for lost. Its Job makes no other one before it has ended.
+#: A node counts as lost when a pod's deletion is overdue by this long. The Job does not replace a terminating pod.
 LOST_AFTER = timedelta(minutes=5)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class HowFar:
-    """What the running program says: its phase, bytes of the snapshot that are done in it, and of all."""
+    """Progress of a running backup: its phase, the snapshot bytes processed in that phase, and the total bytes."""
 
     phase: str
     done: int
@@ -30,18 +27,18 @@ class HowFar:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Observation:
-    """One observation of an EtcdBackup."""
+    """The objects that one reconcile read. Fields that were not read keep their defaults."""
 
     backup: EtcdBackup
     raw: Manifest
     at: datetime
-    #: The EtcdCluster, `None` where there is none of that name, or where it was not needed.
+    #: None if the EtcdCluster does not exist or was not needed.
     cluster: EtcdCluster | None = None
-    #: What the programs run from; empty where that is not known.
+    #: Image for the Job. Empty if unknown.
     image: str = ""
-    #: The keys of each Secret that the store names; `None` for one that is not there.
+    #: Keys of each Secret that the store references. None for a missing Secret.
     secrets: Mapping[str, frozenset[str] | None] = field(default_factory=dict)
-    #: Whether the claim of a store on a volume is there.
+    #: Whether the claim of a volume store exists.
     claim: bool = True
     #: The Job, and its pods from the oldest to the newest.
     job: Manifest | None = None
@@ -50,58 +47,60 @@ class Observation:
 
     @property
     def ended(self) -> bool:
-        """Whether the backup is what it will ever be."""
+        """Whether the backup is in a terminal state."""
         return self.backup.status.state in ENDED
 
     @property
     def job_state(self) -> Literal["None", "Running", "Complete", "Failed"]:
-        """What Kubernetes says of the Job."""
+        """The Job's state according to its conditions, or "None" if there is no Job."""
         if self.job is None:
             return "None"
-        ended = self._job_ended
-        return "Running" if ended is None else "Complete" if ended["type"] == "Complete" else "Failed"
+        condition = self._job_ended
+        return "Running" if condition is None else "Complete" if condition["type"] == "Complete" else "Failed"
 
     @property
     def _job_ended(self) -> Manifest | None:
-        """The condition that says that the Job has ended."""
-        told: list[Manifest] = ((self.job or {}).get("status") or {}).get("conditions") or []
-        return next((each for each in told if each["status"] == "True" and each["type"] in ENDED), None)
+        conditions: list[Manifest] = ((self.job or {}).get("status") or {}).get("conditions") or []
+        return next(
+            (condition for condition in conditions if condition["status"] == "True" and condition["type"] in ENDED),
+            None,
+        )
 
     @property
     def job_ended_at(self) -> datetime:
-        """When Kubernetes called the Job complete or failed; now where it has not said so."""
-        told = (self._job_ended or {}).get("lastTransitionTime")
-        return datetime.fromisoformat(told) if told else self.at
+        """When the Job completed or failed. Defaults to the observation time."""
+        timestamp = (self._job_ended or {}).get("lastTransitionTime")
+        return datetime.fromisoformat(timestamp) if timestamp else self.at
 
     @property
     def job_problem(self) -> str:
-        """Why Kubernetes gave the Job up, where its pods can tell nothing any more; empty where it did not."""
-        told = self._job_ended if self.job_state == "Failed" else None
-        return f"{told.get('message') or 'its Job failed'} ({told.get('reason')})" if told else ""
+        """Why the Job failed according to Kubernetes, or "" if it did not. A fallback for when no pod has an error."""
+        condition = self._job_ended if self.job_state == "Failed" else None
+        return f"{condition.get('message') or 'its Job failed'} ({condition.get('reason')})" if condition else ""
 
     @property
     def lost_node(self) -> str:
-        """The node that has not ended the newest pod, long after it should have; empty where none is lost."""
+        """The node on which the newest pod is stuck terminating, or "" if there is none."""
         pod = self.pods[-1] if self.pods else None
-        gone = pod and pod["metadata"].get("deletionTimestamp")
-        if not pod or not gone or pod["status"].get("phase") in ("Succeeded", "Failed"):
+        deleted_at = pod and pod["metadata"].get("deletionTimestamp")
+        if not pod or not deleted_at or pod["status"].get("phase") in ("Succeeded", "Failed"):
             return ""
-        return str(pod["spec"].get("nodeName", "")) if self.at - datetime.fromisoformat(gone) > LOST_AFTER else ""
+        return str(pod["spec"].get("nodeName", "")) if self.at - datetime.fromisoformat(deleted_at) > LOST_AFTER else ""
 
     @property
     def last_words(self) -> tuple[dict[str, Any], ...]:
-        """What the pods that ended said, from the oldest to the newest; see `agent.outcome`."""
-        return tuple(words for pod in self.pods if (words := _words(pod)) is not None)
+        """The parsed termination messages of the finished pods, oldest first."""
+        return tuple(message for pod in self.pods if (message := _words(pod)) is not None)
 
     @property
     def result(self) -> dict[str, Any] | None:
-        """The manifest of the backup, once a program said that it is whole."""
-        return next((words["done"] for words in reversed(self.last_words) if words.get("done")), None)
+        """The backup manifest, or None until a finished pod reports success."""
+        return next((message["done"] for message in reversed(self.last_words) if message.get("done")), None)
 
     @property
     def stored(self) -> dict[str, Any] | None:
-        """The manifest of a backup that is whole in the store, whatever becomes of its trial restore."""
-        return next((told for pod in reversed(self.pods) if (told := _stored(pod))), None)
+        """The backup manifest once the backup is fully stored, regardless of its test restore. Otherwise None."""
+        return next((manifest for pod in reversed(self.pods) if (manifest := _stored(pod))), None)
 
     @property
     def backup_id(self) -> str:
@@ -111,67 +110,78 @@ class Observation:
 
     @property
     def refused(self) -> bool:
-        """Whether the last try ended with what every other would meet: other keys in the restored etcd, above all."""
-        last: dict[str, Any] = next((words for words in reversed(self.last_words) if words.get("error")), {})
+        """Whether the last attempt failed in a way that a retry cannot fix, such as a test restore with wrong keys."""
+        last: dict[str, Any] = next((message for message in reversed(self.last_words) if message.get("error")), {})
         return bool(last.get("final")) or (self._job_ended or {}).get("reason") == "PodFailurePolicy"
 
     @property
     def problem(self) -> str:
-        """Why the last try failed; empty where none did."""
-        return next((str(words["error"]) for words in reversed(self.last_words) if words.get("error")), "")
+        """The error of the last failed attempt, or "" if none failed."""
+        return next((str(message["error"]) for message in reversed(self.last_words) if message.get("error")), "")
 
 
 def stage(pod: Manifest) -> str:
-    """The container that a pod has got to last, whether it runs or has ended; empty before the first one."""
-    begun = ("running", "terminated")
+    """Return the name of the last container that started, or "" if none has. It may have terminated since."""
+    started_states = ("running", "terminated")
     return next(
-        (each["name"] for each in containers(pod) if any(key in (each.get("state") or {}) for key in begun)), ""
+        (
+            container["name"]
+            for container in containers(pod)
+            if any(key in (container.get("state") or {}) for key in started_states)
+        ),
+        "",
     )
 
 
 def saves(pod: Manifest) -> bool:
-    """Whether the program that saves the backup runs in it just now."""
-    return any(each["name"] == CONTAINER and "running" in (each.get("state") or {}) for each in containers(pod))
+    """Return whether the container that saves the backup is running."""
+    return any(
+        container["name"] == CONTAINER and "running" in (container.get("state") or {}) for container in containers(pod)
+    )
 
 
 def containers(pod: Manifest) -> list[Manifest]:
-    """How its containers fare: the one that the pod has got to last comes first."""
+    """Return the statuses of all containers, including init containers, in reverse start order."""
     status = pod.get("status") or {}
     return [*(status.get("containerStatuses") or ()), *reversed(status.get("initContainerStatuses") or ())]
 
 
 def _stored(pod: Manifest) -> dict[str, Any] | None:
-    """What the program said that saves the backup, once it has ended well; others may follow it in the same pod."""
-    for each in containers(pod):
-        ended = (each.get("state") or {}).get("terminated") or {}
-        if each["name"] == CONTAINER and ended.get("exitCode") == 0:
-            return (_parsed(str(ended.get("message") or "")) or {}).get("done")
+    """Return the manifest from the save container if it succeeded. Later containers may still be running."""
+    for container in containers(pod):
+        terminated = (container.get("state") or {}).get("terminated") or {}
+        if container["name"] == CONTAINER and terminated.get("exitCode") == 0:
+            return (_parsed(str(terminated.get("message") or "")) or {}).get("done")
     return None
 
 
 def _parsed(message: str) -> dict[str, Any] | None:
-    """Last words as `agent.outcome` writes them; `None` for any other."""
+    """Parse an agent's termination message. Return None if it is not a JSON object."""
     try:
-        told = json.loads(message)
+        payload = json.loads(message)
     except ValueError:
         return None
-    return told if isinstance(told, dict) else None
+    return payload if isinstance(payload, dict) else None
 
 
 def _words(pod: Manifest) -> dict[str, Any] | None:
-    """The last words of the pod's program; in place of them, what Kubernetes says of its end. `None` while it runs."""
+    """Return the agent's termination message, or else the error that Kubernetes reports. None while the pod runs."""
     status = pod.get("status") or {}
     if status.get("phase") not in ("Succeeded", "Failed"):
         return None
-    ended = [told for each in containers(pod) if (told := (each.get("state") or {}).get("terminated"))]
-    # Of a pod that failed, the one that did: those after it have never run.
-    failed = [each for each in ended if each.get("exitCode")] if status["phase"] == "Failed" else []
-    last: Manifest = next(iter(failed or ended), {})
-    said = str(last.get("message") or "")
-    told = _parsed(said)
-    if told is not None and ("error" in told or status["phase"] == "Succeeded"):
-        return told
+    terminations = [
+        payload for container in containers(pod) if (payload := (container.get("state") or {}).get("terminated"))
+    ]
+    # In a failed pod, use the container that failed. The containers after it never ran.
+    failed = (
+        [container for container in terminations if container.get("exitCode")] if status["phase"] == "Failed" else []
+    )
+    last: Manifest = next(iter(failed or terminations), {})
+    message = str(last.get("message") or "")
+    payload = _parsed(message)
+    if payload is not None and ("error" in payload or status["phase"] == "Succeeded"):
+        return payload
     if status["phase"] == "Succeeded":
         return {}
-    why = status.get("message") or said.strip()[-300:] or last.get("reason") or "unknown"
-    return {"error": f"its pod ended: {why}"}
+    cause = status.get("message") or message.strip()[-300:] or last.get("reason") or "unknown"
+    return {"error": f"its pod ended: {cause}"}

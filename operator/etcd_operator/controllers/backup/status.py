@@ -1,7 +1,7 @@
-"""The status of an EtcdBackup, from one observation.
+"""Computes the status of an EtcdBackup from one observation.
 
-Pure. Once it says Complete or Failed it is never judged again here: whatever ran may be gone by then. A restore that
-finds the stored backup damaged has the last word (`resources.restorable`).
+A Complete or Failed status is not evaluated again, because the Job may be gone by then. Only a restore that finds the
+stored backup damaged changes it afterward (see `core.backup.restorable`).
 """
 
 from collections.abc import Mapping
@@ -18,11 +18,11 @@ from etcd_operator.core.kube.names import CORRUPT, UNTRIED, WITHOUT_QUORUM, Mani
 
 State = Literal["Waiting", "Running", "Complete", "Failed"]
 
-#: What of the status is no fact about the stored backup.
+#: Status fields that are recomputed on every reconcile. All other fields describe the stored backup.
 _OF_NOW = {"observed_generation", "state", "summary", "url", "conditions"}
-#: The reason of a backup that nothing speaks against.
+#: Condition reason of a backup that completed without warnings.
 SAVED = "Saved"
-#: What is told of a backup that something speaks against: reason, summary, and the end of the message.
+#: Condition reason, summary, and message suffix for each value of `status.doubt`.
 _DOUBTS: dict[str | None, tuple[str, str, str]] = {
     "Corrupt": (
         CORRUPT,
@@ -35,17 +35,17 @@ _DOUBTS: dict[str | None, tuple[str, str, str]] = {
         "; etcd had no quorum, so the last writes before it may be missing",
     ),
 }
-#: The longest summary: what is longer stands in the condition.
+#: Longer summaries are truncated. The condition has the full text.
 _WIDEST = 90
-#: How long a pod may take to mount its volumes and to get its image before a person is told where to look.
+#: Time for a pod to mount its volumes and pull its image before the status suggests `kubectl describe`.
 STARTS_WITHIN = timedelta(seconds=60)
-#: What a program is at before the first byte of a snapshot, by its phase (`agent.progress`).
+#: Descriptions of the progress phases that precede the first byte of the snapshot.
 _BEFORE = {"Opening": "asking the store", "Connecting": "asking the members"}
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Verdict:
-    """What is told: the state, one word, a few words, a sentence."""
+    """The backup's state, with a condition reason, a summary for the STATUS column, and a condition message."""
 
     state: State
     reason: str
@@ -53,33 +53,33 @@ class Verdict:
     message: str
 
 
-def verdict(observed: Observation, stands: Obstacle | None) -> Verdict:
-    """What has become of the backup."""
-    if stands is not None:
-        return Verdict(state="Waiting", reason=stands.reason, summary=stands.summary, message=stands.message)
-    # A pod says that it has ended some seconds after its program did; only a trial restore comes after that.
+def verdict(observed: Observation, problem: Obstacle | None) -> Verdict:
+    """Determine the backup's state. `problem` is what prevents its Job from starting, if anything."""
+    if problem is not None:
+        return Verdict(state="Waiting", reason=problem.reason, summary=problem.summary, message=problem.message)
+    # The pod phase lags the container's exit by a few seconds. Wait for it only if a test restore follows.
     if observed.result is not None or (observed.stored is not None and observed.backup.spec.verify != "Restore"):
         return _complete(observed)
     if observed.job_state == "Failed" or observed.lost_node:
-        why = _why_given_up(observed)
+        cause = _why_given_up(observed)
         if _facts(observed) and not observed.refused:
-            return _complete(observed, untried=why)
+            return _complete(observed, untried=cause)
         return Verdict(
             state="Failed",
             reason="Failed",
-            summary=f"Failed: {why}",
-            message=f"{why}. What is in the store under the name of this backup, if anything, is left there, and no"
+            summary=f"Failed: {cause}",
+            message=f"{cause}. What is in the store under the name of this backup, if anything, is left there, and no"
             " restore takes it. Create another EtcdBackup to try again",
         )
     return _running(observed)
 
 
 def status(seen: Observation, told: Verdict) -> EtcdBackupStatus:
-    """Everything that is known now."""
+    """Build the complete status, including the details of the stored backup."""
     backup = seen.backup
-    known: dict[str, Any] = {}
+    fields: dict[str, Any] = {}
     if told.state in ("Complete", "Running"):
-        known = _facts(seen) or {"size": _saved_so_far(seen)}
+        fields = _facts(seen) or {"size": _saved_so_far(seen)}
     return EtcdBackupStatus(
         observed_generation=backup.metadata.generation,
         state=told.state,
@@ -104,12 +104,12 @@ def status(seen: Observation, told: Verdict) -> EtcdBackupStatus:
             generation=backup.metadata.generation,
             at=seen.at,
         ),
-        **known,
+        **fields,
     )
 
 
 def _saved_so_far(observed: Observation) -> Quantity | None:
-    """How much of the snapshot is in the store, or was when that was last known."""
+    """Return the last known number of snapshot bytes written to the store."""
     if observed.progress is None or observed.progress.phase in _BEFORE:
         return observed.backup.status.size
     return Quantity.from_bytes(
@@ -118,27 +118,29 @@ def _saved_so_far(observed: Observation) -> Quantity | None:
 
 
 def _complete(observed: Observation, *, untried: str = "") -> Verdict:
-    """The backup is whole; untried: why it was not restored for a trial, where it should have been."""
-    facts, backup = _facts(observed), observed.backup
-    proof = {
+    """Report a complete backup. `test_restore_error` explains why a requested test restore could not run."""
+    details, backup = _facts(observed), observed.backup
+    verification = {
         "None": "it was not read back, which only a restore will do",
         "Checksum": "all of it was read back and is what etcd sent",
         "Restore": "it was restored in an etcd of its own, which has the same keys",
-    }.get(facts["verified"], "")
-    reason, summary, doubt = _DOUBTS.get(facts["doubt"], (SAVED, "Complete", ""))
+    }.get(details["verified"], "")
+    reason, summary, warning = _DOUBTS.get(details["doubt"], (SAVED, "Complete", ""))
     if untried:
         reason, summary = (UNTRIED, "Complete, without a trial restore") if reason == SAVED else (reason, summary)
-        doubt += f"; only its trial restore could not be done: {untried}"
+        warning += f"; only its trial restore could not be done: {untried}"
     if observed.backup_id != backup.metadata.uid:
-        taken = f"{facts['started_at']:%Y-%m-%d %H:%M} UTC"
-        summary += f" (existing backup from {taken})"
-        doubt += f". An earlier EtcdBackup with this name took it at {taken}. For a new snapshot, use a different name"
+        taken_at = f"{details['started_at']:%Y-%m-%d %H:%M} UTC"
+        summary += f" (existing backup from {taken_at})"
+        warning += (
+            f". An earlier EtcdBackup with this name took it at {taken_at}. For a new snapshot, use a different name"
+        )
     return Verdict(
         state="Complete",
         reason=reason,
         summary=summary,
-        message=f"the data of {facts['member']} at revision {facts['revision']} lies in"
-        f" {place(backup.spec.store, backup.metadata.name, observed.backup_id)}; {proof}{doubt}",
+        message=f"the data of {details['member']} at revision {details['revision']} lies in"
+        f" {place(backup.spec.store, backup.metadata.name, observed.backup_id)}; {verification}{warning}",
     )
 
 
@@ -149,35 +151,37 @@ def _why_given_up(observed: Observation) -> str:
 
 
 def _running(observed: Observation) -> Verdict:
-    """While the Job is at work, or about to be."""
-    before = f"; the try before failed: {observed.problem}" if observed.problem else ""
+    """Report a Job that is running or about to start."""
+    retry_note = f"; the try before failed: {observed.problem}" if observed.problem else ""
     newest = observed.pods[-1] if observed.pods else None
     if newest and saves(newest) and observed.progress is not None and observed.progress.phase not in _BEFORE:
-        share = 100 * observed.progress.done // max(observed.progress.total, 1)
+        percent = 100 * observed.progress.done // max(observed.progress.total, 1)
         verb = observed.progress.phase
-        return _at_work(verb, f"{verb} {share}%", f"{verb.lower()}, {share}% is done{before}")
-    why = _why_pending(newest, observed.at) if newest and not saves(newest) else ""
-    proving = (
+        return _at_work(verb, f"{verb} {percent}%", f"{verb.lower()}, {percent}% is done{retry_note}")
+    pending_cause = _why_pending(newest, observed.at) if newest and not saves(newest) else ""
+    runs_test_restore = (
         observed.backup.spec.verify == "Restore" and newest is not None and newest["status"].get("phase") != "Failed"
     )
-    if proving and newest and stage(newest) and not saves(newest) and not why:
-        return _at_work("Restoring", "Restoring a copy", f"restored in an etcd of its own, to be compared{before}")
+    if runs_test_restore and newest and stage(newest) and not saves(newest) and not pending_cause:
+        return _at_work("Restoring", "Restoring a copy", f"restored in an etcd of its own, to be compared{retry_note}")
     if observed.refused:
         return _at_work(
             "GivingUp", f"Failing: {observed.problem}", f"{observed.problem}; another try would end the same way"
         )
-    if (problem := why or observed.problem) and _facts(observed):
+    if (problem := pending_cause or observed.problem) and _facts(observed):
         message = f"the backup is stored and was read back; its trial restore waits: {problem}"
         return _at_work("TryingAgain", f"Stored; its trial restore waits: {problem}", message)
-    if observed.problem and not why:
+    if observed.problem and not pending_cause:
         return _at_work(
             "TryingAgain", f"Trying again: {observed.problem}", f"{observed.problem}; Kubernetes tries again"
         )
     if newest and saves(newest):
-        doing = _BEFORE[observed.progress.phase] if observed.progress else "its pod runs"
-        return _at_work("Starting", f"Starting: {doing}" if observed.progress else "Starting", f"{doing}{before}")
-    starts = f"its pod starts{why and f': {why}'}{before}"
-    return _at_work("Starting", f"Starting: {why}" if why else "Starting", starts)
+        activity = _BEFORE[observed.progress.phase] if observed.progress else "its pod runs"
+        return _at_work(
+            "Starting", f"Starting: {activity}" if observed.progress else "Starting", f"{activity}{retry_note}"
+        )
+    start_message = f"its pod starts{pending_cause and f': {pending_cause}'}{retry_note}"
+    return _at_work("Starting", f"Starting: {pending_cause}" if pending_cause else "Starting", start_message)
 
 
 def _at_work(reason: str, summary: str, message: str) -> Verdict:
@@ -185,44 +189,44 @@ def _at_work(reason: str, summary: str, message: str) -> Verdict:
 
 
 def _why_pending(pod: Manifest, now: datetime) -> str:
-    """What keeps a pod from starting: as its status tells it, or where else to look."""
+    """Return why the pod does not start, or where to find out. Return "" if nothing appears wrong."""
     state = pod.get("status") or {}
     for container in containers(pod):
         waiting = (container.get("state") or {}).get("waiting") or {}
         if waiting.get("reason") not in (None, "ContainerCreating", "PodInitializing"):
             return f"{waiting['reason']} {waiting.get('message', '')}".strip()
-    for each in state.get("conditions") or ():
-        if each["type"] == "PodScheduled" and each["status"] == "False":
-            return str(each.get("message") or each.get("reason") or "")
+    for condition in state.get("conditions") or ():
+        if condition["type"] == "PodScheduled" and condition["status"] == "False":
+            return str(condition.get("message") or condition.get("reason") or "")
     name, created = pod["metadata"]["name"], pod["metadata"].get("creationTimestamp")
     if not created or state.get("phase") != "Pending" or stage(pod):
         return ""
-    # Such as that another node has the volume of the store: that stands in events alone.
-    late = now - datetime.fromisoformat(created) > STARTS_WITHIN
-    return f"`kubectl describe pod {name}` tells why it takes so long" if late else ""
+    # Some causes appear only in events, such as a store volume that is attached to another node.
+    is_overdue = now - datetime.fromisoformat(created) > STARTS_WITHIN
+    return f"`kubectl describe pod {name}` tells why it takes so long" if is_overdue else ""
 
 
 def _facts(observed: Observation) -> dict[str, Any]:
-    """What the status tells of a backup that is whole in the store; empty while it is not.
+    """Return the status fields that describe the stored backup, or {} until it is fully stored.
 
-    By the word of the program that saved it, or as it was told before the pods were gone.
+    The values come from the Job's manifest, or from the previous status if the pods are gone.
     """
     if result := observed.result or observed.stored:
         return _of_manifest(result)
-    told = observed.backup.status
-    known = EtcdBackupStatus.model_fields.keys() - _OF_NOW
-    return {name: getattr(told, name) for name in known} if told.verified else {}
+    previous = observed.backup.status
+    fields = EtcdBackupStatus.model_fields.keys() - _OF_NOW
+    return {name: getattr(previous, name) for name in fields} if previous.verified else {}
 
 
 def _of_manifest(result: Mapping[str, Any]) -> dict[str, Any]:
-    """See `agent.backup.BackupManifest`."""
-    began, ended = datetime.fromisoformat(result["began_at"]), datetime.fromisoformat(result["ended_at"])
+    """Convert a serialized `BackupManifest` to status fields."""
+    started_at, completed_at = datetime.fromisoformat(result["began_at"]), datetime.fromisoformat(result["ended_at"])
     return {
         "size": Quantity.from_bytes(result["snapshot_bytes"]),
         "revision": result["revision"],
         "verified": result["verified"],
         "doubt": _doubt(result),
-        "took": span(int((ended - began).total_seconds())),
+        "took": span(int((completed_at - started_at).total_seconds())),
         "cluster_id": result["cluster_id"],
         "etcd_version": result["etcd_version"],
         "member": result["member"],
@@ -231,8 +235,8 @@ def _of_manifest(result: Mapping[str, Any]) -> dict[str, Any]:
         "snapshot_sha256": result["snapshot_sha256"],
         "stored_bytes": result["stored_bytes"],
         "stored_sha256": result["stored_sha256"],
-        "started_at": began,
-        "completed_at": ended,
+        "started_at": started_at,
+        "completed_at": completed_at,
     }
 
 
@@ -243,9 +247,15 @@ def _doubt(result: Mapping[str, Any]) -> str | None:
 
 
 def span(seconds: int) -> str:
-    """As `kubectl get` writes ages: 2s, 3m20s, 2h5m."""
-    minutes, rest = divmod(max(seconds, 0), 60)
-    hours, left = divmod(minutes, 60)
+    """Format a duration like the ages in `kubectl get`: 2s, 3m20s, 2h5m."""
+    minutes, extra_seconds = divmod(max(seconds, 0), 60)
+    hours, extra_minutes = divmod(minutes, 60)
     if hours:
-        return f"{hours}h{left}m" if left else f"{hours}h"
-    return f"{minutes}m{rest}s" if minutes and rest else f"{minutes}m" if minutes else f"{rest}s"
+        return f"{hours}h{extra_minutes}m" if extra_minutes else f"{hours}h"
+    return (
+        f"{minutes}m{extra_seconds}s"
+        if minutes and extra_seconds
+        else f"{minutes}m"
+        if minutes
+        else f"{extra_seconds}s"
+    )

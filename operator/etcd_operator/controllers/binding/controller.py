@@ -1,7 +1,6 @@
-"""One reconcile of one ApiServerBinding: observe, judge, act, status.
+"""The ApiServerBinding reconcile loop: observe, plan, execute, update the status.
 
-Holds nothing that matters: what it remembers between rounds (corrections of late, who follows which EtcdCluster)
-comes back by itself.
+The in-memory state, such as recent drift corrections and the EtcdCluster of each binding, is safe to lose on restart.
 """
 
 from collections import deque
@@ -35,29 +34,29 @@ from etcd_operator.runtime.settings import Settings
 
 log = structlog.get_logger(__name__)
 
-#: Seconds until the next look: while instances restart, while something is in the way, and at rest, when only an edit
-#: of the workload could have changed anything (the EtcdCluster's changes come by themselves).
+#: Poll intervals during a rollout, while blocked, and in steady state. The steady poll only needs to detect edits to
+#: the workload, because a watch reports changes to the EtcdCluster.
 UNDER_WAY, IN_THE_WAY, RESTING = 1.0, 5.0, 10.0
-#: Seconds until a cluster that does not answer is asked again: each such look takes some seconds of a worker.
+#: Poll interval for an unreachable target cluster. Each attempt occupies a worker for several seconds.
 FAR_AWAY = 30.0
-#: By how much each further binding stretches the rest: a thousand cost no more than one look a minute each.
+#: Scales the steady poll interval with the number of bindings. With 1,000 bindings, each is polled once a minute.
 RESTING_PER_BINDING = 0.06
-#: Seconds since an API server was last seen with this etcd within which it has written nothing elsewhere that is worth
-#: more than what it had here: longer than any rest of up to two thousand bindings.
+#: If an API server used the desired etcd this recently, that data takes precedence over anything it wrote to another
+#: etcd since. This covers the steady poll interval for up to 2,000 bindings.
 LATELY = 120.0
-#: Seconds until two etcds that held different things are read again.
+#: How long to reuse a data comparison that blocks the change.
 AGAIN = 60.0
-#: Seconds for which another cluster may refuse a binding that lets go of it: an API server that has just started knows
-#: no rights yet, and each step restarts one.
+#: How long to retry Forbidden errors from the target cluster during deletion. Each step restarts an API server, and an
+#: API server that has just started has not loaded its RBAC rules yet.
 REFUSED = 120.0
-#: What to do about a deletion that goes on.
+#: Tells the user how to unblock a deletion.
 _GIVE_UP = "set spec.onDelete: Keep to leave the API servers as they are"
-#: So many corrections within so many seconds are a quarrel with somebody, which is told instead of carried on.
+#: After this many drift corrections within the window, the operator reports a conflict instead of correcting again.
 CORRECTIONS, WITHIN = 3, 600.0
 
 
 class ApiServerBindingController:
-    """Brings API servers to use the etcds that their bindings name."""
+    """Configures each binding's API servers to use the EtcdCluster that it references."""
 
     kind = "ApiServerBinding"
 
@@ -74,156 +73,161 @@ class ApiServerBindingController:
         )
         self._hands = Hands(kube)
         self._node_hands = NodeHands(self._planes)
-        #: Which EtcdCluster each binding follows.
+        #: The EtcdCluster that each binding references.
         self._followed: dict[Key, Key] = {}
-        #: Bindings for which there was nothing to do when they were last looked at.
+        #: Bindings whose last reconcile had nothing to do.
         self._at_rest: set[Key] = set()
-        #: When a binding's API server, or that on a node, was last put right, and by whom it had been changed.
+        #: Recent drift corrections as (time, actor), by binding and node. The node is "" for a workload.
         self._corrections: dict[tuple[Key, str], deque[tuple[float, str]]] = {}
-        #: What each workload was given last: whoever replaces it whole takes our notes on it away as well.
+        #: Digest of the last configuration applied to each workload. Replacing a workload drops its annotations.
         self._given: dict[Key, str] = {}
-        #: When a workload was last seen wired as wanted, and where its data was then, see `_place`.
+        #: The data location (see `_data_location`) and time at which each workload last had the desired configuration.
         self._in_place: dict[Key, tuple[tuple[str | None, ...], float]] = {}
-        #: What two etcds held, when, and whether the API server was stopped then.
+        #: The last data comparison as (time, whether the API server was stopped, result).
         self._compared: dict[Key, tuple[float, bool, Comparison]] = {}
-        #: Since when the cluster of a binding that is deleted refuses what it needs.
+        #: When the target cluster of a terminating binding started to return Forbidden.
         self._refused: dict[Key, float] = {}
 
     def followers(self, key: Key) -> Iterable[Key]:
-        """The bindings of an EtcdCluster."""
+        """Return the bindings that reference this EtcdCluster."""
         return [binding for binding, cluster in self._followed.items() if cluster == key]
 
     async def reconcile(self, key: Key, *, changed: bool) -> Result:
-        """One round; raises what kept it from being carried out."""
+        """Reconcile one ApiServerBinding. Unexpected errors propagate."""
         observed = await self._look(key, changed=changed)
         if observed is None:
             self._at_rest.discard(key)
-            for memory in (self._followed, self._given, self._in_place, self._compared, self._refused):
-                memory.pop(key, None)
-            self._corrections = {each: when for each, when in self._corrections.items() if each[0] != key}
+            for cache in (self._followed, self._given, self._in_place, self._compared, self._refused):
+                cache.pop(key, None)
+            self._corrections = {target: history for target, history in self._corrections.items() if target[0] != key}
             await self._planes.forget(key.namespace, key.name)
             return Result()
         reference = observed.binding.spec.cluster_ref
         self._followed[key] = Key("EtcdCluster", reference.namespace or key.namespace, reference.name)
         if observed.binding.metadata.deletion_timestamp:
             return await self._let_go(key, observed)
-        wanted = client_config.wiring(observed)
-        stands = rules.obstacle(observed, wanted)
-        acted, waits = False, None
-        if stands is None and wanted is not None:
+        desired = client_config.wiring(observed)
+        problem = rules.obstacle(observed, desired)
+        acted, wait = False, None
+        if problem is None and desired is not None:
             try:
                 if observed.control_plane is not None:
-                    stands, acted, waits = await self._wire_nodes(key, observed, wanted)
+                    problem, acted, wait = await self._wire_nodes(key, observed, desired)
                 else:
-                    stands, acted = await self._bring_about(key, observed, wanted)
+                    problem, acted = await self._bring_about(key, observed, desired)
             except Conflict as error:
-                log.info("binding.conflict", error=str(error))  # somebody was faster: look again
+                log.info("binding.conflict", error=str(error))
                 return Result(requeue_after=0.1)
             except NotOursError as error:
-                stands = Obstacle(reason="NameTaken", summary="A Secret is in the way", message=str(error))
+                problem = Obstacle(reason="NameTaken", summary="A Secret is in the way", message=str(error))
             except (Forbidden, Invalid) as error:
-                stands = Obstacle(reason="Refused", summary="The API server refused it", message=error.message)
-        await self._tell(observed, wanted, stands, pending=acted, note=waits.message if waits else "")
-        (self._at_rest.discard if acted or waits or stands else self._at_rest.add)(key)
-        if waits:
-            return Result(requeue_after=waits.seconds)
-        return Result(requeue_after=0.0 if acted else self._next_look(observed, wanted, stands))
+                problem = Obstacle(reason="Refused", summary="The API server refused it", message=error.message)
+        await self._tell(observed, desired, problem, pending=acted, note=wait.message if wait else "")
+        (self._at_rest.discard if acted or wait or problem else self._at_rest.add)(key)
+        if wait:
+            return Result(requeue_after=wait.seconds)
+        return Result(requeue_after=0.0 if acted else self._next_look(observed, desired, problem))
 
     async def _look(self, key: Key, *, changed: bool) -> Observation | None:
-        """What there is of a binding: of one at rest it alone, unless that shows that something is to be done."""
+        """Observe the binding. In steady state, read other bindings only if a partial read shows pending work."""
         if key in self._at_rest and not changed:
             observed = await self._observer.seen(key.namespace, key.name, alone=True)
             if observed is None or rests(observed):
                 return observed
         return await self._observer.seen(key.namespace, key.name)
 
-    async def _bring_about(self, key: Key, observed: Observation, wanted: Wiring) -> tuple[Obstacle | None, bool]:
-        """Whatever the binding needs next: what is in the way of it, and whether something was done."""
-        if await self._hands.keep_finalizer(observed) or await self._hands.keep_copy(observed, wanted):
+    async def _bring_about(self, key: Key, observed: Observation, desired: Wiring) -> tuple[Obstacle | None, bool]:
+        """Run the next step for a workload or manual target. Return the blocking problem and whether it progressed."""
+        if await self._hands.keep_finalizer(observed) or await self._hands.keep_copy(observed, desired):
             return None, True
         if observed.workload is None:
-            answers = await self._observer.answers(observed, wanted) if _is_new(observed, wanted) else {}
-            return rules.obstacle_by_etcd(observed, wanted, answers, None), False
-        patch = client_config.wiring_patch(observed, wanted)
+            probe_errors = await self._observer.answers(observed, desired) if _is_new(observed, desired) else {}
+            return rules.obstacle_by_etcd(observed, desired, probe_errors, None), False
+        patch = client_config.wiring_patch(observed, desired)
         if patch is None:
             self._in_place[key] = _place(observed), monotonic()
             return None, False
-        again = "spec" in patch and (client_config.was_given(observed, wanted) or self._given.get(key) == wanted.digest)
-        if again and (contender := self._contender(key)):
+        is_drift = "spec" in patch and (
+            client_config.was_given(observed, desired) or self._given.get(key) == desired.digest
+        )
+        if is_drift and (contender := self._contender(key)):
             return rules.contested(observed, contender), False
-        answers = await self._observer.answers(observed, wanted)
-        stands = rules.obstacle_by_etcd(observed, wanted, answers, None)
-        accepts = observed.binding.spec.accept_different_data or self._was_here_lately(key, observed)
-        if stands is None and rules.needs_comparison(observed) and not accepts:
-            stands = rules.obstacle_by_etcd(observed, wanted, answers, await self._compare(key, observed, wanted))
-        # First the status tells which prefix it takes, then another look at who else tells that; see `rules`.
-        if stands is None and observed.binding.status.arguments == wanted.arguments:
-            drifted_by = manager_of_arguments(observed) if again else ""
+        probe_errors = await self._observer.answers(observed, desired)
+        problem = rules.obstacle_by_etcd(observed, desired, probe_errors, None)
+        skip_comparison = observed.binding.spec.accept_different_data or self._was_here_lately(key, observed)
+        if problem is None and rules.needs_comparison(observed) and not skip_comparison:
+            problem = rules.obstacle_by_etcd(
+                observed, desired, probe_errors, await self._compare(key, observed, desired)
+            )
+        # Claim the prefix in the status first. The next reconcile checks for competing claims before it patches.
+        if problem is None and observed.binding.status.arguments == desired.arguments:
+            drifted_by = manager_of_arguments(observed) if is_drift else ""
             await self._hands.patch(observed, patch)
-            self._given[key] = wanted.digest
-            self._note(key, observed, wanted, drifted_by)
-        return stands, stands is None
+            self._given[key] = desired.digest
+            self._note(key, observed, desired, drifted_by)
+        return problem, problem is None
 
     async def _wire_nodes(
-        self, key: Key, observed: Observation, wanted: Wiring
+        self, key: Key, observed: Observation, desired: Wiring
     ) -> tuple[Obstacle | None, bool, Wait | None]:
-        """The next step on the nodes of another cluster: what is in its way, whether it was taken, what is waited for.
+        """Run the next step for a kubeadm target. As for workloads, the status claims the prefix first.
 
-        What is told comes first here as well, see `_bring_about`.
+        Returns:
+            The blocking problem, whether the binding progressed, and what it waits for.
         """
         if await self._hands.keep_finalizer(observed):
             return None, True, None
-        step = kubeadm.move(observed, wanted)
+        step = kubeadm.move(observed, desired)
         match step:
             case Obstacle():
                 return step, False, None
             case Wait():
                 return None, False, step
             case None:
-                return None, await self._configure(observed, wanted), None
+                return None, await self._configure(observed, desired), None
         node = "" if isinstance(step, DropSecret) else step.node
         if node and (contender := self._contender(key, node)):
             return rules.contested(observed, contender), False, None
-        told = observed.binding.status
+        published = observed.binding.status
         if (
-            told.arguments == wanted.arguments
+            published.arguments == desired.arguments
             and observed.control_plane
-            and told.cluster_uid == observed.control_plane.uid
+            and published.cluster_uid == observed.control_plane.uid
         ):
             await self._node_hands.carry_out(observed, step)
-            self._note_step(key, observed, wanted, step)
+            self._note_step(key, observed, desired, step)
         return None, True, None
 
-    async def _configure(self, observed: Observation, wanted: Wiring) -> bool:
-        """Let kubeadm know which etcd its API servers use; whether it had to be told."""
+    async def _configure(self, observed: Observation, desired: Wiring) -> bool:
+        """Record the etcd in kubeadm's ClusterConfiguration, and return whether that changed it."""
         assert observed.control_plane is not None
-        patch = configured(observed.control_plane.configuration or {}, wanted, observed.identity)
+        patch = configured(observed.control_plane.configuration or {}, desired, observed.identity)
         if patch is None:
             return False
         await self._node_hands.configure(observed, patch)
         return True
 
     def _was_here_lately(self, key: Key, observed: Observation) -> bool:
-        """Whether somebody has sent the API server elsewhere just now: its data is here, whatever there is.
+        """Return whether the API server used the desired data location until a recent external edit.
 
-        Not where it is the binding that wants another place by now.
+        Its data is then still in that location. Returns False if the desired location itself has changed.
         """
-        place, at = self._in_place.get(key, ((), 0.0))
-        return place == _place(observed) and monotonic() - at < LATELY
+        location, timestamp = self._in_place.get(key, ((), 0.0))
+        return location == _place(observed) and monotonic() - timestamp < LATELY
 
-    async def _compare(self, key: Key, observed: Observation, wanted: Wiring) -> Comparison:
-        """Both etcds, read anew where that may allow a change, and at most once a minute where it may not."""
+    async def _compare(self, key: Key, observed: Observation, desired: Wiring) -> Comparison:
+        """Compare the current and desired etcd. A cached result can block a change but never allows one."""
         stopped = rules.is_stopped(observed)
-        at, before, kept = self._compared.get(key, (0.0, False, None))
-        fresh = kept is not None and before == stopped and monotonic() - at < AGAIN
-        if kept and fresh and rules.obstacle_by_etcd(observed, wanted, {}, kept) is not None:
-            return kept
-        comparison = await self._observer.comparison(observed, wanted)
+        timestamp, was_stopped, cached = self._compared.get(key, (0.0, False, None))
+        fresh = cached is not None and was_stopped == stopped and monotonic() - timestamp < AGAIN
+        if cached and fresh and rules.obstacle_by_etcd(observed, desired, {}, cached) is not None:
+            return cached
+        comparison = await self._observer.comparison(observed, desired)
         self._compared[key] = (monotonic(), stopped, comparison)
         return comparison
 
     async def _let_go(self, key: Key, observed: Observation) -> Result:
-        """The binding is deleted: put the old arguments back where that was asked for."""
+        """Revert the API server's arguments if `spec.onDelete` is Restore, then remove the finalizer."""
         if FINALIZER not in observed.binding.metadata.finalizers:
             return Result()
         try:
@@ -237,13 +241,13 @@ class ApiServerBindingController:
                         observed.raw, "Normal", "Restored", "the API server has its former etcd arguments again"
                     )
         except (UnreadableArgumentsError, ValueError, Forbidden, Invalid, NotFound) as error:
-            # Nothing that another try would cure; a deletion, and maybe its namespace's, is not held for that.
+            # A retry cannot fix these errors, so do not block the deletion of the binding or its namespace.
             self._events.emit(observed.raw, "Warning", "NotRestored", f"the API server is left as it is: {error}")
         await self._hands.drop_finalizer(observed)
         return Result()
 
     async def _restore_nodes(self, key: Key, observed: Observation) -> bool:
-        """One step of `_restore_next_node`, which takes a cluster's word that it forbids that after a while only."""
+        """Call `_revert_next_node`, tolerating Forbidden errors during a grace period."""
         if (
             observed.unreachable is not None
             and observed.unreachable.reason == "KubeconfigForbidden"
@@ -260,17 +264,19 @@ class ApiServerBindingController:
         return done
 
     def _may_pass(self, key: Key) -> bool:
-        """Whether a cluster that refuses may not do so a moment later."""
+        """Return whether a Forbidden error may still be transient. The first call starts the grace period."""
         return monotonic() - self._refused.setdefault(key, monotonic()) < REFUSED
 
     async def _restore_next_node(self, observed: Observation) -> bool:
-        """One step of giving the nodes of another cluster their former arguments; whether none is left to take.
+        """Run one step of reverting the nodes to their original arguments, and return whether all are done.
 
-        Where that cluster cannot be reached, or a node fails, it goes on until somebody sets spec.onDelete to Keep.
-        Raises ValueError where no other try would help.
+        An unreachable cluster or a failing node is retried until the user sets `spec.onDelete` to Keep.
+
+        Raises:
+            ValueError: A retry cannot succeed.
         """
-        if another := another_cluster(observed, None):
-            raise ValueError(another.message)
+        if problem := another_cluster(observed, None):
+            raise ValueError(problem.message)
         if observed.unreachable is not None:
             if not observed.unreachable.waits or observed.unreachable.reason == "KubeconfigNotFound":
                 raise ValueError(observed.unreachable.message)
@@ -295,21 +301,21 @@ class ApiServerBindingController:
         return False
 
     def _note_step(
-        self, key: Key, observed: Observation, wanted: Wiring, step: StartAgent | DropAgent | DropSecret
+        self, key: Key, observed: Observation, desired: Wiring, step: StartAgent | DropAgent | DropSecret
     ) -> None:
         match step:
             case StartAgent(node=node):
-                log.info("binding.node", node=node, servers=wanted.servers)
-                told = f"node {node} gets --etcd-servers={','.join(wanted.servers)}"
-                self._events.emit(observed.raw, "Normal", "Wiring", told)
+                log.info("binding.node", node=node, servers=desired.servers)
+                message = f"node {node} gets --etcd-servers={','.join(desired.servers)}"
+                self._events.emit(observed.raw, "Normal", "Wiring", message)
             case DropAgent(node=node, drifted=True):
-                who = f"somebody on node {node}"
-                self._corrections.setdefault((key, node), deque(maxlen=CORRECTIONS)).append((monotonic(), who))
-                told = f"{who} had changed the etcd arguments in its manifest"
-                self._events.emit(observed.raw, "Warning", "DriftCorrected", told)
+                actor = f"somebody on node {node}"
+                self._corrections.setdefault((key, node), deque(maxlen=CORRECTIONS)).append((monotonic(), actor))
+                message = f"{actor} had changed the etcd arguments in its manifest"
+                self._events.emit(observed.raw, "Warning", "DriftCorrected", message)
 
-    def _note(self, key: Key, observed: Observation, wanted: Wiring, drifted_by: str) -> None:
-        log.info("binding.wired", servers=wanted.servers, drifted_by=drifted_by)
+    def _note(self, key: Key, observed: Observation, desired: Wiring, drifted_by: str) -> None:
+        log.info("binding.wired", servers=desired.servers, drifted_by=drifted_by)
         target = target_name(observed.binding)
         if drifted_by:
             self._corrections.setdefault((key, ""), deque(maxlen=CORRECTIONS)).append((monotonic(), drifted_by))
@@ -318,48 +324,52 @@ class ApiServerBindingController:
             )
         else:
             self._events.emit(
-                observed.raw, "Normal", "Wired", f"{target} gets --etcd-servers={','.join(wanted.servers)}"
+                observed.raw, "Normal", "Wired", f"{target} gets --etcd-servers={','.join(desired.servers)}"
             )
 
     def _contender(self, key: Key, node: str = "") -> str:
-        """Who undid the last corrections, if those were too many in too short a time."""
-        lately = [who for at, who in self._corrections.get((key, node), ()) if monotonic() - at < WITHIN]
-        return lately[-1] if len(lately) >= CORRECTIONS else ""
+        """Return who caused the last drift if the correction limit is reached, otherwise an empty string."""
+        recent_actors = [
+            actor for timestamp, actor in self._corrections.get((key, node), ()) if monotonic() - timestamp < WITHIN
+        ]
+        return recent_actors[-1] if len(recent_actors) >= CORRECTIONS else ""
 
     async def _tell(
-        self, observed: Observation, wanted: Wiring | None, stands: Obstacle | None, *, pending: bool, note: str
+        self, observed: Observation, desired: Wiring | None, problem: Obstacle | None, *, pending: bool, note: str
     ) -> None:
-        pods = instances(observed, wanted)
-        told = verdict(observed, wanted, stands, pods, pending=pending, note=note)
-        new = status(observed, wanted, told, pods, allowed=stands is None, settled=not note)
-        before = observed.binding.status
-        if not has_changed(new, observed):
+        pods = instances(observed, desired)
+        report = verdict(observed, desired, problem, pods, pending=pending, note=note)
+        new_status = status(observed, desired, report, pods, allowed=problem is None, settled=not note)
+        old_status = observed.binding.status
+        if not has_changed(new_status, observed):
             return
         try:
-            await self._kube.apply_status(status_manifest(observed.raw, as_json(new)))
+            await self._kube.apply_status(status_manifest(observed.raw, as_json(new_status)))
         except NotFound:
             return
-        log.info("binding.status", summary=told.summary, reason=told.reason)
-        if told.reason not in {each.reason for each in before.conditions if each.type == "Bound"}:
-            self._events.emit(observed.raw, "Warning" if told.needs_person else "Normal", told.reason, told.message)
+        log.info("binding.status", summary=report.summary, reason=report.reason)
+        if report.reason not in {condition.reason for condition in old_status.conditions if condition.type == "Bound"}:
+            self._events.emit(
+                observed.raw, "Warning" if report.needs_person else "Normal", report.reason, report.message
+            )
 
-    def _next_look(self, observed: Observation, wanted: Wiring | None, stands: Obstacle | None) -> float:
-        if stands is not None:
+    def _next_look(self, observed: Observation, desired: Wiring | None, problem: Obstacle | None) -> float:
+        if problem is not None:
             return FAR_AWAY if observed.unreachable else IN_THE_WAY
-        told = verdict(observed, wanted, None, instances(observed, wanted), pending=False)
-        return UNDER_WAY if told.bound == "False" else max(RESTING, RESTING_PER_BINDING * len(self._followed))
+        report = verdict(observed, desired, None, instances(observed, desired), pending=False)
+        return UNDER_WAY if report.bound == "False" else max(RESTING, RESTING_PER_BINDING * len(self._followed))
 
 
-def _is_new(observed: Observation, wanted: Wiring) -> bool:
-    """Whether a person is to be told other arguments than before."""
-    return observed.binding.status.arguments != wanted.arguments
+def _is_new(observed: Observation, desired: Wiring) -> bool:
+    """Return whether the desired arguments differ from those published in the status."""
+    return observed.binding.status.arguments != desired.arguments
 
 
 def _place(observed: Observation) -> tuple[str | None, ...]:
-    """Where the API server's data is as the binding wants it: a later binding, etcd or prefix is another place.
+    """Identify where the API server's data should be, by binding, workload UID, etcd cluster ID, and prefix.
 
-    So is a later workload of the name, which may be another API server, with data of its own.
+    A recreated workload counts as a new location, because it may be a different API server with its own data.
     """
-    proof = observed.cluster.status.bootstrap if observed.cluster else None
+    bootstrap = observed.cluster.status.bootstrap if observed.cluster else None
     workload = observed.workload["metadata"]["uid"] if observed.workload else None
-    return observed.identity, workload, proof.cluster_id if proof else None, observed.binding.spec.prefix
+    return observed.identity, workload, bootstrap.cluster_id if bootstrap else None, observed.binding.spec.prefix

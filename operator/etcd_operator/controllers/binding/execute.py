@@ -1,11 +1,4 @@
-"""Carrying out what a binding needs, each write guarded against edits in between.
-
-I/O with Kubernetes; decides nothing.
-
-Carrying out what the control plane of another cluster needs.
-
-I/O with that cluster; decides nothing.
-"""
+"""Executes the steps of an ApiServerBinding, guarding against concurrent edits."""
 
 import base64
 
@@ -20,59 +13,61 @@ from etcd_operator.controllers.binding.state.observation import Observation
 from etcd_operator.core.kube.compare import is_satisfied
 from etcd_operator.core.kube.names import GROUP, MANAGED_BY_LABEL, MANAGER
 
-#: Holds a binding that is being deleted until the API server has its former arguments again (spec.onDelete: Restore).
+#: Blocks deletion until the API server's original arguments are restored (`spec.onDelete: Restore`).
 FINALIZER = f"{GROUP}/binding"
-#: On the copy of a client Secret: the binding that it is for.
+#: Annotation on a client Secret copy: the name of its binding.
 BINDING = f"{GROUP}/binding"
-#: On that copy as well: the EtcdCluster whose it is, with its namespace.
+#: Annotation on a client Secret copy: the source EtcdCluster as namespace/name.
 SOURCE = f"{GROUP}/copied-from"
 
 
 class NotOursError(Exception):
-    """A Secret of the name that a copy is to have is somebody else's, or another EtcdCluster's."""
+    """The name of the Secret copy is taken by an unowned Secret or by a copy from another EtcdCluster."""
 
 
 class Hands:
-    """What a binding's rounds may write."""
+    """Performs a binding's writes in the operator's own cluster."""
 
     def __init__(self, kube: Kube) -> None:
         self._kube = kube
 
     async def keep_finalizer(self, observed: Observation) -> bool:
-        """Have our finalizer on the binding just while it is to be restored; whether that was a change."""
-        wanted = observed.binding.spec.on_delete == "Restore"
-        return await keep_finalizer(self._kube, observed.raw, FINALIZER, wanted=wanted)
+        """Keep the finalizer only while `spec.onDelete` is Restore. Return whether the object changed."""
+        needs_finalizer = observed.binding.spec.on_delete == "Restore"
+        return await keep_finalizer(self._kube, observed.raw, FINALIZER, wanted=needs_finalizer)
 
     async def drop_finalizer(self, observed: Observation) -> None:
-        """Let a binding go."""
+        """Allow the binding's deletion to complete."""
         await keep_finalizer(self._kube, observed.raw, FINALIZER, wanted=False)
 
-    async def keep_copy(self, observed: Observation, wanted: Wiring) -> bool:
-        """Have the client Secret of an EtcdCluster elsewhere beside the binding; whether that was a change.
+    async def keep_copy(self, observed: Observation, desired: Wiring) -> bool:
+        """Copy a cross-namespace client Secret into the binding's namespace. Return whether the copy changed.
 
-        It outlives the binding, as the API server does: without the Secret its pods could not start any more. A later
-        binding of the name does not put another EtcdCluster's in its place: the API server would lose the etcd that it
-        has. Raises `NotOursError`.
+        The copy outlives the binding, because the API server's pods cannot start without it. It is never overwritten
+        with another EtcdCluster's Secret, which would disconnect the API server from its current etcd.
+
+        Raises:
+            SecretConflictError: A different Secret has the name of the copy.
         """
-        if not is_elsewhere(observed) or wanted.secret is None:
+        if not is_elsewhere(observed) or desired.secret is None:
             return False
-        noted = annotations(observed.copy or {})
-        if observed.copy is not None and noted.get(BINDING) != observed.binding.metadata.name:
-            raise NotOursError(f"Secret {wanted.secret} is not the operator's: delete or rename it")
-        source = noted.get(SOURCE, _source(observed))
+        copy_annotations = annotations(observed.copy or {})
+        if observed.copy is not None and copy_annotations.get(BINDING) != observed.binding.metadata.name:
+            raise NotOursError(f"Secret {desired.secret} is not the operator's: delete or rename it")
+        source = copy_annotations.get(SOURCE, _source(observed))
         if source != _source(observed):
             raise NotOursError(
-                f"Secret {wanted.secret} holds the certificate for EtcdCluster {source}, which an API server may still"
+                f"Secret {desired.secret} holds the certificate for EtcdCluster {source}, which an API server may still"
                 " use: give this binding another name, or delete that Secret once nothing mounts it"
             )
-        desired = _copy(observed, wanted.secret)
-        if is_satisfied(desired, observed.copy):
+        manifest = _copy(observed, desired.secret)
+        if is_satisfied(manifest, observed.copy):
             return False
-        await self._kube.apply(desired)
+        await self._kube.apply(manifest)
         return True
 
     async def patch(self, observed: Observation, patch: Manifest) -> None:
-        """Patch the workload; raises `Conflict` when somebody edited it since it was read."""
+        """Patch the workload. Raises `Conflict` if it changed since it was read."""
         assert observed.workload is not None
         metadata = observed.workload["metadata"]
         await self._kube.patch(
@@ -102,21 +97,21 @@ def _copy(observed: Observation, name: str) -> Manifest:
 
 
 class NodeHands:
-    """What a binding's rounds may write in the cluster that it names."""
+    """Performs a binding's writes in the target kubeadm cluster."""
 
     def __init__(self, planes: ControlPlanes) -> None:
         self._planes = planes
 
     async def carry_out(self, seen: Observation, step: StartAgent | DropAgent | DropSecret) -> None:
-        """One step; raises `Conflict` where somebody was faster, and other `KubeError`s."""
+        """Execute one step. Raises `Conflict` on a concurrent write, or another `KubeError`."""
         kube = self._kube(seen)
         match step:
-            case StartAgent(node=node, plan=plan, files=files):
+            case StartAgent(node=node, plan=task, files=files):
                 assert seen.control_plane is not None
                 # Only a Secret with our labels is overwritten. Creating one fails if the name is taken.
                 write = kube.apply if agent_name(node) in seen.control_plane.secrets else kube.create
-                await write(agent_secret(node, plan, files))
-                await kube.create(agent_pod(node, plan, files, binding=seen.identity, image=seen.agent_image))
+                await write(agent_secret(node, task, files))
+                await kube.create(agent_pod(node, task, files, binding=seen.identity, image=seen.agent_image))
             case DropAgent(pod=pod):
                 metadata = pod["metadata"]
                 await kube.delete(PODS, KUBE_SYSTEM, metadata["name"], uid=metadata["uid"])
@@ -124,14 +119,14 @@ class NodeHands:
                 await kube.delete(SECRETS, KUBE_SYSTEM, name)
 
     async def configure(self, seen: Observation, patch: Manifest) -> None:
-        """Patch what kubeadm knows; raises `Conflict` when it was edited since it was read."""
+        """Patch the kubeadm-config ConfigMap. Raises `Conflict` if it changed since it was read."""
         assert seen.control_plane is not None
         assert seen.control_plane.configuration is not None
         name = seen.control_plane.configuration["metadata"]["name"]
         await self._kube(seen).patch(CONFIGMAPS, KUBE_SYSTEM, name, patch, kind="merge")
 
     def _kube(self, observed: Observation) -> Kube:
-        """The cluster that was judged, and no other one that the Secret may name by now; raises `Unavailable`."""
+        """Return the client that made the observation. Raises `Unavailable` if the kubeconfig has changed since."""
         assert observed.control_plane is not None
         metadata = observed.binding.metadata
         kube = self._planes.client_of(metadata.namespace, metadata.name, observed.control_plane.access)

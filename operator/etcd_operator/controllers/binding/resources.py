@@ -1,7 +1,7 @@
-"""The pod that changes the manifest of one node's API server, and the Secret that tells it how.
+"""Builds the agent pod that edits a node's kube-apiserver manifest, and the Secret that holds its task.
 
-Pure. They live in kube-system of the API server's own cluster. The pod's name is the node's, so that no two of them
-ever work on one manifest; it stays, completed, as the record of what the node was given last.
+Both are created in kube-system of the target cluster. The pod is named after the node, so two agents never edit the
+same manifest. The completed pod is kept as a record of the last task applied to the node.
 """
 
 import base64
@@ -13,42 +13,42 @@ from etcd_operator.core.kube.names import GROUP, MANAGED_BY_LABEL, MANAGER, Mani
 KUBE_SYSTEM = "kube-system"
 AGENT_LABELS = {MANAGED_BY_LABEL: MANAGER, "app.kubernetes.io/component": "etcd-wiring"}
 CONTAINER = "wiring"
-#: On an agent: a digest of what it was told, and the binding that it works for, see `Rival.identity`.
+#: Agent pod annotations: the digest of its task, and the identity of its binding (`BindingSummary.identity`).
 PLAN_DIGEST = f"{GROUP}/plan"
 BINDING = f"{GROUP}/binding"
-#: On an agent: the image that it was to run from; what its container names may be the work of an admission webhook.
+#: Agent pod annotation with the requested image. An admission webhook may rewrite the image in the container spec.
 IMAGE = f"{GROUP}/image"
 
 _PLAN_FOLDER = "/plan"
 
 
 def agent_name(node: str) -> str:
-    """Of both objects."""
+    """Return the name of both the agent pod and its Secret."""
     return f"external-etcd-{node}"
 
 
-def agent_secret(node: str, plan: Plan, files: Mapping[str, bytes]) -> Manifest:
-    """Holds the certificate for as long as the agent runs."""
-    held = {PLAN_FILE: plan.to_json().encode(), **files}
+def agent_secret(node: str, task: Plan, files: Mapping[str, bytes]) -> Manifest:
+    """Build the Secret with the task and the certificate files. It is deleted when the agent finishes."""
+    data = {PLAN_FILE: task.to_json().encode(), **files}
     return {
         "apiVersion": "v1",
         "kind": "Secret",
         "metadata": {"name": agent_name(node), "namespace": KUBE_SYSTEM, "labels": AGENT_LABELS},
         "type": "Opaque",
-        "data": {name: base64.b64encode(value).decode() for name, value in held.items()},
+        "data": {name: base64.b64encode(value).decode() for name, value in data.items()},
     }
 
 
-def agent_pod(node: str, plan: Plan, files: Mapping[str, bytes], *, binding: str, image: str) -> Manifest:
-    """On that node whatever keeps others off, in its own network, as root: manifests are root's alone.
+def agent_pod(node: str, task: Plan, files: Mapping[str, bytes], *, binding: str, image: str) -> Manifest:
+    """Build the agent pod. It tolerates all taints and runs as root, because only root can edit the manifests.
 
-    The kubelet starts one again that was killed before it told how it ended, and no deadline ends one: a manifest that
-    was just replaced is not to be left without anybody who puts it back.
+    The pod has no deadline, and the kubelet restarts it if it is killed before it reports a result. This ensures that
+    an agent is always there to revert a manifest that was just replaced.
     """
-    digest = plan.digest(files)
-    notes = {PLAN_DIGEST: digest, BINDING: binding, IMAGE: image}
-    if wires := plan.annotations.get(BOUND_BY):
-        notes[BOUND_BY] = wires
+    digest = task.digest(files)
+    annotations = {PLAN_DIGEST: digest, BINDING: binding, IMAGE: image}
+    if bound_by := task.annotations.get(BOUND_BY):
+        annotations[BOUND_BY] = bound_by
     return {
         "apiVersion": "v1",
         "kind": "Pod",
@@ -56,12 +56,12 @@ def agent_pod(node: str, plan: Plan, files: Mapping[str, bytes], *, binding: str
             "name": agent_name(node),
             "namespace": KUBE_SYSTEM,
             "labels": AGENT_LABELS,
-            "annotations": notes,
+            "annotations": annotations,
         },
         "spec": {
             "nodeName": node,
-            "hostNetwork": True,  # an API server's etcd has to be reached from there
-            "hostPID": True,  # which kube-apiserver runs with which arguments, only the node's processes tell
+            "hostNetwork": True,  # etcd must be reachable from the API server's network.
+            "hostPID": True,  # Only the process list shows the arguments of the running kube-apiserver.
             "dnsPolicy": "Default",
             "restartPolicy": "OnFailure",
             "priorityClassName": "system-node-critical",

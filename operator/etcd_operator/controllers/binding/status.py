@@ -1,6 +1,6 @@
-"""The status of an ApiServerBinding, from one observation and what came of it.
+"""Computes the status of an ApiServerBinding from one observation and the outcome of the reconcile.
 
-Pure. Times of conditions are carried over from the status that stands while the condition does.
+A condition keeps its transition time while its status is unchanged.
 """
 
 from dataclasses import dataclass
@@ -22,7 +22,7 @@ from etcd_operator.core.pki.digests import certificate_digest
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Verdict:
-    """What is told: a condition's state, one word, a few words, a sentence; needs_person: nothing here cures it."""
+    """The Bound condition and the summary for the STATUS column. `degraded` means that the user needs to act."""
 
     bound: Status
     reason: str
@@ -33,27 +33,28 @@ class Verdict:
 
 def verdict(
     observed: Observation,
-    wanted: Wiring | None,
-    stands: Obstacle | None,
+    desired: Wiring | None,
+    problem: Obstacle | None,
     instances: tuple[InstanceStatus, ...],
     *,
     pending: bool,
     note: str = "",
 ) -> Verdict:
-    """What has become of the binding.
+    """Determine the binding's state.
 
-    pending: something was written in this round, or is about to be; note: what is waited for, where that is known.
+    `pending` means that this reconcile wrote something or is about to. `note` describes what it waits for, if known.
     """
     ready, total = _count(observed, instances)
-    if stands is not None:
-        bound = bool(wanted and total and ready == total) and stands.reason != "TargetTaken"  # by the other binding
-        uses: Status = "Unknown" if observed.unreachable else "True" if bound else "False"
+    if problem is not None:
+        # With TargetTaken, the instances are bound by the other binding.
+        bound = bool(desired and total and ready == total) and problem.reason != "TargetTaken"
+        bound_status: Status = "Unknown" if observed.unreachable else "True" if bound else "False"
         return Verdict(
-            bound=uses,
-            reason=stands.reason,
-            summary=stands.summary,
-            message=stands.message,
-            needs_person=not stands.waits,
+            bound=bound_status,
+            reason=problem.reason,
+            summary=problem.summary,
+            message=problem.message,
+            needs_person=not problem.waits,
         )
     if observed.binding.spec.target.manual is not None:
         return Verdict(
@@ -63,10 +64,10 @@ def verdict(
             message="nobody here sees the API server: give it status.arguments, and the files of the Secret that"
             " status.secretName names",
         )
-    if not pending and ready == total and all(each.bound for each in instances):
+    if not pending and ready == total and all(instance.bound for instance in instances):
         running = f"all {total} instances use" if total else "it runs no instance; each will use"
         return Verdict(bound="True", reason="Bound", summary="Bound", message=f"{running} {cluster_name(observed)}")
-    if pending and wanted and observed.workload is not None and _is_looked_at(observed, wanted):
+    if pending and desired and observed.workload is not None and _is_looked_at(observed, desired):
         return Verdict(
             bound="False",
             reason="Checking",
@@ -82,17 +83,19 @@ def verdict(
     )
 
 
-def _is_looked_at(observed: Observation, wanted: Wiring) -> bool:
-    """Whether the API server was not given its wiring yet: it is as soon as its arguments stand in the status."""
-    standing = observed.binding.status
-    told = standing.arguments == wanted.arguments and all(each.reason != "Checking" for each in standing.conditions)
-    return not told and not was_given(observed, wanted)
+def _is_looked_at(observed: Observation, desired: Wiring) -> bool:
+    """Return whether the configuration is not applied yet. It is applied once the status publishes the arguments."""
+    previous = observed.binding.status
+    is_published = previous.arguments == desired.arguments and all(
+        condition.reason != "Checking" for condition in previous.conditions
+    )
+    return not is_published and not was_given(observed, desired)
 
 
-def instances(observed: Observation, wanted: Wiring | None) -> tuple[InstanceStatus, ...]:
-    """The API server's pods that are not ending, by name."""
-    staying = [pod for pod in observed.pods if not pod["metadata"].get("deletionTimestamp")]
-    return tuple(sorted((_instance(observed, pod, wanted) for pod in staying), key=lambda each: each.name))
+def instances(observed: Observation, desired: Wiring | None) -> tuple[InstanceStatus, ...]:
+    """Return the status of each API server pod that is not terminating, sorted by name."""
+    active_pods = [pod for pod in observed.pods if not pod["metadata"].get("deletionTimestamp")]
+    return tuple(sorted((_instance(observed, pod, desired) for pod in active_pods), key=lambda instance: instance.name))
 
 
 def status(
@@ -104,7 +107,7 @@ def status(
     allowed: bool,
     settled: bool = True,
 ) -> ApiServerBindingStatus:
-    """Everything that was observed. settled: nothing is waited for, on any node."""
+    """Build the status. `allowed` means that no problem blocks it, and `converged` that no node is pending."""
     ready, total = _count(seen, pods)
     degraded = (
         ConditionState("Degraded", "True", told.reason, told.message)
@@ -132,84 +135,86 @@ def status(
 
 
 def has_changed(new: ApiServerBindingStatus, observed: Observation) -> bool:
-    """Whether the status must be written. Revisions of an etcd that lives ride along, they do not cause a change."""
+    """Return whether the status must be written. New etcd revisions in a message do not count as a change."""
     return _without_revisions(as_json(new)) != _without_revisions(observed.raw.get("status") or {})
 
 
-def _without_revisions(told: dict[str, Any]) -> dict[str, Any]:
-    steady = [
-        {key: value for key, value in each.items() if key != "message" or each["reason"] not in COMPARED}
-        for each in told.get("conditions") or ()
+def _without_revisions(raw_status: dict[str, Any]) -> dict[str, Any]:
+    stable_conditions = [
+        {key: value for key, value in condition.items() if key != "message" or condition["reason"] not in COMPARED}
+        for condition in raw_status.get("conditions") or ()
     ]
-    return {**told, "conditions": steady}
+    return {**raw_status, "conditions": stable_conditions}
 
 
-def _arguments(observed: Observation, wanted: Wiring | None, *, allowed: bool) -> tuple[str, ...]:
-    """They are told once nothing forbids them, and stay told to an API server that runs with them."""
-    if wanted and allowed:
-        return wanted.arguments
+def _arguments(observed: Observation, desired: Wiring | None, *, allowed: bool) -> tuple[str, ...]:
+    """Publish the desired arguments if allowed. Otherwise, keep the old ones while an API server may use them."""
+    if desired and allowed:
+        return desired.arguments
     return observed.binding.status.arguments if holds_claim(observed) else ()
 
 
 def _certificate(observed: Observation) -> str | None:
-    """What nodes have; pods have whatever is in their Secret."""
+    """Return the digest of the certificate on the nodes. None for pods, which mount the current Secret."""
     return certificate_digest(observed.access) if observed.control_plane else None
 
 
 def _cluster_uid(observed: Observation, *, allowed: bool) -> str | None:
-    """It is told together with the first arguments, and never changes."""
-    found = observed.control_plane.uid if observed.control_plane and allowed else None
-    return observed.binding.status.cluster_uid or found
+    """Return the target cluster's UID, which is recorded with the first arguments and never changes."""
+    observed_uid = observed.control_plane.uid if observed.control_plane and allowed else None
+    return observed.binding.status.cluster_uid or observed_uid
 
 
-def _instance(observed: Observation, pod: Manifest, wanted: Wiring | None) -> InstanceStatus:
+def _instance(observed: Observation, pod: Manifest, desired: Wiring | None) -> InstanceStatus:
     container = observed.container_of(pod)
     try:
         flags = arguments.flags(container) if container else {}
     except UnreadableArgumentsError:
         flags = {}
-    authority = (pod["metadata"].get("annotations") or {}).get(AUTHORITY, "")
-    as_wanted = wanted is not None and authority == wanted.authority
-    as_wanted = as_wanted and all(flags.get(flag) == value for flag, value in (wanted.flags if wanted else {}).items())
+    ca_digest = (pod["metadata"].get("annotations") or {}).get(AUTHORITY, "")
+    is_bound = desired is not None and ca_digest == desired.authority
+    is_bound = is_bound and all(flags.get(flag) == value for flag, value in (desired.flags if desired else {}).items())
     started = pod.get("status", {}).get("startTime")
     return InstanceStatus(
         name=pod["metadata"]["name"],
         node=pod["spec"].get("nodeName"),
         ready=is_ready(pod),
-        bound=as_wanted,
+        bound=is_bound,
         etcd_servers=flags.get("etcd-servers"),
         since=datetime.fromisoformat(started) if started else None,
     )
 
 
 def _count(observed: Observation, pods: tuple[InstanceStatus, ...]) -> tuple[int, int]:
-    """Instances that are ready and as wanted, and how many there are to be."""
-    wanted = observed.workload["spec"].get("replicas", 1) if observed.workload else len(observed.nodes)
-    return sum(each.ready and each.bound for each in pods), int(wanted)
+    """Return the number of ready and bound instances, and the desired number of instances."""
+    replicas = observed.workload["spec"].get("replicas", 1) if observed.workload else len(observed.nodes)
+    return sum(instance.ready and instance.bound for instance in pods), int(replicas)
 
 
 def _why_not(observed: Observation, pods: tuple[InstanceStatus, ...]) -> str:
-    """What the first pod that is not ready says of itself."""
-    for each in pods:
-        if each.bound and not each.ready:
-            pod = next(pod for pod in observed.pods if pod["metadata"]["name"] == each.name)
+    """Return a message suffix about the first bound pod that is not ready, or else about the outdated pods."""
+    for instance in pods:
+        if instance.bound and not instance.ready:
+            pod = next(pod for pod in observed.pods if pod["metadata"]["name"] == instance.name)
             for container in pod.get("status", {}).get("containerStatuses") or ():
                 waiting = container.get("state", {}).get("waiting")
                 if waiting:
-                    return f"; {each.name}: {waiting.get('reason', 'waiting')} {waiting.get('message', '')}".rstrip()
-            return f"; {each.name} is not ready yet"
-    old = [each.name for each in pods if not each.bound]
-    return f"; with other arguments run {', '.join(old)}{_held_up(observed, pods)}" if old else ""
+                    return (
+                        f"; {instance.name}: {waiting.get('reason', 'waiting')} {waiting.get('message', '')}".rstrip()
+                    )
+            return f"; {instance.name} is not ready yet"
+    outdated_pods = [instance.name for instance in pods if not instance.bound]
+    return f"; with other arguments run {', '.join(outdated_pods)}{_held_up(observed, pods)}" if outdated_pods else ""
 
 
 def _held_up(observed: Observation, pods: tuple[InstanceStatus, ...]) -> str:
-    """What a person has to do for a StatefulSet that replaces no pod before all are ready.
+    """Return a message suffix that names the pods to delete to unblock a StatefulSet rollout, or "".
 
-    So do all that are not Parallel (k8s.io/kubernetes, pkg/controller/statefulset/stateful_set_control.go), and an API
-    server whose etcd is missing never is.
+    Unless its policy is Parallel, a StatefulSet replaces no pod until all are ready (k8s.io/kubernetes,
+    pkg/controller/statefulset/stateful_set_control.go). An API server without its etcd never becomes ready.
     """
-    in_order = (observed.workload or {}).get("spec", {}).get("podManagementPolicy") != "Parallel"
-    if observed.binding.spec.target.stateful_set is None or not in_order:
+    is_ordered = (observed.workload or {}).get("spec", {}).get("podManagementPolicy") != "Parallel"
+    if observed.binding.spec.target.stateful_set is None or not is_ordered:
         return ""
-    stuck = [each.name for each in pods if not each.bound and not each.ready]
+    stuck = [instance.name for instance in pods if not instance.bound and not instance.ready]
     return f"; the StatefulSet replaces none before all are ready: delete pod {', '.join(stuck)}" if stuck else ""

@@ -1,6 +1,6 @@
-"""One reconcile of one EtcdRestore: observe, judge, act, status.
+"""The EtcdRestore reconcile loop: observe, plan, execute, update the status.
 
-Holds nothing that matters: which other objects each restore follows comes back with the next look.
+The only in-memory state is the dependencies of each restore, which every reconcile recomputes.
 """
 
 from collections.abc import Iterable
@@ -21,7 +21,7 @@ log = structlog.get_logger(__name__)
 
 
 class EtcdRestoreController:
-    """Has EtcdClusters restored from backups."""
+    """Submits restore requests to EtcdClusters and reports their progress."""
 
     kind = "EtcdRestore"
 
@@ -30,41 +30,41 @@ class EtcdRestoreController:
         self._events = events
         self._observer = Observer(kube)
         self._hands = Hands(kube)
-        #: What each restore that is not over waits for: its EtcdCluster, its backup, its schedule.
+        #: The EtcdCluster, backups, and schedule that each unfinished restore depends on.
         self._followed: dict[Key, frozenset[Key]] = {}
 
     def followers(self, key: Key) -> Iterable[Key]:
-        """The restores that wait for an object."""
-        return [restore for restore, followed in self._followed.items() if key in followed]
+        """Return the restores that depend on this object."""
+        return [restore for restore, dependencies in self._followed.items() if key in dependencies]
 
     async def reconcile(self, key: Key, *, changed: bool) -> Result:
-        """One round; raises what kept it from being carried out."""
+        """Reconcile one EtcdRestore. A write conflict requeues it, and unexpected errors propagate."""
         observed = await self._observer.seen(key.namespace, key.name)
-        if observed is None:  # gone, or over: nothing is read for it any more
+        if observed is None:  # The restore is deleted or finished.
             self._followed.pop(key, None)
             return Result()
         self._followed[key] = _followed(key, observed)
         step = move(observed)
         try:
-            if observed.condemned:  # before the restore tells that it failed: after that nobody looks again
+            if observed.condemned:  # Do this first: a restore is not evaluated again after it reports failure.
                 await self._give_up_backup(observed, observed.condemned)
             if observed.restore.metadata.deletion_timestamp or is_over(observed.restore):
                 await self._let_go(observed)
                 return Result()
             acted = await self._carry_out(observed, step)
         except Conflict as error:
-            log.info("restore.conflict", error=str(error))  # somebody was faster: look again
+            log.info("restore.conflict", error=str(error))
             return Result(requeue_after=0.1)
         except (Forbidden, Invalid) as error:
             acted = False
             step = Obstacle(reason="Refused", summary="The API server refused it", message=error.message)
-        told = await self._tell(observed, step)
-        if acted or told:
+        status_changed = await self._tell(observed, step)
+        if acted or status_changed:
             return Result(requeue_after=0.0)
         return Result(requeue_after=step.again if isinstance(step, Obstacle) else None)
 
     async def _carry_out(self, observed: Observation, step: Move) -> bool:
-        """Take the step; whether that changed something."""
+        """Execute the step and return whether it wrote anything."""
         match step:
             case TakeSnapshot():
                 await self._hands.take_snapshot(observed, step)
@@ -84,8 +84,8 @@ class EtcdRestoreController:
     async def _give_up_backup(self, observed: Observation, backup: Manifest) -> None:
         await self._hands.give_up_backup(observed, backup)
         log.info("restore.damaged", backup=backup["metadata"]["name"])
-        found = f"found by EtcdRestore {observed.restore.metadata.name}: {observed.damage}"
-        self._events.emit(backup, "Warning", "Damaged", found)
+        message = f"found by EtcdRestore {observed.restore.metadata.name}: {observed.damage}"
+        self._events.emit(backup, "Warning", "Damaged", message)
 
     def _note(self, observed: Observation, step: Ask) -> None:
         log.info("restore.asked", rollback=step.request.rollback)
@@ -95,15 +95,15 @@ class EtcdRestoreController:
             )
             return
         assert step.request.location is not None
-        told = f"EtcdCluster {observed.cluster_name} gets the data of {step.request.location.name}"
-        missing = f"; there is no safety snapshot: {step.without}" if step.without else ""
-        self._events.emit(observed.raw, "Warning" if missing else "Normal", "Restoring", told + missing)
+        message = f"EtcdCluster {observed.cluster_name} gets the data of {step.request.location.name}"
+        warning = f"; there is no safety snapshot: {step.without}" if step.without else ""
+        self._events.emit(observed.raw, "Warning" if warning else "Normal", "Restoring", message + warning)
 
     async def _let_go(self, observed: Observation) -> None:
-        """The restore is over, or deleted: ask for nothing any more.
+        """Withdraw the request of a finished or deleted restore, then remove the finalizer.
 
-        That withdraws it until the members are switched. A request that could not be carried out must not stay either:
-        it might become possible one day, and bring old data back when nobody thinks of it.
+        Before the cutover, withdrawing cancels the restore. A failed request is also withdrawn, because it could
+        succeed much later and restore old data unexpectedly.
         """
         if observed.request:
             await self._hands.withdraw(observed)
@@ -112,27 +112,29 @@ class EtcdRestoreController:
         await self._hands.keep_finalizer(observed, wanted=False)
 
     async def _tell(self, observed: Observation, step: Move) -> bool:
-        """Write the status where it changed; whether it did."""
-        new, before = status(observed, step), observed.restore.status
-        if not has_changed(observed.raw, new):
+        """Write the status if it changed, and return whether it was written."""
+        new_status, old_status = status(observed, step), observed.restore.status
+        if not has_changed(observed.raw, new_status):
             return False
         try:
-            await self._kube.apply_status(status_manifest(observed.raw, as_json(new)))
+            await self._kube.apply_status(status_manifest(observed.raw, as_json(new_status)))
         except NotFound:
             return False
-        log.info("restore.status", state=new.state, summary=new.summary)
-        reason = new.conditions[0].reason
-        stood = {each.reason for each in before.conditions if each.type == "Restored"}
-        if reason not in stood and not isinstance(step, Ask):
-            needs_person = new.conditions[1].status == "True"
-            self._events.emit(observed.raw, "Warning" if needs_person else "Normal", reason, new.conditions[0].message)
+        log.info("restore.status", state=new_status.state, summary=new_status.summary)
+        reason = new_status.conditions[0].reason
+        previous_reasons = {condition.reason for condition in old_status.conditions if condition.type == "Restored"}
+        if reason not in previous_reasons and not isinstance(step, Ask):
+            is_degraded = new_status.conditions[1].status == "True"
+            self._events.emit(
+                observed.raw, "Warning" if is_degraded else "Normal", reason, new_status.conditions[0].message
+            )
         return True
 
 
 def _followed(key: Key, observed: Observation) -> frozenset[Key]:
-    """The objects whose changes may let a restore go on."""
-    said = observed.restore.spec.from_
+    """Return the objects whose changes can unblock the restore."""
+    source = observed.restore.spec.from_
     names = [("EtcdCluster", observed.cluster_name), ("EtcdBackup", observed.snapshot_name)]
-    names += [("EtcdBackup", said.backup_ref.name)] if said.backup_ref else []
-    names += [("EtcdBackupSchedule", said.schedule_ref.name)] if said.schedule_ref else []
+    names += [("EtcdBackup", source.backup_ref.name)] if source.backup_ref else []
+    names += [("EtcdBackupSchedule", source.schedule_ref.name)] if source.schedule_ref else []
     return frozenset(Key(kind, key.namespace, name) for kind, name in names)

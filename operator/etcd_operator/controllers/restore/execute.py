@@ -1,7 +1,4 @@
-"""Carrying out what a restore needs, each write guarded against edits in between.
-
-I/O with Kubernetes; decides nothing.
-"""
+"""Executes the steps of an EtcdRestore, guarding against concurrent edits."""
 
 import contextlib
 from dataclasses import replace
@@ -19,13 +16,13 @@ from etcd_operator.core.kube.names import FINISHED_REQUEST, GROUP, MADE_BY, REST
 
 
 class Hands:
-    """What a restore's rounds may write."""
+    """Performs the Kubernetes writes of a restore."""
 
     def __init__(self, kube: Kube) -> None:
         self._kube = kube
 
     async def keep_finalizer(self, observed: Observation, *, wanted: bool) -> bool:
-        """Have our finalizer on the restore just while it can be withdrawn; whether that was a change."""
+        """Add or remove the finalizer that ensures the request is withdrawn. Return whether the object changed."""
         return await keep_finalizer(self._kube, observed.raw, RESTORE_FINALIZER, wanted=wanted)
 
     async def mark_finished(self, observed: Observation) -> Observation:
@@ -34,32 +31,32 @@ class Hands:
         return replace(observed, raw=raw)
 
     async def ask(self, seen: Observation, request: RestoreRequest) -> None:
-        """Ask the EtcdCluster; raises `Conflict` when it changed since it was read, maybe by another's request."""
+        """Annotate the EtcdCluster with the request. Raises `Conflict` if it changed, possibly by another request."""
         await self._annotate(seen, request.model_dump_json(by_alias=True, exclude_none=True))
 
     async def withdraw(self, observed: Observation) -> None:
-        """Take the request back; raises `Conflict` like `ask`: the members may have begun to change."""
+        """Remove the request. Raises `Conflict` if the EtcdCluster changed, because the cutover may have started."""
         await self._annotate(observed, None)
 
     async def _annotate(self, observed: Observation, value: str | None) -> None:
         assert observed.cluster is not None
         metadata = observed.cluster.metadata
-        told = {"resourceVersion": metadata.resource_version, "annotations": {RESTORE_ANNOTATION: value}}
-        await self._kube.patch(ETCDCLUSTERS, metadata.namespace, metadata.name, {"metadata": told}, kind="merge")
+        patch = {"resourceVersion": metadata.resource_version, "annotations": {RESTORE_ANNOTATION: value}}
+        await self._kube.patch(ETCDCLUSTERS, metadata.namespace, metadata.name, {"metadata": patch}, kind="merge")
 
     async def take_snapshot(self, observed: Observation, step: TakeSnapshot) -> None:
-        """Create the EtcdBackup of what the etcd has now; one that is there already is the one."""
+        """Create the EtcdBackup for the safety snapshot, unless it already exists."""
         assert isinstance(observed.source, RestoreSource)
         await self._create(safety_snapshot(observed, observed.source, step.name))
 
     async def give_up_backup(self, observed: Observation, backup: Manifest) -> None:
-        """Have an EtcdBackup tell that it is damaged: no schedule counts it as good then, and no restore takes it."""
-        new = as_damaged(EtcdBackup.model_validate(backup), observed.damage, observed.at)
-        with contextlib.suppress(NotFound):  # it was deleted meanwhile
-            await self._kube.apply_status(status_manifest(backup, as_json(new)))
+        """Mark an EtcdBackup as damaged, so that schedules do not count it as good and restores do not use it."""
+        new_status = as_damaged(EtcdBackup.model_validate(backup), observed.damage, observed.at)
+        with contextlib.suppress(NotFound):
+            await self._kube.apply_status(status_manifest(backup, as_json(new_status)))
 
     async def create_cluster(self, observed: Observation, source: RestoreSource) -> None:
-        """Create the EtcdCluster that begins with the backup."""
+        """Create the EtcdCluster that bootstraps from the backup."""
         await self._create(new_cluster(observed, source))
 
     async def _create(self, manifest: Manifest) -> None:
@@ -71,9 +68,9 @@ class Hands:
 
 
 def safety_snapshot(observed: Observation, source: RestoreSource, name: str) -> Manifest:
-    """The EtcdBackup of what the etcd has before it is restored, in the store that the backup is from.
+    """Build the EtcdBackup that saves the pre-restore data to the same store as the source backup.
 
-    It has no owner and no end: only a person knows when what was there before is not needed any more.
+    It has no owner and never expires, because only the user knows when that data is no longer needed.
     """
     store = source.location.store.model_dump(by_alias=True, exclude_none=True, mode="json")
     return {
@@ -89,17 +86,17 @@ def safety_snapshot(observed: Observation, source: RestoreSource, name: str) -> 
 
 
 def new_cluster(observed: Observation, source: RestoreSource) -> Manifest:
-    """The EtcdCluster of `spec.newCluster`, to begin with the backup. It outlives the restore: nobody owns it."""
-    wanted = observed.restore.spec.new_cluster
-    assert wanted is not None
+    """Build the EtcdCluster for `spec.newCluster`. It has no owner, so it outlives the EtcdRestore."""
+    desired = observed.restore.spec.new_cluster
+    assert desired is not None
     location = source.location.model_dump(by_alias=True, exclude_none=True, mode="json")
     return {
         "apiVersion": f"{GROUP}/v1alpha1",
         "kind": "EtcdCluster",
         "metadata": {
-            "name": wanted.name,
+            "name": desired.name,
             "namespace": observed.restore.metadata.namespace,
             "annotations": {MADE_BY: observed.restore.request_id},
         },
-        "spec": {**wanted.spec, "bootstrap": {"from": {"location": location}}},
+        "spec": {**desired.spec, "bootstrap": {"from": {"location": location}}},
     }

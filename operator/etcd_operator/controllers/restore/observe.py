@@ -1,7 +1,4 @@
-"""Reading what a restore is judged by. I/O with Kubernetes; nothing is asked of any etcd or store.
-
-Of a restore that is over nothing but itself is read.
-"""
+"""Reads an EtcdRestore and its dependencies from Kubernetes. Never contacts etcd or a backup store."""
 
 from dataclasses import replace
 from datetime import UTC, datetime
@@ -30,13 +27,13 @@ from etcd_operator.core.kube.names import RESTORE_FINALIZER
 
 
 class Observer:
-    """Reads for the controller."""
+    """Reads EtcdRestores."""
 
     def __init__(self, kube: Kube) -> None:
         self._kube = kube
 
     async def seen(self, namespace: str, name: str) -> Observation | None:
-        """The restore with all that it depends on; `None` when it is gone, or over."""
+        """Read the restore and its dependencies. Return None if it does not exist, or is finished and finalized."""
         raw = await self._kube.get(ETCDRESTORES, namespace, name)
         restore = EtcdRestore.model_validate(raw) if raw else None
         if raw is None or restore is None:
@@ -44,42 +41,42 @@ class Observer:
         if is_over(restore) and is_marked_finished(restore) and RESTORE_FINALIZER not in restore.metadata.finalizers:
             return None
         source = await self._source(restore)
-        found = Observation(restore=restore, raw=raw, at=datetime.now(UTC), cluster=None, source=source)
-        cluster = await self._kube.get(ETCDCLUSTERS, namespace, found.cluster_name)
+        observed = Observation(restore=restore, raw=raw, at=datetime.now(UTC), cluster=None, source=source)
+        cluster = await self._kube.get(ETCDCLUSTERS, namespace, observed.cluster_name)
         if cluster is None:
-            return found
-        found = replace(found, cluster=EtcdCluster.model_validate(cluster))
-        found = replace(found, condemned=await self._condemned(found))
-        if restore.spec.new_cluster or (found.request and not restore.spec.rollback):
-            return found  # from now on nothing but the EtcdCluster counts
-        # On the way back it is the one that was made before the restore; the etcd is another one since.
-        made = restore.status.safety_snapshot if restore.spec.rollback else None
-        snapshot = await self._kube.get(ETCDBACKUPS, namespace, made or found.snapshot_name)
+            return observed
+        observed = replace(observed, cluster=EtcdCluster.model_validate(cluster))
+        observed = replace(observed, condemned=await self._condemned(observed))
+        if restore.spec.new_cluster or (observed.request and not restore.spec.rollback):
+            return observed  # From here on, only the EtcdCluster matters.
+        # A rollback uses the recorded name. The derived name depends on the cluster ID, which the restore changed.
+        recorded_name = restore.status.safety_snapshot if restore.spec.rollback else None
+        snapshot = await self._kube.get(ETCDBACKUPS, namespace, recorded_name or observed.snapshot_name)
         return replace(
-            found,
+            observed,
             snapshot=snapshot_of(EtcdBackup.model_validate(snapshot)) if snapshot else None,
-            holder=await self._holder(found),
+            holder=await self._holder(observed),
         )
 
     async def _source(self, restore: EtcdRestore) -> RestoreSource | Obstacle:
-        """The backup that the status tells, or else the one that is meant now."""
-        said, namespace = restore.spec.from_, restore.metadata.namespace
+        """Return the source recorded in the status, or else resolve `spec.from`."""
+        source, namespace = restore.spec.from_, restore.metadata.namespace
         if restore.status.source:
             return restore.status.source
-        if said.location:
-            return RestoreSource(location=said.location)
-        reference = said.backup_ref
-        if said.schedule_ref:
-            found = await self._last_of(namespace, said.schedule_ref.name)
-            if isinstance(found, Obstacle):
-                return found
-            reference = found
+        if source.location:
+            return RestoreSource(location=source.location)
+        reference = source.backup_ref
+        if source.schedule_ref:
+            last_backup = await self._last_of(namespace, source.schedule_ref.name)
+            if isinstance(last_backup, Obstacle):
+                return last_backup
+            reference = last_backup
         assert reference is not None, "the API server lets no restore through that names no backup"
         raw = await self._kube.get(ETCDBACKUPS, namespace, reference.name)
         return source_of(EtcdBackup.model_validate(raw)) if raw else not_there("EtcdBackup", reference.name)
 
     async def _last_of(self, namespace: str, name: str) -> LocalObjectReference | Obstacle:
-        """The last good backup of a schedule, as that tells it."""
+        """Return the last good backup according to the schedule's status."""
         raw = await self._kube.get(ETCDBACKUPSCHEDULES, namespace, name)
         if raw is None:
             return not_there("EtcdBackupSchedule", name)
@@ -87,25 +84,25 @@ class Observer:
         return LocalObjectReference(name=last.name) if last else nothing_good_yet(name)
 
     async def _condemned(self, observed: Observation) -> Manifest | None:
-        """See `Seen.condemned`. One that was made anew under the name, or lies elsewhere, has another digest."""
+        """See `Observation.damaged_backup`. The digest rules out a different backup that has the same name."""
         if not observed.damage or not isinstance(observed.source, RestoreSource):
             return None
         raw = await self._kube.get(ETCDBACKUPS, observed.restore.metadata.namespace, observed.source.location.name)
-        told = EtcdBackup.model_validate(raw).status if raw else None
-        same = (
-            told
-            and told.state == "Complete"
-            and told.snapshot_sha256
-            and told.snapshot_sha256 == observed.source.sha256
+        status = EtcdBackup.model_validate(raw).status if raw else None
+        is_same_backup = (
+            status
+            and status.state == "Complete"
+            and status.snapshot_sha256
+            and status.snapshot_sha256 == observed.source.sha256
         )
-        return raw if same else None
+        return raw if is_same_backup else None
 
     async def _holder(self, observed: Observation) -> str:
-        """Whose restore the EtcdCluster is busy with, in words; empty where it is not."""
+        """Describe the other restore that the EtcdCluster is processing, or return "" if there is none."""
         assert observed.cluster is not None
-        others = others_of(observed.cluster, observed.id)
-        if not others:
+        other_ids = others_of(observed.cluster, observed.id)
+        if not other_ids:
             return ""
-        listed = await self._kube.list(ETCDRESTORES, observed.restore.metadata.namespace)
-        restores = map(EtcdRestore.model_validate, listed)
-        return holder(observed.cluster, others, {restore.request_id: restore.metadata.name for restore in restores})
+        manifests = await self._kube.list(ETCDRESTORES, observed.restore.metadata.namespace)
+        restores = map(EtcdRestore.model_validate, manifests)
+        return holder(observed.cluster, other_ids, {restore.request_id: restore.metadata.name for restore in restores})

@@ -1,8 +1,7 @@
-"""What a restore needs next, judged from one observation.
+"""Chooses the next step of an EtcdRestore. The first rule that returns a step wins.
 
-Pure. The first rule that speaks wins. Whatever a crash left half done shows on the EtcdCluster: its annotation is the
-request, its status what became of it. What speaks against a restore is looked for before it is asked for; from then on
-the EtcdCluster has the word.
+The EtcdCluster holds the request in an annotation and its progress in the status, so a restore resumes after an
+operator crash. Preconditions are checked before the request is submitted. After that, the EtcdCluster is in control.
 """
 
 from collections.abc import Callable
@@ -25,27 +24,27 @@ from etcd_operator.core.backup.restore_history import ABANDONED_SUFFIX, request_
 from etcd_operator.core.etcd.options import minor
 from etcd_operator.core.kube.names import COPIED_DATA, NO_SPACE, RECORD_UNREADABLE
 
-#: For so long clients cannot write to an etcd that is down.
+#: A cluster counts as down after clients have been unable to write for this long.
 UNAVAILABLE = timedelta(seconds=30)
-#: How long a safety snapshot may save nothing before a person is asked to look; it waits 20 s for a quorum by itself.
+#: How long a safety snapshot can stall before the restore is Degraded. The backup itself waits 20 s for a quorum.
 BEGINS_WITHIN = timedelta(seconds=45)
 
 
 @dataclass(frozen=True, slots=True)
 class Follow:
-    """Nothing is to be done here but to tell how far the EtcdCluster is."""
+    """Take no action, and report the EtcdCluster's progress."""
 
 
 @dataclass(frozen=True, slots=True)
 class TakeSnapshot:
-    """Back up what the etcd has now, under this name."""
+    """Back up the current data in an EtcdBackup with this name."""
 
     name: str
 
 
 @dataclass(frozen=True, slots=True)
 class Ask:
-    """Ask the EtcdCluster for a restore, or for the way back; without: why there was no safety snapshot."""
+    """Request a restore or rollback. `snapshot_error` explains why a requested safety snapshot is missing."""
 
     request: RestoreRequest
     without: str = ""
@@ -53,14 +52,14 @@ class Ask:
 
 @dataclass(frozen=True, slots=True)
 class CreateCluster:
-    """Create the EtcdCluster that is to begin with the backup."""
+    """Create the EtcdCluster that bootstraps from the backup."""
 
     source: RestoreSource
 
 
 @dataclass(frozen=True, slots=True)
 class Withdraw:
-    """Take back what the EtcdCluster is asked for."""
+    """Remove the request from the EtcdCluster."""
 
 
 Move = Follow | TakeSnapshot | Ask | CreateCluster | Withdraw | Obstacle
@@ -68,10 +67,10 @@ Rule = Callable[[Observation], Move | None]
 
 
 def move(observed: Observation) -> Move:
-    """The next step, or what is in its way."""
+    """Return the next step, or the problem that blocks it."""
     for rule in _NEW if observed.restore.spec.new_cluster else _IN_PLACE:
-        if found := rule(observed):
-            return found
+        if step := rule(observed):
+            return step
     return Follow()
 
 
@@ -136,7 +135,7 @@ def _cluster_blocked(observed: Observation) -> Move | None:
 
 
 def _turn_of_another(observed: Observation) -> Move | None:
-    """One restore at a time: the annotation has room for one, and data would come and go under people's hands."""
+    """Run one restore at a time. The annotation holds one request, and overlapping restores would surprise users."""
     if not observed.holder or (observed.request and not observed.restore.spec.rollback):
         return None
     message = (
@@ -146,9 +145,9 @@ def _turn_of_another(observed: Observation) -> Move | None:
 
 
 def _way_back(observed: Observation) -> Move | None:
-    """Whether there is anything to go back to, the EtcdCluster knows: it may be changing just now.
+    """Request or cancel a rollback. The EtcdCluster decides whether it is possible, as a cutover may be in progress.
 
-    Called off, it leaves what was written since the restore, unless the members have changed already.
+    Canceling a rollback before its cutover preserves the writes made since the restore.
     """
     if not observed.restore.spec.rollback:
         return Withdraw() if observed.request and observed.request.rollback else None
@@ -161,9 +160,13 @@ def _way_back(observed: Observation) -> Move | None:
 
 
 def _refused(observed: Observation) -> Move | None:
-    """What the EtcdCluster has against a rollback; a failure that is told already was the restore's own."""
-    told = " ".join(each.message for each in observed.restore.status.conditions)
-    if observed.progress is None or observed.progress.state != "Failed" or observed.progress.message in told:
+    """Report a rollback that the EtcdCluster rejected. A failure that was already reported belongs to the restore."""
+    reported_messages = " ".join(condition.message for condition in observed.restore.status.conditions)
+    if (
+        observed.progress is None
+        or observed.progress.state != "Failed"
+        or observed.progress.message in reported_messages
+    ):
         return None
     message = observed.progress.message
     if observed.snapshot and observed.snapshot.state == "Good":
@@ -182,7 +185,7 @@ def _without_backup(observed: Observation) -> Move | None:
 
 
 def _not_founded(observed: Observation) -> Move | None:
-    """An etcd that still bootstraps has no data to keep, and no members to ask."""
+    """Wait for bootstrap. Until then, the cluster has no data to preserve and no members to contact."""
     assert observed.cluster is not None
     if observed.cluster.status.bootstrap:
         return None
@@ -193,28 +196,27 @@ def _not_founded(observed: Observation) -> Move | None:
 
 
 def _other_version(observed: Observation) -> Move | None:
-    """etcd reads what its own minor version wrote, or the one before."""
-    found = observed.source.etcd_version if isinstance(observed.source, RestoreSource) else None
+    """Reject an incompatible backup. etcd reads data from its own minor version or the previous one."""
+    backup_version = observed.source.etcd_version if isinstance(observed.source, RestoreSource) else None
     try:
-        problem = version_problem(
-            found or "", _version(observed)
-        )  # what is not known, the program that fetches it learns
-    except ValueError:  # spec.newCluster may say anything; what is no version the API server refuses, and says why
+        # If the backup's version is unknown here, the program that downloads the backup determines it.
+        problem = version_problem(backup_version or "", _version(observed))
+    except ValueError:  # spec.newCluster is not validated yet. The API server rejects an invalid version later.
         return None
     if not problem:
         return None
-    return Obstacle(reason="OtherVersion", summary=f"Backup of etcd {minor(found or '')}", message=problem)
+    return Obstacle(reason="OtherVersion", summary=f"Backup of etcd {minor(backup_version or '')}", message=problem)
 
 
 def _version(observed: Observation) -> str:
-    if new := observed.restore.spec.new_cluster:
-        return str(new.spec.get("version") or DEFAULT_VERSION)
+    if new_cluster := observed.restore.spec.new_cluster:
+        return str(new_cluster.spec.get("version") or DEFAULT_VERSION)
     assert observed.cluster is not None
     return observed.cluster.status.version or observed.cluster.spec.version
 
 
 def _not_told(observed: Observation) -> Move | None:
-    """First the status tells which backup it is: whatever happens, it stays that one."""
+    """Wait until the status records the selected backup, so that the selection cannot change."""
     if observed.restore.status.source:
         return None
     assert isinstance(observed.source, RestoreSource)
@@ -223,13 +225,13 @@ def _not_told(observed: Observation) -> Move | None:
 
 
 def _safety_snapshot(observed: Observation) -> Move | None:
-    """What the etcd has now is backed up first; an answer that is not known is waited for."""
+    """Back up the current data before the restore. Wait while it is unknown whether that is possible."""
     assert observed.cluster is not None
     if not observed.restore.spec.safety_snapshot:
         return None
     if observed.snapshot is None:
         return _begin_snapshot(observed, observed.cluster)
-    name, told = observed.snapshot.name, observed.snapshot.message
+    name, detail = observed.snapshot.name, observed.snapshot.message
     match observed.snapshot.state:
         case "Good":
             return None
@@ -238,37 +240,39 @@ def _safety_snapshot(observed: Observation) -> Move | None:
         case "Failed" if _is_down(observed, observed.cluster):
             return None
         case "Failed":
-            again = f"delete EtcdBackup {name} to try again"
-            message = f"what the etcd has now could not be backed up: {name}: {told}; {again}, or {_GO_ON}"
+            retry_hint = f"delete EtcdBackup {name} to try again"
+            message = f"what the etcd has now could not be backed up: {name}: {detail}; {retry_hint}, or {_GO_ON}"
             return Obstacle(reason="SnapshotFailed", summary="The safety snapshot failed", message=message)
 
 
 def _awaited(observed: Observation, snapshot: Snapshot) -> Obstacle:
-    """One that gets nowhere is told with its cause, and with the way around it."""
-    told = snapshotting(snapshot.name, snapshot.message)
+    """Wait for a running snapshot. If it stalls, report the cause and how to skip it."""
+    problem = snapshotting(snapshot.name, snapshot.message)
     if snapshot.idle is None:
-        return told
-    since, why = snapshot.idle
-    if (left := (since + BEGINS_WITHIN - observed.at).total_seconds()) > 0:
-        return replace(told, again=left)
-    return replace(told, waits=False, message=f"EtcdBackup {snapshot.name} gets nowhere: {why}; mend that, or {_GO_ON}")
+        return problem
+    since, cause = snapshot.idle
+    if (remaining_seconds := (since + BEGINS_WITHIN - observed.at).total_seconds()) > 0:
+        return replace(problem, again=remaining_seconds)
+    return replace(
+        problem, waits=False, message=f"EtcdBackup {snapshot.name} gets nowhere: {cause}; mend that, or {_GO_ON}"
+    )
 
 
-def snapshotting(name: str, told: str) -> Obstacle:
-    """The safety snapshot of that name is being made; told: how far it is."""
-    message = f"what the etcd has now is backed up first, as {name}: {told}"
-    return Obstacle(reason="Snapshotting", summary=f"Safety snapshot: {told}", message=message, waits=True)
+def snapshotting(name: str, progress: str) -> Obstacle:
+    """Return the problem that reports a running safety snapshot and its progress."""
+    message = f"what the etcd has now is backed up first, as {name}: {progress}"
+    return Obstacle(reason="Snapshotting", summary=f"Safety snapshot: {progress}", message=message, waits=True)
 
 
 _GO_ON = "set spec.safetySnapshot: false to restore without it (its volumes keep their data all the same)"
 
 
 def _begin_snapshot(observed: Observation, cluster: EtcdCluster) -> Move | None:
-    """Without a quorum a single member that answers still has what can be saved."""
+    """Start the snapshot if the data is readable. Without a quorum, one responding member is enough."""
     available = _available(cluster)
     readable = available is not None and (available.status == "True" or available.reason == NO_SPACE)
-    answering = any(member.version for member in cluster.status.members)
-    if readable or (answering and _is_down(observed, cluster)):
+    any_member_responds = any(member.version for member in cluster.status.members)
+    if readable or (any_member_responds and _is_down(observed, cluster)):
         return TakeSnapshot(observed.snapshot_name)
     if _is_down(observed, cluster):
         return None
@@ -279,15 +283,15 @@ def _begin_snapshot(observed: Observation, cluster: EtcdCluster) -> Move | None:
 
 
 def _is_down(observed: Observation, cluster: EtcdCluster) -> bool:
-    """Whether clients cannot write, and not just for a moment, nor just for want of room."""
-    found = _available(cluster)
-    if found is None or found.status != "False" or found.reason == NO_SPACE:
+    """Return whether writes have been unavailable for `CLUSTER_DOWN_THRESHOLD`, except due to a full database."""
+    available = _available(cluster)
+    if available is None or available.status != "False" or available.reason == NO_SPACE:
         return False
-    return observed.at - found.last_transition_time >= UNAVAILABLE
+    return observed.at - available.last_transition_time >= UNAVAILABLE
 
 
 def _available(cluster: EtcdCluster) -> Condition | None:
-    return next((each for each in cluster.status.conditions if each.type == "Available"), None)
+    return next((condition for condition in cluster.status.conditions if condition.type == "Available"), None)
 
 
 def _ask(observed: Observation) -> Move | None:
@@ -296,14 +300,14 @@ def _ask(observed: Observation) -> Move | None:
 
 
 def _why_no_snapshot(observed: Observation) -> str:
-    """Empty where there is one, or where none was wanted."""
+    """Return why the safety snapshot is missing, or "" if it exists or was not requested."""
     if not observed.restore.spec.safety_snapshot or (observed.snapshot and observed.snapshot.state == "Good"):
         return ""
     return observed.snapshot.message if observed.snapshot else "no member of the etcd answers"
 
 
 def _cluster_of_another(observed: Observation) -> Move | None:
-    """An EtcdCluster that this restore did not make is not its business, whatever it is called."""
+    """Reject an existing EtcdCluster that this restore did not create."""
     if observed.cluster is None or observed.made_cluster:
         return None
     name = observed.cluster_name
@@ -323,7 +327,7 @@ def _made_and_gone(observed: Observation) -> Move | None:
 
 
 def _cannot_begin(observed: Observation) -> Move | None:
-    """What keeps an etcd from being founded can be corrected in its EtcdCluster: the restore is not over with that."""
+    """Report a failed bootstrap without ending the restore, because the user can still correct the EtcdCluster."""
     if (
         observed.cluster is None
         or observed.cluster.status.bootstrap
@@ -331,15 +335,15 @@ def _cannot_begin(observed: Observation) -> Move | None:
         or observed.progress.state != "Failed"
     ):
         return None
-    told, name = observed.progress.message, observed.cluster_name
-    message = f"{told}; correct that in EtcdCluster {name}, or delete it and create another EtcdRestore"
-    return Obstacle(reason=CANNOT_BEGIN, summary=f"Cannot begin: {told.partition('; ')[0]}", message=message)
+    detail, name = observed.progress.message, observed.cluster_name
+    message = f"{detail}; correct that in EtcdCluster {name}, or delete it and create another EtcdRestore"
+    return Obstacle(reason=CANNOT_BEGIN, summary=f"Cannot begin: {detail.partition('; ')[0]}", message=message)
 
 
 def _overtaken(observed: Observation) -> Move | None:
-    """The EtcdCluster tells of its last restore only, which has a cluster ID once the members were switched to it."""
-    told = observed.cluster.status.restore if observed.cluster else None
-    if told is None or told.id == observed.id or told.cluster_id is None:
+    """Detect a later restore. The EtcdCluster reports only its last restore, which has a cluster ID after cutover."""
+    progress = observed.cluster.status.restore if observed.cluster else None
+    if progress is None or progress.id == observed.id or progress.cluster_id is None:
         return None
     message = f"another restore took its place before all members of EtcdCluster {observed.cluster_name} had its data"
     return Obstacle(reason=OVERTAKEN, summary="Failed: another restore took its place", message=message)

@@ -1,7 +1,4 @@
-"""What one round saw of a restore: everything that its rules may judge by, and nothing else.
-
-Pure.
-"""
+"""The observed state of an EtcdRestore, which is the only input to its rules and status."""
 
 import hashlib
 from collections.abc import Mapping
@@ -26,91 +23,95 @@ from etcd_operator.core.kube.names import FINISHED_REQUEST, MADE_BY, Manifest
 ALREADY_FINISHED = "AlreadyFinished"
 #: The same, if it was recreated with `spec.rollback: true`.
 ROLLBACK_SKIPPED = "RollbackSkipped"
-#: The reason of a restore whose rollback its EtcdCluster refused.
+#: Condition reason when the EtcdCluster rejected the rollback.
 CANNOT_ROLL_BACK = "CannotRollBack"
-#: The reason of a restore whose new EtcdCluster is not founded before a person corrects it.
+#: Condition reason when the new EtcdCluster cannot bootstrap until the user corrects it.
 CANNOT_BEGIN = "CannotBegin"
-#: The reason of one whose new EtcdCluster was restored once more before it was done.
+#: Condition reason when another restore replaced the data of the new EtcdCluster before this one finished.
 OVERTAKEN = "AnotherRestore"
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Snapshot:
-    """The EtcdBackup of what the etcd has before it is restored; message: how far it is, or why it failed."""
+    """The EtcdBackup of the pre-restore data. `message` gives its progress or the cause of its failure."""
 
     name: str
     state: Literal["Running", "Good", "Failed"]
     message: str
-    #: While it saves nothing: since when it has been asked for, and all that it says of the cause.
+    #: While the backup makes no progress: when it was requested, and the cause that it reports. Otherwise None.
     idle: tuple[datetime, str] | None = None
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Observation:
-    """One observation of a restore."""
+    """The objects that one reconcile read."""
 
     restore: EtcdRestore
     raw: Manifest
     at: datetime
-    #: The EtcdCluster that is named, by clusterRef or newCluster; `None` where there is none.
+    #: The EtcdCluster named by clusterRef or newCluster. None if it does not exist.
     cluster: EtcdCluster | None
-    #: The backup, or why there is none to be had.
+    #: The backup to restore, or why it is unavailable.
     source: RestoreSource | Obstacle
     snapshot: Snapshot | None = None
-    #: The backup's EtcdBackup, where that still passes for good although this restore found damaged what is stored.
+    #: The source EtcdBackup, if this restore found its data damaged but its status is still Complete.
     condemned: Manifest | None = None
-    #: Whose request the EtcdCluster carries out now, where it is not this one's; empty: nobody's.
+    #: Description of another restore that the EtcdCluster is processing. Empty if there is none.
     holder: str = ""
 
     @property
     def id(self) -> str:
-        """What the EtcdCluster knows this restore by."""
+        """The ID of this restore in the EtcdCluster's request annotation and status."""
         return "bootstrap" if self.restore.spec.new_cluster else self.restore.request_id
 
     @property
     def cluster_name(self) -> str:
-        """The name of the EtcdCluster, be it there or not."""
+        """The name of the target EtcdCluster, which may not exist."""
         spec = self.restore.spec
         return spec.new_cluster.name if spec.new_cluster else spec.cluster_ref.name if spec.cluster_ref else ""
 
     @property
     def made_cluster(self) -> bool:
-        """Whether the EtcdCluster is there, and was made by this very restore."""
+        """Whether the EtcdCluster exists and this restore created it."""
         return self.cluster is not None and self.cluster.metadata.annotations.get(MADE_BY) == self.restore.request_id
 
     @property
     def request(self) -> RestoreRequest | None:
-        """What the EtcdCluster is asked for, by this restore."""
-        found = request_on(self.cluster)
-        return found if found and found.id == self.id else None
+        """This restore's request on the EtcdCluster, or None if there is none."""
+        request = request_on(self.cluster)
+        return request if request and request.id == self.id else None
 
     @property
     def progress(self) -> RestoreProgress | None:
-        """How far the EtcdCluster is with this restore; `None` while it has not begun."""
-        found = self.cluster.status.restore if self.cluster else None
-        return found if found and found.id == self.id else None
+        """The progress that the EtcdCluster reports for this restore, or None if it has not started."""
+        progress = self.cluster.status.restore if self.cluster else None
+        return progress if progress and progress.id == self.id else None
 
     @property
     def damage(self) -> str:
-        """What is wrong with the backup as it is stored, where the restore failed for that; else empty.
+        """The error message if the restore failed because the stored backup is damaged, otherwise "".
 
-        A store that is away or slow is waited for, and never ends a restore.
+        An unreachable or slow store never fails a restore. The restore waits for it.
         """
-        told = self.progress
-        if told is None or told.state != "Failed" or not isinstance(self.source, RestoreSource):
+        progress = self.progress
+        if progress is None or progress.state != "Failed" or not isinstance(self.source, RestoreSource):
             return ""
-        return told.message.partition(";")[0] if told.message.startswith(damaged(self.source.location.name)) else ""
+        return (
+            progress.message.partition(";")[0]
+            if progress.message.startswith(damaged(self.source.location.name))
+            else ""
+        )
 
     @property
     def snapshot_name(self) -> str:
-        """The safety snapshot's name: another one for each restore and each etcd, as another restore may come first."""
-        etcd = self.cluster.status.cluster_id if self.cluster else ""
-        digest = hashlib.sha256(f"{self.restore.metadata.uid}/{etcd}".encode()).hexdigest()[:5]
+        """The safety snapshot's name. It depends on the cluster ID, because another restore may run first."""
+        cluster_id = self.cluster.status.cluster_id if self.cluster else ""
+        digest = hashlib.sha256(f"{self.restore.metadata.uid}/{cluster_id}".encode()).hexdigest()[:5]
         return f"{self.restore.metadata.name}-before-{digest}"
 
 
 def snapshot_of(backup: EtcdBackup) -> Snapshot:
-    """How far an EtcdBackup is that is made before a restore."""
+    """Summarize the EtcdBackup of a safety snapshot."""
     name = backup.metadata.name
     match backup.status.state:
         case "Complete":
@@ -122,31 +123,32 @@ def snapshot_of(backup: EtcdBackup) -> Snapshot:
 
 
 def _idle(backup: EtcdBackup) -> tuple[datetime, str] | None:
-    told = next((each for each in backup.status.conditions if each.type == "Complete"), None)
-    if told is None or not (backup.status.state == "Waiting" or told.reason in ("Starting", "TryingAgain")):
+    condition = next((entry for entry in backup.status.conditions if entry.type == "Complete"), None)
+    if condition is None or not (backup.status.state == "Waiting" or condition.reason in ("Starting", "TryingAgain")):
         return None
-    if backup.status.summary == told.reason:
-        return None  # it names no cause: its pod may be saving, and only cannot be asked how far it is
-    return told.last_transition_time, told.message
+    if backup.status.summary == condition.reason:
+        return None  # No cause is reported. The pod may be saving while its progress port is unreachable.
+    return condition.last_transition_time, condition.message
 
 
 def nothing_good_yet(schedule: str) -> Obstacle:
-    """A schedule has made no good backup."""
+    """Return the problem for a schedule that has no good backup yet."""
     message = f"EtcdBackupSchedule {schedule} has no good backup yet; the restore begins with the first"
     return Obstacle(reason="NoBackupYet", summary=f"Waiting for a backup of {schedule}", message=message, waits=True)
 
 
 def is_over(restore: EtcdRestore) -> bool:
-    """Whether its status tells the last that will ever come of it, whatever happens to its EtcdCluster later."""
+    """Return whether the status is final, regardless of later changes to the EtcdCluster."""
     if restore.status.state not in RESTORE_OVER:
         return False
     if any(condition.reason == ROLLBACK_SKIPPED for condition in restore.status.conditions):
         return True
     generation = restore.metadata.generation
-    refused = any(
-        each.reason == CANNOT_ROLL_BACK and each.observed_generation == generation for each in restore.status.conditions
+    rollback_rejected = any(
+        entry.reason == CANNOT_ROLL_BACK and entry.observed_generation == generation
+        for entry in restore.status.conditions
     )
-    return not restore.spec.rollback or restore.status.state == "RolledBack" or refused
+    return not restore.spec.rollback or restore.status.state == "RolledBack" or rollback_rejected
 
 
 def is_marked_finished(restore: EtcdRestore) -> bool:
@@ -155,30 +157,31 @@ def is_marked_finished(restore: EtcdRestore) -> bool:
 
 
 def request_on(cluster: EtcdCluster | None) -> RestoreRequest | None:
-    """What an EtcdCluster is asked for; `None` as well for what nobody can read."""
+    """Return the restore request on the EtcdCluster, or None if it is absent or unreadable."""
     return RestoreRequest.on(cluster.metadata.annotations) if cluster else None
 
 
-def others_of(cluster: EtcdCluster, mine: str) -> tuple[str, ...]:
-    """The IDs of other restores that an EtcdCluster is asked for, or at work on."""
-    asked, told = request_on(cluster), cluster.status.restore
-    # Members that were switched already are nobody's to wait for once nobody asks: without a quorum they never end.
-    at_work = told is not None and told.state in ("Stopping", "RollingBack") and told.cluster_id is None
-    found = (asked.id if asked else "", told.id if told and at_work else "")
-    return tuple(each for each in dict.fromkeys(found) if each and each != mine)
+def others_of(cluster: EtcdCluster, own_id: str) -> tuple[str, ...]:
+    """Return the IDs of other restores that are requested or in progress on the EtcdCluster."""
+    request, progress = request_on(cluster), cluster.status.restore
+    # After the cutover, a restore without a request does not block others. Without a quorum it would never finish.
+    in_progress = progress is not None and progress.state in ("Stopping", "RollingBack") and progress.cluster_id is None
+    request_ids = (request.id if request else "", progress.id if progress and in_progress else "")
+    return tuple(request_id for request_id in dict.fromkeys(request_ids) if request_id and request_id != own_id)
 
 
-def holder(cluster: EtcdCluster, others: tuple[str, ...], names: Mapping[str, str]) -> str:
-    """Whose turn it is, in words; names: of the EtcdRestores that there are, by request ID. Empty where it is nobody's.
+def holder(cluster: EtcdCluster, other_ids: tuple[str, ...], names: Mapping[str, str]) -> str:
+    """Describe the restore that must finish first, or return "" if there is none.
 
-    An EtcdRestore takes its request away once it has told what became of it: before that, a later one would make it
-    forget. What nobody will take away counts until it is carried out.
+    `names` maps request IDs to the names of existing EtcdRestores. An EtcdRestore blocks others until it has reported
+    its outcome and withdrawn its request, because a later restore would overwrite that outcome. A request without an
+    EtcdRestore blocks others until it finishes.
     """
-    asked, told = request_on(cluster), cluster.status.restore
-    for other in others:
-        if other in names:
-            return f"EtcdRestore {names[other]}"
-        over = ("RolledBack", "Failed") if asked and asked.rollback else RESTORE_OVER
-        if not (told and told.id == other and told.state in over):
-            return f"request {other}"
+    request, progress = request_on(cluster), cluster.status.restore
+    for other_id in other_ids:
+        if other_id in names:
+            return f"EtcdRestore {names[other_id]}"
+        terminal_states = ("RolledBack", "Failed") if request and request.rollback else RESTORE_OVER
+        if not (progress and progress.id == other_id and progress.state in terminal_states):
+            return f"request {other_id}"
     return ""

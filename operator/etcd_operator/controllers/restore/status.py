@@ -1,7 +1,4 @@
-"""The status of an EtcdRestore, from one observation and the step that follows from it.
-
-Pure.
-"""
+"""Computes the status of an EtcdRestore from one observation and the planned step."""
 
 from etcd_operator.api import RESTORE_OVER, EtcdRestoreStatus, Quantity, RestoreSource
 from etcd_operator.controllers.restore.plan import Move, TakeSnapshot, snapshotting
@@ -17,7 +14,7 @@ from etcd_operator.core.backup.restorable import Obstacle
 from etcd_operator.core.kube.conditions import ConditionState, conditions
 from etcd_operator.core.kube.names import COPIED_DATA, RECORD_UNREADABLE
 
-#: What the STATUS column says while the EtcdCluster is at work, and afterwards.
+#: Text of the STATUS column for each restore state that the EtcdCluster reports.
 _SUMMARIES = {
     "Waiting": "Waiting for the EtcdCluster",
     "Stopping": "Restoring: the members stop",
@@ -25,7 +22,7 @@ _SUMMARIES = {
     "Done": "Done",
     "RolledBack": "Rolled back",
 }
-#: Obstacles that are states of their own; with all others nothing has begun.
+#: Problem reasons that imply a specific state. Other problems mean that the restore has not started.
 _STATES = {
     "Snapshotting": "Snapshotting",
     "Withdrawn": "Withdrawn",
@@ -35,31 +32,31 @@ _STATES = {
     ALREADY_FINISHED: "Skipped",
     ROLLBACK_SKIPPED: "Skipped",
 }
-#: Of a reason in the STATUS column, so many characters; the conditions have it whole.
+#: Longer summaries are truncated. The conditions have the full text.
 LONGEST_SUMMARY = 80
 
 
 def status(seen: Observation, step: Move) -> EtcdRestoreStatus:
-    """What has become of the restore, and what a person can do."""
+    """Build the status. Degraded is True when the user needs to act."""
     if isinstance(step, TakeSnapshot):
         step = snapshotting(step.name, "begins")
-    before, state = seen.restore.status, _state(seen, step)
+    previous, state = seen.restore.status, _state(seen, step)
     source = None if state == "Skipped" else _source(seen)
-    snapshot = before.safety_snapshot
+    snapshot = previous.safety_snapshot
     if seen.snapshot:
         snapshot = seen.snapshot.name if seen.snapshot.state != "Failed" else None
     progress, summary, message = seen.progress, *_words(seen, step, state, snapshot)
-    held_up = not step.waits if isinstance(step, Obstacle) else bool(progress and progress.trouble)
-    needs_person = state == "Failed" or (held_up and state not in ("Withdrawn", "Skipped"))
+    is_blocked = not step.waits if isinstance(step, Obstacle) else bool(progress and progress.trouble)
+    is_degraded = state == "Failed" or (is_blocked and state not in ("Withdrawn", "Skipped"))
     reason = step.reason if isinstance(step, Obstacle) else state
     restored = ConditionState(
         type="Restored", status="True" if state == "Done" else "False", reason=reason, message=message
     )
     degraded = ConditionState(
         type="Degraded",
-        status="True" if needs_person else "False",
-        reason=reason if needs_person else "AsExpected",
-        message=message if needs_person else "nothing needs a person",
+        status="True" if is_degraded else "False",
+        reason=reason if is_degraded else "AsExpected",
+        message=message if is_degraded else "nothing needs a person",
     )
     return EtcdRestoreStatus(
         observed_generation=seen.restore.metadata.generation,
@@ -70,24 +67,24 @@ def status(seen: Observation, step: Move) -> EtcdRestoreStatus:
         source=source,
         safety_snapshot=snapshot,
         size=Quantity.from_bytes(source.snapshot_bytes) if source and source.snapshot_bytes else None,
-        completed_at=before.completed_at or (progress.since if progress and state == "Done" else None),
+        completed_at=previous.completed_at or (progress.since if progress and state == "Done" else None),
         conditions=conditions(
-            (restored, degraded), before.conditions, generation=seen.restore.metadata.generation, at=seen.at
+            (restored, degraded), previous.conditions, generation=seen.restore.metadata.generation, at=seen.at
         ),
     )
 
 
 def _source(observed: Observation) -> RestoreSource | None:
-    """The backup that was chosen; or the one that a person has put in its place, in the EtcdCluster that was made."""
+    """Return the selected backup, or its replacement if the user changed the source in the new EtcdCluster."""
     if observed.restore.spec.rollback:
         return observed.restore.status.source
-    chosen = observed.source if isinstance(observed.source, RestoreSource) else observed.restore.status.source
-    if chosen is None or observed.cluster is None or not observed.made_cluster:
-        return chosen
-    named = observed.cluster.spec.bootstrap.from_
-    if named is None or named.location is None or named.location == chosen.location:
-        return chosen
-    return RestoreSource(location=named.location)
+    source = observed.source if isinstance(observed.source, RestoreSource) else observed.restore.status.source
+    if source is None or observed.cluster is None or not observed.made_cluster:
+        return source
+    bootstrap_source = observed.cluster.spec.bootstrap.from_
+    if bootstrap_source is None or bootstrap_source.location is None or bootstrap_source.location == source.location:
+        return source
+    return RestoreSource(location=bootstrap_source.location)
 
 
 def _state(observed: Observation, step: Move) -> str:
@@ -99,21 +96,21 @@ def _state(observed: Observation, step: Move) -> str:
 
 
 def _standing(observed: Observation) -> str:
-    """What a restore is whose rollback was refused: what it was before somebody asked for that.
+    """Return the state that the restore had before a rejected rollback was requested.
 
-    Asking may have made it "Waiting" or "RollingBack" meanwhile, with which it would never be over, and its request
-    would stand in the way of all others.
+    The request may have changed the state to "Waiting" or "RollingBack". The restore would then never finish, and its
+    request would block all other restores.
     """
-    before = observed.restore.status
-    if before.state in RESTORE_OVER:
-        return before.state
-    if before.completed_at:
+    previous = observed.restore.status
+    if previous.state in RESTORE_OVER:
+        return previous.state
+    if previous.completed_at:
         return "Done"
-    return "Failed" if before.source else "Skipped"  # A skipped restore never selects a backup.
+    return "Failed" if previous.source else "Skipped"  # A skipped restore never selects a backup.
 
 
 def _words(observed: Observation, step: Move, state: str, snapshot: str | None) -> tuple[str, str]:
-    """For the STATUS column, and for the conditions."""
+    """Return the summary for the STATUS column and the message for the conditions."""
     if isinstance(step, Obstacle):
         return _short(step.summary), step.message
     if observed.progress is None:
@@ -128,8 +125,8 @@ def _words(observed: Observation, step: Move, state: str, snapshot: str | None) 
     if state == "Failed":
         return _short(f"Failed: {message.partition('; ')[0]}"), message
     if state == "Done" and observed.restore.spec.cluster_ref:
-        kept = f"; EtcdBackup {snapshot} has that as well, until you delete it" if snapshot else ""
-        return _SUMMARIES[state], f"{message}; spec.rollback: true brings back what the etcd had before{kept}"
+        snapshot_note = f"; EtcdBackup {snapshot} has that as well, until you delete it" if snapshot else ""
+        return _SUMMARIES[state], f"{message}; spec.rollback: true brings back what the etcd had before{snapshot_note}"
     return _SUMMARIES[state], message
 
 

@@ -1,7 +1,7 @@
-"""One reconcile of one EtcdBackupSchedule: observe, judge, act, status.
+"""The EtcdBackupSchedule reconcile loop: observe, plan, execute, update the status.
 
-Holds nothing that matters. Between two moments a schedule costs nothing: the work queue wakes it for the next one, and
-its EtcdBackups do by their events.
+The controller keeps no essential state in memory and does not poll between runs. A schedule is requeued for its next
+run and whenever one of its EtcdBackups changes.
 """
 
 from collections.abc import Callable, Iterable, Mapping
@@ -25,16 +25,16 @@ from etcd_operator.runtime.controller import Key, Result
 
 log = structlog.get_logger(__name__)
 
-#: Seconds until an EtcdBackup that could not be created is tried again.
+#: Delay before retrying an EtcdBackup that could not be created.
 AGAIN = 30.0
 
-#: Told a schedule's key and what `Metrics.backups` takes.
+#: Receives a schedule's key and (Unix time of the last backup, whether it is overdue), or None after deletion.
 BackupObserver = Callable[[Key, tuple[float | None, bool] | None], None]
 ConditionObserver = Callable[[Key, Mapping[str, str] | None], None]
 
 
 class EtcdBackupScheduleController:
-    """Makes EtcdBackups when they are due, and deletes those that have had their time."""
+    """Creates EtcdBackups when they are due and deletes them when they expire."""
 
     kind = "EtcdBackupSchedule"
 
@@ -55,12 +55,12 @@ class EtcdBackupScheduleController:
         self._known: set[Key] = set()
 
     def followers(self, key: Key) -> Iterable[Key]:
-        """The schedule of an EtcdBackup."""
+        """Return the schedule that this EtcdBackup belongs to, if any."""
         schedule = Key(self.kind, key.namespace, schedule_of(key.name)) if key.kind == "EtcdBackup" else None
         return [schedule] if schedule in self._known else []
 
     async def reconcile(self, key: Key, *, changed: bool) -> Result:
-        """One round; raises what kept it from being carried out."""
+        """Reconcile one EtcdBackupSchedule. Unexpected errors propagate."""
         raw = await self._kube.get(ETCDBACKUPSCHEDULES, key.namespace, key.name)
         if raw is None or raw["metadata"].get("deletionTimestamp"):
             self._known.discard(key)
@@ -74,26 +74,30 @@ class EtcdBackupScheduleController:
         except UnusableError as error:
             await self._tell(key, observed, unusable(observed, str(error)))
             return Result()
-        run, refused = due(observed, timetable), False
+        run, should_retry = due(observed, timetable), False
         if isinstance(run, Run):
             observed, run = await self._begin(observed, run)
-            refused = run is not None
+            should_retry = run is not None
         await self._clean_up(observed, timetable)
         await self._tell(key, observed, status(observed, timetable, run))
-        return Result(requeue_after=AGAIN if refused else next_look(observed, timetable))
+        return Result(requeue_after=AGAIN if should_retry else next_look(observed, timetable))
 
     async def _seen(self, raw: Manifest) -> Observation:
         metadata = raw["metadata"]
         labels = {SCHEDULE_LABEL: metadata["name"]}
-        listed = await self._kube.list(ETCDBACKUPS, metadata["namespace"], labels=labels)
+        manifests = await self._kube.list(ETCDBACKUPS, metadata["namespace"], labels=labels)
         schedule = EtcdBackupSchedule.model_validate(raw)
-        # A former schedule of the name may have been for another EtcdCluster: those are not its own.
-        own = [each for each in listed if each["spec"]["clusterRef"]["name"] == schedule.spec.cluster_ref.name]
+        # An earlier schedule with this name may have backed up a different EtcdCluster. Ignore those backups.
+        own_backups = [
+            manifest
+            for manifest in manifests
+            if manifest["spec"]["clusterRef"]["name"] == schedule.spec.cluster_ref.name
+        ]
         now = self._now()
-        return Observation(schedule=schedule, raw=raw, at=now, backups=in_order(map(made_of, own), now))
+        return Observation(schedule=schedule, raw=raw, at=now, backups=in_order(map(made_of, own_backups), now))
 
     async def _begin(self, observed: Observation, run: Run) -> tuple[Observation, Waits | None]:
-        """Create the EtcdBackup; what is seen now, or why there is none."""
+        """Create the EtcdBackup. Return the updated observation and, if it was not created, the cause."""
         manifest = backup(observed.schedule, run)
         name = manifest["metadata"]["name"]
         if await self._is_switching(observed.schedule):
@@ -105,58 +109,73 @@ class EtcdBackupScheduleController:
         except (Forbidden, Invalid) as error:
             return observed, Waits(f"the API server refused EtcdBackup {name}: {error.message}")
         log.info("schedule.run", backup=name)
-        for each in run.replaces:
-            had = f"which waited: {each.waiting}" if each.waiting else "which still ran"
-            self._events.emit(observed.raw, "Normal", "Replaced", f"{name} takes the place of {each.name}, {had}")
+        for record in run.replaces:
+            detail = f"which waited: {record.waiting}" if record.waiting else "which still ran"
+            self._events.emit(observed.raw, "Normal", "Replaced", f"{name} takes the place of {record.name}, {detail}")
         return replace(observed, backups=(*observed.backups, created)), None
 
     async def _is_switching(self, schedule: EtcdBackupSchedule) -> bool:
-        """Whether the EtcdCluster changes to restored data just now: its members are another etcd's in a moment."""
+        """Return whether the EtcdCluster is in a restore or rollback cutover, which changes its cluster ID."""
         raw = await self._kube.get(ETCDCLUSTERS, schedule.metadata.namespace, schedule.spec.cluster_ref.name)
-        told = ((raw or {}).get("status") or {}).get("restore") or {}
-        return told.get("state") in ("Stopping", "Starting", "RollingBack")
+        restore = ((raw or {}).get("status") or {}).get("restore") or {}
+        return restore.get("state") in ("Stopping", "Starting", "RollingBack")
 
     async def _clean_up(self, observed: Observation, timetable: Timetable) -> None:
-        """Delete the backups that have had their time, or whose place was taken, from the store as well."""
-        old = [
-            each for each in expired(observed.backups, observed.schedule.spec.retention, timetable) if not each.going
+        """Delete expired and replaced backups, including their stored data, unless a restore uses them."""
+        expired_records = [
+            record
+            for record in expired(observed.backups, observed.schedule.spec.retention, timetable)
+            if not record.going
         ]
-        gone = [*observed.replaced, *old]
-        if not gone:
+        candidates = [*observed.replaced, *expired_records]
+        if not candidates:
             return
         namespace = observed.schedule.metadata.namespace
-        used = in_use(await self._kube.list(ETCDRESTORES, namespace), await self._kube.list(ETCDCLUSTERS, namespace))
-        for each in gone:
-            if each.name not in used:
-                await self._delete(namespace, each)
+        names_in_use = in_use(
+            await self._kube.list(ETCDRESTORES, namespace), await self._kube.list(ETCDCLUSTERS, namespace)
+        )
+        for record in candidates:
+            if record.name not in names_in_use:
+                await self._delete(namespace, record)
 
-    async def _delete(self, namespace: str, each: Made) -> None:
-        """Delete an EtcdBackup, and have it take its data along; one that has never begun has none.
+    async def _delete(self, namespace: str, record: Made) -> None:
+        """Delete an EtcdBackup and its stored data. A backup that never started has no data.
 
-        Not before now: a namespace that is deleted by mistake must leave the store alone.
+        The deletion policy is set only now, so that deleting the namespace by mistake does not empty the store.
         """
         try:
-            if not each.waiting and (each.policy == "Retain" or STORED_BACKUP not in each.finalizers):
-                held = {"resourceVersion": each.version, "finalizers": sorted({*each.finalizers, STORED_BACKUP})}
-                patch = {"metadata": held, "spec": {"deletionPolicy": "Delete"}}
-                await self._kube.patch(ETCDBACKUPS, namespace, each.name, patch, kind="merge")
-            await self._kube.delete(ETCDBACKUPS, namespace, each.name, uid=each.uid)
-            log.info("schedule.deleted", backup=each.name)
+            if not record.waiting and (record.policy == "Retain" or STORED_BACKUP not in record.finalizers):
+                metadata = {
+                    "resourceVersion": record.version,
+                    "finalizers": sorted({*record.finalizers, STORED_BACKUP}),
+                }
+                patch = {"metadata": metadata, "spec": {"deletionPolicy": "Delete"}}
+                await self._kube.patch(ETCDBACKUPS, namespace, record.name, patch, kind="merge")
+            await self._kube.delete(ETCDBACKUPS, namespace, record.name, uid=record.uid)
+            log.info("schedule.deleted", backup=record.name)
         except (Conflict, NotFound):
-            pass  # somebody changed it: the next look judges anew
+            pass  # The backup changed. The next reconcile evaluates it again.
 
-    async def _tell(self, key: Key, observed: Observation, new: EtcdBackupScheduleStatus) -> None:
-        told = {each.type: each for each in new.conditions}
-        self._on_conditions(key, {name: each.status for name, each in told.items()})
-        last = new.last_backup.time.timestamp() if new.last_backup else None
-        # Where no backup can begin the last one gets too old unseen: nobody looks again until the spec is changed.
-        self._on_backups(key, (last, told["UpToDate"].status == "False" or told["UpToDate"].reason == "InvalidSpec"))
-        if not has_changed(observed.raw, new):
+    async def _tell(self, key: Key, observed: Observation, new_status: EtcdBackupScheduleStatus) -> None:
+        conditions = {condition.type: condition for condition in new_status.conditions}
+        self._on_conditions(key, {name: condition.status for name, condition in conditions.items()})
+        last_backup_time = new_status.last_backup.time.timestamp() if new_status.last_backup else None
+        # An invalid spec counts as overdue: no reconcile would notice the last backup aging until the spec changes.
+        self._on_backups(
+            key,
+            (
+                last_backup_time,
+                conditions["UpToDate"].status == "False" or conditions["UpToDate"].reason == "InvalidSpec",
+            ),
+        )
+        if not has_changed(observed.raw, new_status):
             return
         try:
-            await self._kube.apply_status(status_manifest(observed.raw, as_json(new)))
+            await self._kube.apply_status(status_manifest(observed.raw, as_json(new_status)))
         except NotFound:
             return
-        degraded = told["Degraded"]
-        if degraded.status == "True" and degraded.reason not in {e.reason for e in observed.schedule.status.conditions}:
+        degraded = conditions["Degraded"]
+        if degraded.status == "True" and degraded.reason not in {
+            previous.reason for previous in observed.schedule.status.conditions
+        }:
             self._events.emit(observed.raw, "Warning", degraded.reason, degraded.message)

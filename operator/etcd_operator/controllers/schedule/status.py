@@ -1,6 +1,6 @@
-"""The status of an EtcdBackupSchedule, from one observation.
+"""Computes the status of an EtcdBackupSchedule from one observation.
 
-Pure. Nothing in it changes with time alone but what a person must hear of.
+The passage of time alone changes the status only when the user needs to know, such as when a backup is overdue.
 """
 
 from datetime import datetime, timedelta
@@ -16,7 +16,7 @@ TREND = timedelta(days=7)
 
 
 def status(seen: Observation, timetable: Timetable, waits: Waits | None) -> EtcdBackupScheduleStatus:
-    """Everything that was observed of a schedule whose spec can be used."""
+    """Build the status of a schedule with a valid spec."""
     up_to_date = _up_to_date(seen, timetable, waits)
     last = seen.last_good
     return EtcdBackupScheduleStatus(
@@ -30,69 +30,69 @@ def status(seen: Observation, timetable: Timetable, waits: Waits | None) -> Etcd
     )
 
 
-def unusable(observed: Observation, why: str) -> EtcdBackupScheduleStatus:
-    """What is told while no backup can begin; what there is already stays told."""
-    message = f"{why}; no backup begins until that is corrected"
-    told = ConditionState(type="Degraded", status="True", reason="InvalidSpec", message=message)
+def unusable(observed: Observation, cause: str) -> EtcdBackupScheduleStatus:
+    """Build the status of a schedule with an invalid spec. Fields about earlier backups are preserved."""
+    message = f"{cause}; no backup begins until that is corrected"
+    degraded = ConditionState(type="Degraded", status="True", reason="InvalidSpec", message=message)
     unknown = ConditionState(type="UpToDate", status="Unknown", reason="InvalidSpec", message=message)
     update = {
         "observed_generation": observed.schedule.metadata.generation,
-        "summary": f"Invalid: {why}",
+        "summary": f"Invalid: {cause}",
         "next_schedule_time": None,
-        "conditions": _conditions(observed, unknown, told),
+        "conditions": _conditions(observed, unknown, degraded),
     }
     return observed.schedule.status.model_copy(update=update)
 
 
 def trend(good: tuple[Made, ...]) -> str | None:
-    """How the size of the newest snapshot compares to that of one a week before, or the oldest since then."""
-    sized = [each for each in good if each.bytes]
-    since = [each for each in sized if timedelta() <= sized[-1].created - each.created <= TREND]
-    if len(since) < 2:
+    """Compare the newest snapshot's size with the oldest from the week before it. None with fewer than two."""
+    sized = [backup for backup in good if backup.bytes]
+    recent = [backup for backup in sized if timedelta() <= sized[-1].created - backup.created <= TREND]
+    if len(recent) < 2:
         return None
-    span = since[-1].created - since[0].created
+    span = recent[-1].created - recent[0].created
     minutes = round(span.total_seconds() / 60)
     age = f"{span.days}d" if span.days else f"{minutes // 60}h" if minutes >= 60 else f"{minutes}m"
-    return f"{since[-1].bytes / since[0].bytes - 1:+.1%} in {age}"
+    return f"{recent[-1].bytes / recent[0].bytes - 1:+.1%} in {age}"
 
 
-def _up_to_date(observed: Observation, timetable: Timetable, waits: Waits | None) -> ConditionState:
-    """Whether an etcd that is lost now would come back as it was not long ago."""
-    old = too_old_at(observed, timetable)
+def _up_to_date(observed: Observation, timetable: Timetable, blocked_run: Waits | None) -> ConditionState:
+    """Build the UpToDate condition, which reports whether a recent backup is available to restore."""
+    stale_at = too_old_at(observed, timetable)
     limit = observed.schedule.spec.max_backup_age
-    if old is not None and old <= observed.at:
+    if stale_at is not None and stale_at <= observed.at:
         last = f"the last good backup is {_named(observed.good[-1])}" if observed.good else "there is no good backup"
-        allowed = f"spec.maxBackupAge is {limit}" if limit else f"{MOST_IN_VAIN} runs have brought none since"
+        limit_note = f"spec.maxBackupAge is {limit}" if limit else f"{MOST_IN_VAIN} runs have brought none since"
         return ConditionState(
             type="UpToDate",
             status="False",
             reason="TooOld",
-            message=f"{last}, and {allowed}{_why_none(observed, waits)}",
+            message=f"{last}, and {limit_note}{_why_none(observed, blocked_run)}",
         )
     if not observed.good:
-        message = f"there is no good backup yet{_why_none(observed, waits)}"
+        message = f"there is no good backup yet{_why_none(observed, blocked_run)}"
         return ConditionState(type="UpToDate", status="Unknown", reason="NoBackupYet", message=message)
     message = f"the last good backup is {_named(observed.good[-1])}"
     return ConditionState(type="UpToDate", status="True", reason="Recent", message=message)
 
 
-def _why_none(observed: Observation, waits: Waits | None) -> str:
-    """What keeps good backups from coming, as far as it is known."""
+def _why_none(observed: Observation, blocked_run: Waits | None) -> str:
+    """Return a message suffix that explains why no good backups are taken, or "" if the cause is unknown."""
     if observed.schedule.spec.suspend:
         return "; spec.suspend is true: no backup begins"
     if problem := _waiting(observed) or _failed_last(observed):
         return f"; {problem}"
-    return f"; {waits.why}" if waits else ""
+    return f"; {blocked_run.why}" if blocked_run else ""
 
 
 def _degraded(observed: Observation, up_to_date: ConditionState) -> ConditionState:
-    """Whether a person is needed."""
+    """Build the Degraded condition, which is True when the user needs to act."""
     if up_to_date.status == "False":
         return ConditionState(type="Degraded", status="True", reason=up_to_date.reason, message=up_to_date.message)
-    if waiting := _waiting(observed):
-        return ConditionState(type="Degraded", status="True", reason="BackupWaiting", message=waiting)
-    if failed := _failed_last(observed):
-        return ConditionState(type="Degraded", status="True", reason="BackupFailed", message=failed)
+    if wait_message := _waiting(observed):
+        return ConditionState(type="Degraded", status="True", reason="BackupWaiting", message=wait_message)
+    if failure := _failed_last(observed):
+        return ConditionState(type="Degraded", status="True", reason="BackupFailed", message=failure)
     if observed.good and (last := observed.good[-1]).untried:
         message = f"EtcdBackup {last.name}: {last.untried}"
         return ConditionState(type="Degraded", status="True", reason="BackupUntried", message=message)
@@ -100,15 +100,19 @@ def _degraded(observed: Observation, up_to_date: ConditionState) -> ConditionSta
 
 
 def _waiting(observed: Observation) -> str:
-    """What keeps the newest backup from beginning; empty where it has begun."""
+    """Return why the newest backup cannot start, or "" if it has started."""
     newest = observed.running[-1] if observed.running else None
     return f"EtcdBackup {newest.name} has not begun: {newest.waiting}" if newest and newest.waiting else ""
 
 
 def _failed_last(observed: Observation) -> str:
-    """Why the last backup that ended is not good; empty where it is."""
-    ended = [each for each in observed.backups if not each.running and not each.going]
-    return f"EtcdBackup {ended[-1].name} failed: {ended[-1].why}" if ended and not ended[-1].good else ""
+    """Return why the last finished backup is not good, or "" if it is good."""
+    finished_backups = [backup for backup in observed.backups if not backup.running and not backup.going]
+    return (
+        f"EtcdBackup {finished_backups[-1].name} failed: {finished_backups[-1].why}"
+        if finished_backups and not finished_backups[-1].good
+        else ""
+    )
 
 
 def _summary(observed: Observation, up_to_date: ConditionState) -> str:
@@ -123,25 +127,25 @@ def _state(observed: Observation) -> str:
         return "Suspended"
     if not observed.running:
         return "Waiting"
-    waiting = observed.running[-1].waiting
-    return f"Waiting: {waiting}" if waiting else "Backing up"
+    wait_message = observed.running[-1].waiting
+    return f"Waiting: {wait_message}" if wait_message else "Backing up"
 
 
 def _last_moment(observed: Observation) -> datetime | None:
-    """What the last run was for; a moment that is yet to come was a wrong clock's."""
-    moments = (observed.schedule.status.last_schedule_time, *(each.scheduled for each in observed.backups))
-    return max((each for each in moments if each is not None and each <= observed.at), default=None)
+    """Return the scheduled time of the last run. Future times come from a wrong clock and are ignored."""
+    times = (observed.schedule.status.last_schedule_time, *(candidate.scheduled for candidate in observed.backups))
+    return max((candidate for candidate in times if candidate is not None and candidate <= observed.at), default=None)
 
 
-def _backup(each: Made) -> BackupSummary:
-    size = Quantity.from_bytes(each.bytes) if each.bytes else None
-    return BackupSummary(name=each.name, time=each.created, size=size)
+def _backup(backup: Made) -> BackupSummary:
+    size = Quantity.from_bytes(backup.bytes) if backup.bytes else None
+    return BackupSummary(name=backup.name, time=backup.created, size=size)
 
 
-def _named(each: Made) -> str:
-    return f"{each.name} of {each.created:%Y-%m-%d %H:%M} UTC"
+def _named(backup: Made) -> str:
+    return f"{backup.name} of {backup.created:%Y-%m-%d %H:%M} UTC"
 
 
-def _conditions(observed: Observation, *told: ConditionState) -> tuple[Condition, ...]:
+def _conditions(observed: Observation, *states: ConditionState) -> tuple[Condition, ...]:
     metadata = observed.schedule.metadata
-    return conditions(told, observed.schedule.status.conditions, generation=metadata.generation, at=observed.at)
+    return conditions(states, observed.schedule.status.conditions, generation=metadata.generation, at=observed.at)

@@ -1,11 +1,11 @@
-"""A kube-apiserver's etcd flags: read, and changed, where they stand in `command` and `args` of its container.
+"""Reads and edits the etcd flags in the `command` and `args` of a kube-apiserver container.
 
-Pure. Flags are read as kube-apiserver does it, see `parseArgs` and `parseLongArg` in pflag's flag.go (1.0.10):
-`--name=value` or two words; `_` in a name counts as `-` (WordSepNormalizeFunc, set by cli.Run of component-base);
-`-name` is no long flag; `--` ends the flags. `command` and `args` are one line of words for that. kube-apiserver
-refuses to start with a word that is neither flag nor value (Args in cmd/kube-apiserver/app/server.go), so that a
-plain word behind a flag that is not known here is its value. A value that begins with `-` behind such a flag is taken
-for a flag; that it looks like `--etcd-servers=...` is too absurd to count.
+The two lists form one command line, which is parsed like `parseArgs` and `parseLongArg` in pflag's flag.go (1.0.10):
+
+- A flag is `--name=value` or two words. `-name` is not a long flag, and `--` ends the flags.
+- `_` in a name equals `-` (WordSepNormalizeFunc, set by cli.Run of component-base).
+- kube-apiserver rejects positional arguments (Args in cmd/kube-apiserver/app/server.go), so a plain word after an
+  unknown flag is its value. A word that starts with `-` is assumed to be the next flag.
 """
 
 import posixpath
@@ -15,7 +15,7 @@ from dataclasses import dataclass
 
 from etcd_operator.core.kube.names import Manifest
 
-#: The etcd flags of kube-apiserver 1.37 (pkg/server/options/etcd.go in k8s.io/apiserver): all need a value.
+#: The etcd flags of kube-apiserver 1.37 (pkg/server/options/etcd.go in k8s.io/apiserver). Each requires a value.
 ETCD_FLAGS = frozenset(
     {
         "etcd-servers",
@@ -31,19 +31,19 @@ ETCD_FLAGS = frozenset(
         "etcd-readycheck-timeout",
     }
 )
-#: The StringSlices among them: given twice, they hold the values of both (pflag's string_slice.go, `Set`).
+#: StringSlice flags, whose values accumulate when repeated (`Set` in pflag's string_slice.go).
 LISTS = frozenset({"etcd-servers", "etcd-servers-overrides"})
 PROGRAM = "kube-apiserver"
-#: kube-apiserver's own, where --etcd-prefix is not given.
+#: kube-apiserver's default for --etcd-prefix.
 DEFAULT_PREFIX = "/registry"
 
 _SHELLS = frozenset({"sh", "ash", "bash", "dash", "ksh", "zsh"})
-#: Flags, or the program, with more behind or before them in one word.
+#: Matches an item that combines an etcd flag or the program name with other arguments.
 _LINE = re.compile(rf"\s[\"']?--etcd[-_]|^--etcd[-_][^=\s]*\s|^(?!-)(?:.*[\s/])?{PROGRAM}\s", re.DOTALL)
 
 
 class UnreadableArgumentsError(Exception):
-    """Arguments in which the etcd flags cannot be told for sure; the text says what the user has to change."""
+    """The etcd flags cannot be parsed reliably. The message explains what the user must change."""
 
     def __init__(self, container: Manifest, problem: str) -> None:
         super().__init__(f"container {container.get('name', PROGRAM)} {problem}")
@@ -51,7 +51,7 @@ class UnreadableArgumentsError(Exception):
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class _Flag:
-    """One occurrence of an etcd flag: `--name=value` at `start`, or `--name` there and its value behind it."""
+    """One occurrence of an etcd flag, in `words[start:end]`."""
 
     name: str
     value: str
@@ -62,7 +62,7 @@ class _Flag:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class _Line:
-    """The words of `command` and `args`; kube-apiserver's flags end before `end`, where further ones may go."""
+    """The parsed `command` and `args`. `end` is the index after kube-apiserver's flags, where new ones are inserted."""
 
     words: list[str]
     flags: list[_Flag]
@@ -70,21 +70,20 @@ class _Line:
 
 
 def flags(container: Manifest) -> dict[str, str]:
-    """The values of the etcd flags that are in force, by name without dashes; also of those not in `ETCD_FLAGS`.
+    """Return the effective value of every `--etcd-*` flag, by name without the leading dashes.
 
-    The last one wins, but for `LISTS`, which add up. Values stand as they are written, `$(NAME)` too, for which
-    Kubernetes puts in the environment. One that is not known and stands alone is "true", as pflag has it for
-    switches. Raises `UnreadableArgumentsError`.
+    The last occurrence wins, except for `LIST_FLAGS`. `$(NAME)` references are not expanded. An unknown flag without a
+    value is "true", like a boolean in pflag. Raises `UnreadableArgumentsError`.
     """
-    found: dict[str, str] = {}
+    values: dict[str, str] = {}
     for flag in _read(container).flags:
-        before = found.get(flag.name) if flag.name in LISTS else None
-        found[flag.name] = ",".join(filter(None, (before, flag.value)))
-    return found
+        before = values.get(flag.name) if flag.name in LISTS else None
+        values[flag.name] = ",".join(filter(None, (before, flag.value)))
+    return values
 
 
 def overrides(container: Manifest) -> str | None:
-    """What `--etcd-servers-overrides` says, which sends single resources to an etcd of their own; `None`: nothing.
+    """Return `--etcd-servers-overrides`, which stores some resources in a separate etcd, or None if it is unset.
 
     Raises `UnreadableArgumentsError`.
     """
@@ -92,57 +91,60 @@ def overrides(container: Manifest) -> str | None:
 
 
 def split_servers(value: str) -> tuple[str, ...]:
-    """The addresses in the value of --etcd-servers."""
+    """Split the value of --etcd-servers into addresses."""
     return tuple(server.strip() for server in value.split(",") if server.strip())
 
 
 def current(container: Manifest) -> tuple[str, str]:
-    """The servers and the prefix that a container's arguments name. Raises `UnreadableArgumentsError`."""
-    told = flags(container)
-    return told.get("etcd-servers", ""), normal_prefix(told.get("etcd-prefix", DEFAULT_PREFIX))
+    """Return the value of --etcd-servers and the normalized prefix. Raises `UnreadableArgumentsError`."""
+    values = flags(container)
+    return values.get("etcd-servers", ""), normal_prefix(values.get("etcd-prefix", DEFAULT_PREFIX))
 
 
 def normal_prefix(prefix: str) -> str:
-    """As kube-apiserver takes it (`path.Join`, etcd3/store.go in k8s.io/apiserver): `/registry` without more."""
+    """Normalize a key prefix as kube-apiserver does (`path.Join` in etcd3/store.go of k8s.io/apiserver)."""
     return posixpath.normpath(f"/{prefix.strip('/')}")
 
 
-def changed(container: Manifest, wanted: Mapping[str, str | None]) -> Manifest:
-    """The container with each flag of `wanted` given once, with that value; `None`: not at all.
+def changed(container: Manifest, desired: Mapping[str, str | None]) -> Manifest:
+    """Return the container with each desired flag set exactly once, or removed if its value is None.
 
-    wanted: by name without dashes, of `ETCD_FLAGS`, with values as `flags` has them. The first occurrence is rewritten
-    in its own style and further ones go; what is missing is added behind the last flag: in `args`, or in `command`
-    where that is all there is. Where there is neither, `args` are made, and the image's CMD counts no more (core/v1,
-    Container.args). All other words stay. Raises `UnreadableArgumentsError`, and ValueError for a name that is not in
-    `ETCD_FLAGS`.
+    The first occurrence keeps its position and style. Missing flags go after the last flag, in `args` unless only
+    `command` exists. If neither exists, the new `args` override the image's CMD (core/v1, Container.args).
+
+    Raises:
+        UnreadableArgumentsError: The arguments cannot be parsed.
+        ValueError: A name is not in `ETCD_FLAGS`.
     """
-    if unknown := sorted(set(wanted) - ETCD_FLAGS):
+    if unknown := sorted(set(desired) - ETCD_FLAGS):
         raise ValueError(f"no etcd flags of {PROGRAM}: {', '.join(unknown)}")
     line = _read(container)
     old = {field: list(container.get(field) or ()) for field in ("command", "args")}
-    new = _changed(line, wanted, in_command=len(old["command"]), in_args=len(old["args"]))
+    new = _changed(line, desired, in_command=len(old["command"]), in_args=len(old["args"]))
     if new == old:
         return container
     rest = {field: value for field, value in container.items() if field not in old}
     return {**rest, **{field: words for field, words in new.items() if words}}
 
 
-def _changed(line: _Line, wanted: Mapping[str, str | None], *, in_command: int, in_args: int) -> dict[str, list[str]]:
-    """The words of both lists as they should be."""
+def _changed(line: _Line, desired: Mapping[str, str | None], *, in_command: int, in_args: int) -> dict[str, list[str]]:
+    """Return the new `command` and `args`."""
     changes: dict[int, list[str]] = {}
-    given: set[str] = set()
+    handled_names: set[str] = set()
     for flag in line.flags:
-        if flag.name not in wanted:
+        if flag.name not in desired:
             continue
-        value = wanted[flag.name]
-        if value is None or flag.name in given:
+        value = desired[flag.name]
+        if value is None or flag.name in handled_names:
             changes |= {index: [] for index in range(flag.start, flag.end)}
         elif flag.end - flag.start == 1:
             changes[flag.start] = [f"{flag.spelled}={value}"]
         else:
             changes[flag.start + 1] = [value]
-        given.add(flag.name)
-    missing = [f"--{name}={value}" for name, value in wanted.items() if value is not None and name not in given]
+        handled_names.add(flag.name)
+    missing = [
+        f"--{name}={value}" for name, value in desired.items() if value is not None and name not in handled_names
+    ]
     new: dict[str, list[str]] = {"command": [], "args": []}
     for index, word in enumerate(line.words):
         field = "command" if index < in_command else "args"
@@ -153,57 +155,59 @@ def _changed(line: _Line, wanted: Mapping[str, str | None], *, in_command: int, 
 
 
 def _read(container: Manifest) -> _Line:
-    """The container's words with the etcd flags among them; raises `UnreadableArgumentsError`."""
+    """Locate the etcd flags in the container's command line. Raises `UnreadableArgumentsError`."""
     command = list(container.get("command") or ())
     words = [*command, *(container.get("args") or ())]
     _refuse_lines(container, words)
     begin = _begin(words, 1 if command else 0)
-    index, end, found = begin, len(words), []
+    index, end, occurrences = begin, len(words), []
     while index < end:
         word = words[index]
         if word == "--":
             end = index
             break
-        spelled, equals, value = word.partition("=")
-        behind = words[index + 1] if index + 1 < end else None
-        if "$(" in spelled:
+        spelling, equals, value = word.partition("=")
+        next_word = words[index + 1] if index + 1 < end else None
+        if "$(" in spelling:
             raise UnreadableArgumentsError(
-                container, f"takes an argument from its environment ({spelled}), which may be any flag: write it out"
+                container, f"takes an argument from its environment ({spelling}), which may be any flag: write it out"
             )
-        taken = 1 if equals or not _has_value(container, spelled, behind) else 2
-        if _is_etcd(spelled):
-            value = value if equals else str(behind) if taken == 2 else "true"
-            found.append(_Flag(name=_name(spelled), value=value, start=index, end=index + taken, spelled=spelled))
-        index += taken
+        width = 1 if equals or not _has_value(container, spelling, next_word) else 2
+        if _is_etcd(spelling):
+            value = value if equals else str(next_word) if width == 2 else "true"
+            occurrences.append(
+                _Flag(name=_name(spelling), value=value, start=index, end=index + width, spelled=spelling)
+            )
+        index += width
     _refuse_behind(container, words[end + 1 :])
-    return _Line(words=words, flags=found, end=end)
+    return _Line(words=words, flags=occurrences, end=end)
 
 
-def _begin(words: list[str], otherwise: int) -> int:
-    """Where kube-apiserver's own flags begin: behind its name, so that those of a wrapper (`tini --`) do not count.
+def _begin(words: list[str], default: int) -> int:
+    """Return the index after the program name, which skips the flags of a wrapper such as `tini --`.
 
-    An etcd flag before that name tells that it is but a value.
+    After an etcd flag, a word that looks like the program name is only a value.
     """
     for index, word in enumerate(words):
         if _is_etcd(word):
             break
         if not word.startswith("-") and word.rpartition("/")[2] == PROGRAM:
             return index + 1
-    return otherwise
+    return default
 
 
-def _has_value(container: Manifest, word: str, behind: str | None) -> bool:
-    """Whether the next word is the value of this one, which has none in itself.
+def _has_value(container: Manifest, word: str, next_word: str | None) -> bool:
+    """Return whether the next word is the value of this flag, which has no `=`.
 
-    pflag takes the next word for a value whatever it is; a flag there is a slip, though, and not what was meant.
+    pflag would accept another flag as the value. For a known etcd flag, that is reported as a mistake.
     """
     if _is_etcd(word) and _name(word) in ETCD_FLAGS:
-        if behind is None or behind.startswith("--"):
+        if next_word is None or next_word.startswith("--"):
             raise UnreadableArgumentsError(
                 container, f"gives {word} without a value: write {word}=VALUE, or take it out"
             )
         return True
-    return word.startswith("-") and behind is not None and not behind.startswith("-")
+    return word.startswith("-") and next_word is not None and not next_word.startswith("-")
 
 
 def _runs_shell_command(words: list[str]) -> bool:
@@ -220,7 +224,7 @@ def _runs_shell_command(words: list[str]) -> bool:
 
 
 def _refuse_lines(container: Manifest, words: list[str]) -> None:
-    """Raise for a shell's line, and for several words written as one; nothing of it is told, as it may be secret."""
+    """Reject shell commands and items with several arguments. The error omits their text, which may be secret."""
     remedy = "each flag in an item of its own, such as --etcd-servers=https://etcd:2379"
     if _runs_shell_command(words):
         raise UnreadableArgumentsError(
@@ -236,7 +240,7 @@ def _refuse_lines(container: Manifest, words: list[str]) -> None:
 
 
 def _refuse_behind(container: Manifest, words: list[str]) -> None:
-    """Raise for flags behind `--`: they are none, or `--` is a wrapper's and the flags before it are."""
+    """Reject flags after `--`. Either they are not parsed as flags, or the `--` belongs to a wrapper."""
     for word in words:
         if word.startswith("-"):
             raise UnreadableArgumentsError(
@@ -250,5 +254,5 @@ def _is_etcd(word: str) -> bool:
     return word.startswith(("--etcd-", "--etcd_"))
 
 
-def _name(spelled: str) -> str:
-    return spelled.removeprefix("--").replace("_", "-")
+def _name(spelling: str) -> str:
+    return spelling.removeprefix("--").replace("_", "-")

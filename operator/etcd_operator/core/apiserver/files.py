@@ -1,6 +1,6 @@
-"""From where a container has a file that an argument names: the Secret or ConfigMap behind the volume.
+"""Resolves a path in a container to the Secret or ConfigMap key that is mounted there.
 
-Pure. Enough to read, with the API server's own certificate, the etcd that it uses now.
+The operator uses this to read an API server's current etcd with that API server's certificate.
 """
 
 import posixpath
@@ -20,23 +20,23 @@ class FileSource:
 
 
 def file_source(pod: Manifest, container: Manifest, path: str) -> FileSource | None:
-    """Where the file at that path comes from, by a pod's spec; `None` for what no Secret or ConfigMap holds."""
-    below = [each for each in container.get("volumeMounts", ()) if relative_path(each["mountPath"], path) is not None]
-    if not below:
+    """Return the file's source, or None if it is not a Secret or ConfigMap. `pod` is a pod spec."""
+    mounts = [item for item in container.get("volumeMounts", ()) if relative_path(item["mountPath"], path) is not None]
+    if not mounts:
         return None
-    mount = max(below, key=lambda each: len(each["mountPath"]))  # the innermost hides the others
+    mount = max(mounts, key=lambda item: len(item["mountPath"]))  # The innermost mount hides the others.
     relative = relative_path(mount["mountPath"], path) or ""
     relative = posixpath.normpath(posixpath.join(mount.get("subPath", ""), relative))
-    volume: Manifest = next((each for each in pod.get("volumes", ()) if each["name"] == mount["name"]), {})
+    volume: Manifest = next((item for item in pod.get("volumes", ()) if item["name"] == mount["name"]), {})
     for source in (volume, *volume.get("projected", {}).get("sources", ())):
-        found = _in_source(source, relative)
-        if found:
-            return found
+        result = _in_source(source, relative)
+        if result:
+            return result
     return None
 
 
 def relative_path(folder: str, path: str) -> str | None:
-    """The path below the folder, empty for the folder itself; `None` outside of it."""
+    """Return the path relative to the folder, "" for the folder itself, or None for a path outside it."""
     relative = posixpath.relpath(posixpath.normpath(path), posixpath.normpath(folder))
     if relative == ".." or relative.startswith("../"):
         return None
@@ -45,12 +45,12 @@ def relative_path(folder: str, path: str) -> str | None:
 
 def _in_source(source: Manifest, path: str) -> FileSource | None:
     secret, config_map = source.get("secret"), source.get("configMap")
-    held = secret or config_map
-    if held is None:
+    reference = secret or config_map
+    if reference is None:
         return None
-    items = {item["path"]: item["key"] for item in held.get("items", ())}
+    items = {item["path"]: item["key"] for item in reference.get("items", ())}
     key = items.get(path) if items else path
-    name = held.get("secretName") or held.get("name")
+    name = reference.get("secretName") or reference.get("name")
     if not key or not name:
         return None
     return FileSource(kind="Secret" if secret else "ConfigMap", name=name, key=key)

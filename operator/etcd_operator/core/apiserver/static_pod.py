@@ -1,7 +1,4 @@
-"""The manifest of a node's static kube-apiserver pod: read, changed and written, and what else it tells.
-
-Pure: text in, text out.
-"""
+"""Parses, edits and serializes the static pod manifest of a kube-apiserver."""
 
 import posixpath
 import re
@@ -16,24 +13,24 @@ from etcd_operator.core.apiserver.files import relative_path
 from etcd_operator.core.apiserver.task import Plan
 from etcd_operator.core.kube.names import Manifest
 
-#: Strings that need no quotes for any reader of YAML, 1.1 or 1.2: for kubelets a plain `1e3` or `y`, which PyYAML would
-#: write so, is no string.
+#: Strings that need no quotes in YAML 1.1 or 1.2. PyYAML would leave `1e3` and `y` unquoted, and the kubelet would not
+#: read them as strings.
 _PLAIN = re.compile(r"(?:--)?[/A-Za-z][-\w./:=,]*", re.ASCII)
 _WORDS = frozenset({"y", "n", "yes", "no", "on", "off", "true", "false", "null", "nan", "inf"})
 
-#: Where kube-apiserver listens, if nothing says otherwise (--secure-port), and where it tells whether it is ready.
+#: kube-apiserver's default readiness endpoint.
 DEFAULT_HOST = "127.0.0.1"
 DEFAULT_PORT = 6443
 DEFAULT_PATH = "/readyz"
 
 
 class ManifestError(Exception):
-    """A manifest that is none of an API server; the text says what is wrong with it."""
+    """The file is not a valid API server manifest."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Probe:
-    """Where to ask whether the API server is ready."""
+    """The API server's readiness endpoint."""
 
     host: str = DEFAULT_HOST
     port: int = DEFAULT_PORT
@@ -42,7 +39,7 @@ class Probe:
 
 
 class _Loader(yaml.CSafeLoader):
-    """Reads dates as the strings that Kubernetes takes them for."""
+    """Loads dates as strings, as Kubernetes does."""
 
 
 _Loader.yaml_implicit_resolvers = {
@@ -52,7 +49,7 @@ _Loader.yaml_implicit_resolvers = {
 
 
 class _Dumper(yaml.SafeDumper):
-    """Writes each string so that nobody takes it for anything else, and nothing by reference."""
+    """Quotes ambiguous strings and emits no aliases."""
 
     def ignore_aliases(self, data: Any) -> bool:
         return True
@@ -67,7 +64,7 @@ _Dumper.add_representer(str, _string)
 
 
 def read(text: bytes) -> Manifest:
-    """The pod in a manifest, YAML or JSON; raises `ManifestError`."""
+    """Parse a YAML or JSON pod manifest. Raises `ManifestError`."""
     try:
         pod = yaml.load(text, Loader=_Loader)
     except (yaml.YAMLError, UnicodeDecodeError, ValueError) as error:
@@ -78,7 +75,7 @@ def read(text: bytes) -> Manifest:
 
 
 def write(pod: Manifest) -> bytes:
-    """The manifest of that pod; raises `ManifestError` where it would be read as another one."""
+    """Serialize the pod. Raises `ManifestError` if the text would not parse back to the same pod."""
     text = yaml.dump(pod, Dumper=_Dumper, sort_keys=False, default_flow_style=False, width=2**16, allow_unicode=True)
     if read(text.encode()) != pod:
         raise ManifestError("the manifest cannot be written as it was read")
@@ -86,32 +83,32 @@ def write(pod: Manifest) -> bytes:
 
 
 def container(pod: Manifest, name: str) -> Manifest:
-    """The API server's container; raises `ManifestError`."""
-    listed = pod["spec"].get("containers") or [] if pod.get("spec") else []
-    found: Manifest | None = next((each for each in listed if each.get("name") == name), None)
-    if found is None:
-        there = ", ".join(str(each.get("name")) for each in listed) or "none"
-        raise ManifestError(f"the manifest has no container {name}, but {there}")
-    return found
+    """Return the named container. Raises `ManifestError` if it is missing."""
+    containers = pod["spec"].get("containers") or [] if pod.get("spec") else []
+    result: Manifest | None = next((item for item in containers if item.get("name") == name), None)
+    if result is None:
+        names = ", ".join(str(item.get("name")) for item in containers) or "none"
+        raise ManifestError(f"the manifest has no container {name}, but {names}")
+    return result
 
 
 def changed(pod: Manifest, plan: Plan) -> Manifest:
-    """The pod as the plan wants it, the very same where it is so.
+    """Return the pod with the plan's flags and annotations, or the same object if nothing changes.
 
     Raises `ManifestError` and `UnreadableArgumentsError`.
     """
-    present = container(pod, plan.container)
-    wanted = arguments.changed(present, plan.flags)
+    api_server = container(pod, plan.container)
+    desired = arguments.changed(api_server, plan.flags)
     metadata = dict(pod.get("metadata") or {})
     annotations = dict(metadata.get("annotations") or {})
     for name, value in plan.annotations.items():
         annotations.pop(name, None)
         if value is not None:
             annotations[name] = value
-    if wanted == present and annotations == (metadata.get("annotations") or {}):
+    if desired == api_server and annotations == (metadata.get("annotations") or {}):
         return pod
     metadata.pop("annotations", None)
-    containers = [wanted if each is present else each for each in pod["spec"]["containers"]]
+    containers = [desired if item is api_server else item for item in pod["spec"]["containers"]]
     return {
         **pod,
         "metadata": {**metadata, **({"annotations": annotations} if annotations else {})},
@@ -120,15 +117,15 @@ def changed(pod: Manifest, plan: Plan) -> Manifest:
 
 
 def host_path(pod: Manifest, name: str, path: str) -> str | None:
-    """Where the node has the file that its container has at that path; `None` where it is on none of its folders."""
+    """Map a path in the named container to its path on the node. Return None if it is not on a hostPath volume."""
     mounts = [
-        (each, relative)
-        for each in container(pod, name).get("volumeMounts") or ()
-        if (relative := relative_path(str(each["mountPath"]), path)) is not None
+        (item, relative)
+        for item in container(pod, name).get("volumeMounts") or ()
+        if (relative := relative_path(str(item["mountPath"]), path)) is not None
     ]
     if not mounts:
         return None
-    mount, relative = max(mounts, key=lambda each: len(posixpath.normpath(each[0]["mountPath"])))
+    mount, relative = max(mounts, key=lambda item: len(posixpath.normpath(item[0]["mountPath"])))
     for volume in pod["spec"].get("volumes") or ():
         if volume.get("name") == mount["name"] and volume.get("hostPath"):
             return posixpath.normpath(posixpath.join(volume["hostPath"]["path"], mount.get("subPath", ""), relative))
@@ -136,26 +133,26 @@ def host_path(pod: Manifest, name: str, path: str) -> str | None:
 
 
 def probe(pod: Manifest, name: str) -> Probe:
-    """Where the manifest's own readiness probe asks; kube-apiserver's defaults where it does not say."""
-    present = container(pod, name)
-    asked = (present.get("readinessProbe") or {}).get("httpGet") or {}
-    ports = {str(each.get("name")): each["containerPort"] for each in present.get("ports") or ()}
-    port = asked.get("port")
+    """Return the endpoint of the container's readiness probe, falling back to kube-apiserver's defaults."""
+    api_server = container(pod, name)
+    http_get = (api_server.get("readinessProbe") or {}).get("httpGet") or {}
+    ports = {str(item.get("name")): item["containerPort"] for item in api_server.get("ports") or ()}
+    port = http_get.get("port")
     port = ports.get(str(port), port)
     usable = port is not None and str(port).isdecimal()
     return Probe(
-        host=str(asked.get("host") or DEFAULT_HOST),
-        port=int(str(port)) if usable else _secure_port(present),
-        scheme=str(asked.get("scheme") or ("HTTP" if asked else "HTTPS")).upper(),
-        path=str(asked.get("path") or DEFAULT_PATH),
+        host=str(http_get.get("host") or DEFAULT_HOST),
+        port=int(str(port)) if usable else _secure_port(api_server),
+        scheme=str(http_get.get("scheme") or ("HTTP" if http_get else "HTTPS")).upper(),
+        path=str(http_get.get("path") or DEFAULT_PATH),
     )
 
 
-def _secure_port(present: Manifest) -> int:
+def _secure_port(api_server: Manifest) -> int:
     port = DEFAULT_PORT
-    for word, behind in pairwise([*(present.get("command") or ()), *(present.get("args") or ()), ""]):
+    for word, next_word in pairwise([*(api_server.get("command") or ()), *(api_server.get("args") or ()), ""]):
         flag, equals, value = str(word).partition("=")
-        value = value if equals else str(behind)
+        value = value if equals else str(next_word)
         if flag.replace("_", "-") == "--secure-port" and value.isdecimal():
             port = int(value)
     return port

@@ -1,7 +1,4 @@
-"""What the program on a control-plane node (`agent.apiserver`) is told, and what it answers: both are one JSON object.
-
-Pure: the operator writes plans and reads results with the same classes.
-"""
+"""The JSON plan and result that the operator exchanges with the control plane node agent (`agent.apiserver`)."""
 
 import hashlib
 import json
@@ -14,43 +11,43 @@ from pydantic.alias_generators import to_camel
 from etcd_operator.core.apiserver.arguments import ETCD_FLAGS, PROGRAM
 from etcd_operator.core.kube.names import GROUP
 
-#: The host's folder that the program has at the same path, and what it uses in there.
+#: The agent mounts this host directory at the same path.
 KUBERNETES = "/etc/kubernetes"
 MANIFEST = f"{KUBERNETES}/manifests/kube-apiserver.yaml"
-#: Where the API server finds the certificate files: kubeadm mounts /etc/kubernetes/pki into its container.
+#: Holds the certificate files. kubeadm mounts /etc/kubernetes/pki into the API server's container.
 PKI_FOLDER = f"{KUBERNETES}/pki/external-etcd"
-#: Where the former manifest is kept: never in the manifests' folder, as the kubelet would run it.
+#: Holds the rollback manifest. It is outside the manifests directory, where the kubelet would run it.
 SAVED_FOLDER = f"{KUBERNETES}/external-etcd"
 
-#: In the plan's folder, beside the certificate's files.
+#: Stored next to the certificate files in the plan directory.
 PLAN_FILE = "plan.json"
-#: The flags that name the certificate's files, in the order in which they are written, and the files' names: the
-#: certificate comes last, as kube-apiserver reads the pair again at each handshake.
+#: File names by flag, in write order. The certificate is last, because kube-apiserver rereads the key pair for each
+#: handshake.
 FILES = {"etcd-cafile": "ca.crt", "etcd-keyfile": "tls.key", "etcd-certfile": "tls.crt"}
 
-#: On what is wired: the etcd arguments that it had at first, and the binding that set those of now.
+#: Annotations on a configured API server: its original etcd flags, and the binding that set the current ones.
 ORIGINAL = f"{GROUP}/original-etcd-arguments"
 BOUND_BY = f"{GROUP}/bound-by"
 
-#: Bytes that the kubelet takes of a termination message (4096, MaxContainerTerminationMessageLength), with some room.
+#: Leaves a margin below the kubelet's limit of 4096 (MaxContainerTerminationMessageLength).
 LONGEST_RESULT = 4000
 
 Reason = Literal[
     "",
     "RecordUnreadable",  # the record of an earlier change cannot be parsed
-    "EndpointUnreachable",  # a wanted etcd does not answer to the certificate
-    "AnotherEtcd",  # a wanted address leads to another etcd cluster than the wanted one
-    "DifferentData",  # the wanted etcd holds other objects than the present one
-    "WritesNotStopped",  # it holds the same ones, and the API server goes on writing into the present one
-    "DataUnknown",  # what either holds cannot be read
+    "EndpointUnreachable",  # a target endpoint cannot be read with the client certificate
+    "AnotherEtcd",  # a target endpoint reports an unexpected cluster ID
+    "DifferentData",  # the target and current etcd contain different objects
+    "WritesNotStopped",  # the objects match, but the API server still writes to the current etcd
+    "DataUnknown",  # the data of one etcd cannot be read
     "ManifestMissing",
-    "ManifestChanged",  # the etcd flags are neither those of before nor the wanted ones
-    "ArgumentsUnreadable",  # of the manifest, or the manifest itself
-    "FilesUnreadable",  # certificate files that flags name are on no folder of the node, or cannot be read
+    "ManifestChanged",  # the etcd flags match neither the observed nor the desired ones
+    "ArgumentsUnreadable",  # the manifest or its arguments cannot be parsed
+    "FilesUnreadable",  # a certificate file is unreadable or not on a hostPath volume
     "NotReady",  # the API server did not become ready
-    "NotRestored",  # nor did it with its former manifest
+    "NotRestored",  # the API server did not become ready after the rollback either
     "PlanInvalid",
-    "Failed",  # the node refused something
+    "Failed",  # an operation on the node failed
 ]
 
 
@@ -58,23 +55,26 @@ class _Told(BaseModel):
     model_config = ConfigDict(frozen=True, extra="forbid", alias_generator=to_camel, populate_by_name=True)
 
     def to_json(self) -> str:
-        """As the other side parses it."""
+        """Serialize with camelCase keys."""
         return self.model_dump_json(by_alias=True)
 
 
 class PlanInvalidError(Exception):
-    """A plan that cannot be carried out as it is; the text says why, without any value."""
+    """The plan cannot be executed. The message contains none of the plan's values."""
 
 
 class Plan(_Told):
-    """How a node's static pod is to use etcd.
+    """Desired etcd settings of a node's static pod.
 
-    flags: etcd's flags by name without dashes; `None`: not to be there. annotations: of the static pod; `None`: to be
-    removed. before: the etcd flags that the operator saw, as `arguments.flags` has them. ours: addresses that are known
-    to be the wanted etcd's. cluster_id: the wanted etcd's own, as `etcd.model.hex_id` has it; empty: not known. check:
-    whether the wanted servers must answer, be of that etcd and hold the same data. stay: whether they must be the
-    present etcd by other addresses, as other API servers go on with that. patience: seconds for the API server to
-    become ready.
+    Attributes:
+        flags: etcd flags by name without the leading dashes. None removes a flag.
+        annotations: Annotations of the static pod. None removes an annotation.
+        before: The etcd flags that the operator observed, as returned by `arguments.flags`.
+        ours: Addresses that are known to belong to the target etcd.
+        cluster_id: Cluster ID of the target etcd in hex, or "" if unknown.
+        check: Require the target endpoints to respond, report that cluster ID, and have the same data.
+        stay: Require the target endpoints to belong to the current etcd, which other API servers keep using.
+        patience: Seconds to wait for the API server to become ready.
     """
 
     container: str = PROGRAM
@@ -96,37 +96,37 @@ class Plan(_Told):
         return flags
 
     def digest(self, files: Mapping[str, bytes]) -> str:
-        """Of what the node is to have, with the certificate's files; how it was before is no part of it, nor what was
-        there originally.
-        """
-        lasting = {name: value for name, value in self.annotations.items() if name != ORIGINAL}
-        held = {name: hashlib.sha256(value).hexdigest() for name, value in files.items()}
-        told = json.dumps([self.flags, lasting, self.container, held], sort_keys=True)
-        return hashlib.sha256(told.encode()).hexdigest()[:16]
+        """Hash the desired settings and certificate files. The previous and original flags are excluded."""
+        annotations = {name: value for name, value in self.annotations.items() if name != ORIGINAL}
+        file_hashes = {name: hashlib.sha256(value).hexdigest() for name, value in files.items()}
+        payload = json.dumps([self.flags, annotations, self.container, file_hashes], sort_keys=True)
+        return hashlib.sha256(payload.encode()).hexdigest()[:16]
 
     @classmethod
     def parse(cls, text: str | bytes) -> Self:
-        """From JSON; raises `PlanInvalidError`."""
+        """Parse JSON. Raises `PlanInvalidError`."""
         try:
             return cls.model_validate_json(text)
         except ValidationError as error:
-            told = "; ".join(f"{'.'.join(map(str, each['loc']))}: {each['msg']}" for each in error.errors())
-            raise PlanInvalidError(f"the plan cannot be read: {told}") from None
+            details = "; ".join(f"{'.'.join(map(str, item['loc']))}: {item['msg']}" for item in error.errors())
+            raise PlanInvalidError(f"the plan cannot be read: {details}") from None
 
 
 class Amount(_Told):
-    """How much an etcd holds below its prefix, at one revision."""
+    """The number of keys under the API server's prefix at one revision."""
 
     keys: int
     revision: int
 
 
 class Result(_Told):
-    """How a run ended.
+    """Outcome of one run of the node agent.
 
-    result: `Applied`: the manifest was replaced and the API server is ready; `Unchanged`: the manifest was as wanted;
-    `RolledBack`: the former one was put back; `Refused`: nothing was replaced. reason: empty where all is as wanted.
-    before, wanted: what the etcds hold, where that was compared.
+    Attributes:
+        result: "Applied" if the API server is ready with a new manifest, "Unchanged" if the manifest was left in place,
+            "RolledBack" if the previous manifest was restored, or "Refused" if the change was not made.
+        reason: "" on success.
+        before, wanted: Key counts of the current and target etcd, or None if they were not compared.
     """
 
     result: Literal["Applied", "Unchanged", "RolledBack", "Refused"]
@@ -137,11 +137,11 @@ class Result(_Told):
 
     @property
     def succeeded(self) -> bool:
-        """Whether the API server is ready with what is wanted."""
+        """Whether the API server is ready with the desired settings."""
         return not self.reason
 
     def to_json(self) -> str:
-        """At most `LONGEST_RESULT` bytes: the message is cut where it has to be."""
+        """Serialize the result, truncating the message to fit `MAX_RESULT_BYTES`."""
         text, message = super().to_json(), self.message
         while len(text.encode()) > LONGEST_RESULT and message:
             message = message[: len(message) * 9 // 10]
@@ -150,5 +150,5 @@ class Result(_Told):
 
     @classmethod
     def parse(cls, text: str | bytes) -> Self:
-        """From JSON; raises ValueError."""
+        """Parse JSON. Raises ValueError."""
         return cls.model_validate_json(text)

@@ -1,6 +1,6 @@
-"""What is known of a backup, as it stands beside it in the store, and its name there.
+"""The manifest that is stored next to a backup's data.
 
-Pure. The manifest is written last: a backup without one does not exist, and whose it is has the name.
+The manifest is written last. A backup exists only once it has one, and the manifest decides who owns the name.
 """
 
 import hashlib
@@ -10,17 +10,17 @@ from dataclasses import asdict, dataclass, field, fields
 from typing import Any, Final
 
 FORMAT: Final = 1
-#: The field with the SHA-256 of the others: what is flipped in the store must not pass for the truth.
+#: Holds the SHA-256 of the other fields, which detects corruption in the store.
 DIGEST: Final = "digest"
 
 
 class UnreadableManifestError(Exception):
-    """The manifest is none, or of a newer release; the message says which."""
+    """The manifest is invalid or was written by a newer release."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class KeysHash:
-    """etcd's HashKV of the member that sent the snapshot: `value` of all between two revisions."""
+    """The source member's HashKV result. `value` covers the revisions from `compacted` to `revision`."""
 
     value: int
     revision: int
@@ -29,12 +29,15 @@ class KeysHash:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class BackupManifest:
-    """All facts about one backup. Sizes are bytes, digests SHA-256 in hex, IDs as etcdctl prints them.
+    """Metadata of one backup. Checksums and the cluster ID are in hex.
 
-    backup: the UID of the EtcdBackup that made it. revision, keys: etcd's revision and its number of keys when it was
-    asked for the snapshot; latest_revision: when the first bytes came. The snapshot's own revision is one of these or
-    between them. confirmed: whether a quorum vouched that no acknowledged write is missing. corrupt: whether
-    etcd said that its members' data differs. failed: why it must not be restored, where its verification failed.
+    Attributes:
+        backup: UID of the EtcdBackup that wrote it.
+        revision, keys: Revision and key count when the snapshot was requested.
+        latest_revision: Revision when the first bytes arrived. The snapshot's revision lies between the two, inclusive.
+        confirmed: A quorum confirmed that no acknowledged write is missing.
+        corrupt: etcd reported that the members' data is inconsistent.
+        failed: Why verification failed, or "". If it is set, the backup must not be restored.
     """
 
     name: str
@@ -63,35 +66,35 @@ class BackupManifest:
     format: int = field(default=FORMAT)
 
     def to_json(self) -> str:
-        """As it is stored, with a digest of all that it says."""
-        facts = asdict(self)
-        return json.dumps({**facts, DIGEST: _digest(facts)}, indent=1)
+        """Serialize the manifest with a digest of its fields."""
+        data = asdict(self)
+        return json.dumps({**data, DIGEST: _digest(data)}, indent=1)
 
     @classmethod
     def parse(cls, text: bytes | str) -> "BackupManifest":
-        """Raises `UnreadableManifestError`; what only a newer release knows is ignored."""
+        """Parse a stored manifest, ignoring unknown fields. Raises `UnreadableManifestError`."""
         try:
-            told: dict[str, Any] = json.loads(text)
-            if told["format"] != FORMAT:
-                raise UnreadableManifestError(f"the backup has format {told['format']}; this release reads {FORMAT}")
-            if told.pop(DIGEST, None) not in (None, _digest(told)):  # the first releases wrote none
+            data: dict[str, Any] = json.loads(text)
+            if data["format"] != FORMAT:
+                raise UnreadableManifestError(f"the backup has format {data['format']}; this release reads {FORMAT}")
+            if data.pop(DIGEST, None) not in (None, _digest(data)):  # Early releases wrote no digest.
                 raise UnreadableManifestError("the backup's manifest is damaged: its digest does not fit")
-            known = {each.name: told[each.name] for each in fields(cls) if each.name in told}
-            known["members"] = tuple(map(str, told["members"]))
-            known["hash"] = KeysHash(**told["hash"]) if told.get("hash") else None
-            manifest = cls(**known)
+            values = {item.name: data[item.name] for item in fields(cls) if item.name in data}
+            values["members"] = tuple(map(str, data["members"]))
+            values["hash"] = KeysHash(**data["hash"]) if data.get("hash") else None
+            manifest = cls(**values)
         except (KeyError, TypeError, ValueError) as error:
             raise UnreadableManifestError(f"the backup's manifest cannot be read: {error}") from None
-        for each in (manifest.snapshot_bytes, manifest.stored_bytes, manifest.revision, manifest.keys):
-            if not isinstance(each, int) or each < 0:
-                raise UnreadableManifestError(f"the backup's manifest cannot be read: {each!r} is no number")
+        for item in (manifest.snapshot_bytes, manifest.stored_bytes, manifest.revision, manifest.keys):
+            if not isinstance(item, int) or item < 0:
+                raise UnreadableManifestError(f"the backup's manifest cannot be read: {item!r} is no number")
         return manifest
 
 
-def _digest(facts: Mapping[str, Any]) -> str:
-    return hashlib.sha256(json.dumps(facts, sort_keys=True).encode()).hexdigest()
+def _digest(data: Mapping[str, Any]) -> str:
+    return hashlib.sha256(json.dumps(data, sort_keys=True).encode()).hexdigest()
 
 
 def manifest_name(backup: str) -> str:
-    """The object with the manifest."""
+    """Return the object name of a backup's manifest."""
     return f"{backup}.json"

@@ -1,8 +1,6 @@
-"""Which EtcdBackups can be restored, and what speaks against the others.
+"""Decides whether an EtcdBackup can be restored, by an EtcdRestore or as the initial data of an EtcdCluster.
 
-Pure. One judgement for all who name a backup: an EtcdRestore, and an EtcdCluster that begins with one. Whether it was
-read back before (`spec.verify`) does not count: all of it is read and compared whenever it is restored, before any
-member stops.
+`spec.verify` does not matter here, because every restore verifies the whole backup before any member stops.
 """
 
 from dataclasses import dataclass
@@ -15,7 +13,12 @@ from etcd_operator.core.kube.conditions import ConditionState, conditions
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Obstacle:
-    """Why nothing goes on now; `waits`: it passes without a person; again: seconds until time alone may change it."""
+    """A reason why a restore cannot proceed.
+
+    Attributes:
+        transient: The problem resolves without user action.
+        requeue_after: Seconds until time alone may change the problem, or None if it does not depend on time.
+    """
 
     reason: str
     summary: str
@@ -25,7 +28,7 @@ class Obstacle:
 
 
 def source_of(backup: EtcdBackup) -> RestoreSource | Obstacle:
-    """What an EtcdBackup has to restore from, or why it has nothing."""
+    """Return the backup as a restore source, or the reason why it cannot be restored."""
     name, status = backup.metadata.name, backup.status
     if status.state == "Failed":
         message = f"EtcdBackup {name} failed: {failure_of(backup)}; choose another one"
@@ -45,24 +48,24 @@ def source_of(backup: EtcdBackup) -> RestoreSource | Obstacle:
 
 
 def not_there(kind: str, name: str) -> Obstacle:
-    """An object that is named does not exist."""
+    """Return the problem for a reference to a missing object."""
     message = f"there is no {kind} {name} in this namespace; a backup that lies in a store is named by from.location"
     return Obstacle(reason=f"{kind}NotFound", summary=f"No {kind} {name}", message=message)
 
 
 def failure_of(backup: EtcdBackup) -> str:
-    """Why an EtcdBackup failed, in its own words."""
+    """Return the message of the backup's Failed condition."""
     conditions = backup.status.conditions
-    return next((each.message for each in conditions if each.type == "Failed" and each.status == "True"), "unknown why")
+    return next((item.message for item in conditions if item.type == "Failed" and item.status == "True"), "unknown why")
 
 
-def as_damaged(backup: EtcdBackup, why: str, at: datetime) -> EtcdBackupStatus:
-    """The status of an EtcdBackup that was complete, and is found damaged where it is stored: it failed after all.
+def as_damaged(backup: EtcdBackup, cause: str, at: datetime) -> EtcdBackupStatus:
+    """Return a Failed status for a completed backup whose stored data is damaged.
 
-    What is known of it stays told: a schedule judges by that which etcd it was of.
+    The other status fields are preserved, because a schedule uses them to identify the backup's etcd cluster.
     """
-    message = f"{why}. What is stored is left there, and no restore takes it"
-    told = (
+    message = f"{cause}. What is stored is left there, and no restore takes it"
+    states = (
         ConditionState(type="Complete", status="False", reason="Damaged", message=message),
         ConditionState(type="Failed", status="True", reason="Damaged", message=message),
     )
@@ -71,13 +74,13 @@ def as_damaged(backup: EtcdBackup, why: str, at: datetime) -> EtcdBackupStatus:
         "observed_generation": generation,
         "state": "Failed",
         "summary": "Failed: a restore found it damaged",
-        "conditions": conditions(told, before.conditions, generation=generation, at=at),
+        "conditions": conditions(states, before.conditions, generation=generation, at=at),
     }
     return before.model_copy(update=update)
 
 
 def request_for(source: RestoreSource, *, request: str) -> RestoreRequest:
-    """What an EtcdCluster is asked for under the name `request`, to get the data of that backup."""
+    """Build the request, with the ID `request`, that asks an EtcdCluster to restore the source."""
     return RestoreRequest(
         id=request,
         location=source.location,
@@ -89,16 +92,18 @@ def request_for(source: RestoreSource, *, request: str) -> RestoreRequest:
     )
 
 
-def version_problem(backup: str, runs: str) -> str:
-    """Why an etcd cannot serve a backup of that version; empty where it can, or that is not known."""
+def version_problem(backup: str, target: str) -> str:
+    """Explain why the cluster's etcd version cannot restore the backup's. Return "" if it can or `backup` is ""."""
     if not backup:
         return ""
-    (_, old), (_, new) = minor_number(backup), minor_number(runs)
+    (_, old), (_, new) = minor_number(backup), minor_number(target)
     if old > new:
-        return f"the backup is of etcd {backup}, whose data etcd {runs} cannot read; set spec.version to {backup} first"
+        return (
+            f"the backup is of etcd {backup}, whose data etcd {target} cannot read; set spec.version to {backup} first"
+        )
     if old < new - 1:
         return (
-            f"the backup is of etcd {backup}, and etcd goes up one minor version at a time, not to {runs} at once; "
+            f"the backup is of etcd {backup}, and etcd goes up one minor version at a time, not to {target} at once; "
             "restore it into a new EtcdCluster with that version, which can be upgraded then"
         )
     return ""

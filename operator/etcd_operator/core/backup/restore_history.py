@@ -46,5 +46,5 @@ def former_cluster_ids(history: Iterable[str]) -> frozenset[str]:
 
 
 def request_key(request: str, *, rollback: bool) -> str:
-    """What tells a restore and its rollback apart."""
+    """Return the history entry for a restore or for its rollback."""
     return f"{request}/rollback" if rollback else request

@@ -1,7 +1,7 @@
-"""What a container needs to reach a store of backups: environment, volumes, mounts, identity.
+"""Builds the environment, volumes and identity that a pod needs to access a backup store.
 
-Pure. The programs in `etcd_operator.agent` read the store from the environment, as `agent.stores` tells; they know
-nothing of the API. Credentials never pass through the operator: the kubelet hands them in from the user's Secret.
+`agent.store.backends` reads the store settings from the environment. Credentials never pass through the operator,
+because the kubelet injects them from the user's Secret.
 """
 
 import json
@@ -15,10 +15,10 @@ from etcd_operator.core.kube.names import Manifest
 _CREDENTIALS, _AUTHORITY, _BACKUPS = "store-credentials", "store-ca", "backups"
 _CREDENTIALS_PATH, _AUTHORITY_PATH, _BACKUPS_PATH = "/store/credentials", "/store/ca", "/backups"
 
-#: Azure gives only those pods the identity of their ServiceAccount that ask for it (azure-workload-identity).
+#: azure-workload-identity gives a pod the identity of its ServiceAccount only if the pod has this label.
 _AZURE_IDENTITY = {"azure.workload.identity/use": "true"}
 
-#: The user and group of the operator's image: a volume is made writable for that group.
+#: UID and GID of the operator's image. Volumes are made writable for this group.
 AGENT_USER = 65532
 
 
@@ -26,7 +26,7 @@ AGENT_USER = 65532
 class StoreAccess:
     """Parts of a pod: `env` and `mounts` for the container, `volumes`, `service_account` and `labels` for the pod.
 
-    secrets: names of the Secrets that must be there, with the keys that must be in them, before a pod can start.
+    `secrets` maps each Secret that must exist before the pod can start to its required keys.
     """
 
     env: tuple[Manifest, ...]
@@ -38,7 +38,7 @@ class StoreAccess:
 
 
 def store_access(store: Store, name: str) -> StoreAccess:
-    """How a pod in the namespace of whoever names the store reaches it, and the backup of that name in it."""
+    """Return the pod settings to access the named backup from the namespace of the object that specifies the store."""
     access = _access(store)
     return replace(access, env=(*access.env, {"name": NAME_VARIABLE, "value": name}))
 
@@ -55,7 +55,7 @@ def _access(store: Store) -> StoreAccess:
 
 
 def place(store: Store, name: str, uid: str) -> str:
-    """Where the data of an EtcdBackup lies, as people write it: s3://bucket/prefix/name.1a2b3c4d.db.zst."""
+    """Return the location of a backup's data for display, such as s3://bucket/prefix/name.1a2b3c4d.db.zst."""
     file = data_name(name, uid)
     if store.s3:
         return f"s3://{store.s3.bucket}/{store.s3.prefix}{file}"
@@ -71,20 +71,20 @@ def _s3(s3: S3Store) -> StoreAccess:
     config: dict[str, Any] = {"region": s3.region, "virtual_hosted_style_request": not s3.path_style}
     if s3.endpoint:
         scheme, host = s3.endpoint.rstrip("/").split("://")
-        # The library puts the bucket into the host name of Amazon's address only, not into one that it is given.
+        # obstore adds the bucket to the host name for the default AWS endpoint, but not for a custom one.
         config["endpoint"] = f"{scheme}://{'' if s3.path_style else f'{s3.bucket}.'}{host}"
     keys = ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY")
     secrets: dict[str, tuple[str, ...]] = {s3.credentials_ref.name: keys} if s3.credentials_ref else {}
     env = _from_secret(s3.credentials_ref.name, keys, ("AWS_SESSION_TOKEN",)) if s3.credentials_ref else []
-    told: dict[str, Any] = {"kind": "s3", "bucket": s3.bucket, "prefix": s3.prefix, "config": config}
+    settings: dict[str, Any] = {"kind": "s3", "bucket": s3.bucket, "prefix": s3.prefix, "config": config}
     mounts: list[Manifest] = []
     volumes: list[Manifest] = []
     if s3.ca_ref:
-        told["ca"] = f"{_AUTHORITY_PATH}/ca.crt"
+        settings["ca"] = f"{_AUTHORITY_PATH}/ca.crt"
         secrets |= {s3.ca_ref.name: (*secrets.get(s3.ca_ref.name, ()), "ca.crt")}
         mounts, volumes = secret_files(_AUTHORITY, _AUTHORITY_PATH, s3.ca_ref.name)
     return StoreAccess(
-        env=(_told(told), *env),
+        env=(_told(settings), *env),
         mounts=tuple(mounts),
         volumes=tuple(volumes),
         service_account=s3.service_account_name,
@@ -93,13 +93,13 @@ def _s3(s3: S3Store) -> StoreAccess:
 
 
 def _gcs(gcs: GCSStore) -> StoreAccess:
-    told: dict[str, Any] = {"kind": "gcs", "bucket": gcs.bucket, "prefix": gcs.prefix, "config": {}}
+    settings: dict[str, Any] = {"kind": "gcs", "bucket": gcs.bucket, "prefix": gcs.prefix, "config": {}}
     if gcs.credentials_ref is None:
-        return StoreAccess(env=(_told(told),), service_account=gcs.service_account_name)
-    told["config"] = {"service_account": f"{_CREDENTIALS_PATH}/credentials.json"}
+        return StoreAccess(env=(_told(settings),), service_account=gcs.service_account_name)
+    settings["config"] = {"service_account": f"{_CREDENTIALS_PATH}/credentials.json"}
     mounts, volumes = secret_files(_CREDENTIALS, _CREDENTIALS_PATH, gcs.credentials_ref.name)
     return StoreAccess(
-        env=(_told(told),),
+        env=(_told(settings),),
         mounts=tuple(mounts),
         volumes=tuple(volumes),
         service_account=gcs.service_account_name,
@@ -109,11 +109,11 @@ def _gcs(gcs: GCSStore) -> StoreAccess:
 
 def _azure(azure: AzureStore) -> StoreAccess:
     config = {"account_name": azure.account, **({"endpoint": azure.endpoint} if azure.endpoint else {})}
-    told = {"kind": "azure", "bucket": azure.container, "prefix": azure.prefix, "config": config}
+    settings = {"kind": "azure", "bucket": azure.container, "prefix": azure.prefix, "config": config}
     keys = ("AZURE_STORAGE_ACCOUNT_KEY", "AZURE_CLIENT_ID", "AZURE_CLIENT_SECRET", "AZURE_TENANT_ID")
     env = _from_secret(azure.credentials_ref.name, (), keys) if azure.credentials_ref else []
     return StoreAccess(
-        env=(_told(told), *env),
+        env=(_told(settings), *env),
         service_account=azure.service_account_name,
         labels=_AZURE_IDENTITY if azure.service_account_name else {},
         secrets={azure.credentials_ref.name: ()} if azure.credentials_ref else {},
@@ -133,15 +133,15 @@ def _told(store: dict[str, Any]) -> Manifest:
     return {"name": STORE_VARIABLE, "value": json.dumps(store, sort_keys=True)}
 
 
-def _from_secret(secret: str, needed: tuple[str, ...], possible: tuple[str, ...]) -> list[Manifest]:
-    """A variable for each key, of the same name."""
+def _from_secret(secret: str, required: tuple[str, ...], optional: tuple[str, ...]) -> list[Manifest]:
+    """Return an environment variable with the same name for each Secret key."""
     return [
-        {"name": key, "valueFrom": {"secretKeyRef": {"name": secret, "key": key, "optional": key in possible}}}
-        for key in (*needed, *possible)
+        {"name": key, "valueFrom": {"secretKeyRef": {"name": secret, "key": key, "optional": key in optional}}}
+        for key in (*required, *optional)
     ]
 
 
 def secret_files(name: str, path: str, secret: str) -> tuple[list[Manifest], list[Manifest]]:
-    """The mount and the volume that bring a Secret's files to that path."""
+    """Return the volume mounts and volumes that expose a Secret at `path`."""
     mount = {"name": name, "mountPath": path, "readOnly": True}
     return [mount], [{"name": name, "secret": {"secretName": secret}}]

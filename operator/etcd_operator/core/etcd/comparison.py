@@ -1,16 +1,13 @@
-"""What two etcds hold, side by side.
-
-Pure: only the numbers; `content` reads them, `rules` judges them.
-"""
+"""Results of comparing the keys of two etcd clusters. `clients.etcd.keyspace` produces them."""
 
 from dataclasses import dataclass
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Content:
-    """What an etcd holds below a prefix, at one revision; keys that a lease will take away are left out.
+    """Summary of the keys under a prefix at one revision, excluding keys with a lease.
 
-    digest: of all keys, without the prefix, and their values, in order.
+    `digest` covers the keys, without the prefix, and their values in order.
     """
 
     keys: int
@@ -20,12 +17,12 @@ class Content:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Comparison:
-    """What the API server's etcd of now holds, and what the wanted one does; or why that is not known."""
+    """The content of an API server's current etcd (`before`) and its target etcd, or the problem in reading them."""
 
     servers: str
     before: Content | None = None
     wanted: Content | None = None
     same_etcd: bool = False
-    #: Whether the etcd of now was written to while it was read.
+    #: Whether the current etcd received writes while it was read.
     moving: bool = False
     problem: str = ""

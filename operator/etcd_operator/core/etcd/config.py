@@ -1,8 +1,7 @@
-"""The configuration file of one member.
+"""Renders a member's etcd configuration file. With a file, etcd ignores flags and environment variables.
 
-Pure text. etcd reads the file alone and ignores flags and environment beside it. Which members a file lists is decided
-by the caller; the fuse is a file that lists only its own member with `existing`: on its data a restart ignores the
-list, on an emptied directory etcd exits.
+The caller decides which members the file lists. A file that lists only its own member, with the state `existing`, is
+the bootstrap guard: etcd ignores the list if it has data, and exits if its data directory is empty.
 """
 
 import json
@@ -16,25 +15,24 @@ CLIENT_PORT, PEER_PORT, METRICS_PORT, HTTP_PORT = 2379, 2380, 2381, 2382
 
 TLS_ROOT = "/tls"
 
-#: The same in every member's file from bootstrap on, for good: each member judges it when it applies a change, and
-#: unequal values leave members disagreeing. Enough for growing from one member to seven at once.
+#: Must be the same for all members and never change. Each member checks it when it applies a membership change, so
+#: different values make members diverge. It allows scaling from one member to seven at once.
 MAX_LEARNERS = 7
 
-#: How often an idle watch hears of progress: kube-apiserver's consistent reads from cache need it (kubeadm sets it).
+#: kube-apiserver needs progress notifications on idle watches for consistent reads from cache. kubeadm sets this too.
 WATCH_PROGRESS = "5s"
 
-#: All addresses: Go takes the unspecified IPv4 address for those of both families, and works where IPv6 is off.
+#: Go listens on both IPv4 and IPv6 for this address, and it also works if IPv6 is disabled.
 _EVERYWHERE = "0.0.0.0"
-#: Only processes in the same pod.
 _LOOPBACK = "127.0.0.1"
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Options:
-    """etcd's own settings, in its units: bytes and milliseconds. None leaves a setting to etcd.
+    """User-configurable etcd settings. None selects etcd's default.
 
-    auto_compaction_mode: `periodic` or `revision`; retention: a duration (`1h`) or a number of revisions.
-    extra: checked by `options.check_extra`.
+    The compaction mode is `periodic`, with a retention such as `1h`, or `revision`, with a number of revisions.
+    `options.check_extra` validates `extra`.
     """
 
     quota_bytes: int | None = None
@@ -60,8 +58,8 @@ def member_file(
     tls_client: bool,
     options: Options,
 ) -> str:
-    """The text of the file. `initial_cluster` maps names to peer URLs; the same input gives the same text."""
-    fuse = state == "existing" and set(initial_cluster) == {name}
+    """Render a member's file deterministically. `initial_cluster` maps member names to peer URLs."""
+    is_guard = state == "existing" and set(initial_cluster) == {name}
     settings: dict[str, Any] = {
         "name": name,
         "data-dir": data_dir,
@@ -76,18 +74,18 @@ def member_file(
     }
     if minor_number(version) >= MANY_LEARNERS:
         settings["max-learners"] = MAX_LEARNERS
-    return _text(settings, comment=_FUSE_COMMENT if fuse else ())
+    return _text(settings, comment=_FUSE_COMMENT if is_guard else ())
 
 
 def recovery_file(
     *, name: str, data_dir: str, version: str, peer_url: str, client_url: str, token: str, options: Options
 ) -> str:
-    """The text of the file with which etcd makes a member the only one of its cluster, which keeps its cluster ID.
+    """Render the quorum recovery file, which makes the member the only one and keeps the cluster ID.
 
-    etcd then drops what it does not know to be committed and removes all other members, learners too
-    (bootstrapWALFromSnapshot in server/etcdserver/bootstrap.go, the same in 3.5 to 3.7). Nobody is to reach it
-    meanwhile, so it listens on the loopback; the metrics port alone is open, whose /readyz is a linearizable read. On
-    an empty directory this file is the fuse like any other.
+    etcd discards entries above its commit index and removes all other members, including learners
+    (bootstrapWALFromSnapshot in server/etcdserver/bootstrap.go, the same in 3.5 to 3.7). It listens on the loopback
+    address to keep clients and peers out. Only the metrics port is reachable, where /readyz does a linearizable read.
+    The file also acts as a bootstrap guard.
     """
     settings: dict[str, Any] = {
         "name": name,
@@ -120,7 +118,7 @@ _FUSE_COMMENT = (
 
 
 def _yaml(value: Any) -> str:
-    """A value as JSON, which is YAML too and never takes a string for something else."""
+    """Encode a value as JSON, which is valid YAML and keeps strings unambiguous."""
     return json.dumps(value)
 
 
@@ -137,18 +135,18 @@ def _urls(peer_url: str, client_url: str, *, tls_peer: bool, tls_client: bool) -
 
 
 def _security(version: str, *, tls_peer: bool, tls_client: bool) -> dict[str, dict[str, Any]]:
-    """Both sides ask for certificates. From 3.6 on the address of a peer need not match its certificate's names.
+    """Return the mutual TLS settings. From 3.6 on, a peer's address need not match its certificate's SANs.
 
-    That check asks DNS for the names and refuses a pod that just moved; 3.5 has no way to switch it off in a file.
+    That check resolves the names in DNS and rejects a pod that just moved. 3.5 cannot disable it in a file.
     """
-    found: dict[str, dict[str, Any]] = {}
+    settings: dict[str, dict[str, Any]] = {}
     if tls_client:
-        found["client-transport-security"] = _files("server")
+        settings["client-transport-security"] = _files("server")
     if tls_peer:
-        found["peer-transport-security"] = _files("peer")
+        settings["peer-transport-security"] = _files("peer")
         if minor_number(version) >= (3, 6):
-            found["peer-transport-security"]["skip-client-san-verification"] = True
-    return found
+            settings["peer-transport-security"]["skip-client-san-verification"] = True
+    return settings
 
 
 def _files(side: str) -> dict[str, Any]:
@@ -174,17 +172,17 @@ def _user_settings(options: Options) -> dict[str, Any]:
 
 
 def _defaults_and_extra(version: str, extra: Mapping[str, Any]) -> dict[str, Any]:
-    """What etcd's operators advise for production, then what the user says instead or beside it.
+    """Return the recommended production settings, overridden and extended by `extra`.
 
-    Of etcd's two corruption checks, both advised by its operations guide, the one at compaction is on. The one before
-    a member serves is left to the user: there a member asks each peer in turn before it answers any itself, so members
-    that start together wait for each other (seen: all three restarted, 14.5 s until they served instead of 0.5 s).
+    etcd's operations guide recommends two corruption checks. The compaction check is enabled, but the startup check is
+    left to the user. With it, a member queries each peer before it responds to any, so members that start together
+    block each other. In an experiment, restarting three members took 14.5 s instead of 0.5 s.
     """
     defaults: dict[str, Any]
     if minor_number(version) >= (3, 6):
-        chosen = {"CompactHashCheck": "true"} | gates(extra.get(FEATURE_GATES, ""))
+        all_gates = {"CompactHashCheck": "true"} | gates(extra.get(FEATURE_GATES, ""))
         defaults = {"watch-progress-notify-interval": WATCH_PROGRESS}
-        extra = {**extra, FEATURE_GATES: ",".join(f"{gate}={value}" for gate, value in sorted(chosen.items()))}
+        extra = {**extra, FEATURE_GATES: ",".join(f"{gate}={value}" for gate, value in sorted(all_gates.items()))}
     else:
         defaults = {
             "experimental-compact-hash-check-enabled": True,

@@ -1,26 +1,25 @@
-"""The one error that talking to etcd raises, and how a gRPC outcome becomes one.
+"""Classifies failed gRPC calls as `EtcdError`, the only error that etcd requests raise.
 
-Judged from etcd's own sentences (api/v3rpc/rpctypes/error.go, the same in 3.5, 3.6 and 3.7) first, then from what
-gRPC tells about the connection. Pure: takes codes and texts, no gRPC types. Unknown must stay unknown: only
-`refused` says that nothing listens there; a timeout says nothing at all.
+etcd's own messages are matched first (api/v3rpc/rpctypes/error.go, the same in 3.5, 3.6 and 3.7), then connection
+errors. Only `refused` proves that nothing listens at an address. A timeout proves nothing.
 """
 
 from typing import Literal
 
 Kind = Literal[
-    "timeout",  # no answer in time: the member may be well, the command may have been carried out
-    "refused",  # connection refused: the address is up and nothing listens
-    "unreachable",  # no route to the address; as unknown as a timeout
-    "tls",  # either side refused the other's certificate, or one of them speaks no TLS
+    "timeout",  # the member may be healthy, and the request may have been applied
+    "refused",  # the host is up, but nothing listens on the port
+    "unreachable",  # no route to the address, so the member's state is unknown
+    "tls",  # one side rejected the other's certificate or does not use TLS
     "unavailable",  # the connection broke, or the member is stopping
-    "no_leader",  # etcd answered that it found no leader or no consensus in time
-    "leader_changed",  # a read met an election: ask again (etcd says so of reads alone)
+    "no_leader",  # etcd reported no leader, or timed out waiting for consensus
+    "leader_changed",  # an election interrupted a read (never reported for writes); retry
     "unhealthy_cluster",  # strict reconfiguration check, also for 5 s after voters connected; retry
     "not_enough_started",  # the change would leave too few started voters
     "not_found",  # no such member (or lease)
     "already_exists",  # a member with that ID or peer URL is in the list
     "learner_not_ready",  # not in sync with the leader yet
-    "not_a_learner",  # promotion of a voter: done before
+    "not_a_learner",  # the member to promote is already a voter
     "too_many_learners",
     "is_learner",  # a learner does not serve this call
     "not_leader",  # only the leader serves this call
@@ -28,11 +27,11 @@ Kind = Literal[
     "no_space",  # the quota is used up
     "corrupt",  # a corruption alarm is raised
     "compacted",
-    "auth",  # a user and password, or more rights, are needed
+    "auth",  # credentials or permissions are missing
     "other",
 ]
 
-#: etcd's sentences, matched anywhere in the text and in this order: the first that fits wins.
+#: Substrings of etcd's error messages. The first match wins.
 SENTENCES: tuple[tuple[str, Kind], ...] = (
     ("which is in sync with leader", "learner_not_ready"),
     ("can only promote a learner member", "not_a_learner"),
@@ -61,11 +60,11 @@ SENTENCES: tuple[tuple[str, Kind], ...] = (
     ("server stopped", "unavailable"),
 )
 
-#: What gRPC's core writes about a connection that did not come up or broke, and libcurl.
+#: Substrings of connection errors from gRPC core and libcurl.
 CONNECTION: tuple[tuple[str, Kind], ...] = (
     ("Connection refused", "refused"),
     ("handshake failed", "tls"),
-    ("TSI_", "tls"),  # also how a refused client certificate shows: TLS 1.3 tells it after the handshake
+    ("TSI_", "tls"),  # includes a rejected client certificate, which TLS 1.3 reports after the handshake
     ("Hostname Verification Check failed", "tls"),
     ("SSL_ERROR", "tls"),
     ("SSL certificate problem", "tls"),
@@ -85,7 +84,7 @@ PLAIN_WORDS: dict[Kind, str] = {
     "timeout": "no answer",
     "refused": "connection refused: nothing listens there",
     "unreachable": "no route to that address",
-    "tls": "the TLS handshake failed",  # refined by `_tls_words`
+    "tls": "the TLS handshake failed",  # refined by `_describe_tls_error`
     "unavailable": "the connection broke",
     "no_leader": "no leader",
     "leader_changed": "its leader changed just now",
@@ -107,9 +106,9 @@ PLAIN_WORDS: dict[Kind, str] = {
 
 
 class EtcdError(Exception):
-    """A question or command that etcd did not answer as hoped.
+    """An etcd request failed.
 
-    kind: what to decide by; message: plain words for people; detail: what etcd or gRPC wrote, for logs.
+    Code branches on `kind`. `message` is for users. `detail` is the original etcd or gRPC text, for logs.
     """
 
     def __init__(self, kind: Kind, message: str, *, detail: str = "") -> None:
@@ -125,12 +124,12 @@ class EtcdError(Exception):
 
     @property
     def answered(self) -> bool:
-        """Whether etcd itself said so: the member lives and was reached."""
+        """Whether etcd itself returned the error, which proves that the member is running and reachable."""
         return self.kind not in ("timeout", "refused", "unreachable", "tls", "unavailable", "other")
 
     @property
     def uncertain(self) -> bool:
-        """Whether a command that ended so may have been carried out all the same (etcd's own timeouts too)."""
+        """Whether the request may have been applied despite the error. This includes etcd's own timeouts."""
         return self.kind in ("timeout", "unavailable", "other") or (
             self.kind == "no_leader" and "timed out" in self.detail
         )
@@ -140,18 +139,18 @@ class EtcdError(Exception):
 
 
 def error_from(code: str, detail: str) -> EtcdError:
-    """The error that a gRPC outcome stands for; code by name (`UNAVAILABLE`)."""
+    """Build the error for a gRPC status. `code` is the status name, such as `UNAVAILABLE`."""
     kind = _kind(code, detail)
-    words = PLAIN_WORDS.get(kind)
+    message = PLAIN_WORDS.get(kind)
     if kind == "timeout":
-        words = "no answer in time"
+        message = "no answer in time"
     elif kind == "tls":
-        words = _tls_words(detail)
+        message = _tls_words(detail)
     elif kind == "auth" and detail:
-        words = f"{words}: {detail.removeprefix('etcdserver: ')}"
-    elif words is None:
-        words = f"etcd answered: {detail.removeprefix('etcdserver: ')}" if detail else f"the call failed ({code})"
-    return EtcdError(kind, words, detail=detail)
+        message = f"{message}: {detail.removeprefix('etcdserver: ')}"
+    elif message is None:
+        message = f"etcd answered: {detail.removeprefix('etcdserver: ')}" if detail else f"the call failed ({code})"
+    return EtcdError(kind, message, detail=detail)
 
 
 def _kind(code: str, detail: str) -> Kind:
@@ -170,17 +169,17 @@ def _kind(code: str, detail: str) -> Kind:
 
 
 def _tls_words(detail: str) -> str:
-    """Which side refused what, as far as gRPC's core tells, and libcurl (seen with grpcio 1.85 and pycurl 7.49)."""
-    unknown = "the member's certificate has expired or is not signed by the expected authority"
-    nameless = "the member's certificate does not carry its name"
-    refused = "the member refused the certificate that it was shown"
+    """Explain a TLS failure from gRPC's or libcurl's text, as observed with grpcio 1.85 and pycurl 7.49."""
+    untrusted_server = "the member's certificate has expired or is not signed by the expected authority"
+    name_mismatch = "the member's certificate does not carry its name"
+    rejected_client = "the member refused the certificate that it was shown"
     reasons = (
-        ("CERTIFICATE_VERIFY_FAILED", unknown),
-        ("SSL certificate problem", unknown),
-        ("Hostname Verification", nameless),
-        ("certificate subject name", nameless),
-        ("TSI_DATA_CORRUPTED", refused),
-        (" alert ", refused),
+        ("CERTIFICATE_VERIFY_FAILED", untrusted_server),
+        ("SSL certificate problem", untrusted_server),
+        ("Hostname Verification", name_mismatch),
+        ("certificate subject name", name_mismatch),
+        ("TSI_DATA_CORRUPTED", rejected_client),
+        (" alert ", rejected_client),
         ("WRONG_VERSION_NUMBER", "the member does not speak TLS there"),
     )
-    return next((words for text, words in reasons if text in detail), PLAIN_WORDS["tls"])
+    return next((message for text, message in reasons if text in detail), PLAIN_WORDS["tls"])

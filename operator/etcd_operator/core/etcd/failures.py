@@ -1,9 +1,9 @@
-"""What a stopped etcd meant by its last words.
+"""Diagnoses why etcd exited from its container's termination message.
 
-Pure. Judges the tail of etcd's log as Kubernetes keeps it in a container's termination message: the last 2048 bytes or
-80 lines, so the first line is often cut, and where etcd panicked the trace may have pushed the reason out. The phrases
-were collected from etcd 3.5, 3.6 and 3.7 run into each failure. A sentence tells what happened, not what follows: the
-fuse's words, for one, are also those of a joiner without DNS. A foreign directory leaves no words: etcd serves it.
+The message holds the last 2048 bytes or 80 lines of the log. Its first line is often truncated, and a panic's stack
+trace can displace the cause. The phrases come from provoking each failure in etcd 3.5, 3.6 and 3.7. A diagnosis is only
+a symptom: a joining member without DNS logs the same error as the bootstrap guard. Another cluster's data directory
+causes no error, because etcd serves it.
 """
 
 import json
@@ -12,28 +12,28 @@ from dataclasses import dataclass
 from typing import Literal
 
 Kind = Literal[
-    "fuse",  # no data, and no other member told it about the cluster: an emptied directory, or a joiner without DNS
-    "removed",  # the cluster has removed this member for good; mostly it shows as "stopped", see EXIT_CODES
-    "member_list",  # the file's member list is not the cluster's
-    "already_bootstrapped",  # told to found a cluster that exists
-    "no_file",  # it was started before the operator wrote its file
+    "fuse",  # no data and no cluster information from peers: the bootstrap guard, or a joining member without DNS
+    "removed",  # removed from the cluster; this usually appears as "stopped", see EXIT_CODES
+    "member_list",  # initial-cluster does not match the member list
+    "already_bootstrapped",  # configured to bootstrap a cluster that already exists
+    "no_file",  # started before the operator wrote its configuration file
     "bad_option",
     "tls",
     "address_in_use",
     "no_space",
     "storage",  # the volume is read-only, not accessible, or fails
-    "lost_entries",  # the log ends before what this member had acknowledged: an older state of the disk
+    "lost_entries",  # the log lacks entries that the member acknowledged, so the disk has an older state
     "corrupt",
-    "wrong_version",  # the data was written by, or the cluster runs, another minor version than this etcd takes
+    "wrong_version",  # the data or the cluster has an incompatible minor version
     "killed",
-    "stopped",  # ended as told
+    "stopped",  # shut down on request
     "unknown",
 ]
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Failure:
-    """Why an etcd ended: the kind to decide by, a sentence for people."""
+    """Why etcd exited. Code branches on `kind`, and `message` is for users."""
 
     kind: Kind
     sentence: str
@@ -41,14 +41,14 @@ class Failure:
 
 @dataclass(frozen=True, slots=True)
 class _Sign:
-    """A phrase of etcd's, and what it means; `{error}` in the sentence is etcd's own error text."""
+    """Maps a log phrase to a failure. `{error}` in the message is replaced with etcd's error text."""
 
     phrase: str
     kind: Kind
     sentence: str
 
 
-#: The first phrase that occurs wins, so causes stand before the general words that etcd wraps them in.
+#: The first match wins, so specific causes precede the generic errors that wrap them.
 SIGNS: tuple[_Sign, ...] = (
     _Sign(
         "permanently removed from the cluster", "removed", "the cluster has removed this member; its data is of no use"
@@ -110,7 +110,7 @@ SIGNS: tuple[_Sign, ...] = (
     _Sign("unexpected error setting up", "bad_option", "etcd refuses its configuration: {error}"),
 )
 
-#: Signals by exit code, where the log says nothing: 128 + number.
+#: Used if the log shows no cause. A signal results in 128 plus its number.
 EXIT_CODES: dict[int, Failure] = {
     0: Failure(
         kind="stopped",
@@ -120,19 +120,19 @@ EXIT_CODES: dict[int, Failure] = {
     143: Failure(kind="stopped", sentence="etcd stopped as it was told to"),
 }
 
-#: Exit codes that etcd chooses itself, so that its last warning may tell why; 2 is Go's after a panic. Any other (255,
-#: when a node lost power) has a cause outside, of which its log knows nothing.
+#: etcd or the Go runtime chooses these codes, so the last warning may show the cause. Other codes have an external
+#: cause that is not in the log, such as 255 after a node lost power.
 OWN_EXITS = (None, 1, 2)
 
-#: Of Go's after a panic. What it said is often cut off: Kubernetes keeps the end of the log, which is its trace.
+#: Go exits with this code after a panic.
 PANIC = 2
 
-#: etcd 3.7.3 finds no record of a snapshot in its log, with which every log begins, and uses it all the same (bootstrap
-#: in server/etcdserver/bootstrap.go). Older ones say "cannot use none as id".
+#: Every WAL starts with a snapshot record. If that is missing, etcd 3.7.3 dereferences a nil pointer (bootstrap in
+#: server/etcdserver/bootstrap.go). Older versions log "cannot use none as id".
 _EMPTY_LOG = re.compile(r"nil pointer dereference\n(?:.*\n)*?goroutine \d+ \[running\]:\n\S*/etcdserver\.bootstrap\(")
 
-#: Levels of etcd's log after which it ends, and what it says at lower levels when it ends all the same. Anything else
-#: is daily life: a member that is killed has warned about lost peers and refused certificates before.
+#: Log levels, and phrases at lower levels, after which etcd exits. Other lines, such as warnings about lost peers or
+#: rejected certificates, are routine and do not explain why a member was killed.
 _FINAL_LEVELS = frozenset({"dpanic", "panic", "fatal"})
 _FINAL_WORDS = ("failed to verify flags", "permanently removed from the cluster")
 _LONGEST = 240
@@ -146,20 +146,20 @@ class _Line:
 
 
 def judge(last_log: str, exit_code: int | None = None) -> Failure:
-    """What ended an etcd, from its last log lines and, where they do not say, its exit code."""
+    """Diagnose an exit from the end of etcd's log, falling back to the exit code."""
     if exit_code == 0:
         return EXIT_CODES[0]
     if _EMPTY_LOG.search(last_log):
         return Failure(kind="corrupt", sentence="its log is empty")
-    said = [line for raw in last_log.splitlines() if (line := _read(raw))]
-    final = [line for line in said if line.final]
-    if not final and exit_code in EXIT_CODES:
+    lines = [line for raw in last_log.splitlines() if (line := _read(raw))]
+    fatal_lines = [line for line in lines if line.final]
+    if not fatal_lines and exit_code in EXIT_CODES:
         return EXIT_CODES[exit_code]
-    reasons = final or (said if exit_code in OWN_EXITS else [])
-    for sign in SIGNS:
+    reasons = fatal_lines or (lines if exit_code in OWN_EXITS else [])
+    for pattern in SIGNS:
         for line in reasons:
-            if sign.phrase in line.text:
-                return Failure(kind=sign.kind, sentence=sign.sentence.format(error=_short(line.error)))
+            if pattern.phrase in line.text:
+                return Failure(kind=pattern.kind, sentence=pattern.sentence.format(error=_short(line.error)))
     if reasons:
         return Failure(kind="unknown", sentence=f"etcd ended: {_short(reasons[-1].error)}")
     if exit_code == PANIC:
@@ -167,39 +167,39 @@ def judge(last_log: str, exit_code: int | None = None) -> Failure:
             kind="unknown",
             sentence="etcd ended with exit code 2, as after a panic; `kubectl logs --previous` tells why",
         )
-    ended = "" if exit_code is None else f" with exit code {exit_code}"
-    return Failure(kind="unknown", sentence=f"etcd ended{ended} and left no message")
+    suffix = "" if exit_code is None else f" with exit code {exit_code}"
+    return Failure(kind="unknown", sentence=f"etcd ended{suffix} and left no message")
 
 
 def _read(raw: str) -> _Line | None:
-    """A line that can be a reason: etcd's own above level info, or Go's; lines of a trace cannot."""
+    """Parse an etcd log line above level info, or a Go panic. Return None for other lines, such as stack frames."""
     if raw.startswith(("panic: ", "fatal error: ")):
         return _Line(raw, raw.partition(": ")[2], final=True)
-    if raw.startswith("unexpected error"):  # written before etcd has a log
+    if raw.startswith("unexpected error"):  # Printed before etcd initializes its logger.
         return _Line(raw, raw, final=True)
     if raw.startswith("{"):
         try:
-            said = json.loads(raw)
+            entry = json.loads(raw)
         except ValueError:
             return None
-        return None if said.get("level") in ("debug", "info") else _line(said)
-    if '"stacktrace":' not in raw:  # part of a daily message, or of a trace of Go's
+        return None if entry.get("level") in ("debug", "info") else _line(entry)
+    if '"stacktrace":' not in raw:  # A fragment of a routine message or of a Go stack trace.
         return None
     return _line({"level": "fatal"} | {key: json.loads(f'"{value}"') for key, value in _VALUE.findall(raw)})
 
 
-#: How the parts are found in a line whose beginning was cut off; only grave ones end with a stack trace.
+#: Extracts fields from a line whose start was truncated. Only severe messages end with a stack trace.
 _VALUE = re.compile(r'"(msg|error)":"((?:[^"\\]|\\.)*)"')
 
 
-def _line(said: dict[str, object]) -> _Line | None:
-    message, error = str(said.get("msg", "")), str(said.get("error", ""))
+def _line(entry: dict[str, object]) -> _Line | None:
+    message, error = str(entry.get("msg", "")), str(entry.get("error", ""))
     text = f"{message}: {error}"
-    final = said.get("level") in _FINAL_LEVELS or any(words in text for words in _FINAL_WORDS)
-    return _Line(text, error or message, final) if message or error else None
+    is_fatal = entry.get("level") in _FINAL_LEVELS or any(phrase in text for phrase in _FINAL_WORDS)
+    return _Line(text, error or message, is_fatal) if message or error else None
 
 
 def _short(text: str) -> str:
-    """One line of bounded length, without Go's dump of a whole member list."""
+    """Shorten the text to one line and remove any dump of the member list."""
     line = " ".join(re.sub(r" ?\{ClusterID:.*\}:", ":", text).split())
     return line if len(line) <= _LONGEST else f"{line[: _LONGEST // 2]} ... {line[-_LONGEST // 2 :]}"

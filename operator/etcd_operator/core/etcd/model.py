@@ -1,7 +1,6 @@
-"""What etcd reports, as plain values that the rest of the project can hold and compare.
+"""etcd's responses as plain values, so that only the etcd client depends on gRPC and protobuf types.
 
-Pure data: no gRPC or protobuf type may appear here, so that nothing outside `client` depends on them.
-Identities are integers, as etcd keeps them; people see them in hex, see `hex_id`.
+Cluster and member IDs are integers, as in etcd. `hex_id` formats them for display.
 """
 
 import re
@@ -21,30 +20,31 @@ def hex_id(number: int) -> str:
 
 
 def bracketed(host: str) -> str:
-    """A host as it stands before a port: an IPv6 address in brackets."""
+    """Format a host for `host:port`, with an IPv6 address in brackets."""
     return f"[{host}]" if ":" in host else host
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class TLSIdentity:
-    """Whom to trust and who to be: PEM bytes; `cert` and `key` are None where etcd asks no client for one."""
+    """A CA bundle and client key pair in PEM. `cert` and `key` are None if etcd requires no client certificate."""
 
     ca: bytes
     cert: bytes | None = None
     key: bytes | None = None
 
     def __repr__(self) -> str:
-        """Without the key, which must not reach a log."""
+        """Omit the private key, which must not be logged."""
         return f"TLSIdentity(ca={len(self.ca)} bytes, cert={'yes' if self.cert else 'no'})"
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Endpoint:
-    """Where one member answers clients.
+    """The client endpoint of one member.
 
-    address: `host:port`; an IP address (IPv6 in brackets) is dialled without any name service.
-    server_name: the name that the member's certificate must carry, where that is not the dialled host.
-    tls: None for plain text.
+    Attributes:
+        address: `host:port`. An IP address (IPv6 in brackets) is dialed without name resolution.
+        server_name: Name to verify in the member's certificate, or None to use the host.
+        tls: None for plain text.
     """
 
     address: str
@@ -54,7 +54,7 @@ class Endpoint:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class KeyValue:
-    """A key as it is stored; lease 0: none, so that it stays until somebody deletes it."""
+    """A stored key. `lease` is 0 if the key has no lease."""
 
     key: bytes
     value: bytes
@@ -63,7 +63,7 @@ class KeyValue:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Page:
-    """A part of a range of keys; revision is the store's when it was read."""
+    """One page of a range response. `revision` is the store's revision at the time of the read."""
 
     pairs: tuple[KeyValue, ...]
     more: bool
@@ -71,7 +71,7 @@ class Page:
 
 
 class AlarmKind(StrEnum):
-    """What an alarm is about; OTHER is one that a newer etcd may invent."""
+    """Alarm types. OTHER stands for any type that a newer etcd adds."""
 
     NOSPACE = "NOSPACE"
     CORRUPT = "CORRUPT"
@@ -80,7 +80,7 @@ class AlarmKind(StrEnum):
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Alarm:
-    """An alarm that a member raised; it stays, for the whole cluster, until it is disarmed."""
+    """An alarm that a member raised. It affects the whole cluster until it is disarmed."""
 
     member_id: int
     kind: AlarmKind
@@ -88,11 +88,10 @@ class Alarm:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class MemberReport:
-    """One member's answer to Status. It answers alone, also without a leader, so it proves no quorum.
+    """One member's Status response. A member responds even without a leader, so this does not prove quorum.
 
-    leader_id is 0 while the member knows no leader. Sizes are bytes. What only etcd 3.6 and newer tell is
-    None from an older member: db_quota (bytes), storage_version and downgrade_target; the last is also None
-    while no downgrade is enabled.
+    `leader_id` is 0 if the member knows no leader. Sizes and the quota are in bytes. `db_quota`, `storage_version` and
+    `downgrade_target` are None before etcd 3.6. `downgrade_target` is also None unless a downgrade is enabled.
     """
 
     cluster_id: int
@@ -113,22 +112,22 @@ class MemberReport:
 
     @property
     def is_leader(self) -> bool:
-        """Whether the member believes that it leads."""
+        """Whether the member considers itself the leader."""
         return self.leader_id == self.member_id
 
     @property
     def alarms(self) -> tuple[Alarm, ...]:
-        """The alarms among `errors`, as this member knows them: etcd writes each as the text of its message there.
+        """The alarms that this member knows, parsed from their protobuf text format in `errors`.
 
-        That text has no fixed white space, and leaves out a member ID of 0: an alarm that names nobody.
+        That format has variable whitespace and omits a member ID of 0, which stands for no specific member.
         """
-        found = []
+        alarms = []
         for error in self.errors:
             if kind := _ALARM.search(error):
-                who = _ALARM_OF.search(error)
-                known = kind[1] if kind[1] in AlarmKind.__members__ else "OTHER"
-                found.append(Alarm(member_id=int(who[1]) if who else 0, kind=AlarmKind(known)))
-        return tuple(found)
+                id_match = _ALARM_OF.search(error)
+                kind_name = kind[1] if kind[1] in AlarmKind.__members__ else "OTHER"
+                alarms.append(Alarm(member_id=int(id_match[1]) if id_match else 0, kind=AlarmKind(kind_name)))
+        return tuple(alarms)
 
 
 _ALARM, _ALARM_OF = re.compile(r"\balarm:\s*(\w+)"), re.compile(r"\bmemberID:\s*(\d+)")
@@ -138,9 +137,8 @@ _ALARM, _ALARM_OF = re.compile(r"\balarm:\s*(\w+)"), re.compile(r"\bmemberID:\s*
 class Member:
     """An entry of etcd's member list.
 
-    A member that was added has no name before its first start; those that the cluster was bootstrapped with have
-    theirs from the initial cluster on. What tells either that it has been there is its client URLs (etcd's own test,
-    `isMemberBootstrapped` in server/etcdserver/cluster_util.go).
+    An added member has no name until it first starts, but an initial member always has one. Only the client URLs show
+    that a member has started, which is also etcd's test (`isMemberBootstrapped` in server/etcdserver/cluster_util.go).
     """
 
     id: int
@@ -151,13 +149,13 @@ class Member:
 
     @property
     def started(self) -> bool:
-        """Whether the member has published itself once; it tells nothing about now."""
+        """Whether the member has ever published its client URLs. It may not be running now."""
         return bool(self.client_urls)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class MemberList:
-    """A cluster's member list, and the cluster that it belongs to."""
+    """A MemberList response."""
 
     cluster_id: int
     members: tuple[Member, ...]
@@ -169,21 +167,21 @@ class MemberList:
 
     @property
     def learners(self) -> tuple[Member, ...]:
-        """The members that follow without a vote."""
+        """The non-voting members."""
         return tuple(member for member in self.members if member.is_learner)
 
     def by_id(self, member_id: int) -> Member | None:
-        """The member of that ID."""
+        """Return the member with this ID, or None."""
         return next((member for member in self.members if member.id == member_id), None)
 
     def by_peer_url(self, url: str) -> Member | None:
-        """The member that peers reach at that URL; the way to find one that has no name yet."""
+        """Return the member with this peer URL, or None. This also finds a member that has no name yet."""
         return next((member for member in self.members if url in member.peer_urls), None)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class KeyHash:
-    """The hash of a member's keys up to `hash_revision` (None from 3.5), from `compact_revision` on."""
+    """A HashKV response. It covers `compact_revision` to `hash_revision`, which is None in etcd 3.5."""
 
     revision: int
     hash: int
@@ -193,13 +191,14 @@ class KeyHash:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Answer:
-    """What one member answered.
+    """The result of probing one member.
 
-    status: its own report; None when it gave none, then `error` tells why.
-    members: the member list through this member; from a learner None, as learners refuse that question.
-    linearizable: a quorum confirmed that list through this member, that is: it can commit now.
-    error: why there is no status, or why no quorum confirmed the list; None when all went well.
-    asked_at: when the round began (UTC).
+    Attributes:
+        status: The Status response, or None if the request failed.
+        members: The member list from this member. It is None for a learner, which rejects the request.
+        linearizable: A quorum confirmed the list, so the member can commit writes.
+        error: Why there is no status or no quorum confirmation, or None on success.
+        asked_at: Start time of the probe (UTC).
     """
 
     status: MemberReport | None
@@ -211,10 +210,11 @@ class Answer:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Handshake:
-    """What a member did in a TLS handshake.
+    """The result of a TLS handshake with a member.
 
-    certificate: the one that it showed, PEM.
-    accepted: whether it took the certificate that it was shown, which is to say that it trusts who signed that.
+    Attributes:
+        certificate: The member's certificate in PEM.
+        accepted: The member accepted the client certificate, so it trusts the issuing CA.
     """
 
     certificate: bytes

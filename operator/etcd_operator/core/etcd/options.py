@@ -1,7 +1,7 @@
-"""Which settings of etcd a user may write, version by version, and what is wrong with those that were written.
+"""Validates user-supplied etcd settings for each etcd version.
 
-Pure. etcd ignores keys of its configuration file that it does not know, and refuses to start over a value of the wrong
-type, so both are told before anything is written. The keys come from etcd's sources (`hack/generate-etcd-options`).
+etcd ignores unknown keys in its configuration file and fails to start on a value of the wrong type. The operator
+reports both before it writes the file. `hack/generate-etcd-options` extracts the keys from etcd's source.
 """
 
 import difflib
@@ -15,14 +15,14 @@ from typing import Any
 
 from etcd_operator.api.cluster.owned_options import OWNED_OPTIONS
 
-#: The first minor version of etcd that takes more than one learner at a time (max-learners).
+#: The first minor version that allows more than one learner (max-learners).
 MANY_LEARNERS = (3, 6)
 FEATURE_GATES = "feature-gates"
-#: How many problems are told at a time: looking for what a name was meant to be takes long, and nobody reads hundreds.
+#: Keeps the message readable and limits the slow search for spelling suggestions.
 MOST_TOLD = 5
 SOCKET_OPTIONS = frozenset({"reuse-port", "reuse-address"})  # client/pkg/transport/sockopt.go
 
-#: Keys that were renamed by more than losing `experimental-`.
+#: Renames other than dropping the `experimental-` prefix.
 _RENAMED = {"experimental-snapshot-catch-up-entries": "snapshot-catchup-entries"}
 
 _NANOSECONDS = {"ns": 1, "us": 10**3, "µs": 10**3, "ms": 10**6, "s": 10**9, "m": 60 * 10**9, "h": 3600 * 10**9}
@@ -47,41 +47,38 @@ _WANTED = {
 
 
 def minor(version: str) -> str:
-    """The minor version, `3.6` of `3.6.16`."""
+    """Return the minor version, such as `3.6` for `3.6.16`."""
     return ".".join(version.split(".")[:2])
 
 
 def minor_number(version: str) -> tuple[int, int]:
-    """The minor version as numbers, for comparing."""
+    """Return (major, minor) for comparisons."""
     first, second = minor(version).split(".")
     return int(first), int(second)
 
 
 def version_number(version: str) -> tuple[int, ...]:
-    """The whole version as numbers, for comparing; what follows a hyphen (`-alpha.0`) does not count."""
+    """Return the version as a tuple for comparisons, ignoring a suffix such as `-alpha.0`."""
     return tuple(int(part) for part in version.split("-")[0].split("."))
 
 
 def check_extra(version: str, extra: Mapping[str, Any]) -> list[str]:
-    """What is wrong with `spec.options.extra` for that version of etcd, a sentence each; empty when all is well.
-
-    No more than the first few are looked for.
-    """
+    """Validate `spec.options.extra` for an etcd version. Return up to `MAX_REPORTED_PROBLEMS` error messages."""
     versions = _data()["versions"]
     if minor(version) not in versions:
         return [f"etcd {version} is not supported; supported are {', '.join(sorted(versions))}"]
-    found = (_problem(minor(version), key, value) for key, value in sorted(extra.items()))
-    return list(islice(filter(None, found), MOST_TOLD))
+    problems = (_problem(minor(version), key, value) for key, value in sorted(extra.items()))
+    return list(islice(filter(None, problems), MOST_TOLD))
 
 
 def file_value(version: str, key: str, value: Any) -> Any:
-    """A checked value as the configuration file wants it: durations are nanoseconds there (Go's time.Duration)."""
+    """Convert a validated value for the configuration file, where durations are nanoseconds (Go's time.Duration)."""
     kind = _keys(minor(version)).get(key)
     return nanoseconds(value) if kind == "duration" and isinstance(value, str) else value
 
 
 def nanoseconds(duration: str) -> int:
-    """A duration in Go's notation (`1m30s`) in nanoseconds; ValueError when it is none."""
+    """Convert a Go duration such as `1m30s` to nanoseconds. Raises ValueError if it is invalid."""
     if not _DURATION.fullmatch(duration):
         raise ValueError(f"not a duration: {duration}")
     return sum(round(float(number) * _NANOSECONDS[unit]) for number, unit in _DURATION_PART.findall(duration))
@@ -111,9 +108,9 @@ def _problem(release: str, key: str, value: Any) -> str | None:
 
 
 def _successor(release: str, key: str) -> str | None:
-    """What an `experimental-` key is called in a version that has given it its own name or a feature gate.
+    """Return the key or feature gate that replaces an `experimental-` key in this release, or None.
 
-    etcd 3.6 still takes some old names, but refuses to start where both are set, so one name only is used.
+    etcd 3.6 accepts some old names but fails to start if both names are set, so only the new name is allowed.
     """
     gate = _data()["gate_of_key"].get(key)
     if gate and gate in _gates(release):
@@ -130,12 +127,12 @@ def _unknown(release: str, key: str) -> str:
             return f"{path}: etcd {release} calls this {name}"
     if key == FEATURE_GATES:
         return f"{path}: etcd {release} has no feature gates; its settings begin with experimental-"
-    elsewhere = [other for other in sorted(_data()["versions"]) if key in _keys(other)]
-    if elsewhere:
-        return f"{path}: etcd {release} has no such setting; etcd {' and '.join(elsewhere)} had it"
+    other_releases = [other for other in sorted(_data()["versions"]) if key in _keys(other)]
+    if other_releases:
+        return f"{path}: etcd {release} has no such setting; etcd {' and '.join(other_releases)} had it"
     known = [name for name in _keys(release) if name not in OWNED_OPTIONS and not _successor(release, name)]
-    close = difflib.get_close_matches(key.lower(), known, n=1, cutoff=0.7)
-    return f"{path}: etcd {release} has no such setting" + (f"; did you mean {close[0]}?" if close else "")
+    matches = difflib.get_close_matches(key.lower(), known, n=1, cutoff=0.7)
+    return f"{path}: etcd {release} has no such setting" + (f"; did you mean {matches[0]}?" if matches else "")
 
 
 def _fits(kind: str, value: Any) -> bool:
@@ -157,7 +154,7 @@ def _fits(kind: str, value: Any) -> bool:
 
 
 def gates(text: str) -> dict[str, str]:
-    """The feature gates of `A=true,B=false`, in that order."""
+    """Parse feature gates such as `A=true,B=false`, preserving their order."""
     pairs = (part.strip().partition("=") for part in text.split(",") if part.strip())
     return {name.strip(): value.strip() for name, _, value in pairs}
 
@@ -165,8 +162,8 @@ def gates(text: str) -> dict[str, str]:
 def _gates_problem(release: str, text: str) -> str | None:
     for name, value in gates(text).items():
         if name not in (*_gates(release), "AllAlpha", "AllBeta"):
-            close = difflib.get_close_matches(name, _gates(release), n=1)
-            hint = f"; did you mean {close[0]}?" if close else ""
+            matches = difflib.get_close_matches(name, _gates(release), n=1)
+            hint = f"; did you mean {matches[0]}?" if matches else ""
             return f"spec.options.extra.{FEATURE_GATES}: etcd {release} has no feature gate {name}{hint}"
         if value.lower() not in ("true", "false"):
             return f"spec.options.extra.{FEATURE_GATES}: {name} must be true or false"
@@ -186,5 +183,5 @@ def _keys(release: str) -> dict[str, str]:
 
 
 def _gates(release: str) -> list[str]:
-    found: list[str] = _data()["versions"][release]["gates"]
-    return found
+    names: list[str] = _data()["versions"][release]["gates"]
+    return names

@@ -1,1 +1,1 @@
-"""What the controllers and their helper pods share."""
+"""Definitions that the controllers share with their helper pods."""

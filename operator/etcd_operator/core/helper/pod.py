@@ -3,14 +3,14 @@
 from etcd_operator.api import EtcdClusterSpec
 from etcd_operator.core.kube.names import Manifest
 
-#: What of `spec.podTemplate.spec` decides where the EtcdCluster's pods may run.
+#: Fields of `spec.podTemplate.spec` that determine where the cluster's pods can run.
 _AS_THE_MEMBERS = ("nodeSelector", "tolerations", "priorityClassName", "runtimeClassName", "imagePullSecrets")
 
 
 def loopback_tls(folder: str) -> tuple[str, ...]:
-    """How an etcd that serves its own pod takes whoever has the certificate in the folder for `root`.
+    """Return the flags with which a pod-local etcd authenticates the certificate in `folder` as `root`.
 
-    Without that it would answer nobody where authentication was enabled in its data; see `agent.loopback`.
+    Without them, etcd rejects all clients if its data has authentication enabled. See `agent.common.loopback`.
     """
     return (
         "--client-cert-auth",
@@ -21,7 +21,7 @@ def loopback_tls(folder: str) -> tuple[str, ...]:
 
 
 def placement(spec: EtcdClusterSpec) -> Manifest:
-    """The fields of a pod's spec that let it run where the EtcdCluster's pods may."""
-    given = spec.pod_template.spec
-    pull = [{"name": each.name} for each in spec.image.pull_secrets]
-    return {"imagePullSecrets": pull, **{key: given[key] for key in _AS_THE_MEMBERS if given.get(key)}}
+    """Return the pod spec fields that let a helper pod run wherever the members can."""
+    overlay = spec.pod_template.spec
+    pull_secrets = [{"name": secret.name} for secret in spec.image.pull_secrets]
+    return {"imagePullSecrets": pull_secrets, **{key: overlay[key] for key in _AS_THE_MEMBERS if overlay.get(key)}}

@@ -1,40 +1,40 @@
-"""What the operator and the programs that work on backups agree on: variables, exit codes, ports.
+"""Environment variables, exit codes and ports that the operator shares with the backup and restore programs.
 
-Pure, and without anything that the operator would not load for itself.
+This module must not import libraries that only the agent needs.
 """
 
 from typing import Final
 
-#: Environment variables: the store, as JSON (`kind`, `prefix` and what else the kind needs); the backup's name in it.
+#: The store as JSON (`kind`, `prefix` and kind-specific settings), and the name of the backup in it.
 STORE_VARIABLE: Final = "BACKUP_STORE"
 NAME_VARIABLE: Final = "BACKUP_NAME"
-#: What is to be saved, as JSON, see `save.Task`; the UID of the EtcdBackup whose backup is to be deleted.
+#: An `agent.backup.save.Task` as JSON.
 TASK_VARIABLE: Final = "BACKUP_TASK"
+#: The UID of the EtcdBackup whose data to delete.
 UID_VARIABLE: Final = "BACKUP_UID"
-#: The pod that passes a backup on a volume on, as JSON, see `relay.Relay`.
+#: An `agent.restore.relay.Relay` as JSON.
 RELAY_VARIABLE: Final = "BACKUP_RELAY"
 
-#: Exit codes: a Job tries again after the first, and not after the second.
+#: A Job retries only after the first of these exit codes.
 AGAIN: Final = 1
 FINAL: Final = 3
 
-#: Where a program tells how far it is, see `progress`.
+#: See `agent.common.progress`.
 PROGRESS_PORT: Final = 8082
-#: Where a relay listens.
 RELAY_PORT: Final = 8083
 
 
 def damaged(backup: str) -> str:
-    """How a program begins to tell that what a store gives for a backup is not what was written there.
+    """Return the start of the error message for corrupt backup data.
 
-    That never passes, unlike a store that does not answer; by these words the operator knows it.
+    The operator matches this text to distinguish permanent damage from an unavailable store.
     """
     return f"backup {backup} is damaged"
 
 
 def data_name(backup: str, uid: str) -> str:
-    """The object with the compressed snapshot: of this very EtcdBackup alone.
+    """Return the object name of the compressed snapshot.
 
-    Others of the name can be at work at once, in other namespaces and Kubernetes clusters that share the store.
+    It includes the UID, because backups with the same name can run concurrently in other namespaces or clusters.
     """
     return f"{backup}.{uid[:8]}.db.zst"

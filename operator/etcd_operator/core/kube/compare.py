@@ -1,8 +1,7 @@
-"""Whether an object in the API server already says all that the operator wants of it.
+"""Decides whether a live object already matches its desired manifest.
 
-Pure. An unneeded apply would be a write at rest; a missed one would leave a stranger's edit standing. The
-comparison asks whether the desired object is contained in the live one, as the live one also holds defaults,
-status and what other managers own.
+An unnecessary apply would be a write in steady state, and a missed one would leave drift uncorrected. The desired
+object must be a subset of the live one, which also has defaults, status and the fields of other managers.
 """
 
 import hashlib
@@ -14,7 +13,7 @@ from typing import Any
 
 from etcd_operator.core.kube.names import DIGEST, Manifest
 
-#: Lists that Kubernetes merges by a key; elements of other managers may stand between ours.
+#: Merge keys by list name. These lists can also contain items of other field managers.
 KEYED_LISTS = {
     "containers": ("name",),
     "initContainers": ("name",),
@@ -26,7 +25,7 @@ KEYED_LISTS = {
     "imagePullSecrets": ("name",),
     "topologySpreadConstraints": ("topologyKey", "whenUnsatisfiable"),
 }
-#: What the API server fills in for a field of a key that was left out.
+#: The API server's defaults for omitted merge key fields.
 KEY_DEFAULTS = {"protocol": "TCP"}
 #: Under these keys the API server rewrites quantities to its canonical form ("1024Mi" becomes "1Gi").
 QUANTITY_PARENTS = {"requests", "limits", "storage", "sizeLimit", "divisor"}
@@ -40,13 +39,13 @@ _SCALE |= {f"{unit}i": Decimal(1024 ** (i + 1)) for i, unit in enumerate("KMGTPE
 
 
 def digest(manifest: Manifest) -> str:
-    """A short digest of a desired object, by which also the removal of a field is noticed."""
+    """Return a short hash of a desired object. Unlike the subset check, it detects removed fields."""
     text = json.dumps(manifest, sort_keys=True, separators=(",", ":"), default=str)
     return hashlib.sha256(text.encode()).hexdigest()[:16]
 
 
 def with_hash(manifest: Manifest) -> Manifest:
-    """The same object with its own digest among the annotations."""
+    """Return a copy of the object with its hash in an annotation."""
     metadata = manifest["metadata"]
     annotations = {**metadata.get("annotations", {}), DIGEST: digest(manifest)}
     return {**manifest, "metadata": {**metadata, "annotations": annotations}}
@@ -58,9 +57,9 @@ def is_satisfied(desired: Manifest, live: Manifest | None) -> bool:
 
 
 def differences(desired: Manifest, live: Manifest) -> tuple[str, ...]:
-    """The fields of a live object that applying `desired` would change, by their paths; values may be secret.
+    """Return the paths of the fields that applying `desired` would change. Values are omitted, as they may be secret.
 
-    Without our own digest: where it is the only one, something is there that is wanted no more.
+    The hash annotation is excluded. If only the hash differs, the live object has a field that is no longer desired.
     """
     return tuple(path for path in _differing(live, desired, "", "") if path != f"metadata.annotations.{DIGEST}")
 
@@ -71,25 +70,25 @@ def _differing(live: Any, desired: Any, key: str, path: str) -> Iterator[str]:
     if not isinstance(desired, dict) or not isinstance(live, dict):
         yield path
         return
-    below = key if key in QUANTITY_PARENTS else ""
+    quantity_key = key if key in QUANTITY_PARENTS else ""
     for name, value in desired.items():
         if name not in UNREADABLE:
-            yield from _differing(live.get(name), value, below or name, f"{path}.{name}".lstrip("."))
+            yield from _differing(live.get(name), value, quantity_key or name, f"{path}.{name}".lstrip("."))
 
 
 def _contains(live: Any, desired: Any, *, key: str) -> bool:
     if isinstance(desired, dict):
         if not isinstance(live, dict):
             return live is None and not any(desired.values())
-        below = key if key in QUANTITY_PARENTS else ""
+        quantity_key = key if key in QUANTITY_PARENTS else ""
         return all(
-            _contains(live.get(name), value, key=below or name)
+            _contains(live.get(name), value, key=quantity_key or name)
             for name, value in desired.items()
             if name not in UNREADABLE
         )
     if isinstance(desired, list):
         return _contains_list(live, desired, key=key)
-    if live is None:  # the API server leaves zero values out
+    if live is None:  # The API server omits zero values.
         return not desired
     if live == desired:
         return True

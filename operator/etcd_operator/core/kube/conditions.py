@@ -1,7 +1,4 @@
-"""Statuses of the operator's own kinds: conditions that keep their times, and a write only when something changed.
-
-Pure. What a status says is each kind's own business.
-"""
+"""Builds status conditions and detects status changes for all of the operator's resource kinds."""
 
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass
@@ -14,13 +11,13 @@ from etcd_operator.core.kube.names import Manifest
 
 Status = Literal["True", "False", "Unknown"]
 
-#: The longest message of a condition that Kubernetes' convention allows.
+#: The Kubernetes API convention's limit for a condition message.
 _LONGEST = 32768
 
 
 @dataclass(frozen=True, slots=True)
 class ConditionState:
-    """What a condition says now, without since when."""
+    """A condition without its transition time and observed generation."""
 
     type: str
     status: Status
@@ -29,40 +26,40 @@ class ConditionState:
 
 
 def conditions(
-    told: Iterable[ConditionState], before: Iterable[Condition], *, generation: int, at: datetime
+    states: Iterable[ConditionState], before: Iterable[Condition], *, generation: int, at: datetime
 ) -> tuple[Condition, ...]:
-    """The conditions as the API has them: one whose status is what it was keeps the time of its last change."""
-    since = {(each.type, each.status): each.last_transition_time for each in before}
+    """Build API conditions. A condition whose status is unchanged keeps its lastTransitionTime."""
+    transition_times = {(condition.type, condition.status): condition.last_transition_time for condition in before}
     return tuple(
         Condition(
-            type=each.type,
-            status=each.status,
-            reason=each.reason,
-            message=each.message[:_LONGEST],
-            last_transition_time=since.get((each.type, each.status), at),
+            type=condition.type,
+            status=condition.status,
+            reason=condition.reason,
+            message=condition.message[:_LONGEST],
+            last_transition_time=transition_times.get((condition.type, condition.status), at),
             observed_generation=generation,
         )
-        for each in told
+        for condition in states
     )
 
 
 def as_json(status: ApiModel) -> dict[str, Any]:
-    """A status as the API server keeps it: without what is not known, or empty."""
+    """Serialize a status as the API server stores it, without None values and empty top-level collections."""
     full: dict[str, Any] = status.model_dump(by_alias=True, exclude_none=True, mode="json")
     return {key: value for key, value in full.items() if value not in ([], {})}
 
 
 def has_changed(raw: Manifest, status: ApiModel, *, riding: Collection[str] = ()) -> bool:
-    """Whether the object must be written: its status differs in more than the fields that only ride along.
+    """Return whether the status differs from the stored one and must be written.
 
-    riding: names as the API has them, such as `observedAt`.
+    `ignore` lists API field names, such as `observedAt`, whose changes alone do not cause a write.
     """
     new, old = as_json(status), raw.get("status") or {}
     return {key: new[key] for key in new if key not in riding} != {key: old[key] for key in old if key not in riding}
 
 
 def status_manifest(raw: Manifest, status: Manifest) -> Manifest:
-    """What `Kube.apply_status` takes, with a status as JSON; the UID keeps it from a later object of the same name."""
+    """Build the manifest for `Kube.apply_status`. The UID prevents a write to a recreated object."""
     metadata = raw["metadata"]
     return {
         "apiVersion": raw["apiVersion"],

@@ -1,14 +1,11 @@
-"""Names, labels and annotations: every string by which one part of the operator finds what another made.
-
-Pure. A name that two modules must agree on stands here and nowhere else.
-"""
+"""The single definition of the object names, labels and annotations that several modules share."""
 
 import hashlib
 from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Any
 
-#: A Kubernetes object as the API server gives and takes it.
+#: A Kubernetes object as decoded JSON.
 Manifest = dict[str, Any]
 
 GROUP = "externaletcd.io"
@@ -17,43 +14,41 @@ MANAGER = "external-etcd-operator"
 #: On every object and pod: the EtcdCluster that it belongs to.
 CLUSTER_LABEL = f"{GROUP}/cluster"
 MANAGED_BY_LABEL = "app.kubernetes.io/managed-by"
-#: On pods, "true" in the template; the operator sets "false" on a member that proved to be another cluster's.
+#: On pods: "true" in the template. The operator sets "false" on a member that belongs to another etcd cluster.
 SERVING_LABEL = f"{GROUP}/serving"
 #: On pods, set by the StatefulSet controller: their own name.
 POD_NAME = "statefulset.kubernetes.io/pod-name"
 
-#: On StatefulSet and ConfigMap: what was founded, see `cluster.facts`.
+#: On StatefulSet and ConfigMap: the bootstrap ID. On PersistentVolumeClaims: the member's data directory ID.
 INCARNATION = f"{GROUP}/incarnation"
+#: On StatefulSet and ConfigMap: the applied spec. See `ClusterRecord`.
 APPLIED_SPEC = f"{GROUP}/applied-spec"
-#: On StatefulSet and ConfigMap: every member's data directory and, once it is known, its member ID; see `Seat`.
+#: On StatefulSet and ConfigMap: each member's data directory ID and, once known, its member ID. See `MemberRecord`.
 ROSTER = f"{GROUP}/roster"
-#: On StatefulSet and ConfigMap: the specs, by revision, that members run beside the applied one while they restart.
+#: On StatefulSet and ConfigMap: the other specs that members still run during a rolling restart, by revision.
 REVISIONS = f"{GROUP}/revisions"
 #: On StatefulSet and ConfigMap: the revision whose rollout was stopped because a pod was not created, and the cause.
 REVERTED_REVISION = f"{GROUP}/reverted-revision"
 REVERTED_CAUSE = f"{GROUP}/reverted-cause"
 #: On the EtcdCluster: "true" disables the dry runs before a working member is stopped.
 SKIP_ADMISSION_CHECK = f"{GROUP}/skip-admission-check"
-#: On StatefulSet and ConfigMap: the revision of the applied spec. On pods: the one that they were made from.
+#: On StatefulSet and ConfigMap: the revision of the applied spec. On pods: the revision they were created from.
 REVISION = f"{GROUP}/revision"
-#: On an EtcdCluster: any new value asks for a restart of all members, in order. On StatefulSet and ConfigMap: the one
-#: that is done.
+#: On an EtcdCluster: a new value requests a rolling restart. On StatefulSet and ConfigMap: the handled value.
 RESTART = f"{GROUP}/restart"
-#: The older minor version of etcd that may have written what the members would replay when they start.
+#: The older etcd minor version that may have written log entries that the members would replay at startup.
 LOG_VERSION = f"{GROUP}/log-version"
-#: The index to which the members have to apply their logs before all that it wrote is in snapshots.
+#: The index that the members must apply before snapshots cover all entries of that version.
 LOG_INDEX = f"{GROUP}/log-index"
-#: On StatefulSet and ConfigMap: the last rebuild from one member's data, see `Recovery`. On the pod that makes that
-#: member the only one: the loss that it is for.
+#: On StatefulSet and ConfigMap: the last quorum recovery. On the recovery pod: the quorum loss that it handles.
 RECOVERY = f"{GROUP}/recovery"
-#: On an EtcdCluster: the request for a restore, see `api.etcdcluster_restore`. On StatefulSet and ConfigMap: the
-#: restore that is prepared for it, see `Restore`.
+#: On an EtcdCluster: the restore request (`api.cluster.restore`). On StatefulSet and ConfigMap: the prepared restore.
 RESTORE = f"{GROUP}/restore"
-#: On StatefulSet and ConfigMap: the last restore that the members were switched to, see `Restored`.
+#: On StatefulSet and ConfigMap: the last restore that reached cutover.
 RESTORED = f"{GROUP}/restored"
-#: On pods that fill a volume with a backup's data: the directory, and the UID of the volume's claim.
+#: On staging pods: the data directory ID and the UID of the claim.
 FILLS = f"{GROUP}/fills"
-#: On the pod that passes a backup on to those: the directory that they make.
+#: On the relay pod: the ID of the data directory being staged.
 RELAYS = f"{GROUP}/relays"
 #: On StatefulSet, ConfigMap and PersistentVolumeClaims: the restore history, see `restore_history`.
 RESTORES = f"{GROUP}/restores"
@@ -61,82 +56,80 @@ RESTORES = f"{GROUP}/restores"
 MADE_BY = f"{GROUP}/made-by-restore"
 #: On a finished EtcdRestore: its request ID. Unlike the status, an annotation survives an export and import.
 FINISHED_REQUEST = f"{GROUP}/finished-request"
-#: On a finished EtcdBackup: `NAMESPACE/NAME/ID` of its stored backup, see `backup_identity`.
+#: On a finished EtcdBackup: `NAMESPACE/NAME/ID` of its stored backup, see `core.backup.identity`.
 BACKUP_ID = f"{GROUP}/backup-id"
 #: On a recreated EtcdBackup: its own UID, set by the user to allow the deletion of the stored backup.
 OWNS_STORED_BACKUP = f"{GROUP}/owns-stored-backup"
-#: On PersistentVolumeClaims: the cluster ID that a restore has put another one in the place of.
+#: On PersistentVolumeClaims: the cluster ID before a restore replaced it.
 FORMER_ID = f"{GROUP}/former-cluster-id"
 #: On StatefulSet, ConfigMap and PersistentVolumeClaims once bootstrap was recorded: hex, as etcdctl prints it.
 CLUSTER_ID = f"{GROUP}/cluster-id"
 RECORDED_AT = f"{GROUP}/recorded-at"
 #: On StatefulSet, ConfigMap and PersistentVolumeClaims: the cluster that they were written for. See `Names.origin`.
 ORIGIN = f"{GROUP}/origin"
-#: On PersistentVolumeClaims: whose data is on the volume.
+#: On PersistentVolumeClaims: the member and cluster settings that the data belongs to.
 MEMBER_ID = f"{GROUP}/member-id"
 MEMBER_STATE = f"{GROUP}/member-state"
 MEMBERS = f"{GROUP}/members"
 ETCD_VERSION = f"{GROUP}/etcd-version"
 TLS_MODES = f"{GROUP}/tls"
-#: On PersistentVolumeClaims: which member, and which pod, was given up because its node is away; see `Abandoned`.
+#: On PersistentVolumeClaims: the member and pod that were abandoned because their node is unavailable.
 ABANDONED = f"{GROUP}/abandoned"
-#: On PersistentVolumeClaims: the directories of former members that are kept on the volume, and since when.
+#: On PersistentVolumeClaims: the retained data directories of former members, and when their retention began.
 OLD_DATA = f"{GROUP}/old-data"
-#: On the pod that deletes such directories: which, separated by commas.
+#: On a cleanup pod: the comma-separated directories that it deletes.
 CLEANS = f"{GROUP}/cleans"
-#: On pods: cluster ID and incarnation of the member when its fuse file was written; setting it makes the kubelet
-#: refresh the file, and tells for good as which member this pod ran.
-#: Not in the pod template, whose every change would make the pods that run outdated.
+#: On pods: the cluster ID and data directory ID when the bootstrap guard was written. Setting it makes the kubelet
+#: refresh the mounted file, and permanently records which member the pod ran as. It is not in the pod template,
+#: because any change there would make the running pods outdated.
 FILES_REFRESHED = f"{GROUP}/files-refreshed"
-#: On the StatefulSet: when its controller was last made to look at it again.
+#: On the StatefulSet: when the operator last triggered a sync by the StatefulSet controller.
 NUDGED_AT = f"{GROUP}/nudged-at"
-#: On pods: a digest of the authorities that their etcd trusts, which it reads only when it starts.
+#: On pods: a digest of the CA bundle that etcd trusts. etcd reads the bundle only at startup.
 PEER_AUTHORITY = f"{GROUP}/peer-authority"
 CLIENT_AUTHORITY = f"{GROUP}/client-authority"
-#: On an EtcdCluster: any new value asks for a rotation of that authority. On the authority's Secret: the one that was
-#: begun last.
+#: On an EtcdCluster: a new value requests a CA rotation. On the CA Secret: the value of the last rotation started.
 ROTATE_PEER = f"{GROUP}/rotate-peer"
 ROTATE_CLIENT = f"{GROUP}/rotate-client"
-#: On an authority's Secret: the user's Secret that it was copied from.
+#: On a CA Secret: the user's Secret that it was copied from.
 PROVIDED_BY = f"{GROUP}/provided-by"
-#: On pods: the certificate that the kubelet was last made to bring into them; setting it makes it look at once.
+#: On pods: the certificate that the kubelet was last asked to mount. Setting it triggers an immediate refresh.
 CERTIFICATES_REFRESHED = f"{GROUP}/certificates-refreshed"
-#: On Secrets: when their content was issued, and for what (a digest of the request).
+#: On Secrets: when their content was issued.
 ISSUED_AT = f"{GROUP}/issued-at"
 #: On proxies: a digest of the configuration that they were started with.
 CONFIG_DIGEST = f"{GROUP}/config"
-#: On copies of a client's Secret in other namespaces: name and namespace of the EtcdCluster that it opens (labels, by
-#: which copies are found; never CLUSTER_LABEL, which would make them another EtcdCluster's), and its UID (an
-#: annotation), which alone proves that the copy is this EtcdCluster's.
+#: On cross-namespace copies of a client Secret: labels with the EtcdCluster's name and namespace, for lookup, and an
+#: annotation with its UID, the only proof of ownership. CLUSTER_LABEL would assign a copy to another EtcdCluster.
 CLIENT_CLUSTER = f"{GROUP}/client-cluster"
 CLIENT_NAMESPACE = f"{GROUP}/client-namespace"
 CLIENT_UID = f"{GROUP}/client-uid"
-#: On pods beside an EtcdCluster: whose client they are. Its NetworkPolicies let them in, whomever they name besides.
-#: CLUSTER_LABEL would say that they are its own.
+#: On client pods in an EtcdCluster's namespace: the cluster whose NetworkPolicies always admit them. Unlike
+#: CLUSTER_LABEL, it does not imply ownership.
 CLIENT_OF = f"{GROUP}/client-of"
-#: On namespaces, set by who owns them: the namespaces whose EtcdClusters may put clients' Secrets there.
+#: On namespaces, set by their owners: the namespaces whose EtcdClusters may copy client Secrets there.
 ACCEPTS_CLIENTS = f"{GROUP}/accept-clients-from"
-#: What separates several in that label; no namespace's name has it.
+#: Separates the values in that label. A namespace name cannot contain it.
 ACCEPTS_SEPARATOR = "_"
-#: On an EtcdCluster that has such copies: it is not gone before they are.
+#: Blocks the deletion of an EtcdCluster until its cross-namespace Secret copies are deleted.
 CLIENTS_ELSEWHERE = f"{GROUP}/clients-elsewhere"
-#: On Jobs and pods that work for an object of our own other kinds, in the same namespace: which, as `EtcdBackup/name`.
+#: On helper Jobs and pods of the other kinds: the object in the same namespace that they serve, as `EtcdBackup/name`.
 WORKS_FOR = f"{GROUP}/works-for"
-#: On an EtcdBackup whose stored data goes with it: it is not gone before that is.
+#: Blocks the deletion of an EtcdBackup until its stored data is deleted.
 STORED_BACKUP = f"{GROUP}/stored-backup"
-#: Reason of the condition Complete of an EtcdBackup that may lack the last writes before it.
+#: Reason of an EtcdBackup's Complete condition: the backup may lack the most recent writes.
 WITHOUT_QUORUM = "SavedWithoutQuorum"
-#: The same of one that is stored and was read back, but could not be restored for a trial.
+#: Complete reason: the stored backup's checksums match, but the test restore could not run.
 UNTRIED = "SavedUntried"
-#: The same of one whose etcd said that its members' data differs.
+#: Complete reason: etcd reported that the members' data is inconsistent.
 CORRUPT = "SavedCorrupt"
-#: Reason of the condition Available of an EtcdCluster that takes no writes for want of room, and can be read as ever.
+#: Reason of an EtcdCluster's Available condition: etcd is out of space and serves only reads.
 NO_SPACE = "NoSpaceAlarm"
-#: Condition reasons of an EtcdCluster that is blocked until a person acts. See `cluster.preflight`.
+#: Condition reasons of an EtcdCluster that is blocked until the user acts. See `controllers.cluster.state.preflight`.
 NAME_TAKEN = "NameTaken"
 COPIED_DATA = "CopiedData"
 RECORD_UNREADABLE = "RecordUnreadable"
-#: On every applied object: a digest of all that the operator wants of it.
+#: On every applied object: a hash of its desired manifest.
 DIGEST = f"{GROUP}/digest"
 
 #: Where pods mount a member's volume.
@@ -150,23 +143,23 @@ PEER_PORT = 2380
 METRICS_PORT = 2381
 HTTP_PORT = 2382
 
-#: More members than this cost etcd more in replication than they give in safety (etcd's FAQ); the API refuses more.
+#: The API rejects larger clusters, whose replication cost outweighs the added fault tolerance (etcd's FAQ).
 MOST_MEMBERS = 7
 
 
-#: Holds a restore that is deleted until its EtcdCluster is not asked for it any more.
+#: Blocks the deletion of an EtcdRestore until its request is removed from the EtcdCluster.
 RESTORE_FINALIZER = f"{GROUP}/restore"
 
 
 def cluster_of_binding(binding: Manifest) -> tuple[str, str]:
-    """Namespace and name of the EtcdCluster that an ApiServerBinding names, whatever release wrote it."""
+    """Return the namespace and name of the EtcdCluster that a raw ApiServerBinding of any release refers to."""
     reference = (binding.get("spec") or {}).get("clusterRef") or {}
     return str(reference.get("namespace") or binding["metadata"]["namespace"]), str(reference.get("name", ""))
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Names:
-    """Every name that follows from a cluster's own name, namespace and the cluster domain of its Kubernetes."""
+    """The names derived from an EtcdCluster's name and namespace and the Kubernetes cluster domain."""
 
     name: str
     namespace: str
@@ -217,17 +210,17 @@ class Names:
         return f"{self.client_access}-{client}"
 
     def client_copy(self, client: str) -> str:
-        """Its copy in other namespaces; the dot, which no namespace has, keeps those of two namespaces apart."""
+        """A cross-namespace copy of a client Secret. Namespace names contain no dot, so copies cannot collide."""
         return f"{self.namespace}.{self.client_secret(client)}"
 
     def client_of_secret(self, secret: str) -> str | None:
-        """The client whose Secret in the cluster's own namespace has that name; `None` for all other Secrets."""
+        """The inverse of `client_secret`, or None for any other Secret."""
         client = secret.removeprefix(f"{self.client_access}-")
         return client if client != secret and secret != self.client_authority else None
 
     @property
     def members_service(self) -> str:
-        """Headless, for the proxy."""
+        """The headless Service through which the proxy finds the members."""
         return f"{self.name}-members"
 
     @property
@@ -252,7 +245,7 @@ class Names:
 
     @property
     def peer_domain(self) -> str:
-        """The domain in which the headless Service names every member."""
+        """The DNS domain of the members' peer host names."""
         return f"{self.peer_service}.{self.namespace}.svc.{self.domain}"
 
     @property
@@ -290,7 +283,7 @@ class Names:
         return tuple(self.member(ordinal) for ordinal in range(count))
 
     def ordinal(self, member: str) -> int | None:
-        """The ordinal in a member's name, `None` for a name that is no member's of this cluster."""
+        """The ordinal in a member name, or None if the name does not belong to this cluster."""
         prefix, _, number = member.rpartition("-")
         return int(number) if prefix == self.name and number.isdecimal() else None
 
@@ -299,7 +292,7 @@ class Names:
         return f"data-{member}"
 
     def member_service(self, member: str) -> str:
-        """The Service by which one member is reached from outside."""
+        """The Service that exposes one member outside the Kubernetes cluster."""
         return f"{member}-node-port"
 
     def member_of_service(self, service: str) -> str | None:
@@ -307,7 +300,7 @@ class Names:
         return member if member != service and self.ordinal(member) is not None else None
 
     def recovery_pod(self, member: str) -> str:
-        """The pod that makes a member the only one; no StatefulSet gives a pod such a name."""
+        """The quorum recovery pod. Its name cannot collide with a StatefulSet's pod."""
         return f"{member}-recovery"
 
     def cleaning_pod(self, member: str) -> str:
@@ -315,7 +308,7 @@ class Names:
         return f"{member}-cleaning"
 
     def filling_pod(self, member: str) -> str:
-        """The pod that makes a directory with a backup's data on a member's volume."""
+        """The pod that stages restored data on a member's volume."""
         return f"{member}-restore"
 
     def member_of_claim(self, claim: str) -> str | None:
@@ -326,7 +319,7 @@ class Names:
         return f"{member}.{self.peer_domain}"
 
     def client_host(self) -> str:
-        """The one host name that clients learn; short of the cluster domain, as every pod's search list has that."""
+        """The host name for clients. It omits the cluster domain, which is in every pod's DNS search list."""
         return f"{self.client_service}.{self.namespace}.svc"
 
     def sorted(self, members: Iterable[str]) -> tuple[str, ...]:
@@ -337,7 +330,7 @@ class Names:
 
 
 def selector_labels(cluster: str) -> dict[str, str]:
-    """What selects the members' pods: immutable in a StatefulSet, so never more than this."""
+    """Return the selector for member pods. Do not extend it, because a StatefulSet's selector is immutable."""
     return {
         "app.kubernetes.io/name": "etcd",
         "app.kubernetes.io/instance": cluster,
@@ -346,7 +339,7 @@ def selector_labels(cluster: str) -> dict[str, str]:
 
 
 def helper_labels(cluster: str, purpose: str) -> dict[str, str]:
-    """What a pod beside the members carries: the watches find it, and nothing takes it for a member."""
+    """Return the labels of a helper pod. They match the operator's watches but not the member selector."""
     return {
         "app.kubernetes.io/name": f"etcd-{purpose}",
         "app.kubernetes.io/instance": cluster,
@@ -356,10 +349,10 @@ def helper_labels(cluster: str, purpose: str) -> dict[str, str]:
 
 
 def proxy_selector(cluster: str) -> dict[str, str]:
-    """What selects the proxies: immutable in a Deployment, so never more than this."""
+    """Return the selector for proxy pods. Do not extend it, because a Deployment's selector is immutable."""
     return {"app.kubernetes.io/name": "etcd-proxy", "app.kubernetes.io/instance": cluster, CLUSTER_LABEL: cluster}
 
 
 def object_labels(cluster: str) -> dict[str, str]:
-    """What every object carries: the watches select on these."""
+    """Return the labels for a cluster's objects, which the operator's watches select on."""
     return {**selector_labels(cluster), MANAGED_BY_LABEL: MANAGER}

@@ -1,13 +1,10 @@
-"""What pods of ours that need nothing special run as: what the restricted Pod Security Standard asks for.
-
-Pure.
-"""
+"""Security contexts that satisfy the restricted Pod Security Standard."""
 
 from etcd_operator.core.kube.names import Manifest
 
 
 def restricted_pod(user: int) -> Manifest:
-    """The security context of a pod; its volumes are writable for the user."""
+    """Return a pod security context that runs as `user` and makes volumes writable for it."""
     return {
         "runAsNonRoot": True,
         "runAsUser": user,

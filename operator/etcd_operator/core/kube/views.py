@@ -6,7 +6,7 @@ from etcd_operator.core.kube.names import Manifest
 
 
 def secret_data(live: Manifest | None) -> dict[str, bytes]:
-    """The raw bytes of a live Secret by key; what is not base64 counts as absent, so that it is issued anew."""
+    """Return a Secret's decoded data. A value that is not valid base64 is omitted, so that it is reissued."""
     data = {}
     for key, value in ((live or {}).get("data") or {}).items():
         try:
@@ -17,6 +17,6 @@ def secret_data(live: Manifest | None) -> dict[str, bytes]:
 
 
 def is_ready(pod: Manifest | None) -> bool:
-    """What a pod, or a node, says of itself."""
+    """Return whether the Ready condition of a pod or node is True."""
     conditions = (pod or {}).get("status", {}).get("conditions") or ()
-    return any(each["type"] == "Ready" and each["status"] == "True" for each in conditions)
+    return any(condition["type"] == "Ready" and condition["status"] == "True" for condition in conditions)

@@ -1,7 +1,6 @@
-"""Certificate authorities, the certificates that they sign, and when to issue anew.
+"""Issues and inspects CAs and leaf certificates, and decides when to renew them.
 
-Pure but for the randomness of keys and serial numbers: time is passed in, nothing is read or written. Certificates and
-keys are PEM bytes at this edge, so that no type of the cryptography library leaves.
+Callers pass in the time. The interface uses PEM bytes, so other packages do not depend on `cryptography` types.
 """
 
 from etcd_operator.core.pki.inspection import CertInfo, PKIError, bundle, inspect, key_matches, signed_by, split_bundle

@@ -4,11 +4,11 @@ import hashlib
 from collections.abc import Mapping
 
 
-def authority_digest(trusted: bytes) -> str:
-    """By which a process that reads its authorities when it starts is told to be behind: of a ca.crt."""
-    return hashlib.sha256(trusted).hexdigest()[:16]
+def authority_digest(ca_bundle: bytes) -> str:
+    """Hash a ca.crt, to detect a process that started with an outdated CA bundle."""
+    return hashlib.sha256(ca_bundle).hexdigest()[:16]
 
 
 def certificate_digest(access: Mapping[str, bytes]) -> str:
-    """By which somebody who has a copy of a client Secret is told to be behind."""
+    """Hash the certificate in a client Secret's data, to detect an outdated copy."""
     return hashlib.sha256(access.get("tls.crt", b"")).hexdigest()[:16]

@@ -1,4 +1,4 @@
-"""Reading certificates: what they say, who signed them, and bundles of them."""
+"""Parses certificates, keys and bundles, and verifies signatures."""
 
 from dataclasses import dataclass
 from datetime import datetime
@@ -14,15 +14,15 @@ SigningKey = ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey | ed25519.Ed25519Pri
 
 
 class PKIError(ValueError):
-    """A certificate or key that cannot be read or made; the message says which and why, and holds no secret."""
+    """A certificate or key cannot be parsed or issued. The message contains no secrets."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class CertInfo:
-    """What a certificate says. Times are UTC; identifiers and the SHA-256 fingerprint are hex.
+    """The fields of a certificate. Times are UTC. Key IDs and the SHA-256 fingerprint are hex.
 
-    authority_key_id names the key that signed it, key_id its own; both are empty where the certificate does not say.
-    They are claims: `signed_by` proves. limited: an authority whose word counts for certain names only.
+    `key_id` and `authority_key_id` are the X.509 subject and authority key identifiers, or "" if absent. They are not
+    verified. Use `signed_by` to prove the issuer.
     """
 
     pem: bytes
@@ -48,12 +48,12 @@ class CertInfo:
 
 @lru_cache(maxsize=1024)  # Every reconcile inspects the same certificates many times.
 def inspect(cert_pem: bytes) -> CertInfo:
-    """What the first certificate of the PEM text says; `PKIError` when there is none."""
+    """Return the fields of the first certificate in the PEM text. Raises `PKIError` if there is none."""
     certificate = load_certificate(cert_pem)
     try:
         extensions = {extension.value.__class__: extension.value for extension in certificate.extensions}
-    except ValueError as failed:
-        raise PKIError(f"the certificate's extensions cannot be read: {failed}") from None
+    except ValueError as error:
+        raise PKIError(f"the certificate's extensions cannot be read: {error}") from None
     names = extensions.get(x509.SubjectAlternativeName)
     key_id = extensions.get(x509.SubjectKeyIdentifier)
     authority_key_id = extensions.get(x509.AuthorityKeyIdentifier)
@@ -81,9 +81,9 @@ def inspect(cert_pem: bytes) -> CertInfo:
 def signed_by(leaf_pem: bytes, authority_pem: bytes) -> bool:
     """Whether any certificate of the authority's bundle signed the leaf: the signature itself is verified."""
     leaf = load_certificate(leaf_pem)
-    for authority in _load_all(authority_pem):
+    for ca in _load_all(ca_pem):
         try:
-            leaf.verify_directly_issued_by(authority)
+            leaf.verify_directly_issued_by(ca)
         except (InvalidSignature, UnsupportedAlgorithm, ValueError, TypeError):
             continue
         return True
@@ -91,7 +91,7 @@ def signed_by(leaf_pem: bytes, authority_pem: bytes) -> bool:
 
 
 def key_matches(cert_pem: bytes, key_pem: bytes) -> bool:
-    """Whether the key is the certificate's; False also when either cannot be read."""
+    """Return whether the private key matches the certificate. Return False if either cannot be parsed."""
     try:
         certificate, key = load_certificate(cert_pem), load_key(key_pem)
         return _spki(certificate.public_key()) == _spki(key.public_key())
@@ -100,24 +100,24 @@ def key_matches(cert_pem: bytes, key_pem: bytes) -> bool:
 
 
 def split_bundle(pem: bytes) -> tuple[bytes, ...]:
-    """The certificates of a PEM bundle, one PEM text each; empty for a text without any."""
+    """Split a PEM bundle into its certificates. The result is empty if the text has none."""
     if b"-----BEGIN CERTIFICATE-----" not in pem:
         return ()
     return tuple(certificate.public_bytes(serialization.Encoding.PEM) for certificate in _load_all(pem))
 
 
 def bundle(*pems: bytes) -> bytes:
-    """One PEM bundle of all certificates in the given texts, in that order, each once."""
+    """Concatenate certificates into one PEM bundle, in order and without duplicates."""
     return b"".join(dict.fromkeys(certificate for pem in pems for certificate in split_bundle(pem)))
 
 
 def load_certificate(pem: bytes) -> x509.Certificate:
-    """The first certificate of a PEM text; `PKIError` when there is none."""
+    """Parse the first certificate in the PEM text. Raises `PKIError` if there is none."""
     return _load_all(pem)[0]
 
 
 def load_key(pem: bytes) -> SigningKey:
-    """The unencrypted private key of a PEM text; `PKIError` when there is none that can sign."""
+    """Parse an unencrypted PEM private key. Raises `PKIError` if it is invalid or cannot sign."""
     try:
         key = serialization.load_pem_private_key(pem, password=None)
     except (ValueError, TypeError, UnsupportedAlgorithm):
@@ -135,8 +135,8 @@ def _load_all(pem: bytes) -> list[x509.Certificate]:
 
 
 def _common_name(certificate: x509.Certificate) -> str:
-    found = certificate.subject.get_attributes_for_oid(NameOID.COMMON_NAME)
-    return str(found[0].value) if found else ""
+    attributes = certificate.subject.get_attributes_for_oid(NameOID.COMMON_NAME)
+    return str(attributes[0].value) if attributes else ""
 
 
 def _spki(key: object) -> bytes:

@@ -1,6 +1,6 @@
-"""Making certificate authorities and the certificates that they sign.
+"""Issues CAs and leaf certificates.
 
-ECDSA P-256 throughout: every TLS stack in use speaks it, and a handshake costs a fraction of RSA's.
+All keys are ECDSA P-256, which every relevant TLS stack supports. Its handshakes are much cheaper than RSA's.
 """
 
 import ipaddress
@@ -15,19 +15,19 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from etcd_operator.core.pki.inspection import PKIError, load_certificate, load_key
 
-#: Validity begins this long before "now", as clocks of nodes differ.
+#: Certificates are backdated by this much, because node clocks differ.
 BACKDATED = timedelta(minutes=5)
 
-#: A common name may have this many characters (RFC 5280, ub-common-name); it is for people only, so it is cut.
+#: RFC 5280, ub-common-name. Longer names are truncated.
 LONGEST_COMMON_NAME = 64
 
-#: etcd and kube-apiserver read an authority only when they start, so replacing one means restarts: rarely.
+#: The lifetime is long because etcd and kube-apiserver read a CA only at startup, so a rotation requires restarts.
 AUTHORITY_LIFETIME = timedelta(days=3650)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Authority:
-    """A certificate authority with its key; PEM."""
+    """A CA certificate and its private key."""
 
     cert_pem: bytes
     key_pem: bytes
@@ -38,7 +38,7 @@ class Authority:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Leaf:
-    """A certificate that an authority signed, with its key; PEM."""
+    """A leaf certificate and its private key."""
 
     cert_pem: bytes
     key_pem: bytes
@@ -48,7 +48,7 @@ class Leaf:
 
 
 def new_authority(common_name: str, now: datetime, lifetime: timedelta = AUTHORITY_LIFETIME) -> Authority:
-    """A new self-signed authority that may sign certificates, but no further authorities. `now` is aware."""
+    """Create a self-signed CA that cannot sign intermediate CAs. `now` must be timezone-aware."""
     key = ec.generate_private_key(ec.SECP256R1())
     subject = _name(common_name)
     identifier = x509.SubjectKeyIdentifier.from_public_key(key.public_key())
@@ -63,7 +63,7 @@ def new_authority(common_name: str, now: datetime, lifetime: timedelta = AUTHORI
 
 
 def issue(
-    authority: Authority,
+    ca: Authority,
     *,
     common_name: str,
     now: datetime,
@@ -73,12 +73,12 @@ def issue(
     server: bool,
     client: bool,
 ) -> Leaf:
-    """A certificate with a new key, for servers, clients or both; it never outlives its authority.
+    """Issue a certificate with a new key. It expires no later than the CA.
 
-    etcd's own JSON gateway dials its server with the server's certificate, so a member's needs both usages. Raises
-    `PKIError` for an authority that cannot be read or has expired, or a name that no certificate can carry.
+    A member's certificate needs both usages, because etcd's JSON gateway presents it as a client. Raises `PKIError` if
+    the CA is unreadable or expired, or if a name is invalid.
     """
-    signer, signer_key = load_certificate(authority.cert_pem), load_key(authority.key_pem)
+    signer, signer_key = load_certificate(ca.cert_pem), load_key(ca.key_pem)
     not_after = min(now + lifetime, signer.not_valid_after_utc)
     if not_after <= now:
         raise PKIError(f"the authority expired at {signer.not_valid_after_utc:%Y-%m-%d %H:%M} UTC")
@@ -116,10 +116,10 @@ def _name(common_name: str) -> x509.Name:
 
 def _usages(*, server: bool, client: bool) -> list[x509.ObjectIdentifier]:
     usages = [(server, ExtendedKeyUsageOID.SERVER_AUTH), (client, ExtendedKeyUsageOID.CLIENT_AUTH)]
-    wanted = [usage for wanted, usage in usages if wanted]
-    if not wanted:
+    enabled = [usage for enabled, usage in usages if enabled]
+    if not enabled:
         raise ValueError("a certificate is for servers, clients or both")
-    return wanted
+    return enabled
 
 
 def _key_usage(*, signs_certificates: bool) -> x509.KeyUsage:
@@ -137,12 +137,12 @@ def _key_usage(*, signs_certificates: bool) -> x509.KeyUsage:
 
 
 def _authority_identifier(signer: x509.Certificate) -> x509.AuthorityKeyIdentifier:
-    """The signer's own key identifier, which a user's authority may have made in any way; else one of its key."""
+    """Use the CA's subject key identifier, which a user-provided CA can derive in any way, or else hash its key."""
     try:
-        found = signer.extensions.get_extension_for_class(x509.SubjectKeyIdentifier).value
+        key_id = signer.extensions.get_extension_for_class(x509.SubjectKeyIdentifier).value
     except x509.ExtensionNotFound:
         return x509.AuthorityKeyIdentifier.from_issuer_public_key(signer.public_key())  # type: ignore[arg-type]
-    return x509.AuthorityKeyIdentifier.from_issuer_subject_key_identifier(found)
+    return x509.AuthorityKeyIdentifier.from_issuer_subject_key_identifier(key_id)
 
 
 def _alternative_names(dns_names: Iterable[str], ip_addresses: Iterable[str]) -> list[x509.GeneralName]:
@@ -150,8 +150,8 @@ def _alternative_names(dns_names: Iterable[str], ip_addresses: Iterable[str]) ->
     try:
         names += [x509.DNSName(name) for name in dict.fromkeys(dns_names)]
         names += [x509.IPAddress(ipaddress.ip_address(address)) for address in dict.fromkeys(ip_addresses)]
-    except ValueError as failed:
-        raise PKIError(f"no certificate can carry that name: {failed}") from None
+    except ValueError as error:
+        raise PKIError(f"no certificate can carry that name: {error}") from None
     return names
 
 

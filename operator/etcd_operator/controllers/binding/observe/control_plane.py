@@ -1,6 +1,6 @@
-"""Reading the control plane of another cluster, which kubeadm made, by the kubeconfig that a binding names.
+"""Reads the control plane of a kubeadm cluster through the kubeconfig that a binding references.
 
-I/O, no judgement. Connections are kept: a kubeconfig is read into a client once for each version of its Secret.
+Each binding's client is cached until its kubeconfig Secret changes.
 """
 
 import asyncio
@@ -19,13 +19,13 @@ from etcd_operator.core.kube.views import is_ready, secret_data
 
 log = structlog.get_logger(__name__)
 
-#: By which kubeadm labels the static pods of API servers (kubeadm, app/phases/controlplane/manifests.go).
+#: kubeadm's labels on kube-apiserver static pods (kubeadm, app/phases/controlplane/manifests.go).
 _API_SERVERS = {"component": "kube-apiserver", "tier": "control-plane"}
-#: On the pods by which kubelets tell of their static ones (core/v1, MirrorPodAnnotationKey).
+#: Marks the mirror pod of a static pod (core/v1, MirrorPodAnnotationKey).
 _MIRROR = "kubernetes.io/config.mirror"
-#: What kubeadm upgrades and joins by (kubeadm, app/constants/constants.go).
+#: The ConfigMap that `kubeadm upgrade` and `kubeadm join` read (kubeadm, app/constants/constants.go).
 _CONFIGURATION = "kubeadm-config"
-#: Seconds for one request: another cluster may be far away, or gone.
+#: The target cluster may be slow to reach or may no longer exist.
 _TIMEOUT = 5.0
 
 
@@ -36,21 +36,21 @@ class _Known:
 
 
 class ControlPlanes:
-    """The clusters of all bindings that name one by its kubeconfig."""
+    """Connects to and reads the target clusters of all kubeadm bindings."""
 
     def __init__(self, kube: Kube) -> None:
-        """`kube`: the cluster that the operator runs in."""
+        """`kube` is the client for the host cluster, in which the operator runs."""
         self._kube = kube
         self._known: dict[tuple[str, str], _Known] = {}
         self._host = ""
 
     async def forget(self, namespace: str, name: str) -> None:
-        """Close the connection of a binding that is gone."""
-        if known := self._known.pop((namespace, name), None):
-            await known.kube.close()
+        """Close and discard the binding's cached client."""
+        if cached := self._known.pop((namespace, name), None):
+            await cached.kube.close()
 
     async def client(self, binding: ApiServerBinding) -> Kube | Unreachable:
-        """The client for the binding's cluster, or why there is none."""
+        """Return the client for the binding's target cluster, or why it cannot be created."""
         target, metadata = binding.spec.target.kubeadm, binding.metadata
         assert target is not None
         reference = target.kubeconfig_ref
@@ -70,25 +70,25 @@ class ControlPlanes:
             )
         key = metadata.namespace, metadata.name
         version = str(secret["metadata"]["uid"]), str(secret["metadata"]["resourceVersion"])
-        if (known := self._known.get(key)) and known.version == version:
-            return known.kube
+        if (cached := self._known.get(key)) and cached.version == version:
+            return cached.kube
         await self.forget(*key)
         try:
             connection = Connection.of_kubeconfig(text, origin=f"Secret {metadata.namespace}/{reference.name}")
         except KubeconfigError as error:
             message = f"the kubeconfig in Secret {reference.name} cannot be used: {error}"
             return Unreachable(reason="KubeconfigInvalid", message=message, waits=False)
-        made = Kube(connection, timeout=_TIMEOUT, retry_delays=(), may_write=self._kube.may_write)
-        self._known[key] = _Known(version, made)
-        return made
+        client = Kube(connection, timeout=_TIMEOUT, retry_delays=(), may_write=self._kube.may_write)
+        self._known[key] = _Known(version, client)
+        return client
 
-    def client_of(self, namespace: str, name: str, access: tuple[str, str]) -> Kube | None:
-        """The very client by which a control plane was seen; `None` when there is another one by now."""
-        known = self._known.get((namespace, name))
-        return known.kube if known and known.version == access else None
+    def client_of(self, namespace: str, name: str, kubeconfig_version: tuple[str, str]) -> Kube | None:
+        """Return the client for this (UID, resourceVersion) of the kubeconfig Secret, or None if it was replaced."""
+        cached = self._known.get((namespace, name))
+        return cached.kube if cached and cached.version == kubeconfig_version else None
 
     async def seen(self, binding: ApiServerBinding) -> ControlPlane | Unreachable:
-        """What there is now, or why that is not known."""
+        """Read the control plane, or return why it cannot be read."""
         target = binding.spec.target.kubeadm
         assert target is not None
         kube = await self.client(binding)
@@ -106,7 +106,7 @@ class ControlPlanes:
             message = f"the API server that Secret {target.kubeconfig_ref.name} names does not answer: {error}"
             return Unreachable(reason="ApiServerUnreachable", message=message, waits=True)
 
-    async def _read(self, kube: Kube, target: KubeadmTarget, access: tuple[str, str]) -> ControlPlane:
+    async def _read(self, kube: Kube, target: KubeadmTarget, kubeconfig_version: tuple[str, str]) -> ControlPlane:
         uid, nodes, servers, agents, secrets, configuration = await asyncio.gather(
             _uid(kube),
             kube.list(NODES, None, labels=target.node_selector),
@@ -120,7 +120,7 @@ class ControlPlanes:
         ready = {node["metadata"]["name"]: is_ready(node) for node in nodes}
         return ControlPlane(
             uid=uid,
-            access=access,
+            access=kubeconfig_version,
             is_host=uid == host if (host := await self._host_uid()) else None,
             nodes=tuple(
                 ControlPlaneNode(
@@ -128,7 +128,7 @@ class ControlPlanes:
                 )
                 for name in sorted(ready)
             ),
-            secrets=frozenset(each["metadata"]["name"] for each in secrets),
+            secrets=frozenset(secret["metadata"]["name"] for secret in secrets),
             configuration=configuration,
             others=tuple(
                 pod for pod in servers if _MIRROR in annotations(pod) and pod["spec"]["nodeName"] not in ready
@@ -136,7 +136,7 @@ class ControlPlanes:
         )
 
     async def _host_uid(self) -> str:
-        """What tells the operator's own cluster from others; empty where it may not be known."""
+        """Return the host cluster's UID, or "" if the operator is not allowed to read it."""
         if not self._host:
             try:
                 self._host = await _uid(self._kube)
@@ -146,6 +146,6 @@ class ControlPlanes:
 
 
 async def _uid(kube: Kube) -> str:
-    """The UID of kube-system, which no other cluster has."""
-    found: Manifest | None = await kube.get(NAMESPACES, None, KUBE_SYSTEM)
-    return str(found["metadata"]["uid"]) if found else ""
+    """Return the UID of the kube-system namespace, which uniquely identifies a cluster."""
+    namespace: Manifest | None = await kube.get(NAMESPACES, None, KUBE_SYSTEM)
+    return str(namespace["metadata"]["uid"]) if namespace else ""

@@ -1,7 +1,4 @@
-"""Reading what a binding is judged by: Kubernetes for every round, etcd only before something is changed.
-
-I/O, no judgement.
-"""
+"""Reads the state of a binding: from Kubernetes on every reconcile, and from etcd only before a change."""
 
 import asyncio
 import base64
@@ -37,20 +34,20 @@ from etcd_operator.core.etcd.model import TLSIdentity
 from etcd_operator.core.kube.names import Names
 from etcd_operator.core.kube.views import secret_data as secret_content
 
-#: The Service of Kubernetes' own API server (k8s.io/kubernetes, pkg/controlplane/controller/kubernetesservice).
+#: Selects the host cluster's API server Service (k8s.io/kubernetes, pkg/controlplane/controller/kubernetesservice).
 _HOST_SERVICE = {"kubernetes.io/service-name": "kubernetes"}
 
-#: Seconds that reading two etcds may take; a round ends after a minute.
+#: Time limit for reading both etcd clusters. A reconcile times out after one minute.
 LONGEST_READ = 40.0
 
 
 class Observer:
-    """Reads bindings; safe for any number of concurrent callers."""
+    """Reads ApiServerBindings. Safe for concurrent use."""
 
     def __init__(
         self, *, kube: Kube, etcd: EtcdClient, namespaces: Sequence[str], planes: ControlPlanes, images: AgentImage
     ) -> None:
-        """`namespaces`: those that the operator serves; empty: all."""
+        """`namespaces` lists the watched namespaces. Empty means all."""
         self._kube = kube
         self._planes = planes
         self._images = images
@@ -58,9 +55,9 @@ class Observer:
         self._served: tuple[str | None, ...] = tuple(namespaces) or (None,)
 
     async def seen(self, namespace: str, name: str, *, alone: bool = False) -> Observation | None:
-        """What Kubernetes has of a binding and of all that it names; `None` when the binding is gone.
+        """Read the binding and the objects that it references. Return None if the binding does not exist.
 
-        alone: without other bindings and this Kubernetes' own API servers, which matter only before a change.
+        `partial` skips other bindings and the host cluster's API server addresses, which matter only before a change.
         """
         raw = await self._kube.get(APISERVERBINDINGS, namespace, name)
         if raw is None:
@@ -82,77 +79,81 @@ class Observer:
         if binding.spec.target.kubeadm:
             base = await self._with_control_plane(base)
         if binding.metadata.deletion_timestamp:
-            return base  # all that letting go of it needs
+            return base  # Finalization needs nothing else.
         reference = binding.spec.cluster_ref
-        home = reference.namespace or namespace
-        cluster = await self._cluster(home, reference.name)
-        names = Names(name=reference.name, namespace=home, domain="")
-        access = await self._kube.get(SECRETS, home, names.client_access) if cluster else None
-        copied = await self._kube.get(SECRETS, namespace, client_config.copy_name(name)) if home != namespace else None
+        cluster_namespace = reference.namespace or namespace
+        cluster = await self._cluster(cluster_namespace, reference.name)
+        names = Names(name=reference.name, namespace=cluster_namespace, domain="")
+        access = await self._kube.get(SECRETS, cluster_namespace, names.client_access) if cluster else None
+        secret_copy = (
+            await self._kube.get(SECRETS, namespace, client_config.copy_name(name))
+            if cluster_namespace != namespace
+            else None
+        )
         return replace(
             base,
             cluster=cluster,
             access=secret_content(access),
-            copy=copied,
+            copy=secret_copy,
             others=() if alone else await self._others(base.as_rival),
             host_addresses=frozenset() if alone else await self._host_addresses(),
         )
 
-    async def answers(self, observed: Observation, wanted: Wiring) -> dict[str, str]:
-        """Of each address, why the API server's certificate does not read there; empty where it does."""
-        return await keyspace.answers(self._etcd, _wanted_side(observed, wanted))
+    async def answers(self, observed: Observation, desired: Wiring) -> dict[str, str]:
+        """Read from each endpoint with the client certificate. Return the error per endpoint, or "" on success."""
+        return await keyspace.answers(self._etcd, _wanted_side(observed, desired))
 
-    async def comparison(self, observed: Observation, wanted: Wiring) -> Comparison:
-        """What the API server's etcd of now holds beside what the wanted one does."""
+    async def comparison(self, observed: Observation, desired: Wiring) -> Comparison:
+        """Compare the data in the API server's current etcd with the data in the desired etcd."""
         assert observed.workload is not None
         assert observed.container is not None
         servers, prefix = arguments.current(observed.container)
-        before = split_servers(servers)
+        urls = split_servers(servers)
         try:
-            identity = await self._present_identity(observed) if any("https://" in each for each in before) else None
+            identity = await self._present_identity(observed) if any("https://" in url for url in urls) else None
         except _UnreadableFileError as error:
             return Comparison(servers=servers, problem=str(error))
-        present = Side(servers=before, tls=identity, prefix=prefix)
-        compared = await keyspace.compare(
-            self._etcd, present=present, wanted=_wanted_side(observed, wanted), longest=LONGEST_READ
+        current = Side(servers=urls, tls=identity, prefix=prefix)
+        result = await keyspace.compare(
+            self._etcd, present=current, wanted=_wanted_side(observed, desired), longest=LONGEST_READ
         )
-        return replace(compared, servers=servers)
+        return replace(result, servers=servers)
 
     async def _present_identity(self, observed: Observation) -> TLSIdentity:
-        """The certificate that the API server uses now, by its arguments and its volumes."""
+        """Load the API server's current etcd client certificate by following its arguments to its volumes."""
         assert observed.workload is not None
         assert observed.container is not None
-        told, pod = arguments.flags(observed.container), observed.workload["spec"]["template"]["spec"]
-        held = {}
+        flags, pod = arguments.flags(observed.container), observed.workload["spec"]["template"]["spec"]
+        files = {}
         for flag in ("etcd-cafile", "etcd-certfile", "etcd-keyfile"):
-            path = told.get(flag, "")
+            path = flags.get(flag, "")
             source = file_source(pod, observed.container, path) if path else None
             if source is None:
                 raise _UnreadableFileError(f"--{flag} ({path or 'not given'}) is on no Secret's or ConfigMap's volume")
-            held[flag] = await self._file(observed.binding.metadata.namespace, source)
-        return TLSIdentity(ca=held["etcd-cafile"], cert=held["etcd-certfile"], key=held["etcd-keyfile"])
+            files[flag] = await self._file(observed.binding.metadata.namespace, source)
+        return TLSIdentity(ca=files["etcd-cafile"], cert=files["etcd-certfile"], key=files["etcd-keyfile"])
 
     async def _file(self, namespace: str, source: FileSource) -> bytes:
         resource: Resource = SECRETS if source.kind == "Secret" else CONFIGMAPS
-        found = await self._kube.get(resource, namespace, source.name) or {}
-        held = (found.get("data") or {}).get(source.key)
+        manifest = await self._kube.get(resource, namespace, source.name) or {}
+        value = (manifest.get("data") or {}).get(source.key)
         data: bytes | None = None
-        if held is not None:
-            data = str(held).encode() if source.kind == "ConfigMap" else base64.b64decode(held)
+        if value is not None:
+            data = str(value).encode() if source.kind == "ConfigMap" else base64.b64decode(value)
         if data is None:
             raise _UnreadableFileError(f"{source.kind} {source.name} has no {source.key}")
         return data
 
     async def _with_control_plane(self, base: Observation) -> Observation:
-        """With what there is of another cluster's API servers."""
-        image, found = await asyncio.gather(self._images.name(), self._planes.seen(base.binding))
-        if isinstance(found, Unreachable):
-            return replace(base, unreachable=found, agent_image=image)
-        pods = tuple(node.api_server for node in found.nodes if node.api_server)
-        return replace(base, control_plane=found, pods=pods, agent_image=image)
+        """Add the kubeadm control plane, or the reason it is unreachable, to the observation."""
+        image, control_plane = await asyncio.gather(self._images.name(), self._planes.seen(base.binding))
+        if isinstance(control_plane, Unreachable):
+            return replace(base, unreachable=control_plane, agent_image=image)
+        pods = tuple(node.api_server for node in control_plane.nodes if node.api_server)
+        return replace(base, control_plane=control_plane, pods=pods, agent_image=image)
 
     async def _cluster(self, namespace: str, name: str) -> EtcdCluster | None:
-        """It, unless there is none, or none that the operator may see."""
+        """Return the EtcdCluster, or None if it does not exist or the operator is not allowed to read it."""
         try:
             raw = await self._kube.get(ETCDCLUSTERS, namespace, name)
         except Forbidden:
@@ -162,68 +163,71 @@ class Observer:
     async def _workload(self, binding: ApiServerBinding) -> tuple[Manifest | None, tuple[Manifest, ...]]:
         namespace, target = binding.metadata.namespace, binding.spec.target
         resource = DEPLOYMENTS if target.deployment else STATEFULSETS
-        named = target.deployment or target.stateful_set
-        workload = await self._kube.get(resource, namespace, named.name) if named else None
+        reference = target.deployment or target.stateful_set
+        workload = await self._kube.get(resource, namespace, reference.name) if reference else None
         if workload is None:
             return None, ()
-        listed = await self._kube.list(PODS, namespace, selector=_selector(workload["spec"]["selector"]))
-        ended = ("Succeeded", "Failed")
-        return workload, tuple(pod for pod in listed if pod.get("status", {}).get("phase") not in ended)
+        pods = await self._kube.list(PODS, namespace, selector=_selector(workload["spec"]["selector"]))
+        terminal_phases = ("Succeeded", "Failed")
+        return workload, tuple(pod for pod in pods if pod.get("status", {}).get("phase") not in terminal_phases)
 
-    async def _others(self, mine: Rival) -> tuple[Rival, ...]:
-        """Those that name the same EtcdCluster or the same workload, in every namespace that is served.
+    async def _others(self, binding: Rival) -> tuple[Rival, ...]:
+        """List the other bindings in all watched namespaces that reference the same EtcdCluster or workload.
 
-        With a kubeconfig, every other one that has one: two may open the same cluster.
+        For a kubeadm target, include all other kubeadm bindings, because two kubeconfigs can point to one cluster.
         """
-        listed = await asyncio.gather(*(self._kube.list(APISERVERBINDINGS, each) for each in self._served))
-        every = (Rival.of(raw) for some in listed for raw in some)
+        by_namespace = await asyncio.gather(*(self._kube.list(APISERVERBINDINGS, item) for item in self._served))
+        summaries = (Rival.of(raw) for manifests in by_namespace for raw in manifests)
         return tuple(
-            each
-            for each in every
-            if (each.namespace, each.name) != (mine.namespace, mine.name)
-            and (each.cluster == mine.cluster or _may_share(each, mine))
+            item
+            for item in summaries
+            if (item.namespace, item.name) != (binding.namespace, binding.name)
+            and (item.cluster == binding.cluster or _may_share(item, binding))
         )
 
     async def _host_addresses(self) -> frozenset[str] | None:
-        """Where this Kubernetes' API server answers; `None` where the operator may not know."""
+        """Return the host cluster's API server addresses, or None if the operator cannot read them."""
         try:
             slices = await self._kube.list(ENDPOINTSLICES, "default", labels=_HOST_SERVICE)
         except (Forbidden, NotFound):
             return None
         return frozenset(
-            address for each in slices for end in each.get("endpoints") or () for address in end.get("addresses") or ()
+            address
+            for endpoint_slice in slices
+            for endpoint in endpoint_slice.get("endpoints") or ()
+            for address in endpoint.get("addresses") or ()
         )
 
 
 def _may_share(one: Rival, other: Rival) -> bool:
-    """Whether two bindings may be about the same API servers."""
-    on_nodes = "kubeadm" in one.target and "kubeadm" in other.target
-    return on_nodes or (one.workload is not None and one.workload == other.workload)
+    """Return whether two bindings may target the same API servers."""
+    both_kubeadm = "kubeadm" in one.target and "kubeadm" in other.target
+    return both_kubeadm or (one.workload is not None and one.workload == other.workload)
 
 
 class _UnreadableFileError(Exception):
-    """The API server's own certificate cannot be read; the text tells why."""
+    """A file of the API server's current etcd client certificate cannot be read."""
 
 
 def _identity(access: Mapping[str, bytes]) -> TLSIdentity | None:
-    """Who to be; `None` for an etcd without TLS, whose Secret holds nothing but its address."""
+    """Return the client Secret's TLS identity. None for an etcd without TLS, whose Secret has only the address."""
     if not {"ca.crt", "tls.crt", "tls.key"} <= access.keys():
         return None
     return TLSIdentity(ca=access["ca.crt"], cert=access["tls.crt"], key=access["tls.key"])
 
 
-def _wanted_side(observed: Observation, wanted: Wiring) -> Side:
-    return Side(servers=wanted.servers, tls=_identity(observed.access), prefix=observed.binding.spec.prefix)
+def _wanted_side(observed: Observation, desired: Wiring) -> Side:
+    return Side(servers=desired.servers, tls=_identity(observed.access), prefix=observed.binding.spec.prefix)
 
 
 def _selector(selector: Manifest) -> str:
-    """A label selector as the API takes it in a query (k8s.io/apimachinery, meta/v1/helpers.go)."""
-    words = [f"{key}={value}" for key, value in sorted((selector.get("matchLabels") or {}).items())]
-    for each in selector.get("matchExpressions") or ():
-        key, values = each["key"], ",".join(each.get("values") or ())
-        words.append(
+    """Convert a LabelSelector to query syntax (k8s.io/apimachinery, meta/v1/helpers.go)."""
+    terms = [f"{key}={value}" for key, value in sorted((selector.get("matchLabels") or {}).items())]
+    for expression in selector.get("matchExpressions") or ():
+        key, values = expression["key"], ",".join(expression.get("values") or ())
+        terms.append(
             {"In": f"{key} in ({values})", "NotIn": f"{key} notin ({values})", "Exists": key}.get(
-                each["operator"], f"!{key}"
+                expression["operator"], f"!{key}"
             )
         )
-    return ",".join(words)
+    return ",".join(terms)

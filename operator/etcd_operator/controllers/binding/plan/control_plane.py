@@ -1,7 +1,4 @@
-"""What is in the way of binding the API servers of another cluster, which kubeadm made.
-
-Pure. One small function for each reason; `rules` has their order.
-"""
+"""Preconditions that apply only to kubeadm targets. The `rules` module defines their order."""
 
 from etcd_operator.controllers.binding.plan.problem import Obstacle, cluster_name, containers
 from etcd_operator.controllers.binding.resources import BINDING
@@ -11,15 +8,15 @@ from etcd_operator.controllers.binding.state.observation import Observation
 from etcd_operator.core.apiserver import arguments
 
 
-def not_exposed(observed: Observation, wanted: Wiring | None) -> Obstacle | None:
-    """Names and addresses of Services are worth nothing on nodes of other clusters, and names not even on our own."""
+def not_exposed(observed: Observation, desired: Wiring | None) -> Obstacle | None:
+    """Require an external address. Nodes cannot resolve Service names, and other clusters cannot reach cluster IPs."""
     cluster = observed.cluster
-    if wanted is not None or observed.binding.spec.target.kubeadm is None or cluster is None:
+    if desired is not None or observed.binding.spec.target.kubeadm is None or cluster is None:
         return None
-    members = observed.binding.spec.endpoints == "Members"
-    if members and cluster.spec.access.members == "Internal":
+    uses_members = observed.binding.spec.endpoints == "Members"
+    if uses_members and cluster.spec.access.members == "Internal":
         remedy = "set spec.access.members of the EtcdCluster to NodePort"
-    elif not members and (not cluster.spec.proxy.enabled or cluster.spec.proxy.service.type == "ClusterIP"):
+    elif not uses_members and (not cluster.spec.proxy.enabled or cluster.spec.proxy.service.type == "ClusterIP"):
         remedy = "set spec.proxy.service.type of the EtcdCluster to NodePort or LoadBalancer"
     elif cluster.status.bootstrap is not None:
         remedy = "its Services have no port or address yet, or the operator may not read nodes"
@@ -32,57 +29,59 @@ def not_exposed(observed: Observation, wanted: Wiring | None) -> Obstacle | None
     )
 
 
-def target_unreachable(observed: Observation, wanted: Wiring | None) -> Obstacle | None:
+def target_unreachable(observed: Observation, desired: Wiring | None) -> Obstacle | None:
     if observed.unreachable is None:
         return None
-    told = observed.unreachable
+    error = observed.unreachable
     summaries = {"ApiServerUnreachable": "The API server does not answer", "KubeconfigNotFound": "Kubeconfig not found"}
     return Obstacle(
-        reason=told.reason,
-        summary=summaries.get(told.reason, "The kubeconfig cannot be used"),
-        message=told.message,
-        waits=told.waits,
+        reason=error.reason,
+        summary=summaries.get(error.reason, "The kubeconfig cannot be used"),
+        message=error.message,
+        waits=error.waits,
     )
 
 
-def another_cluster(observed: Observation, wanted: Wiring | None) -> Obstacle | None:
-    """The target is immutable, the Secret that leads there is not."""
-    bound = observed.binding.status.cluster_uid
-    if observed.control_plane is None or bound in (None, observed.control_plane.uid):
+def another_cluster(observed: Observation, desired: Wiring | None) -> Obstacle | None:
+    """Reject a kubeconfig that now points to a different cluster. `spec.target` is immutable, but the Secret is not."""
+    bound_uid = observed.binding.status.cluster_uid
+    if observed.control_plane is None or bound_uid in (None, observed.control_plane.uid):
         return None
     return Obstacle(
         reason="AnotherCluster",
         summary="The kubeconfig names another cluster",
         message=f"the kubeconfig leads to another cluster than the one that was bound (kube-system has the UID"
-        f" {observed.control_plane.uid}, not {bound}): put the right one back, or create another binding",
+        f" {observed.control_plane.uid}, not {bound_uid}): put the right one back, or create another binding",
     )
 
 
-def would_split(observed: Observation, wanted: Wiring | None) -> Obstacle | None:
-    """Nodes change one after the other: until the last has, two etcds with different data would be written to.
+def would_split(observed: Observation, desired: Wiring | None) -> Obstacle | None:
+    """Prevent API servers from writing to two etcd clusters with different data while nodes switch one at a time.
 
-    Each node compares the data of its own API server's etcd first. That says nothing where different data is accepted,
-    or where an API server names no etcd; and a node that the binding leaves out is never asked.
+    Each agent normally compares the data first. That gives no protection if different data is accepted or an API
+    server specifies no etcd. Nodes that the binding does not select are never compared.
     """
     plane, cluster = observed.control_plane, observed.cluster
     if plane is None or cluster is None or len(plane.nodes) + len(plane.others) < 2:
         return None
-    every = list(containers(observed))
-    compared = not observed.binding.spec.accept_different_data and all(arguments.current(each)[0] for _, each in every)
-    for named, container in () if compared else every:
+    api_servers = list(containers(observed))
+    will_compare = not observed.binding.spec.accept_different_data and all(
+        arguments.current(spec)[0] for _, spec in api_servers
+    )
+    for location, container in () if will_compare else api_servers:
         if client_config.uses_another(container, cluster, observed.binding.spec.prefix):
             servers, _ = arguments.current(container)
             return Obstacle(
                 reason="WouldSplit",
                 summary="API servers would use two etcds at once",
-                message=f"{named} uses another etcd ({servers}), and of several nodes one is changed after the other:"
-                " stop all API servers, bring their data into the EtcdCluster, start them with"
+                message=f"{location} uses another etcd ({servers}), and of several nodes one is changed after the"
+                " other: stop all API servers, bring their data into the EtcdCluster, start them with"
                 " status.endpoints.external of it, and take spec.acceptDifferentData away",
             )
     return None
 
 
-def no_nodes(observed: Observation, wanted: Wiring | None) -> Obstacle | None:
+def no_nodes(observed: Observation, desired: Wiring | None) -> Obstacle | None:
     target = observed.binding.spec.target.kubeadm
     if target is None:
         return None
@@ -97,13 +96,13 @@ def no_nodes(observed: Observation, wanted: Wiring | None) -> Obstacle | None:
         return Obstacle(
             reason="NoControlPlane",
             summary="No static API servers",
-            message=f"none of the nodes {', '.join(node.name for node in observed.nodes)} runs a kube-apiserver as a static"
-            " pod, as kubeadm makes them (labels component=kube-apiserver, tier=control-plane in kube-system)",
+            message=f"none of the nodes {', '.join(node.name for node in observed.nodes)} runs a kube-apiserver as a"
+            " static pod, as kubeadm makes them (labels component=kube-apiserver, tier=control-plane in kube-system)",
         )
     return None
 
 
-def no_image(observed: Observation, wanted: Wiring | None) -> Obstacle | None:
+def no_image(observed: Observation, desired: Wiring | None) -> Obstacle | None:
     if observed.binding.spec.target.kubeadm is None or observed.agent_image:
         return None
     return Obstacle(
@@ -114,16 +113,16 @@ def no_image(observed: Observation, wanted: Wiring | None) -> Obstacle | None:
     )
 
 
-def control_plane_taken(observed: Observation, wanted: Wiring | None) -> Obstacle | None:
-    """The same of another cluster's nodes, however two bindings may call that cluster; whoever is gone has nothing."""
+def control_plane_taken(observed: Observation, desired: Wiring | None) -> Obstacle | None:
+    """Reject nodes that another existing binding manages, even through a different kubeconfig."""
     others = {other.identity for other in observed.others}
     for node in observed.nodes:
-        for holder, key in ((node.api_server, client_config.BOUND_BY), (node.agent, BINDING)):
-            named = client_config.annotations(holder or {}).get(key, "")
-            if named in others:
+        for pod, key in ((node.api_server, client_config.BOUND_BY), (node.agent, BINDING)):
+            owner = client_config.annotations(pod or {}).get(key, "")
+            if owner in others:
                 return Obstacle(
                     reason="TargetTaken",
                     summary=f"Node {node.name} is bound already",
-                    message=f"ApiServerBinding {named} wires the API server on node {node.name}: delete one of the two",
+                    message=f"ApiServerBinding {owner} wires the API server on node {node.name}: delete one of the two",
                 )
     return None

@@ -1,6 +1,6 @@
-"""What kubeadm knows of etcd: the ConfigMap by which it upgrades and joins control-plane nodes.
+"""Updates the etcd settings in the kubeadm-config ConfigMap, which kubeadm uses to upgrade and join nodes.
 
-Pure. Left as it was, the next `kubeadm upgrade` would put an API server back on the etcd that it had before.
+Without this update, the next `kubeadm upgrade` would point an API server back to its previous etcd.
 Source: kubeadm's ClusterConfiguration, v1beta3 and v1beta4 (k8s.io/kubernetes, cmd/kubeadm/app/apis/kubeadm).
 """
 
@@ -15,74 +15,73 @@ from etcd_operator.core.kube.names import Manifest
 
 _KEY = "ClusterConfiguration"
 _PREFIX = "etcd-prefix"
-#: The certificate by which kubeadm's API servers know its own etcd.
+#: Path, without extension, of the API server's client certificate and key for kubeadm's stacked etcd.
 _CLIENT = "/etc/kubernetes/pki/apiserver-etcd-client"
 
 
-def configured(config_map: Manifest, wanted: Wiring, identity: str) -> Manifest | None:
-    """The merge patch that tells kubeadm of the etcd, `None` where it knows, or where it is no kubeadm's.
+def configured(config_map: Manifest, desired: Wiring, identity: str) -> Manifest | None:
+    """Build the merge patch that sets the desired etcd and records the original settings and the binding's identity.
 
-    Notes what it knew before, and which binding changed that.
+    Returns None if the ConfigMap is up to date or has no valid ClusterConfiguration.
     """
     before = _read(config_map)
     if before is None:
         return None
-    etcd: dict[str, Any] = {"endpoints": list(wanted.servers)}
+    etcd: dict[str, Any] = {"endpoints": list(desired.servers)}
     for field, flag in (("caFile", "etcd-cafile"), ("certFile", "etcd-certfile"), ("keyFile", "etcd-keyfile")):
-        if path := wanted.flags[flag]:
+        if path := desired.flags[flag]:
             etcd[field] = path
-    prefix = wanted.flags[_PREFIX]
+    prefix = desired.flags[_PREFIX]
     after = _with_prefix({**before, "etcd": {"external": etcd}}, None if prefix == DEFAULT_PREFIX else prefix)
     if after == before:
         return None
     original = json.dumps({"etcd": before.get("etcd"), "prefix": _prefix(before)}, sort_keys=True)
-    noted = annotations(config_map)
-    former = noted.get(ORIGINAL, original) if noted.get(BOUND_BY) == identity else original
-    return _patch(config_map, after, former, identity)
+    map_annotations = annotations(config_map)
+    saved_settings = map_annotations.get(ORIGINAL, original) if map_annotations.get(BOUND_BY) == identity else original
+    return _patch(config_map, after, saved_settings, identity)
 
 
 def original_flags(config_map: Manifest, identity: str) -> dict[str, str] | None:
-    """The etcd flags that kubeadm gave API servers before that binding changed what it knows; `None` where it did not.
+    """Return the etcd flags that kubeadm generated before this binding changed the ConfigMap, or None if it did not.
 
-    As kubeadm writes them into manifests (cmd/kubeadm/app/phases/controlplane/manifests.go). Raises ValueError for a
-    note that somebody spoiled.
+    Mirrors cmd/kubeadm/app/phases/controlplane/manifests.go. Raises ValueError if the annotation is unreadable.
     """
-    former = _former(config_map, identity)
-    if former is None:
+    saved_settings = _former(config_map, identity)
+    if saved_settings is None:
         return None
-    external = (former.get("etcd") or {}).get("external")
-    found = {
+    external = (saved_settings.get("etcd") or {}).get("external")
+    flags = {
         "etcd-servers": ",".join(external["endpoints"]) if external else "https://127.0.0.1:2379",
         "etcd-cafile": (external or {}).get("caFile", "" if external else "/etc/kubernetes/pki/etcd/ca.crt"),
         "etcd-certfile": (external or {}).get("certFile", "" if external else f"{_CLIENT}.crt"),
         "etcd-keyfile": (external or {}).get("keyFile", "" if external else f"{_CLIENT}.key"),
-        _PREFIX: former.get("prefix") or "",
+        _PREFIX: saved_settings.get("prefix") or "",
     }
-    return {name: str(value) for name, value in found.items() if value}
+    return {name: str(value) for name, value in flags.items() if value}
 
 
 def _former(config_map: Manifest, identity: str) -> dict[str, Any] | None:
-    noted = annotations(config_map)
-    if noted.get(BOUND_BY) != identity or ORIGINAL not in noted:
+    map_annotations = annotations(config_map)
+    if map_annotations.get(BOUND_BY) != identity or ORIGINAL not in map_annotations:
         return None
-    former = json.loads(noted[ORIGINAL])
-    if not isinstance(former, dict):
+    saved_settings = json.loads(map_annotations[ORIGINAL])
+    if not isinstance(saved_settings, dict):
         raise ValueError(f"annotation {ORIGINAL} of ConfigMap {config_map['metadata']['name']} holds no object")
-    return former
+    return saved_settings
 
 
 def restored(config_map: Manifest, identity: str) -> Manifest | None:
-    """The merge patch that lets kubeadm know what it did before, `None` where that binding noted nothing.
+    """Build the merge patch that restores the original etcd settings, or return None if this binding recorded none.
 
-    Raises ValueError for a note that somebody spoiled.
+    Raises ValueError if the annotation is unreadable.
     """
-    now, former = _read(config_map), _former(config_map, identity)
-    if now is None or former is None:
+    current, saved_settings = _read(config_map), _former(config_map, identity)
+    if current is None or saved_settings is None:
         return None
-    after = {key: value for key, value in now.items() if key != "etcd"}
-    if former.get("etcd") is not None:
-        after["etcd"] = former["etcd"]
-    return _patch(config_map, _with_prefix(after, former.get("prefix")), None, None)
+    after = {key: value for key, value in current.items() if key != "etcd"}
+    if saved_settings.get("etcd") is not None:
+        after["etcd"] = saved_settings["etcd"]
+    return _patch(config_map, _with_prefix(after, saved_settings.get("prefix")), None, None)
 
 
 def _read(config_map: Manifest) -> dict[str, Any] | None:
@@ -92,11 +91,11 @@ def _read(config_map: Manifest) -> dict[str, Any] | None:
         return None
 
 
-def _patch(config_map: Manifest, after: dict[str, Any], noted: str | None, identity: str | None) -> Manifest:
-    """With the version that was read: it is one text, in which an edit in between would be lost."""
+def _patch(config_map: Manifest, after: dict[str, Any], original: str | None, identity: str | None) -> Manifest:
+    """Include the resourceVersion, because the patch replaces the whole document and would lose a concurrent edit."""
     version = config_map["metadata"]["resourceVersion"]
     return {
-        "metadata": {"resourceVersion": version, "annotations": {ORIGINAL: noted, BOUND_BY: identity}},
+        "metadata": {"resourceVersion": version, "annotations": {ORIGINAL: original, BOUND_BY: identity}},
         "data": {_KEY: static_pod.write(after).decode()},
     }
 
@@ -104,10 +103,10 @@ def _patch(config_map: Manifest, after: dict[str, Any], noted: str | None, ident
 def _prefix(config: dict[str, Any]) -> str | None:
     arguments = (config.get("apiServer") or {}).get("extraArgs") or {}
     if isinstance(arguments, dict):  # v1beta3
-        found = arguments.get(_PREFIX)
+        prefix = arguments.get(_PREFIX)
     else:
-        found = next((each.get("value") for each in arguments if each.get("name") == _PREFIX), None)
-    return None if found is None else str(found)
+        prefix = next((argument.get("value") for argument in arguments if argument.get("name") == _PREFIX), None)
+    return None if prefix is None else str(prefix)
 
 
 def _with_prefix(config: dict[str, Any], prefix: str | None) -> dict[str, Any]:
@@ -116,10 +115,10 @@ def _with_prefix(config: dict[str, Any], prefix: str | None) -> dict[str, Any]:
     server = dict(config.get("apiServer") or {})
     arguments = server.get("extraArgs") or ({} if str(config.get("apiVersion", "")).endswith("v1beta3") else [])
     if isinstance(arguments, dict):
-        kept: Any = {name: value for name, value in arguments.items() if name != _PREFIX}
-        kept |= {} if prefix is None else {_PREFIX: prefix}
+        extra_args: Any = {name: value for name, value in arguments.items() if name != _PREFIX}
+        extra_args |= {} if prefix is None else {_PREFIX: prefix}
     else:
-        kept = [each for each in arguments if each.get("name") != _PREFIX]
-        kept += [] if prefix is None else [{"name": _PREFIX, "value": prefix}]
-    server["extraArgs"] = kept
+        extra_args = [argument for argument in arguments if argument.get("name") != _PREFIX]
+        extra_args += [] if prefix is None else [{"name": _PREFIX, "value": prefix}]
+    server["extraArgs"] = extra_args
     return {**config, "apiServer": server}

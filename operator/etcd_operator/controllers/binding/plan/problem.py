@@ -1,7 +1,4 @@
-"""Why a binding is not carried out, as a value, and how messages name what it is about.
-
-Pure.
-"""
+"""The `Problem` type, and helpers that name a binding's objects in messages."""
 
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -14,7 +11,7 @@ from etcd_operator.core.kube.names import Manifest
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Obstacle:
-    """Why nothing is changed now; `waits`: it passes without a person."""
+    """Why the binding cannot be applied. A `transient` problem can resolve without user action."""
 
     reason: str
     summary: str
@@ -23,7 +20,7 @@ class Obstacle:
 
 
 def target_name(binding: ApiServerBinding) -> str:
-    """The API server in a word."""
+    """Return the target as kind/name, or "manual"."""
     target = binding.spec.target
     if target.deployment:
         return f"deployment/{target.deployment.name}"
@@ -33,14 +30,14 @@ def target_name(binding: ApiServerBinding) -> str:
 
 
 def cluster_name(observed: Observation) -> str:
-    """The EtcdCluster as a message names it."""
+    """Describe the EtcdCluster for a message, with its namespace if that differs from the binding's."""
     reference = observed.binding.spec.cluster_ref
-    home = f" in namespace {reference.namespace}" if client_config.is_elsewhere(observed) else ""
-    return f"EtcdCluster {reference.name}{home}"
+    suffix = f" in namespace {reference.namespace}" if client_config.is_elsewhere(observed) else ""
+    return f"EtcdCluster {reference.name}{suffix}"
 
 
 def containers(observed: Observation) -> Iterator[tuple[str, Manifest]]:
-    """The containers of API servers, and where they are; also those on nodes that the binding leaves out."""
+    """Yield (location, container) for every API server, including those on nodes that the binding does not select."""
     if observed.container is not None:
         yield target_name(observed.binding), observed.container
     for node in observed.nodes:

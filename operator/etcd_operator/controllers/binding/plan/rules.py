@@ -1,6 +1,6 @@
-"""Why a binding is not carried out, if it is not: one small function for each reason, in their order.
+"""Preconditions for applying a binding. The first rule that returns a problem wins.
 
-Pure. A reason says what a person is to change; where none applies, the wiring may be brought about.
+Each problem tells the user what to change. If there is none, the API server can be configured.
 """
 
 from collections.abc import Callable, Mapping
@@ -17,57 +17,57 @@ from etcd_operator.core.apiserver.arguments import UnreadableArgumentsError
 from etcd_operator.core.etcd.comparison import Comparison
 from etcd_operator.core.kube.names import Manifest
 
-#: Reasons whose messages tell how much two etcds hold.
+#: Condition reasons whose messages include the key counts and revisions of both etcd clusters.
 COMPARED = frozenset({"DifferentData", "RevisionsGoBack", "WritesNotStopped"})
-#: The reason of a workload whose former etcd is not known any more.
+#: Condition reason when the etcd that a workload used before is no longer known.
 NOT_NAMED = "EtcdNotNamed"
-#: Within this time somebody may apply what a new binding names.
+#: How long a new binding waits for the objects that it references before it becomes Degraded.
 APPLIED_TOGETHER = timedelta(minutes=1)
 
 
-def obstacle(observed: Observation, wanted: Wiring | None) -> Obstacle | None:
-    """What Kubernetes alone tells against the binding."""
-    return next((found for rule in _RULES if (found := rule(observed, wanted))), None)
+def obstacle(observed: Observation, desired: Wiring | None) -> Obstacle | None:
+    """Return the first problem that the Kubernetes objects reveal, or None."""
+    return next((problem for rule in _RULES if (problem := rule(observed, desired))), None)
 
 
 def obstacle_by_etcd(
-    observed: Observation, wanted: Wiring, answers: Mapping[str, str], comparison: Comparison | None
+    observed: Observation, desired: Wiring, probe_errors: Mapping[str, str], comparison: Comparison | None
 ) -> Obstacle | None:
-    """What the etcds themselves tell against a change."""
-    return _unreachable(observed, wanted, answers) or _different_data(observed, comparison)
+    """Return the first problem that the endpoint probes or the data comparison reveal, or None."""
+    return _unreachable(observed, desired, probe_errors) or _different_data(observed, comparison)
 
 
 def is_stopped(observed: Observation) -> bool:
-    """Whether the API server writes nothing more."""
+    """Return whether the workload is scaled to zero and has no pods left that could write."""
     return not observed.pods and observed.workload is not None and observed.workload["spec"].get("replicas", 1) == 0
 
 
 def needs_comparison(observed: Observation) -> bool:
-    """Whether the API server uses something else now than this EtcdCluster below that prefix. Raises as `current`."""
+    """Return whether the workload uses a different etcd or prefix. Raises `UnreadableArgumentsError`."""
     if observed.container is None or observed.cluster is None:
         return False
     return client_config.uses_another(observed.container, observed.cluster, observed.binding.spec.prefix)
 
 
-def _no_cluster(observed: Observation, wanted: Wiring | None) -> Obstacle | None:
+def _no_cluster(observed: Observation, desired: Wiring | None) -> Obstacle | None:
     if observed.cluster is not None and not observed.cluster.metadata.deletion_timestamp:
         return None
-    gone = "there is no" if observed.cluster is None else "being deleted:"
+    description = "there is no" if observed.cluster is None else "being deleted:"
     return Obstacle(
         reason="ClusterNotFound",
         summary="EtcdCluster not found" if observed.cluster is None else "EtcdCluster is being deleted",
-        message=f"{gone} {cluster_name(observed)}; the API server is left as it is",
+        message=f"{description} {cluster_name(observed)}; the API server is left as it is",
         waits=_may_come(observed),
     )
 
 
 def _may_come(observed: Observation) -> bool:
-    """Whether what is missing may just not have been applied yet; it is missed by an API server that uses the etcd."""
-    made = observed.binding.metadata.creation_timestamp
-    return not holds_claim(observed) and (made is None or observed.at - made < APPLIED_TOGETHER)
+    """Return whether a missing object may just not be applied yet. Never true once the API server uses the etcd."""
+    created_at = observed.binding.metadata.creation_timestamp
+    return not holds_claim(observed) and (created_at is None or observed.at - created_at < APPLIED_TOGETHER)
 
 
-def _not_allowed(observed: Observation, wanted: Wiring | None) -> Obstacle | None:
+def _not_allowed(observed: Observation, desired: Wiring | None) -> Obstacle | None:
     namespace = observed.binding.metadata.namespace
     if not client_config.is_elsewhere(observed) or (
         observed.cluster and namespace in observed.cluster.spec.access.bindings
@@ -81,14 +81,17 @@ def _not_allowed(observed: Observation, wanted: Wiring | None) -> Obstacle | Non
     )
 
 
-def _target_taken(observed: Observation, wanted: Wiring | None) -> Obstacle | None:
-    """Two bindings of one workload would undo each other's work: who wired it keeps it, else the older one has it."""
-    mine = observed.as_rival
-    if mine.workload is None:
+def _target_taken(observed: Observation, desired: Wiring | None) -> Obstacle | None:
+    """Allow one binding per workload: the one that configured it, or else the oldest. Two would undo each other."""
+    binding = observed.as_rival
+    if binding.workload is None:
         return None
-    wired_by = client_config.wired_by(observed)
+    owner = client_config.wired_by(observed)
     for other in observed.others:
-        if other.workload == mine.workload and (other.name != wired_by, other.age) < (mine.name != wired_by, mine.age):
+        if other.workload == binding.workload and (other.name != owner, other.age) < (
+            binding.name != owner,
+            binding.age,
+        ):
             return Obstacle(
                 reason="TargetTaken",
                 summary=f"{target_name(observed.binding)} is bound already",
@@ -97,32 +100,33 @@ def _target_taken(observed: Observation, wanted: Wiring | None) -> Obstacle | No
     return None
 
 
-def _prefix_taken(observed: Observation, wanted: Wiring | None) -> Obstacle | None:
-    """Two API servers that write the same keys would destroy each other's objects.
+def _prefix_taken(observed: Observation, desired: Wiring | None) -> Obstacle | None:
+    """Reject overlapping prefixes. Two API servers that write the same keys destroy each other's objects.
 
-    Who runs with the prefix has it. Before that, whoever finds another that was told to use it steps back, and of those
-    that were told nothing yet the younger ones do. What was told is in the status before anything is changed.
+    A binding claims a prefix by publishing `status.arguments` before it changes anything. A binding whose API server
+    already uses the prefix keeps it. Any other binding yields to one that has a claim or is older.
     """
-    mine = observed.as_rival
+    binding = observed.as_rival
     if _runs_with_it(observed):
         return None
     for other in observed.others:
-        rival = other.cluster == mine.cluster and (mine.workload is None or other.workload != mine.workload)
-        if rival and _overlap(other.prefix, mine.prefix) and (other.told or other.age < mine.age):
+        competes = other.cluster == binding.cluster and (binding.workload is None or other.workload != binding.workload)
+        if competes and _overlap(other.prefix, binding.prefix) and (other.told or other.age < binding.age):
             return Obstacle(
                 reason="PrefixTaken",
-                summary=f"Prefix {mine.prefix} is taken",
+                summary=f"Prefix {binding.prefix} is taken",
                 message=f"ApiServerBinding {other.name} in namespace {other.namespace} keeps another API server's"
-                f" objects at {other.prefix} of {cluster_name(observed)}: delete this binding, which would take that prefix"
-                " when the other one is deleted, and create one with a spec.prefix of its own, neither above nor below",
+                f" objects at {other.prefix} of {cluster_name(observed)}: delete this binding, which would take that"
+                " prefix when the other one is deleted, and create one with a spec.prefix of its own, neither above"
+                " nor below",
             )
     return None
 
 
 def _runs_with_it(observed: Observation) -> bool:
-    """Whether the API server uses this EtcdCluster below this prefix, from this binding.
+    """Return whether this binding's API server already uses this EtcdCluster and prefix.
 
-    That a workload was wired by one of this name is not enough: it may have been a former one, of another EtcdCluster.
+    The binding name on the workload is not enough: an earlier binding with that name may have used another cluster.
     """
     if not holds_claim(observed):
         return False
@@ -133,26 +137,29 @@ def _runs_with_it(observed: Observation) -> bool:
 
 
 def holds_claim(observed: Observation) -> bool:
-    """Whether what was told stays told, as API servers run with it, or may; others keep off the prefix by that."""
-    told = bool(observed.binding.status.arguments)
+    """Return whether API servers may be using `status.arguments`, which must then stay to reserve the prefix."""
+    has_arguments = bool(observed.binding.status.arguments)
     if observed.binding.spec.target.manual is not None:
-        return told
+        return has_arguments
     if observed.binding.spec.target.kubeadm is None:
         return client_config.is_wired_by_it(observed)
     unknown = not observed.nodes or any(node.api_server is None for node in observed.nodes)
-    noted = (client_config.annotations(each or {}) for node in observed.nodes for each in (node.api_server, node.agent))
-    return told and (
-        unknown or any(observed.identity in (each.get(client_config.BOUND_BY), each.get(BINDING)) for each in noted)
+    pod_annotations = (
+        client_config.annotations(item or {}) for node in observed.nodes for item in (node.api_server, node.agent)
+    )
+    return has_arguments and (
+        unknown
+        or any(observed.identity in (item.get(client_config.BOUND_BY), item.get(BINDING)) for item in pod_annotations)
     )
 
 
 def _overlap(one: str, other: str) -> bool:
-    first, second = (f"{arguments.normal_prefix(each).rstrip('/')}/" for each in (one, other))
+    first, second = (f"{arguments.normal_prefix(prefix).rstrip('/')}/" for prefix in (one, other))
     return first.startswith(second) or second.startswith(first)
 
 
-def _not_founded(observed: Observation, wanted: Wiring | None) -> Obstacle | None:
-    if wanted is not None:
+def _not_founded(observed: Observation, desired: Wiring | None) -> Obstacle | None:
+    if desired is not None:
         return None
     return Obstacle(
         reason="ClusterNotReady",
@@ -162,88 +169,92 @@ def _not_founded(observed: Observation, wanted: Wiring | None) -> Obstacle | Non
     )
 
 
-def _no_target(observed: Observation, wanted: Wiring | None) -> Obstacle | None:
+def _no_target(observed: Observation, desired: Wiring | None) -> Obstacle | None:
     if observed.target is None or observed.container is not None:
         return None
-    named = target_name(observed.binding)
+    target = target_name(observed.binding)
     if observed.workload is None:
-        message = f"there is no {named} in namespace {observed.binding.metadata.namespace}"
+        message = f"there is no {target} in namespace {observed.binding.metadata.namespace}"
         return Obstacle(
-            reason="TargetNotFound", summary=f"{named} not found", message=message, waits=_may_come(observed)
+            reason="TargetNotFound", summary=f"{target} not found", message=message, waits=_may_come(observed)
         )
-    there = ", ".join(each["name"] for each in observed.workload["spec"]["template"]["spec"]["containers"])
+    container_names = ", ".join(
+        container["name"] for container in observed.workload["spec"]["template"]["spec"]["containers"]
+    )
     return Obstacle(
         reason="ContainerNotFound",
         summary=f"No container {observed.target.container}",
-        message=f"{named} has no container {observed.target.container}, but {there}: spec.target of another binding"
-        " is to name the API server's, as that of this one cannot change",
+        message=f"{target} has no container {observed.target.container}, but {container_names}: spec.target of"
+        " another binding is to name the API server's, as that of this one cannot change",
     )
 
 
-def _host_cluster(observed: Observation, wanted: Wiring | None) -> Obstacle | None:
+def _host_cluster(observed: Observation, desired: Wiring | None) -> Obstacle | None:
     if observed.binding.spec.allow_host_cluster:
         return None
-    if unread := _host_unknown(observed):
+    if unreadable_resource := _host_unknown(observed):
         return Obstacle(
             reason="HostCluster",
             summary="It may be the operator's own API server",
             message="whether it is the API server of the operator's own cluster is not known, as the operator may not"
-            f" read {unread} there: set spec.allowHostCluster: true if it is not, or if you mean it",
+            f" read {unreadable_resource} there: set spec.allowHostCluster: true if it is not, or if you mean it",
         )
     addresses = observed.host_addresses or frozenset()
-    named = [pod["metadata"]["name"] for pod in observed.pods if pod.get("status", {}).get("podIP") in addresses]
-    if observed.control_plane is not None:  # two clusters may have the same addresses, but no two the same UIDs
-        named = [pod["metadata"]["name"] for pod in observed.pods] if observed.control_plane.is_host else []
-    if not named:
+    host_pods = [pod["metadata"]["name"] for pod in observed.pods if pod.get("status", {}).get("podIP") in addresses]
+    if observed.control_plane is not None:  # Two clusters can share addresses, but not UIDs.
+        host_pods = [pod["metadata"]["name"] for pod in observed.pods] if observed.control_plane.is_host else []
+    if not host_pods:
         return None
     return Obstacle(
         reason="HostCluster",
         summary="It is the operator's own API server",
-        message=f"pod {named[0]} is the API server of the cluster that this operator, and the etcd, run in: neither"
+        message=f"pod {host_pods[0]} is the API server of the cluster that this operator, and the etcd, run in: neither"
         " would come back without the other. Set spec.allowHostCluster: true to do it all the same",
     )
 
 
 def _host_unknown(observed: Observation) -> str:
-    """What would have to be read to tell the target from this Kubernetes' API server; empty where that is known.
+    """Name what the operator must be able to read to rule out the host cluster's API server. "" if nothing is missing.
 
-    That one answers at addresses of nodes: pods with addresses of their own are another one's, whatever may be read.
+    The host's API server listens on node addresses, so pods without hostNetwork are always ruled out.
     """
     if observed.control_plane is not None:
         return "namespace kube-system" if observed.control_plane.is_host is None else ""
     pods = (*observed.pods, *([observed.workload["spec"]["template"]] if observed.workload else ()))
-    on_nodes = any(pod["spec"].get("hostNetwork") for pod in pods)
-    return "EndpointSlices in namespace default" if observed.host_addresses is None and on_nodes else ""
+    uses_host_network = any(pod["spec"].get("hostNetwork") for pod in pods)
+    return "EndpointSlices in namespace default" if observed.host_addresses is None and uses_host_network else ""
 
 
-def _unreadable(observed: Observation, wanted: Wiring | None) -> Obstacle | None:
-    for named, container in containers(observed):
+def _unreadable(observed: Observation, desired: Wiring | None) -> Obstacle | None:
+    for target, container in containers(observed):
         try:
             arguments.flags(container)
         except UnreadableArgumentsError as error:
             return Obstacle(
-                reason="ArgumentsUnreadable", summary="Arguments cannot be set", message=f"{named}: {error}"
+                reason="ArgumentsUnreadable", summary="Arguments cannot be set", message=f"{target}: {error}"
             )
     return None
 
 
-def _overrides(observed: Observation, wanted: Wiring | None) -> Obstacle | None:
-    found = next((told for _, container in containers(observed) if (told := arguments.overrides(container))), None)
-    if not found:
+def _overrides(observed: Observation, desired: Wiring | None) -> Obstacle | None:
+    overrides = next(
+        (value for _, container in containers(observed) if (value := arguments.overrides(container))), None
+    )
+    if not overrides:
         return None
     return Obstacle(
         reason="OverridesSet",
         summary="--etcd-servers-overrides is set",
-        message=f"--etcd-servers-overrides={found} sends some resources to other servers with the same certificates;"
-        " take it away and let all resources live in one EtcdCluster",
+        message=f"--etcd-servers-overrides={overrides} sends some resources to other servers with the same"
+        " certificates; take it away and let all resources live in one EtcdCluster",
     )
 
 
-def _not_named(observed: Observation, wanted: Wiring | None) -> Obstacle | None:
-    """Data is compared with that of the etcd that the workload names; where it names none, who knows whose it has.
+def _not_named(observed: Observation, desired: Wiring | None) -> Obstacle | None:
+    """Block a workload that used another etcd but no longer specifies it, because its data cannot be compared.
 
-    As after somebody has applied it without its etcd arguments: pods of before serve on from their etcd. Once they are
-    gone nothing tells of that any more but this very condition.
+    This happens when the workload is reapplied without its etcd arguments while the old pods keep running. After those
+    pods are gone, the condition from this rule is the only remaining evidence.
     """
     if (
         observed.container is None
@@ -251,16 +262,16 @@ def _not_named(observed: Observation, wanted: Wiring | None) -> Obstacle | None:
         or arguments.current(observed.container)[0]
     ):
         return None
-    old = next((pod for pod in observed.pods if _serves_from_another(observed, pod)), None)
-    if old is None and not any(each.reason == NOT_NAMED for each in observed.binding.status.conditions):
+    old_pod = next((pod for pod in observed.pods if _serves_from_another(observed, pod)), None)
+    if old_pod is None and not any(condition.reason == NOT_NAMED for condition in observed.binding.status.conditions):
         return None
-    whose = f"pod {old['metadata']['name']} still uses" if old else "its pods used"
+    subject = f"pod {old_pod['metadata']['name']} still uses" if old_pod else "its pods used"
     return Obstacle(
         reason=NOT_NAMED,
         summary="Its present etcd is not named",
-        message=f"{target_name(observed.binding)} names no etcd, and {whose} another one: give it the etcd arguments back"
-        " that it had, so that the data can be compared, or set spec.acceptDifferentData: true to go on with what the"
-        " EtcdCluster holds",
+        message=f"{target_name(observed.binding)} names no etcd, and {subject} another one: give it the etcd"
+        " arguments back that it had, so that the data can be compared, or set spec.acceptDifferentData: true to go"
+        " on with what the EtcdCluster holds",
     )
 
 
@@ -274,19 +285,19 @@ def _serves_from_another(observed: Observation, pod: Manifest) -> bool:
         return True
 
 
-def _volume_taken(observed: Observation, wanted: Wiring | None) -> Obstacle | None:
+def _volume_taken(observed: Observation, desired: Wiring | None) -> Obstacle | None:
     if observed.container is None or not client_config.holds_foreign_volume(observed):
         return None
     return Obstacle(
         reason="NameTaken",
         summary=f"Volume {client_config.VOLUME} is in the way",
-        message=f"{target_name(observed.binding)} has a volume {client_config.VOLUME} of its own, as the client Secret's is to be"
-        " called: give it another name",
+        message=f"{target_name(observed.binding)} has a volume {client_config.VOLUME} of its own, as the client"
+        " Secret's is to be called: give it another name",
     )
 
 
 def contested(observed: Observation, contender: str) -> Obstacle:
-    """What is told once somebody has undone several corrections, instead of another one."""
+    """Return the problem that replaces further corrections when another writer keeps reverting the arguments."""
     return Obstacle(
         reason="Contested",
         summary=f"{contender} undoes it",
@@ -317,26 +328,28 @@ _RULES: tuple[Callable[[Observation, Wiring | None], Obstacle | None], ...] = (
 )
 
 
-def _unreachable(observed: Observation, wanted: Wiring, answers: Mapping[str, str]) -> Obstacle | None:
-    """All must answer before the API server is sent there; one is enough to follow an etcd that it uses already.
+def _unreachable(observed: Observation, desired: Wiring, probe_errors: Mapping[str, str]) -> Obstacle | None:
+    """Require all endpoints to respond before switching to an etcd, or one if the API server already uses it.
 
-    But for a member that is being replaced: no API server is to be without an etcd until it is back.
+    A member that is being replaced is exempt, so that the API server does not have to wait for it.
     """
-    cluster, silent = observed.cluster, {server: problem for server, problem in answers.items() if problem}
-    if cluster is not None and len(silent) < len(answers):
-        silent = {server: problem for server, problem in silent.items() if not client_config.is_away(server, cluster)}
-    follows = (
+    cluster, failures = observed.cluster, {server: problem for server, problem in probe_errors.items() if problem}
+    if cluster is not None and len(failures) < len(probe_errors):
+        failures = {
+            server: problem for server, problem in failures.items() if not client_config.is_away(server, cluster)
+        }
+    already_uses_cluster = (
         not needs_comparison(observed)
         and observed.container is not None
         and bool(arguments.current(observed.container)[0])
     )
-    if not silent or (follows and len(silent) < len(answers)):
+    if not failures or (already_uses_cluster and len(failures) < len(probe_errors)):
         return None
-    told = "; ".join(f"{server}: {problem}" for server, problem in sorted(silent.items()))
+    details = "; ".join(f"{server}: {problem}" for server, problem in sorted(failures.items()))
     return Obstacle(
         reason="EndpointUnreachable",
         summary="The etcd does not answer",
-        message=f"with the client certificate, {told}; the API server is left as it is",
+        message=f"with the client certificate, {details}; the API server is left as it is",
         waits=True,
     )
 
@@ -344,39 +357,39 @@ def _unreachable(observed: Observation, wanted: Wiring, answers: Mapping[str, st
 def _different_data(observed: Observation, comparison: Comparison | None) -> Obstacle | None:
     if comparison is None or comparison.same_etcd or observed.binding.spec.accept_different_data:
         return None
-    there = f"{target_name(observed.binding)} uses another etcd now ({comparison.servers})"
-    accept = "set spec.acceptDifferentData: true to go on with what the EtcdCluster holds"
+    context = f"{target_name(observed.binding)} uses another etcd now ({comparison.servers})"
+    accept_hint = "set spec.acceptDifferentData: true to go on with what the EtcdCluster holds"
     if comparison.before is None or comparison.wanted is None:
         return Obstacle(
             reason="DataUnknown",
             summary="Its present data cannot be compared",
-            message=f"{there}, whose content cannot be read: {comparison.problem}; {accept}",
+            message=f"{context}, whose content cannot be read: {comparison.problem}; {accept_hint}",
         )
-    before, wanted = comparison.before, comparison.wanted
+    current, desired = comparison.before, comparison.wanted
     numbers = (
-        f"{before.keys} keys there at revision {before.revision}, {wanted.keys} below {observed.binding.spec.prefix} of"
-        f" {cluster_name(observed)} at revision {wanted.revision}"
+        f"{current.keys} keys there at revision {current.revision}, {desired.keys} below"
+        f" {observed.binding.spec.prefix} of {cluster_name(observed)} at revision {desired.revision}"
     )
-    if before.digest != wanted.digest:
+    if current.digest != desired.digest:
         return Obstacle(
             reason="DifferentData",
             summary="The EtcdCluster holds other data",
-            message=f"{there}, and the two hold different objects: {numbers}. Stop the API server and copy its data, or"
-            f" {accept}",
+            message=f"{context}, and the two hold different objects: {numbers}. Stop the API server and copy its"
+            f" data, or {accept_hint}",
         )
-    if wanted.revision < before.revision:
+    if desired.revision < current.revision:
         return Obstacle(
             reason="RevisionsGoBack",
             summary="The EtcdCluster's revisions are lower",
-            message=f"{there} with the same objects, but further on ({numbers}): who has watched there would hear"
+            message=f"{context} with the same objects, but further on ({numbers}): who has watched there would hear"
             " nothing of changes until the EtcdCluster is as far. Save it with an EtcdBackup and restore that in place,"
-            f" which raises its revisions, or {accept}",
+            f" which raises its revisions, or {accept_hint}",
         )
     if comparison.moving or not is_stopped(observed):
         return Obstacle(
             reason="WritesNotStopped",
             summary="Stop the API server before it moves",
-            message=f"{there} with the same objects ({numbers}), but it goes on writing: scale"
-            f" {target_name(observed.binding)} to 0, then back when status says Bound; or {accept}",
+            message=f"{context} with the same objects ({numbers}), but it goes on writing: scale"
+            f" {target_name(observed.binding)} to 0, then back when status says Bound; or {accept_hint}",
         )
     return None

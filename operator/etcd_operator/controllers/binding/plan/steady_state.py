@@ -1,6 +1,6 @@
-"""Whether a binding has all that it asks for, so that nothing but its own objects needs to be looked at.
+"""Detects steady state, in which a reconcile does not need to read other bindings.
 
-Pure. Who runs with a prefix, or wired a workload, keeps it: another binding can change nothing about that.
+This is safe because no other binding can take a prefix that is in use or a workload that is already configured.
 """
 
 from etcd_operator.controllers.binding.plan import kubeadm, rules
@@ -10,13 +10,13 @@ from etcd_operator.controllers.binding.state.observation import Observation
 
 
 def rests(observed: Observation) -> bool:
-    """Whether nothing is to be written for it, nor anything in its way."""
-    wanted = client_config.wiring(observed)
-    if observed.binding.metadata.deletion_timestamp or wanted is None or rules.obstacle(observed, wanted) is not None:
+    """Return whether the binding has no pending writes and no problems."""
+    desired = client_config.wiring(observed)
+    if observed.binding.metadata.deletion_timestamp or desired is None or rules.obstacle(observed, desired) is not None:
         return False
-    if observed.binding.status.arguments != wanted.arguments:
+    if observed.binding.status.arguments != desired.arguments:
         return False
     if observed.control_plane is not None:
-        known = observed.control_plane.configuration or {}
-        return kubeadm.move(observed, wanted) is None and configured(known, wanted, observed.identity) is None
-    return observed.workload is None or client_config.wiring_patch(observed, wanted) is None
+        config_map = observed.control_plane.configuration or {}
+        return kubeadm.move(observed, desired) is None and configured(config_map, desired, observed.identity) is None
+    return observed.workload is None or client_config.wiring_patch(observed, desired) is None

@@ -1,7 +1,4 @@
-"""What one round saw of a binding: everything that its rules may judge by, and nothing else.
-
-Pure. What was not read is `None`, or absent from its mapping; what could not be read is told by its text.
-"""
+"""The observed Kubernetes state of an ApiServerBinding, which is the input to its rules and status."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -13,9 +10,12 @@ from etcd_operator.core.kube.names import Manifest, cluster_of_binding
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Rival:
-    """Another binding, of the same EtcdCluster or of the same workload, whatever release wrote it.
+    """The fields of a binding that are needed to detect conflicts with other bindings.
 
-    prefix: where its API server keeps its objects; told: whether that API server was told so.
+    Attributes:
+        age: (creation timestamp, UID). Older bindings sort first.
+        prefix: The etcd key prefix of its API server.
+        has_claim: Whether it has claimed the prefix by publishing `status.arguments`.
     """
 
     namespace: str
@@ -28,28 +28,30 @@ class Rival:
 
     @classmethod
     def of(cls, raw: Manifest) -> "Rival":
-        """From the object as the API server has it."""
+        """Read a binding without validating it, because any operator release may have written it."""
         metadata, spec = raw["metadata"], raw.get("spec") or {}
-        told = [str(each) for each in (raw.get("status") or {}).get("arguments") or ()]
-        named = next((each.partition("=")[2] for each in told if each.startswith("--etcd-prefix=")), "")
+        arguments = [str(argument) for argument in (raw.get("status") or {}).get("arguments") or ()]
+        claimed_prefix = next(
+            (argument.partition("=")[2] for argument in arguments if argument.startswith("--etcd-prefix=")), ""
+        )
         return cls(
             namespace=metadata["namespace"],
             name=metadata["name"],
             age=(str(metadata.get("creationTimestamp") or ""), str(metadata.get("uid") or "")),
             cluster=cluster_of_binding(raw),
             target=spec.get("target") or {},
-            prefix=named or spec.get("prefix") or "/registry",
-            told=bool(told),
+            prefix=claimed_prefix or spec.get("prefix") or "/registry",
+            told=bool(arguments),
         )
 
     @property
     def identity(self) -> str:
-        """What tells it from all others, also from former ones of its name and those of other clusters."""
+        """A unique ID, which also differs from earlier bindings with this name and from those in other clusters."""
         return f"{self.namespace}/{self.name}/{self.age[1][:8]}"
 
     @property
     def workload(self) -> tuple[str, str, str] | None:
-        """Namespace, kind and name of its Deployment or StatefulSet; of the Secret that opens another cluster."""
+        """(namespace, kind, name) of the Deployment, StatefulSet, or kubeconfig Secret. None for a manual target."""
         for kind in ("deployment", "statefulSet"):
             if kind in self.target:
                 return self.namespace, kind, str(self.target[kind].get("name", ""))
@@ -60,10 +62,12 @@ class Rival:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ControlPlaneNode:
-    """A node of another cluster that runs an API server.
+    """A control plane node of the target cluster.
 
-    ready: whether its kubelet works. api_server: its static pod, as that cluster tells it; agent: the pod that changes
-    its manifest, or did so last.
+    Attributes:
+        ready: Whether the Node is Ready.
+        api_server: The kube-apiserver mirror pod, if any.
+        agent: The pod that is editing or last edited the kube-apiserver manifest, if any.
     """
 
     name: str
@@ -74,12 +78,15 @@ class ControlPlaneNode:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ControlPlane:
-    """What there is of a control plane that kubeadm made.
+    """The observed control plane of a kubeadm cluster.
 
-    uid: of its kube-system, which no other cluster has. access: which version of which kubeconfig led there. is_host:
-    whether it is the cluster that the operator runs in, `None` where it may not know. secrets: names of those that
-    agents were given. configuration: the ConfigMap by which kubeadm upgrades it. others: static pods of API servers on
-    nodes that the binding leaves out.
+    Attributes:
+        uid: UID of the kube-system namespace, which identifies the cluster.
+        kubeconfig_version: (UID, resourceVersion) of the kubeconfig Secret that was used.
+        is_host: Whether the operator runs in this cluster. None if it lacks the permission to check.
+        secrets: Names of the existing agent Secrets.
+        configuration: The kubeadm-config ConfigMap.
+        unselected_api_servers: Mirror pods on nodes that the binding does not select.
     """
 
     uid: str
@@ -93,7 +100,7 @@ class ControlPlane:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Unreachable:
-    """Why nothing is known of another cluster; waits: it may pass without a person."""
+    """Why the target cluster cannot be read. A `transient` error can resolve without user action."""
 
     reason: str
     message: str
@@ -102,49 +109,49 @@ class Unreachable:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Observation:
-    """One observation of a binding, by Kubernetes alone."""
+    """The Kubernetes objects that one reconcile read. Fields that were not read are None or empty."""
 
     binding: ApiServerBinding
     raw: Manifest
     at: datetime
-    #: The EtcdCluster, `None` where there is none of that name.
+    #: None if the EtcdCluster does not exist.
     cluster: EtcdCluster | None
-    #: What its client Secret holds; empty while it is not there, or without TLS.
+    #: Data of the EtcdCluster's client Secret. Empty if the Secret is missing. It has no certificates without TLS.
     access: Mapping[str, bytes]
-    #: The copy of that in the binding's own namespace, where the EtcdCluster is in another one.
+    #: The client Secret's copy in the binding's namespace, for a cross-namespace EtcdCluster.
     copy: Manifest | None
-    #: All other bindings that name the same EtcdCluster or the same workload.
+    #: Other bindings that reference the same EtcdCluster or workload.
     others: tuple[Rival, ...]
-    #: The Deployment or StatefulSet, `None` where there is none, or where the target is none of them.
+    #: The Deployment or StatefulSet. None if it does not exist or the target is not a workload.
     workload: Manifest | None
-    #: The API server's pods that run or are to run, also those that are ending: they write until they are gone.
+    #: Pending and running API server pods. Includes terminating pods, which can still write.
     pods: tuple[Manifest, ...]
-    #: Addresses at which the API server of this Kubernetes answers, `None` where the operator may not know them.
+    #: API server addresses of the host cluster, in which the operator runs. None if it cannot read them.
     host_addresses: frozenset[str] | None
-    #: The control plane of the cluster that the target names by a kubeconfig; why it is not known.
+    #: For a kubeadm target, either the control plane or the reason it cannot be read.
     control_plane: ControlPlane | None = None
     unreachable: Unreachable | None = None
-    #: What agents run from; empty where that is not known, or not needed.
+    #: Empty if the image is unknown or not needed.
     agent_image: str = ""
 
     @property
     def target(self) -> WorkloadTarget | None:
-        """The workload that is named, if it is one."""
+        """The Deployment or StatefulSet reference, or None for other targets."""
         return self.binding.spec.target.deployment or self.binding.spec.target.stateful_set
 
     @property
     def identity(self) -> str:
-        """The binding, as other clusters are told of it; a later one of its name is another one."""
+        """The binding's unique ID in annotations. A recreated binding has a different ID."""
         return self.as_rival.identity
 
     @property
     def nodes(self) -> tuple[ControlPlaneNode, ...]:
-        """The nodes of the other cluster's control plane; none where it is not known."""
+        """The selected control plane nodes. Empty if the control plane was not read."""
         return self.control_plane.nodes if self.control_plane else ()
 
     @property
     def as_rival(self) -> Rival:
-        """This one, as others see it."""
+        """This binding in the form that is compared with other bindings."""
         return Rival.of(self.raw)
 
     @property
@@ -155,7 +162,7 @@ class Observation:
         return self.container_of(self.workload["spec"]["template"])
 
     def container_of(self, pod: Manifest) -> Manifest | None:
-        """The API server's container in a pod, or in a template for pods."""
+        """Return the API server's container in a pod or pod template, or None if it is missing."""
         name = self.target.container if self.target else "kube-apiserver"
-        listed: list[Manifest] = pod["spec"]["containers"]
-        return next((each for each in listed if each["name"] == name), None)
+        containers: list[Manifest] = pod["spec"]["containers"]
+        return next((container for container in containers if container["name"] == name), None)

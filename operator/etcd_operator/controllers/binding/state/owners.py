@@ -1,6 +1,6 @@
-"""Who set an API server's arguments last, by what Kubernetes notes of every object's fields.
+"""Finds out from `metadata.managedFields` who last set an API server's arguments.
 
-Pure. Source: Kubernetes, Server-Side Apply, "Field management" (metadata.managedFields).
+Source: Kubernetes, Server-Side Apply, "Field management".
 """
 
 from etcd_operator.controllers.binding.state.observation import Observation
@@ -8,7 +8,7 @@ from etcd_operator.core.kube.names import MANAGER, Manifest
 
 
 def manager_of_arguments(observed: Observation) -> str:
-    """The field manager, other than the operator, that wrote the container's arguments last; for a message."""
+    """Return the last field manager other than the operator to write the arguments, or "somebody" if unknown."""
     if observed.workload is None or observed.target is None:
         return "somebody"
     entries = [

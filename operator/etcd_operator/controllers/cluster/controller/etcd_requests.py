@@ -1,6 +1,6 @@
-"""What the controller remembers about its recent requests to one etcd cluster.
+"""Tracks the controller's recent requests to one etcd cluster.
 
-Pure: callers pass the time in monotonic seconds. Failures that last are tracked with all other writes in `rejections`.
+Callers pass the time in monotonic seconds. Persistent failures are tracked with all other writes in `rejections`.
 """
 
 from collections.abc import Sequence
@@ -80,14 +80,14 @@ class RecentRequests:
 
 
 def _took_effect(step: EtcdStep, membership: Membership) -> bool:
-    listed = membership.list.members if membership.list else ()
+    members = membership.list.members if membership.list else ()
     match step:
         case AddMember():
-            return any(step.peer_url in member.peer_urls for member in listed)
+            return any(step.peer_url in member.peer_urls for member in members)
         case RemoveMember():
-            return all(member.id != step.member_id for member in listed)
+            return all(member.id != step.member_id for member in members)
         case PromoteMember():
-            return any(member.id == step.member_id and not member.is_learner for member in listed)
+            return any(member.id == step.member_id and not member.is_learner for member in members)
         case MoveLeader():
             return membership.leader is not None and membership.leader.name == step.member
         case DisarmAlarm():

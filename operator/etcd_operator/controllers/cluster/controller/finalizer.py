@@ -1,8 +1,8 @@
-"""An EtcdCluster that is deleted takes its clients' Secrets in other namespaces along.
+"""Cleans up a deleted EtcdCluster's client Secrets in other namespaces.
 
-Its finalizer holds it until they are gone. Not for ever: where the operator may not, or cannot, take one back for a
-minute, an event tells so and the EtcdCluster goes all the same. A Secret, or a namespace, that is gone has been taken
-back; so has one that somebody else's finalizer keeps.
+A finalizer blocks the deletion until the Secrets are deleted. If the cleanup keeps failing for a minute, the operator
+emits an event and removes the finalizer anyway. A Secret also counts as deleted if it or its namespace does not exist,
+or if only another controller's finalizer keeps it.
 """
 
 import asyncio
@@ -20,62 +20,62 @@ from etcd_operator.core.kube.names import CLIENT_UID, CLIENTS_ELSEWHERE, Manifes
 
 log = structlog.get_logger(__name__)
 
-#: Seconds for which a Secret that cannot be taken back holds an EtcdCluster that was deleted.
+#: How long a failing cleanup blocks the deletion of an EtcdCluster.
 PATIENCE = 60.0
 
 
 class Farewell:
-    """Sees EtcdClusters of one operator off."""
+    """Deletes an EtcdCluster's Secret copies in other namespaces, then removes its finalizer."""
 
     def __init__(self, kube: Kube, events: EventRecorder, clients: ClientObserver) -> None:
         self._kube = kube
         self._events = events
         self._clients = clients
-        #: By UID, since when something could not be taken back.
+        #: When the cleanup first failed, by EtcdCluster UID.
         self._since: dict[str, float] = {}
 
     async def said(self, namespace: str, name: str) -> bool:
-        """Take back what an EtcdCluster that is gone or going has elsewhere; whether nothing holds it any more."""
+        """Clean up after a deleted EtcdCluster. Return False if the finalizer remains and the caller must retry."""
         raw = await self._kube.get(ETCDCLUSTERS, namespace, name)
         metadata = raw["metadata"] if raw else {}
-        held = metadata.get("finalizers") or []
-        if raw is None or not metadata.get("deletionTimestamp") or CLIENTS_ELSEWHERE not in held:
+        finalizers = metadata.get("finalizers") or []
+        if raw is None or not metadata.get("deletionTimestamp") or CLIENTS_ELSEWHERE not in finalizers:
             return True
         uid = str(metadata["uid"])
-        if left := await self._take_back(namespace, name, uid):
+        if failures := await self._take_back(namespace, name, uid):
             if monotonic() - self._since.setdefault(uid, monotonic()) < PATIENCE:
                 return False
-            told = f"these were left when the EtcdCluster was deleted; delete them by hand: {'; '.join(left)}"
-            self._events.emit(raw, "Warning", "ClientSecretsLeft", told)
+            message = f"these were left when the EtcdCluster was deleted; delete them by hand: {'; '.join(failures)}"
+            self._events.emit(raw, "Warning", "ClientSecretsLeft", message)
         self._since.pop(uid, None)
-        await self._release(raw, [each for each in held if each != CLIENTS_ELSEWHERE])
+        await self._release(raw, [finalizer for finalizer in finalizers if finalizer != CLIENTS_ELSEWHERE])
         return True
 
     async def _take_back(self, namespace: str, name: str, uid: str) -> list[str]:
-        """What could not be taken back, and why."""
-        copies, unlisted = await self._clients.copies(namespace, name)
-        ours = {
-            spot: live
-            for spot, live in copies.items()
+        """Delete the cluster's Secret copies, and return a description of each failure."""
+        copies, list_error = await self._clients.copies(namespace, name)
+        owned_copies = {
+            location: live
+            for location, live in copies.items()
             if (live["metadata"].get("annotations") or {}).get(CLIENT_UID) == uid
         }
-        outcomes = await asyncio.gather(*(self._delete(spot, live) for spot, live in ours.items()))
-        blind = [f"Secrets with the annotation {CLIENT_UID}: {uid} ({unlisted})"] if unlisted else []
-        return [*filter(None, outcomes), *blind]
+        outcomes = await asyncio.gather(*(self._delete(location, live) for location, live in owned_copies.items()))
+        list_failures = [f"Secrets with the annotation {CLIENT_UID}: {uid} ({list_error})"] if list_error else []
+        return [*filter(None, outcomes), *list_failures]
 
-    async def _delete(self, spot: NamespacedName, live: Manifest) -> str:
+    async def _delete(self, location: NamespacedName, live: Manifest) -> str:
         try:
-            await self._kube.delete(SECRETS, *spot, uid=live["metadata"]["uid"])
+            await self._kube.delete(SECRETS, *location, uid=live["metadata"]["uid"])
         except Fenced:
             raise
         except KubeError as error:
-            log.warning("clients.not_taken_back", namespace=spot[0], secret=spot[1], error=str(error))
-            return f"Secret {spot[1]} in namespace {spot[0]} ({error.message})"
-        log.info("clients.taken_back", namespace=spot[0], secret=spot[1])
+            log.warning("clients.not_taken_back", namespace=location[0], secret=location[1], error=str(error))
+            return f"Secret {location[1]} in namespace {location[0]} ({error.message})"
+        log.info("clients.taken_back", namespace=location[0], secret=location[1])
         return ""
 
     async def _release(self, raw: Manifest, finalizers: list[str]) -> None:
-        """Hold it no longer; raises `Conflict` where somebody else wrote to it, for another round."""
+        """Write the remaining finalizers. Raises Conflict if the EtcdCluster changed since it was read."""
         try:
             await set_finalizers(self._kube, ETCDCLUSTERS, raw["metadata"], finalizers)
         except NotFound:

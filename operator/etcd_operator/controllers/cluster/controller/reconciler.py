@@ -1,7 +1,7 @@
-"""One reconcile of one EtcdCluster: observe, plan, act, status.
+"""Reconciles an EtcdCluster: observe, plan, execute, and update the status.
 
-Holds nothing that matters: the pictures kept between rounds spare reads while a cluster rests and are re-read
-before anything is changed. Losing them costs a read.
+The controller's in-memory state is safe to lose. It caches observed objects between reconciles to save reads, and
+reads them again before it changes anything.
 """
 
 import asyncio
@@ -59,30 +59,29 @@ from etcd_operator.runtime.settings import Settings
 
 log = structlog.get_logger(__name__)
 
-#: Seconds until etcd is asked again while its processes run and it is about to be ready.
+#: Poll interval while etcd is running and about to become ready.
 SOON = 0.1
-#: Seconds between two looks at a cluster that something keeps from being well, beside the watch events.
+#: Poll interval for an unhealthy cluster. Watch events trigger additional reconciles.
 AILING = 1.0
-#: Seconds between two looks at a resting cluster, and by how much each further cluster stretches them: a few clusters
-#: are watched closely, a thousand cost no more than a call a minute each (design: at rest).
+#: In steady state, the poll interval grows with the number of clusters and has a minimum. With a thousand clusters,
+#: each is polled once a minute.
 RESTING, RESTING_PER_CLUSTER = 4.0, 0.06
-#: Seconds until the very same steps are taken once more: they did not have the effect that they should have had.
+#: Delay after a plan repeats the previous steps, which means that they did not have the intended effect.
 REPEATED = 5.0
-#: Seconds for which what Kubernetes said is good enough to ask only etcd, while something is amiss: at first, and
-#: when nothing has happened for long.
+#: Lower and upper bound of the object cache's lifetime outside steady state. The lifetime grows with the idle time.
 PICTURE_IN_TROUBLE = (2.0, 30.0)
-#: Of the time for which nothing has happened, the part to wait until the next look: 0.1 s after a second, RESTING
-#: after most of a minute. A cluster that stays broken costs hardly more than one that rests.
+#: The poll interval backs off to this fraction of the idle time, up to STEADY_POLL_SECONDS. A cluster that stays
+#: broken therefore costs little more than one in steady state.
 PATIENCE = 0.1
 
 WriteError = NameTakenError | PKIError | KubeError | EtcdError
 
-#: Told the cluster's key and its conditions' states after every round, or `None` when it is gone; for metrics.
+#: Metrics callback. Receives the cluster's key and its condition statuses, or None once the cluster is deleted.
 ConditionObserver = Callable[[Key, Mapping[str, str] | None], None]
 
 
 class EtcdClusterController:
-    """Brings EtcdClusters to what their specs ask for."""
+    """Reconciles all EtcdClusters that this operator watches."""
 
     kind = "EtcdCluster"
 
@@ -99,8 +98,8 @@ class EtcdClusterController:
         self._events = events
         domain = settings.cluster_domain or cluster_domain()
         self._etcd = EtcdClient(count=on_etcd_call)
-        image, own = settings.agent_image, settings.pod_name
-        images = AgentImage(kube, given=image, namespace=settings.pod_namespace, pod=own)
+        image, own_pod = settings.agent_image, settings.pod_name
+        images = AgentImage(kube, given=image, namespace=settings.pod_namespace, pod=own_pod)
         self._observer = Observer(
             kube=kube,
             etcd=self._etcd,
@@ -114,7 +113,7 @@ class EtcdClusterController:
         self._templates = TemplateCheck(kube)
         self._told = on_conditions
         self._pictures: dict[Key, tuple[float, ObservedObjects]] = {}
-        #: The EtcdBackup that each etcd which has not begun yet is to begin with.
+        #: The EtcdBackup that each new cluster will bootstrap from.
         self._awaited: dict[Key, Key] = {}
         self._at_rest: set[Key] = set()
         self._failed_writes: dict[Key, FailedWrites] = {}
@@ -123,35 +122,34 @@ class EtcdClusterController:
         self._last_steps: dict[Key, tuple[Step, ...]] = {}
         self._accepted: dict[Key, Accepted] = {}
         self._etcd_requests: defaultdict[Key, RecentRequests] = defaultdict(RecentRequests)
-        #: What the API server answered to claims that were to grow, by the claim's UID.
+        #: Volume expansions that the API server rejected, by claim UID.
         self._resizes: dict[Key, dict[str, ResizeRefusal]] = {}
-        #: Since when nothing has happened to a cluster: no watch event, no step, no change of status.
+        #: When each cluster last had a watch event, an executed step, or a status change.
         self._quiet_since: dict[Key, float] = {}
-        #: The UIDs of EtcdClusters that go with their namespaces, in which nothing can be made any more.
+        #: The UIDs of EtcdClusters in terminating namespaces, where no object can be created.
         self._going: dict[Key, str] = {}
 
     def followers(self, key: Key) -> Iterable[Key]:
-        """The EtcdClusters that are to begin with an EtcdBackup."""
+        """Return the EtcdClusters that will bootstrap from the EtcdBackup `key`."""
         return [cluster for cluster, backup in self._awaited.items() if backup == key]
 
     async def reconcile(self, key: Key, *, changed: bool) -> Result:
         """Reconcile once. Raises KubeError for a failure that may be transient; rejections go into the status."""
         if changed:
             self._quiet_since.pop(key, None)
-        kept = None if changed else self._kept(key)
-        live = kept or await self._look(key)
+        cached = None if changed else self._kept(key)
+        live = cached or await self._look(key)
         if live is None:
             return await self._see_off(key)
         if self._going.get(key) == live.cluster.metadata.uid:
             return Result()
-        state, plan = await self._judge(key, live, anew=kept is None)
-        if kept and (plan.steps or self._differs(live, state, self._outcome(key, plan))):
+        state, plan = await self._judge(key, live, anew=cached is None)
+        if cached and (plan.steps or self._differs(live, state, self._outcome(key, plan))):
             live = await self._look(key)
             if live is None:
                 return await self._see_off(key)
-            # Kubernetes may have changed meanwhile; what the members just said has not: to ask a silent one again would
-            # only tell of it later.
-            state, plan = await self._judge(key, live, _still_true(state.observed.answers, kept, live))
+            # Reuse the members' responses. Querying an unresponsive member again would only delay the status update.
+            state, plan = await self._judge(key, live, _still_true(state.observed.answers, cached, live))
         if not await self._passes_checks(key, live, state, plan):
             return await self._report_rejection(key, live, state)
         return await self._carry_out(key, live, state, plan)
@@ -188,11 +186,11 @@ class EtcdClusterController:
             except EtcdError:
                 return await self._continue_after_etcd_error(key, live, state, plan, executor, started_at)
             except Conflict as error:
-                log.info("cluster.conflict", error=str(error))  # somebody was faster: look again
+                log.info("cluster.conflict", error=str(error))  # Another writer changed the object.
                 return self._look_again(key, after=SOON)
             except (NameTakenError, PKIError, KubeError) as error:
                 if isinstance(error, Forbidden) and error.namespace_terminating:
-                    # The EtcdCluster goes with its namespace; what was taken away before it is not to be put back.
+                    # The EtcdCluster will be deleted with its namespace, so do not recreate its objects.
                     log.info("cluster.namespace_terminating")
                     self._going[key] = live.cluster.metadata.uid
                     return Result()
@@ -202,8 +200,10 @@ class EtcdClusterController:
                 return await self._continue_after_rejection(key, live, state, plan, executor)
             else:
                 self._record_attempt(key, live, plan, executor, started_at)
-                done = tuple(step for step in plan.steps if getattr(step, "spot", None) not in executor.refusals)
-                self._tell_done(key, live, state, plan, done)
+                completed_steps = tuple(
+                    step for step in plan.steps if getattr(step, "spot", None) not in executor.refusals
+                )
+                self._tell_done(key, live, state, plan, completed_steps)
                 if not await self._follow_up(key, live, executor, state, plan):
                     return self._look_again(key)
         await self._write_status(key, live, state, self._outcome(key, plan))
@@ -296,22 +296,22 @@ class EtcdClusterController:
         return self._look_again(key)
 
     def _look_again(self, key: Key, *, after: float = 0.0) -> Result:
-        """Ask Kubernetes anew, so many seconds later."""
+        """Expire the cached objects, and reconcile again in `after` seconds."""
         self._pictures[key] = (0.0, self._pictures[key][1])
         return Result(requeue_after=after)
 
     def _tell_done(
-        self, key: Key, live: ObservedObjects, state: ClusterState, plan: Plan, done: tuple[Step, ...]
+        self, key: Key, live: ObservedObjects, state: ClusterState, plan: Plan, completed_steps: tuple[Step, ...]
     ) -> None:
-        self._etcd_requests[key].record_success(done, monotonic())
-        self._tell(live, tales_of_steps(replace(plan, steps=done), published=state.published))
+        self._etcd_requests[key].record_success(completed_steps, monotonic())
+        self._tell(live, tales_of_steps(replace(plan, steps=completed_steps), published=state.published))
 
     async def _follow_up(
         self, key: Key, live: ObservedObjects, executor: Executor, state: ClusterState, plan: Plan
     ) -> bool:
-        """What follows at once from what was done, and whether it was; if not, the next look asks for the rest."""
+        """Execute the plan's follow-up steps. Return False if one fails; the next reconcile then plans the rest."""
         for steps in plan.then:
-            followed = tales_of_steps(replace(plan, steps=steps), published=state.published)
+            events = tales_of_steps(replace(plan, steps=steps), published=state.published)
             try:
                 await act(executor, live.cluster, live.raw, steps, self._accepted.setdefault(key, {}))
             except Fenced:
@@ -320,23 +320,23 @@ class EtcdClusterController:
                 log.info("cluster.not_followed_up", error=str(error))
                 self._etcd_requests[key].record_failures(executor.failures, monotonic())
                 return False
-            self._tell(live, followed)
+            self._tell(live, events)
         return True
 
     async def _judge(
         self, key: Key, live: ObservedObjects, answers: Mapping[str, Answer] | None = None, *, anew: bool = True
     ) -> tuple[ClusterState, Plan]:
         started_at = monotonic()
-        observed, elsewhere = await asyncio.gather(
+        observed, cross_namespace = await asyncio.gather(
             self._observer.observation(live, answers, anew=anew),
             self._clients.elsewhere(live.cluster, live.objects.secrets, anew=anew),
         )
         accepted, resizes = self._accepted.get(key, {}), dict(self._resizes.get(key, {}))
-        observed = replace(observed, elsewhere=elsewhere, accepted=accepted, resizes=resizes)
+        observed = replace(observed, elsewhere=cross_namespace, accepted=accepted, resizes=resizes)
         observed = self._etcd_requests[key].add_to(observed, started_at)
         state = ClusterState.of(observed)
-        if refused := await self._templates.refusals(state):
-            state = ClusterState.of(replace(observed, refused_pods=refused))
+        if rejected_pods := await self._templates.refusals(state):
+            state = ClusterState.of(replace(observed, refused_pods=rejected_pods))
         state = self._with_overdue_pods(key, state)
         return state, self._plan(key, state)
 
@@ -349,9 +349,9 @@ class EtcdClusterController:
         return replace(state, observed=replace(state.observed, overdue_pods=overdue))
 
     async def _look(self, key: Key) -> ObservedObjects | None:
-        _, before = self._pictures.get(key, (0.0, None))
+        _, previous = self._pictures.get(key, (0.0, None))
         try:
-            live = await self._observer.picture(key.namespace, key.name, before)
+            live = await self._observer.picture(key.namespace, key.name, previous)
         except ValidationError as error:
             await self._report_unreadable(key, error)
             raise
@@ -373,20 +373,20 @@ class EtcdClusterController:
             self._events.emit(raw, "Warning", RECORD_UNREADABLE, message)
 
     def _kept(self, key: Key) -> ObservedObjects | None:
-        """The last picture, while no watch event has come since and it is fresh enough for the cluster's state."""
-        taken_at, live = self._pictures.get(key, (0.0, None))
+        """Return the cached objects, or None if they are missing or expired. They do not expire in steady state."""
+        cached_at, live = self._pictures.get(key, (0.0, None))
         stale_after = max(PICTURE_IN_TROUBLE[0], min(PICTURE_IN_TROUBLE[1], self._quiet(key) / 5))
-        fresh = key in self._at_rest or monotonic() - taken_at < stale_after
+        fresh = key in self._at_rest or monotonic() - cached_at < stale_after
         return live if fresh else None
 
     async def _see_off(self, key: Key) -> Result:
-        """Of an EtcdCluster that is gone, or going: what it has in other namespaces goes first."""
+        """Delete a deleted EtcdCluster's Secret copies in other namespaces, then drop its in-memory state."""
         try:
-            gone = await self._farewell.said(key.namespace, key.name)
+            finalized = await self._farewell.said(key.namespace, key.name)
         except Conflict as error:
             log.info("cluster.conflict", error=str(error))
             return Result(requeue_after=SOON)
-        return self._forget(key) if gone else Result(requeue_after=AILING)
+        return self._forget(key) if finalized else Result(requeue_after=AILING)
 
     def _forget(self, key: Key) -> Result:
         self._clients.forget(key.namespace, key.name)
@@ -405,24 +405,24 @@ class EtcdClusterController:
         return Result()
 
     def _next_look(self, key: Key, state: ClusterState, plan: Plan) -> Result:
-        rests = not plan.steps and not plan.waiting and state.desired.bootstrapped
-        rests = rests and not self._failed_writes[key].rejections(monotonic())
-        (self._at_rest.add if rests else self._at_rest.discard)(key)
+        is_steady = not plan.steps and not plan.waiting and state.desired.bootstrapped
+        is_steady = is_steady and not self._failed_writes[key].rejections(monotonic())
+        (self._at_rest.add if is_steady else self._at_rest.discard)(key)
         repeated = bool(plan.steps) and plan.steps == self._last_steps.get(key)
         self._last_steps[key] = plan.steps
         if plan.steps:
             self._quiet_since.pop(key, None)
             return self._look_again(key, after=REPEATED if repeated else 0.0)
-        if rests or state.observed.cluster.spec.paused:
+        if is_steady or state.observed.cluster.spec.paused:
             return Result(requeue_after=max(RESTING, RESTING_PER_CLUSTER * len(self._pictures)))
         running = [member for member in state.membership.members if member.pod and is_running(member.pod)]
-        about_to = any(not member.healthy for member in running) or not state.desired.bootstrapped
-        about_to |= bool(state.membership.learners) or plan.operation is Operation.AWAIT_MEMBERSHIP
-        base = SOON if running and about_to else AILING
+        almost_ready = any(not member.healthy for member in running) or not state.desired.bootstrapped
+        almost_ready |= bool(state.membership.learners) or plan.operation is Operation.AWAIT_MEMBERSHIP
+        base = SOON if running and almost_ready else AILING
         return Result(requeue_after=min(RESTING, max(base, PATIENCE * self._quiet(key))))
 
     def _quiet(self, key: Key) -> float:
-        """Seconds since anything happened to the cluster, as far as the operator saw."""
+        """Return the seconds since the last watch event, executed step, or status change."""
         now = monotonic()
         return now - self._quiet_since.setdefault(key, now)
 
@@ -432,17 +432,17 @@ class EtcdClusterController:
     async def _write_status(self, key: Key, live: ObservedObjects, state: ClusterState, outcome: Outcome) -> None:
         new = status(state, outcome)
         self._told(key, {condition.type: condition.status for condition in new.conditions})
-        told = as_json(new)
+        status_json = as_json(new)
         if outcome.plan.operation is Operation.RECORD_BOOTSTRAP:
-            return  # the proof was just written; the next round tells the rest
+            return  # The step just wrote status.bootstrap. The next reconcile updates the other fields.
         started_at = monotonic()
         rejection = self._failed_writes[key].rejections(started_at).get(STATUS_WRITE)
         # A rejected update is retried even without a change, because only a success unblocks restores.
-        is_due = rejection.retry_due if rejection else has_changed(told, live.raw.get("status"))
+        is_due = rejection.retry_due if rejection else has_changed(status_json, live.raw.get("status"))
         if not is_due:
             return
         try:
-            raw = await self._kube.apply_status(status_manifest(live.raw, told))
+            raw = await self._kube.apply_status(status_manifest(live.raw, status_json))
         except NotFound:
             return
         except KubeError as error:
@@ -452,8 +452,8 @@ class EtcdClusterController:
         self._failed_writes[key].forget(STATUS_WRITE)
         self._quiet_since.pop(key, None)
         self._tell(live, tales_of_status(live.cluster.status, new))
-        well = state.membership.quorum is Quorum.HEALTHY or not state.published
-        (log.info if well else log.warning)("cluster.status", summary=new.summary, quorum=new.quorum)
+        healthy = state.membership.quorum is Quorum.HEALTHY or not state.published
+        (log.info if healthy else log.warning)("cluster.status", summary=new.summary, quorum=new.quorum)
         self._pictures[key] = (self._pictures[key][0], live.with_raw(raw))
 
     def _tell(self, live: ObservedObjects, events: list[Event]) -> None:
@@ -461,9 +461,11 @@ class EtcdClusterController:
             self._events.emit(live.raw, event.type, event.reason, event.message)
 
 
-def _still_true(answers: Mapping[str, Answer], before: ObservedObjects, now: ObservedObjects) -> dict[str, Answer]:
-    """What members answered whose pods are still the same ones and run."""
-    old, new = before.objects.pods, now.objects.pods
+def _still_true(
+    answers: Mapping[str, Answer], previous: ObservedObjects, current: ObservedObjects
+) -> dict[str, Answer]:
+    """Return the responses of members whose pods are still running and were not replaced."""
+    old, new = previous.objects.pods, current.objects.pods
     return {
         name: answer
         for name, answer in answers.items()

@@ -1,7 +1,7 @@
-"""Carrying steps out: the only module of the kind that changes anything.
+"""Executes a plan's steps against Kubernetes and etcd. All decisions are made in `plan`.
 
-Every step is one request that names what was judged, so that it is safe to die before and after it, and to
-repeat it. No judgement here: what to do and why was decided in `plan`.
+Each step is one request that identifies the object it was planned for. The operator can therefore crash before or
+after any step, and can repeat it.
 """
 
 import asyncio
@@ -71,7 +71,7 @@ from etcd_operator.core.pki import issue, new_authority
 
 log = structlog.get_logger(__name__)
 
-#: What steps delete and annotate, by kind.
+#: The resources that steps can delete or annotate, by kind.
 RESOURCES: dict[str, Resource] = {
     resource.kind: resource
     for resource in (
@@ -87,16 +87,16 @@ RESOURCES: dict[str, Resource] = {
     )
 }
 
-#: How long after a refusal in another namespace it is tried again there, where that may pass by itself, or may not.
+#: Retry delays after a write to another namespace fails with a transient or a persistent error.
 AGAIN_SOON, AGAIN = timedelta(seconds=5), timedelta(minutes=1)
 
 
 class NameTakenError(Exception):
-    """An object of a name that the cluster needs exists and is somebody else's."""
+    """An object that does not belong to the cluster has a name that the cluster needs."""
 
 
 class NotAskedError(EtcdError):
-    """A change that etcd was not asked for: who was to be told of it did not prove to be of this cluster."""
+    """The request was not sent, because the target member's cluster ID could not be verified."""
 
     @property
     def uncertain(self) -> bool:
@@ -105,35 +105,35 @@ class NotAskedError(EtcdError):
 
 @dataclass(frozen=True, slots=True)
 class Executor:
-    """What steps are carried out with: both clients, and where the members of one cluster are reached."""
+    """The clients and member endpoints for executing one cluster's steps, and the failures that result."""
 
     kube: Kube
     etcd: EtcdClient
     endpoints: Mapping[str, Endpoint]
     cluster_id: str
-    #: What the API server answered to claims that were to grow, by the claim's UID; see `Observation.resizes`.
+    #: Volume expansions that the API server rejected, by claim UID.
     resizes: dict[str, ResizeRefusal] = field(default_factory=dict)
-    #: What it answered when clients' Secrets were to be written, or removed, elsewhere; see `Elsewhere.refusals`.
+    #: Failed writes and deletions of client Secrets in other namespaces.
     refusals: dict[NamespacedName, DeliveryRefusal] = field(default_factory=dict)
     proxies: Proxies = field(default_factory=Proxies)
     #: The steps that failed, each with its error.
     failures: list[tuple[Step, BaseException]] = field(default_factory=list)
 
 
-#: By kind and name, what the API server keeps otherwise than it was applied; see `Observation.accepted`.
+#: The objects that the API server mutated on apply. Maps (kind, name) to (desired hash, resulting state).
 Accepted = dict[tuple[str, str], tuple[str, str]]
 
 
 async def act(
     executor: Executor, cluster: EtcdCluster, raw: Manifest, steps: Sequence[Step], accepted: Accepted | None = None
 ) -> None:
-    """Carry the steps out, side by side; raises the first error after all have ended.
+    """Execute the steps concurrently. After all have finished, raise the first error, if any.
 
-    Into `accepted` goes what the API server's answer to an apply shows to be rewritten there, by a webhook perhaps.
+    Objects that the API server mutates on apply, for example through a webhook, are recorded in `accepted`.
     """
-    memory: Accepted = {} if accepted is None else accepted
+    mutations: Accepted = {} if accepted is None else accepted
     outcomes = await asyncio.gather(
-        *(_step(executor, cluster, raw, step, memory) for step in steps), return_exceptions=True
+        *(_step(executor, cluster, raw, step, mutations) for step in steps), return_exceptions=True
     )
     failures = [(step, error) for step, error in zip(steps, outcomes, strict=True) if error is not None]
     executor.failures.extend(failures)
@@ -175,12 +175,13 @@ async def _step(executor: Executor, cluster: EtcdCluster, raw: Manifest, step: S
 
 
 async def _tell_etcd(executor: Executor, step: EtcdStep) -> None:
-    """One change of etcd's members, told to a member that proves first that it is of this cluster.
+    """Verify the target member's cluster ID, then send it the step's request.
 
-    Pod addresses are used again: without TLS another cluster's member may answer there.
+    Pod IPs are reused, so without TLS a member of another cluster could respond at the same address.
     """
     if isinstance(step, RemoveMember):
-        await executor.proxies.drain(executor.endpoints.get(step.member))  # before the proof, which does not keep
+        # Drain first, so that the verification below is still current when the request is sent.
+        await executor.proxies.drain(executor.endpoints.get(step.member))
     endpoint = await _proven(executor, step.through)
     if not executor.kube.may_write():
         raise Fenced(f"{type(step).__name__} {step.member}")
@@ -207,7 +208,7 @@ async def _tell_etcd(executor: Executor, step: EtcdStep) -> None:
 
 
 async def _proven(executor: Executor, member: str) -> Endpoint:
-    """Where the member is reached, once it has answered as one of this cluster; raises NotAskedError."""
+    """Return the member's endpoint if it reports this cluster's ID. Otherwise raise RequestNotSentError."""
     endpoint = executor.endpoints.get(member)
     if endpoint is None:
         raise NotAskedError("unavailable", f"{member} does not run any more")
@@ -221,7 +222,7 @@ async def _proven(executor: Executor, member: str) -> Endpoint:
 
 
 async def _apply(kube: Kube, manifest: Manifest, *, absent: bool) -> Manifest:
-    """Apply; where none of our objects of that name was seen, make sure that none of a stranger's is overwritten."""
+    """Apply the manifest. If the object was observed as `absent`, first check that no unowned object has its name."""
     if absent:
         await _refuse_strangers(kube, manifest)
     return await kube.apply(manifest)
@@ -242,10 +243,12 @@ async def _refuse_strangers(kube: Kube, manifest: Manifest) -> None:
     existing = await kube.get(resource_of(manifest), metadata["namespace"], metadata["name"])
     if existing is None:
         return
-    found = existing["metadata"]
-    ours = {owner["uid"] for owner in metadata.get("ownerReferences") or []}
-    owners = {owner["uid"] for owner in found.get("ownerReferences") or []}
-    if (found.get("labels") or {}).get(CLUSTER_LABEL) == metadata["labels"][CLUSTER_LABEL] or owners & ours:
+    existing_metadata = existing["metadata"]
+    desired_owners = {owner["uid"] for owner in metadata.get("ownerReferences") or []}
+    owners = {owner["uid"] for owner in existing_metadata.get("ownerReferences") or []}
+    if (existing_metadata.get("labels") or {}).get(CLUSTER_LABEL) == metadata["labels"][
+        CLUSTER_LABEL
+    ] or owners & desired_owners:
         return
     raise NameTakenError(
         f"{manifest['kind']} {metadata['name']} exists and does not belong to this EtcdCluster. "
@@ -254,28 +257,28 @@ async def _refuse_strangers(kube: Kube, manifest: Manifest) -> None:
 
 
 def _time_to_sign(kube: Kube) -> datetime:
-    """The time of now, by the API server where our clock is ahead: nobody takes a certificate before its time."""
+    """Return the earlier of the local and the API server's time, so that a new certificate is valid immediately."""
     now = datetime.now(UTC)
     return min(now, kube.server_time or now)
 
 
 def _written_at() -> str:
-    """The time of now, by the clock that will ask how long ago a Secret was written."""
+    """Return a timestamp from the local clock, which is also used later to calculate the Secret's age."""
     return datetime.now(UTC).isoformat(timespec="seconds")
 
 
 async def _issue_authority(kube: Kube, step: IssueAuthority) -> None:
     name, now = authority_name(step.blueprint, step.side), _time_to_sign(kube)
     lifetime = timedelta(seconds=step.blueprint.spec.tls.authority_duration.total_seconds())
-    made = new_authority(f"{step.blueprint.names.name} {step.side} authority", now, lifetime)
+    new_ca = new_authority(f"{step.blueprint.names.name} {step.side} authority", now, lifetime)
     if step.beside:
-        held = step.beside.beside(made)
+        ca_bundle = step.beside.beside(new_ca)
     elif step.instead_of:
-        held = step.instead_of.replaced(made)
+        ca_bundle = step.instead_of.replaced(new_ca)
     else:
-        held = HeldAuthority(side=step.side, signer=made)
+        ca_bundle = HeldAuthority(side=step.side, signer=new_ca)
     rotation = {rotate_annotation(step.side): step.rotation} if step.rotation else {}
-    manifest = secret(step.blueprint, name, held.data, issued_at=_written_at(), rotation=rotation)
+    manifest = secret(step.blueprint, name, ca_bundle.data, issued_at=_written_at(), rotation=rotation)
     await _apply(kube, manifest, absent=True)
 
 
@@ -297,9 +300,9 @@ async def _issue_leaf(kube: Kube, step: IssueLeaf) -> None:
 
 
 async def _record(kube: Kube, raw: Manifest, step: RecordBootstrap) -> None:
-    """Add the proof to the status that stands; the rest of it is rewritten from the next observation."""
-    proof = {"clusterID": step.cluster_id, "incarnation": step.incarnation, "recordedAt": step.recorded_at}
-    await kube.apply_status(status_manifest(raw, {**(raw.get("status") or {}), "bootstrap": proof}))
+    """Add the bootstrap record to the existing status. The next reconcile updates the other fields."""
+    bootstrap = {"clusterID": step.cluster_id, "incarnation": step.incarnation, "recordedAt": step.recorded_at}
+    await kube.apply_status(status_manifest(raw, {**(raw.get("status") or {}), "bootstrap": bootstrap}))
 
 
 async def _delete(executor: Executor, namespace: str, step: Delete) -> None:
@@ -322,10 +325,10 @@ async def _set_owner(kube: Kube, namespace: str, step: SetOwner) -> None:
 
 
 async def _grow(executor: Executor, namespace: str, step: GrowVolume) -> None:
-    """Raise what a claim asks for; only the API server knows whether its StorageClass can, so its answer is kept."""
-    grown = {"metadata": {"uid": step.uid}, "spec": {"resources": {"requests": {"storage": step.size}}}}
+    """Increase a claim's storage request, and record a rejection. Only the API server knows if the claim can expand."""
+    patch = {"metadata": {"uid": step.uid}, "spec": {"resources": {"requests": {"storage": step.size}}}}
     try:
-        await executor.kube.patch(PVCS, namespace, step.claim, grown, kind="merge")
+        await executor.kube.patch(PVCS, namespace, step.claim, patch, kind="merge")
     except (Forbidden, Invalid) as error:
         if isinstance(error, Forbidden) and error.namespace_terminating:
             raise
@@ -336,11 +339,11 @@ async def _grow(executor: Executor, namespace: str, step: GrowVolume) -> None:
 
 
 async def _serve_clients(executor: Executor, raw: Manifest, step: ClientStep) -> None:
-    """What is refused in another namespace is kept and told, as nothing else is to wait for it."""
+    """Execute a client Secret step. A failure in another namespace is recorded, so that it blocks no other work."""
     kube = executor.kube
     if isinstance(step, SetFinalizers):
-        state = {**raw["metadata"], "uid": step.uid, "resourceVersion": step.resource_version}
-        await set_finalizers(kube, ETCDCLUSTERS, state, step.finalizers)
+        metadata = {**raw["metadata"], "uid": step.uid, "resourceVersion": step.resource_version}
+        await set_finalizers(kube, ETCDCLUSTERS, metadata, step.finalizers)
         return
     try:
         match step:
@@ -348,15 +351,15 @@ async def _serve_clients(executor: Executor, raw: Manifest, step: ClientStep) ->
                 manifest = step.manifest
                 await kube.apply({**manifest, "metadata": {**manifest["metadata"], "uid": step.uid}})
             case Deliver():
-                await kube.create(step.manifest)  # never over what somebody else has put there meanwhile
+                await kube.create(step.manifest)  # Unlike apply, create cannot overwrite an unowned Secret.
             case TakeBack():
                 await kube.delete(SECRETS, *step.spot, uid=step.uid)
     except (Fenced, Conflict):
         raise
     except KubeError as error:
         log.info("clients.refused", namespace=step.spot[0], secret=step.spot[1], error=str(error))
-        pause = AGAIN_SOON if error.retryable else AGAIN
+        retry_delay = AGAIN_SOON if error.retryable else AGAIN
         message = "the API server did not answer" if error.retryable else error.message
-        executor.refusals[step.spot] = DeliveryRefusal(message=message, again_at=datetime.now(UTC) + pause)
+        executor.refusals[step.spot] = DeliveryRefusal(message=message, again_at=datetime.now(UTC) + retry_delay)
     else:
         executor.refusals.pop(step.spot, None)

@@ -1,9 +1,9 @@
-"""Taking a member out at the proxies from just before it stops until it is gone.
+"""Drains a member at the proxies, from just before it stops until it is gone.
 
-I/O, and nothing that anything waits for: without it a new connection may meet a member that just stops, or an address
-that nobody has any more, and is a second late or breaks [seen]. HAProxy is told that the member's last check asked for
-no new connections; the next one that passes, within a second, takes that back, and is answered by the same order again.
-So a drain that nobody goes on with, as the operator died, ends by itself.
+Draining is best effort. Without it, a new connection can reach a stopping member or an unused address, and then fails
+or is delayed by a second (observed in experiments). The operator sets the member's health in HAProxy to NOLB (no new
+connections). The next successful health check resets that within a second, so the operator keeps repeating the
+command. If the operator crashes, the drain therefore ends automatically.
 """
 
 import asyncio
@@ -26,25 +26,25 @@ from etcd_operator.core.kube.views import secret_data
 
 log = structlog.get_logger(__name__)
 
-#: Seconds for which a restart may be held up by a proxy that does not answer, or not in time.
+#: The longest time that an unresponsive proxy can delay a restart.
 PATIENCE = 1.0
-#: Seconds between two looks at a member that is to stay out, and for how long: etcd waits 7 s for calls that last.
+#: How often and for how long the drain is renewed. At shutdown, etcd waits 7 seconds for long-running requests.
 PACE, LASTING = 0.2, 20.0
 
-#: By address, the members that are kept out now; the event loop alone would forget its tasks.
+#: The active drains, by member address. The event loop keeps only weak references to its tasks.
 _kept_out: dict[str, asyncio.Task[None]] = {}
 
 
 @dataclass(frozen=True, slots=True)
 class Proxies:
-    """The statistics pages of the proxies that serve now, and the header that opens them."""
+    """The stats page URLs of a cluster's ready proxies, and the Authorization header for them."""
 
     pages: tuple[str, ...] = ()
     authorization: str = ""
 
     @classmethod
     def of(cls, state: ClusterState) -> Self:
-        """Those of one cluster, as they were seen."""
+        """Return the cluster's ready proxies. The result is empty if the stats credentials are missing."""
         login = secret_data(state.observed.objects.secrets.get(state.desired.names.proxy))
         if "username" not in login or "password" not in login:
             return cls()
@@ -53,45 +53,45 @@ class Proxies:
         return cls(pages, f"Basic {b64encode(login['username'] + b':' + login['password']).decode()}")
 
     async def drain(self, member: Endpoint | None) -> None:
-        """Send new connections past that member, until it is gone; returns once the proxies know, never raises."""
+        """Route new connections away from the member. The drain continues in the background. Never raises."""
         if member is None:
             return
         address = _host(member.address)
-        if before := _kept_out.pop(address, None):  # what was to be done to it was refused, and is tried again
-            before.cancel()
-        left = await self._tell(address)
-        if left.pages:
-            _kept_out[address] = asyncio.create_task(left._keep_out(address), name=f"drain {address}")
+        if previous_task := _kept_out.pop(address, None):  # A rejected step is being retried.
+            previous_task.cancel()
+        remaining = await self._tell(address)
+        if remaining.pages:
+            _kept_out[address] = asyncio.create_task(remaining._keep_out(address), name=f"drain {address}")
 
     async def _keep_out(self, address: str) -> None:
-        left, until = self, asyncio.get_running_loop().time() + LASTING
-        while left.pages and asyncio.get_running_loop().time() < until:
+        remaining, deadline = self, asyncio.get_running_loop().time() + LASTING
+        while remaining.pages and asyncio.get_running_loop().time() < deadline:
             await asyncio.sleep(PACE)
-            left = await left._tell(address)
+            remaining = await remaining._tell(address)
         _kept_out.pop(address, None)
 
     async def _tell(self, address: str) -> Self:
-        """Have each proxy drain the member; those that still had it."""
+        """Drain the member at each proxy, and return the proxies that do not yet consider it down."""
         if not self.pages:
             return self
         async with aiohttp.ClientSession(headers={"Authorization": self.authorization}) as session:
-            had = await asyncio.gather(*(_drain(session, page, address) for page in self.pages))
-        return replace(self, pages=tuple(compress(self.pages, had)))
+            still_active = await asyncio.gather(*(_drain(session, page, address) for page in self.pages))
+        return replace(self, pages=tuple(compress(self.pages, still_active)))
 
 
 async def _drain(session: aiohttp.ClientSession, page: str, address: str) -> bool:
-    """Whether that proxy still had the member."""
+    """Drain the member at one proxy. Return False on an error, or if the member is already down or absent."""
     try:
         async with asyncio.timeout(PATIENCE):
-            async with session.get(f"{page};csv", raise_for_status=True) as answer:
-                members = members_of(await answer.text())
-            for backend, place in places_of(address, members):
-                order = {"s": place, "action": "hnolb", "b": backend}
-                async with session.post(page, data=order, allow_redirects=False, raise_for_status=True) as answer:
-                    told = answer.headers.get("Location", "").rpartition("=")[2]
-                if told != "DONE":
-                    log.info("proxy.not_drained", proxy=page, member=address, error=told)
-    except (aiohttp.ClientError, TimeoutError, csv.Error, LookupError, ValueError) as error:  # or it is no HAProxy
+            async with session.get(f"{page};csv", raise_for_status=True) as response:
+                members = members_of(await response.text())
+            for backend, server_name in places_of(address, members):
+                command = {"s": server_name, "action": "hnolb", "b": backend}
+                async with session.post(page, data=command, allow_redirects=False, raise_for_status=True) as response:
+                    result = response.headers.get("Location", "").rpartition("=")[2]
+                if result != "DONE":
+                    log.info("proxy.not_drained", proxy=page, member=address, error=result)
+    except (aiohttp.ClientError, TimeoutError, csv.Error, LookupError, ValueError) as error:  # It may not be HAProxy.
         log.info("proxy.not_drained", proxy=page, member=address, error=str(error) or type(error).__name__)
         return False
     return any(member.address == address and not member.status.startswith(_GONE) for member in members)
@@ -99,7 +99,7 @@ async def _drain(session: aiohttp.ClientSession, page: str, address: str) -> boo
 
 @dataclass(frozen=True, slots=True)
 class Member:
-    """A member as a proxy has it behind one of its ports. status: HAProxy's word, as `UP`, `UP 1/2` or `NOLB`."""
+    """A member's server entry in an HAProxy backend. `status` is HAProxy's, such as `UP`, `UP 1/2` or `NOLB`."""
 
     backend: str
     place: str
@@ -111,25 +111,25 @@ _GONE = ("DOWN", "MAINT")
 
 
 def members_of(statistics: str) -> Sequence[Member]:
-    """Those that have an address, from a proxy's statistics as CSV."""
+    """Parse HAProxy's CSV statistics, and return the member entries that have an address."""
     rows = csv.DictReader(io.StringIO(statistics.removeprefix("# ")))
-    found = (Member(row["pxname"], row["svname"], row["status"], _host(row["addr"] or "")) for row in rows)
-    return [member for member in found if member.backend in BACKENDS and member.address]
+    servers = (Member(row["pxname"], row["svname"], row["status"], _host(row["addr"] or "")) for row in rows)
+    return [member for member in servers if member.backend in BACKENDS and member.address]
 
 
 def places_of(address: str, members: Sequence[Member]) -> Sequence[tuple[str, str]]:
-    """By backend, the place from which new connections still go to that address; not where no other member is up.
+    """Return the (backend, server name) pairs that still send new connections to the address.
 
-    The last member is better than none: it may take a connection still.
+    A backend is skipped if no other member is up, because the last member may still accept a connection.
     """
-    up = [(each.backend, each.address == address) for each in members if each.status == "UP"]
+    up = [(server.backend, server.address == address) for server in members if server.status == "UP"]
     return [
-        (each.backend, each.place)
-        for each in members
-        if each.address == address and each.status.startswith("UP") and (each.backend, False) in up
+        (server.backend, server.place)
+        for server in members
+        if server.address == address and server.status.startswith("UP") and (server.backend, False) in up
     ]
 
 
 def _host(address: str) -> str:
-    """The IP address of `host:port`."""
+    """Return the IP address in `host:port`."""
     return address.rpartition(":")[0].strip("[]")

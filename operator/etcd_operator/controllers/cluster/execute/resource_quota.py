@@ -1,6 +1,6 @@
-"""Whether a replacement fits into the ResourceQuotas once the object that it replaces is deleted.
+"""Checks whether a replacement fits into the ResourceQuotas once the object that it replaces is deleted.
 
-Pure. A dry run cannot answer this, because the API server still counts the old object. Usage and scopes follow
+A dry run cannot answer this, because the API server still counts the old object. Usage and scopes follow
 pkg/quota/v1/evaluator/core in Kubernetes.
 """
 

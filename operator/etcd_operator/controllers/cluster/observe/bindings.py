@@ -1,7 +1,4 @@
-"""What of an EtcdCluster API servers still hold on to: an authority that is rotated, a member that is gone.
-
-I/O, no judgement. Of ApiServerBindings it knows no more than what their status tells everybody.
-"""
+"""Reads the status of ApiServerBindings to find API servers that still use an old CA or a removed member."""
 
 import re
 from collections.abc import Mapping, Sequence
@@ -17,56 +14,58 @@ log = structlog.get_logger(__name__)
 
 
 async def behind(
-    kube: Kube, served: Sequence[str], cluster: Manifest, *, trusted: bytes, access: Mapping[str, bytes]
+    kube: Kube, watch_namespaces: Sequence[str], cluster: Manifest, *, trusted: bytes, access: Mapping[str, bytes]
 ) -> tuple[str, ...]:
-    """The bindings of this EtcdCluster whose workloads were wired, but do not all trust these authorities yet.
+    """Return, as "namespace/name", the cluster's configured bindings that do not yet trust the CA bundle.
 
-    Nodes of other clusters have copies of the client Secret, `access`, and are behind until all have this one: a new
-    authority would shut an older certificate out.
+    Manual bindings are skipped, because the operator cannot observe what they trust. Bindings in namespaces that are
+    no longer allowed are also skipped, because the new CA is what revokes their access.
 
-    served: the namespaces that the operator serves; empty: all. An API server that a person wires is not among them:
-    nobody sees what it trusts. Nor is one of a namespace that may not use this etcd any more: a new authority is what
-    shuts it out.
+    Args:
+        watch_namespaces: The namespaces that the operator watches. Empty means all.
+        trusted: The CA bundle, as PEM.
+        access: The data of the client Secret. A kubeadm binding is also outdated until all its nodes have this
+            certificate, because an older one stops working with the new CA.
     """
-    metadata, wanted = cluster["metadata"], (authority_digest(trusted), certificate_digest(access))
+    metadata, digests = cluster["metadata"], (authority_digest(trusted), certificate_digest(access))
     bindings = ((cluster.get("spec") or {}).get("access") or {}).get("bindings") or ()
     allowed = {metadata["namespace"], *bindings}
-    found: list[str] = []
-    for namespace in tuple(served) or (None,):
+    outdated: list[str] = []
+    for namespace in tuple(watch_namespaces) or (None,):
         try:
-            listed = await kube.list(APISERVERBINDINGS, namespace)
+            items = await kube.list(APISERVERBINDINGS, namespace)
         except Forbidden:
             continue
-        found += [
-            f"{each['metadata']['namespace']}/{each['metadata']['name']}"
-            for each in listed
-            if cluster_of_binding(each) == (metadata["namespace"], metadata["name"])
-            if each["metadata"]["namespace"] in allowed and _is_behind(each, *wanted)
+        outdated += [
+            f"{binding['metadata']['namespace']}/{binding['metadata']['name']}"
+            for binding in items
+            if cluster_of_binding(binding) == (metadata["namespace"], metadata["name"])
+            if binding["metadata"]["namespace"] in allowed and _is_behind(binding, *digests)
         ]
-    return tuple(sorted(found))
+    return tuple(sorted(outdated))
 
 
-async def listed(kube: Kube, served: Sequence[str]) -> frozenset[str] | None:
-    """The URLs by which API servers are told to reach their etcd, or still run with; `None` where that is not known."""
-    found: set[str] = set()
+async def listed(kube: Kube, watch_namespaces: Sequence[str]) -> frozenset[str] | None:
+    """Return the etcd URLs in the desired or running arguments of API servers, or None if they cannot be read."""
+    urls: set[str] = set()
     try:
-        for namespace in tuple(served) or (None,):
+        for namespace in tuple(watch_namespaces) or (None,):
             for binding in await kube.list(APISERVERBINDINGS, namespace):
-                found |= _servers(binding.get("status") or {})
+                urls |= _servers(binding.get("status") or {})
     except KubeError as error:
         log.info("api_servers.unknown", error=str(error))
         return None
-    return frozenset(found)
+    return frozenset(urls)
 
 
 def _servers(status: Manifest) -> set[str]:
-    told = [each for each in status.get("arguments") or () if each.startswith("--etcd-servers=")]
-    running = [each.get("etcdServers") or "" for each in status.get("instances") or ()]
-    return {url for text in (*told, *running) for url in re.findall(r"https?://[^,\s]+", text)}
+    desired = [entry for entry in status.get("arguments") or () if entry.startswith("--etcd-servers=")]
+    running = [entry.get("etcdServers") or "" for entry in status.get("instances") or ()]
+    return {url for text in (*desired, *running) for url in re.findall(r"https?://[^,\s]+", text)}
 
 
-def _is_behind(binding: Manifest, authority: str, certificate: str) -> bool:
+def _is_behind(binding: Manifest, ca_digest: str, certificate: str) -> bool:
     status, target = binding.get("status") or {}, (binding.get("spec") or {}).get("target") or {}
     if not status.get("arguments") or "manual" in target:
         return False
-    return status.get("authority") != authority or ("kubeadm" in target and status.get("certificate") != certificate)
+    return status.get("authority") != ca_digest or ("kubeadm" in target and status.get("certificate") != certificate)

@@ -1,8 +1,7 @@
-"""Reading what `spec.clients` needs beside the cluster's own objects: other namespaces, and copies of Secrets there.
+"""Reads the other namespaces that `spec.clients` names, and the copies of client Secrets in them.
 
-Reads only, and nothing where no client wants anything elsewhere. No watch tells of a namespace's label, nor of a
-stranger's Secret: so namespaces, and what stands in the way of a Secret, are read again from time to time while a
-cluster rests, each once for all clusters. Copies are ours, and the watches tell of them.
+Watches cover the copies, but not namespace labels or unowned Secrets with conflicting names. Those are polled, also in
+steady state, through a cache that all clusters share. Other namespaces are read only for clusters that use them.
 """
 
 import asyncio
@@ -22,25 +21,25 @@ from etcd_operator.core.kube.names import CLIENT_CLUSTER, CLIENT_NAMESPACE, CLIE
 
 log = structlog.get_logger(__name__)
 
-#: Seconds for which what was read serves looks that change nothing.
+#: Cache lifetime for reconciles that change nothing.
 FRESH = 30.0
 
 Key = tuple[str, str]
 
 
 class ClientObserver:
-    """Reads for all clusters of one operator; `namespaces` are those that it watches, empty for all."""
+    """Observes the clients of all clusters. `namespaces` are the watched namespaces; empty means all."""
 
     def __init__(self, kube: Kube, *, namespaces: tuple[str, ...]) -> None:
         self._kube = kube
         self._listed: tuple[str | None, ...] = namespaces or (None,)
         self._kept: dict[Key, Elsewhere] = {}
         self._refusals: dict[Key, dict[NamespacedName, DeliveryRefusal]] = {}
-        #: When a single object was read, and what came of it.
+        #: The time and result of the last read, by kind, namespace and name.
         self._read: dict[tuple[str, str | None, str], tuple[float, Manifest | KubeError | None]] = {}
 
     def refusals(self, namespace: str, name: str) -> dict[NamespacedName, DeliveryRefusal]:
-        """What the API server refused of one cluster's; whoever acts writes into it."""
+        """Return the cluster's failed writes to other namespaces. The executor updates this dict in place."""
         return self._refusals.setdefault((namespace, name), {})
 
     def forget(self, namespace: str, name: str) -> None:
@@ -48,106 +47,116 @@ class ClientObserver:
         self._refusals.pop((namespace, name), None)
 
     async def elsewhere(self, cluster: EtcdCluster, secrets: Named, *, anew: bool) -> Elsewhere:
-        """What there is now, or, unless `anew`, as far as the watches do not tell. `secrets` are the cluster's own."""
+        """Observe the cluster's cross-namespace objects. `secrets` are its own Secrets; `refresh` skips the cache."""
         names = Names(name=cluster.metadata.name, namespace=cluster.metadata.namespace, domain="")
         key = (names.namespace, names.name)
-        wanted = _spots(cluster, names)
+        desired = _spots(cluster, names)
         if not cluster.spec.clients and not _is_held(cluster):
             self._kept.pop(key, None)
             return Elsewhere()
-        kept = None if anew else self._kept.get(key)
-        found = kept or Elsewhere()
-        if kept is None and (wanted or _is_held(cluster)):
-            copies, unlisted = await self.copies(names.namespace, names.name)
-            found = replace(found, copies=copies, unlisted=unlisted)
-        if wanted:
-            found = await self._in_namespaces(found, wanted, names, anew=kept is None)
-        found = replace(found, taken=await self._taken(cluster, names, secrets, anew=kept is None))
-        self._kept[key] = found
-        return replace(found, refusals=self._current(key, found, wanted))
+        cached = None if anew else self._kept.get(key)
+        observed = cached or Elsewhere()
+        if cached is None and (desired or _is_held(cluster)):
+            copies, list_error = await self.copies(names.namespace, names.name)
+            observed = replace(observed, copies=copies, unlisted=list_error)
+        if desired:
+            observed = await self._in_namespaces(observed, desired, names, anew=cached is None)
+        observed = replace(observed, taken=await self._taken(cluster, names, secrets, anew=cached is None))
+        self._kept[key] = observed
+        return replace(observed, refusals=self._current(key, observed, desired))
 
     async def copies(self, namespace: str, name: str) -> tuple[dict[NamespacedName, Manifest], str]:
-        """The Secrets with labels of that EtcdCluster's copies; and why some are not known, empty where all are."""
+        """Return the cluster's labeled Secret copies, and the error message if a list was forbidden (otherwise "")."""
         labels = _copy_labels(namespace, name)
         copies: dict[NamespacedName, Manifest] = {}
-        unlisted = ""
-        for listed in self._listed:
-            if listed == namespace:
-                continue  # copies are in others
+        list_error = ""
+        for watched_namespace in self._listed:
+            if watched_namespace == namespace:
+                continue  # Copies exist only in other namespaces.
             try:
-                found = await self._kube.list(SECRETS, listed, labels=labels)
+                secrets = await self._kube.list(SECRETS, watched_namespace, labels=labels)
             except Forbidden as error:
-                unlisted = error.message
+                list_error = error.message
             else:
-                copies |= {_spot(each): each for each in found}
-        return copies, unlisted
+                copies |= {_spot(secret): secret for secret in secrets}
+        return copies, list_error
 
     async def _in_namespaces(
-        self, found: Elsewhere, wanted: Iterable[NamespacedName], names: Names, *, anew: bool
+        self, observed: Elsewhere, desired: Iterable[NamespacedName], names: Names, *, anew: bool
     ) -> Elsewhere:
-        """With the namespaces that the spec names, and what else is there where a copy is to be."""
-        named = {namespace for namespace, _ in wanted}
-        served = sorted(named if self._listed == (None,) else named.intersection(self._listed))
-        read = await asyncio.gather(*(self._one(NAMESPACES, None, name, anew=anew) for name in served))
-        unreadable = {name: _why(each) for name, each in zip(served, read, strict=True) if isinstance(each, KubeError)}
-        there = {name: each for name, each in zip(served, read, strict=True) if not isinstance(each, KubeError)}
-        # With rights there a copy could be delivered all the same, and would never be found again to be taken back.
-        unreadable |= dict.fromkeys(named.difference(served), "its WATCH_NAMESPACES does not name it")
-        # Of copies that have their labels the watches tell; not of what stands in the way of one.
+        """Add the target namespaces, and any unlabeled Secret that has the name of a desired copy."""
+        targets = {namespace for namespace, _ in desired}
+        watched = sorted(targets if self._listed == (None,) else targets.intersection(self._listed))
+        results = await asyncio.gather(*(self._one(NAMESPACES, None, name, anew=anew) for name in watched))
+        unreadable = {
+            name: _why(result) for name, result in zip(watched, results, strict=True) if isinstance(result, KubeError)
+        }
+        namespaces = {
+            name: result for name, result in zip(watched, results, strict=True) if not isinstance(result, KubeError)
+        }
+        # RBAC may allow a copy in an unwatched namespace, but the operator would never find it again to delete it.
+        unreadable |= dict.fromkeys(targets.difference(watched), "its WATCH_NAMESPACES does not name it")
+        # Watches cover only labeled copies, so conflicting Secrets must be read by name.
         labels = _copy_labels(names.namespace, names.name)
-        copies = {spot: live for spot, live in found.copies.items() if labels.items() <= _labels(live).items()}
-        unknown = [spot for spot in wanted if spot not in copies and accepts(there.get(spot[0]), names.namespace)]
-        secrets = await asyncio.gather(*(self._one(SECRETS, *spot, anew=anew) for spot in unknown))
-        for spot, live in zip(unknown, secrets, strict=True):
+        copies = {
+            location: live for location, live in observed.copies.items() if labels.items() <= _labels(live).items()
+        }
+        unknown = [
+            location
+            for location in desired
+            if location not in copies and accepts(namespaces.get(location[0]), names.namespace)
+        ]
+        secrets = await asyncio.gather(*(self._one(SECRETS, *location, anew=anew) for location in unknown))
+        for location, live in zip(unknown, secrets, strict=True):
             if isinstance(live, KubeError):
-                unreadable[spot[0]] = _why(live)
+                unreadable[location[0]] = _why(live)
             elif live is not None:
-                copies[spot] = live
-        return replace(found, copies=copies, namespaces=there, unreadable=unreadable)
+                copies[location] = live
+        return replace(observed, copies=copies, namespaces=namespaces, unreadable=unreadable)
 
     async def _taken(self, cluster: EtcdCluster, names: Names, secrets: Named, *, anew: bool) -> frozenset[str]:
-        """Secrets of others that have names of clients' Secrets; asked when those are due, and are not there."""
+        """Return the client Secret names that unowned Secrets use. Checks only Secrets that are due and missing."""
         if names.client_access not in secrets:
             return frozenset()
-        missing = [name for each in cluster.spec.clients if (name := names.client_secret(each.name)) not in secrets]
-        read = (self._one(SECRETS, names.namespace, name, anew=anew) for name in missing)
-        live = zip(missing, await asyncio.gather(*read), strict=True)
-        found = [(name, each) for name, each in live if isinstance(each, dict)]
-        return frozenset(name for name, each in found if cluster.metadata.uid not in owner_uids(each))
+        missing = [name for item in cluster.spec.clients if (name := names.client_secret(item.name)) not in secrets]
+        requests = (self._one(SECRETS, names.namespace, name, anew=anew) for name in missing)
+        live = zip(missing, await asyncio.gather(*requests), strict=True)
+        existing = [(name, item) for name, item in live if isinstance(item, dict)]
+        return frozenset(name for name, item in existing if cluster.metadata.uid not in owner_uids(item))
 
     async def _one(
         self, resource: Resource, namespace: str | None, name: str, *, anew: bool
     ) -> Manifest | KubeError | None:
-        """One object, or why it cannot be read; what was known before serves while the API server does not answer."""
+        """Return the object, None if it does not exist, or the error. A transient error returns the cached result."""
         key = (resource.kind, namespace, name)
-        at, before = self._read.get(key, (float("-inf"), None))
+        cached_at, previous = self._read.get(key, (float("-inf"), None))
         now = monotonic()
-        if not anew and now - at < FRESH:
-            return before
-        self._read = {old: kept for old, kept in self._read.items() if now - kept[0] < 10 * FRESH}
+        if not anew and now - cached_at < FRESH:
+            return previous
+        self._read = {cache_key: cached for cache_key, cached in self._read.items() if now - cached[0] < 10 * FRESH}
         try:
-            found: Manifest | KubeError | None = await self._kube.get(resource, namespace, name)
+            result: Manifest | KubeError | None = await self._kube.get(resource, namespace, name)
         except KubeError as error:
             log.info("clients.unreadable", kind=resource.kind, namespace=namespace, name=name, error=str(error))
-            found = before if key in self._read and error.retryable else error
-        self._read[key] = (now, found)
-        return found
+            result = previous if key in self._read and error.retryable else error
+        self._read[key] = (now, result)
+        return result
 
     def _current(
-        self, key: Key, found: Elsewhere, wanted: Iterable[NamespacedName]
+        self, key: Key, observed: Elsewhere, desired: Iterable[NamespacedName]
     ) -> dict[NamespacedName, DeliveryRefusal]:
-        """What was refused where there still is something to do."""
+        """Drop the failures of copies that are neither desired nor present, and return the rest."""
         refusals = self._refusals.get(key, {})
-        for spot in set(refusals) - set(wanted) - set(found.copies):
-            del refusals[spot]
+        for location in set(refusals) - set(desired) - set(observed.copies):
+            del refusals[location]
         return dict(refusals)
 
 
 def _spots(cluster: EtcdCluster, names: Names) -> list[NamespacedName]:
     return [
-        (namespace, names.client_copy(each.name))
-        for each in cluster.spec.clients
-        for namespace in each.namespaces
+        (namespace, names.client_copy(client.name))
+        for client in cluster.spec.clients
+        for namespace in client.namespaces
         if namespace != names.namespace
     ]
 

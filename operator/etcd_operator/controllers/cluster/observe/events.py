@@ -1,7 +1,4 @@
-"""Reading Kubernetes' own Warning events about what of a cluster does not come up.
-
-Reads only, and only when something does not. Whether a complaint is believed, and what follows, is judged elsewhere.
-"""
+"""Reads the Kubernetes Warning events of objects that fail to start. A healthy cluster causes no requests."""
 
 import asyncio
 import re
@@ -15,52 +12,55 @@ from etcd_operator.core.kube.names import Manifest
 
 
 async def complaints(kube: Kube, namespace: str, name: str, objects: Objects) -> tuple[WarningEvent, ...]:
-    """What Kubernetes says of the cluster's StatefulSet, pods and claims that are not as they are to be."""
+    """Return the current warnings for a StatefulSet that lacks pods, pods that are not running, and pending claims."""
     stateful_set = objects.stateful_sets.get(name)
-    wanted = [stateful_set] if stateful_set and _lacks_pods(stateful_set, objects.pods) else []
-    wanted += [pod for pod in objects.pods.values() if not is_running(pod)]
-    wanted += [pod for pod in objects.other_pods.values() if pod.get("status", {}).get("phase") != "Running"]
-    wanted += [claim for claim in objects.claims.values() if claim.get("status", {}).get("phase") == "Pending"]
-    # What was said before the last pod was made is overcome: one could be made since.
-    made = max((pod["metadata"]["creationTimestamp"] for pod in objects.pods.values()), default="")
-    told = await asyncio.gather(
-        *(_about(kube, namespace, each, made if each is stateful_set else _last_change(each)) for each in wanted)
+    affected = [stateful_set] if stateful_set and _lacks_pods(stateful_set, objects.pods) else []
+    affected += [pod for pod in objects.pods.values() if not is_running(pod)]
+    affected += [pod for pod in objects.other_pods.values() if pod.get("status", {}).get("phase") != "Running"]
+    affected += [claim for claim in objects.claims.values() if claim.get("status", {}).get("phase") == "Pending"]
+    # A StatefulSet warning that predates the newest pod is obsolete, because pod creation has succeeded since.
+    newest_pod_time = max((pod["metadata"]["creationTimestamp"] for pod in objects.pods.values()), default="")
+    results = await asyncio.gather(
+        *(
+            _about(kube, namespace, item, newest_pod_time if item is stateful_set else _last_change(item))
+            for item in affected
+        )
     )
-    return tuple(each for some in told for each in some if not _is_overcome(each, objects.claims))
+    return tuple(item for events in results for item in events if not _is_overcome(item, objects.claims))
 
 
-async def _about(kube: Kube, namespace: str, about: Manifest, since: str) -> list[WarningEvent]:
-    """Newest first, of this very object: one of the same name before it may have had other troubles."""
-    kind, metadata = about["kind"], about["metadata"]
+async def _about(kube: Kube, namespace: str, manifest: Manifest, since: str) -> list[WarningEvent]:
+    """Return an object's warnings, newest first. Selecting by UID excludes earlier objects with the same name."""
+    kind, metadata = manifest["kind"], manifest["metadata"]
     fields = f"involvedObject.kind={kind},involvedObject.uid={metadata['uid']},type=Warning"
     events = await kube.list(EVENTS, namespace, fields=fields)
     dated = sorted(((_event_time(event), event) for event in events), key=lambda pair: pair[0], reverse=True)
     return [
         WarningEvent(kind=kind, name=metadata["name"], reason=event.get("reason", ""), message=event.get("message", ""))
-        for at, event in dated
-        if at >= since
+        for timestamp, event in dated
+        if timestamp >= since
     ]
 
 
-#: Of a kubelet that had not read a new Secret or ConfigMap yet; one that does not exist is told in other words.
+#: The kubelet has not yet cached a new Secret or ConfigMap. A missing one causes a different message.
 _SOON_READ = re.compile(r"failed to sync (secret|configmap) cache")
 
 
-def _is_overcome(complaint: WarningEvent, claims: Named) -> bool:
-    """Whether it passes by itself, or tells of a claim that was being deleted when a pod was to be made."""
-    if _SOON_READ.search(complaint.message):
+def _is_overcome(event: WarningEvent, claims: Named) -> bool:
+    """Whether the warning is transient, or is about a terminating claim whose deletion has since finished."""
+    if _SOON_READ.search(event.message):
         return True
-    found = re.search(r"pvc (\S+) is being deleted", complaint.message)
-    return found is not None and not is_terminating(claims.get(found[1]))
+    match = re.search(r"pvc (\S+) is being deleted", event.message)
+    return match is not None and not is_terminating(claims.get(match[1]))
 
 
 def _event_time(event: Manifest) -> str:
     return str(event.get("lastTimestamp") or event.get("eventTime") or event["metadata"]["creationTimestamp"])
 
 
-def _last_change(about: Manifest) -> str:
-    """When a pod last became ready or ceased to be; what was said of it before that is overcome. Empty for the rest."""
-    return told_change(about) if about["kind"] == "Pod" else ""
+def _last_change(manifest: Manifest) -> str:
+    """Return when a pod's readiness last changed, or "" for other kinds. Earlier warnings are obsolete."""
+    return told_change(manifest) if manifest["kind"] == "Pod" else ""
 
 
 def _lacks_pods(stateful_set: Manifest, pods: Named) -> bool:

@@ -1,7 +1,6 @@
-"""Asking the members of one EtcdCluster: what they say, whom they trust, and what their keys hash to.
+"""Queries the members of an EtcdCluster for their status, the CAs they trust, and their key hashes.
 
-Reads only. etcd is asked through the pods' addresses, so that no name service stands between a member and the truth
-about it.
+Requests go to pod IPs, so that the results do not depend on DNS.
 """
 
 import asyncio
@@ -22,25 +21,25 @@ from etcd_operator.core.etcd.model import AlarmKind, Answer, Endpoint, Handshake
 from etcd_operator.core.kube.names import CLIENT_PORT, HTTP_PORT, PEER_PORT, Manifest
 from etcd_operator.core.kube.views import secret_data
 
-#: Seconds for one question to a member, and for a whole round with its second tries: together with the pace of a
-#: resting cluster they bound how long a member can hang unnoticed, which is to stay under ten seconds.
+#: Timeouts for one request, and for querying all members including retries. Together with the steady-state poll
+#: interval, they must detect a hung member within ten seconds.
 ANSWER_WITHIN, ROUND_WITHIN = 1.5, 3.5
-#: Seconds for which members that answer may be without a leader before that is told as a lost quorum: an election
-#: after a leader's death takes one to two election timeouts, a second each by default.
+#: How long responsive members can have no leader before quorum counts as lost. An election after a leader failure
+#: takes one to two election timeouts, which default to one second.
 ELECTION_WITHIN = 2.2
 
 
 class MemberObserver:
-    """Asks the members of one operator's clusters."""
+    """Queries the members of all clusters."""
 
     def __init__(self, etcd: EtcdClient) -> None:
         self._etcd = etcd
         self._identities = Identities()
-        #: By cluster: for which alarms and members the keys were compared, and what came of it.
+        #: By cluster, the alarms and member IDs of the last hash comparison, and its task.
         self._compared: dict[tuple[str, str], tuple[object, asyncio.Task[dict[str, KeyHash]]]] = {}
 
     def endpoints(self, live: ObservedObjects) -> dict[str, Endpoint]:
-        """Where the members whose etcd runs are reached, by name."""
+        """Return the client endpoints of the running members, by name."""
         names = live.names
         identity = self._identities.identity(names, live.objects.secrets, datetime.now(UTC))
         endpoints = {}
@@ -48,12 +47,12 @@ class MemberObserver:
             ip, tls = pod.get("status", {}).get("podIP"), _speaks_tls(pod)
             if not is_running(pod) or not ip or (tls and identity is None):
                 continue
-            server_name, who = (names.host(name), identity) if tls else (None, None)
-            endpoints[name] = Endpoint(address=_address(ip, CLIENT_PORT), server_name=server_name, tls=who)
+            server_name, client_identity = (names.host(name), identity) if tls else (None, None)
+            endpoints[name] = Endpoint(address=_address(ip, CLIENT_PORT), server_name=server_name, tls=client_identity)
         return endpoints
 
     async def answers(self, live: ObservedObjects) -> Mapping[str, Answer]:
-        """What each member whose etcd runs says of itself and of the others."""
+        """Query each running member for its status and its view of the cluster."""
         starting = {name for name, pod in live.objects.pods.items() if not etcd_container(pod).get("started")}
         return await ask(
             self._etcd,
@@ -66,7 +65,7 @@ class MemberObserver:
         )
 
     async def handshakes(self, live: ObservedObjects, now: datetime) -> dict[tuple[Side, str], Handshake]:
-        """Shake hands with every member while an authority is rotated, as one whom the newest one vouches for."""
+        """During a CA rotation, try a TLS handshake with every member, using a certificate from the newest CA."""
         names = live.names
         sides: tuple[tuple[Side, str, int], ...] = (
             ("peer", names.peer_authority, PEER_PORT),
@@ -74,37 +73,37 @@ class MemberObserver:
         )
         targets = {}
         for side, secret, port in sides:
-            authority = held(side, secret_data(live.objects.secrets.get(secret)))
-            if authority is None or authority.phase not in (Phase.TRUST, Phase.REISSUE):
+            ca = held(side, secret_data(live.objects.secrets.get(secret)))
+            if ca is None or ca.phase not in (Phase.TRUST, Phase.REISSUE):
                 continue
-            if has_expired(authority.newest.cert_pem, now):
+            if has_expired(ca.newest.cert_pem, now):
                 continue
-            who = self._identities.signed(authority.newest, authority.trusted, now)
+            client_identity = self._identities.signed(ca.newest, ca.trusted, now)
             for name, pod in live.objects.pods.items():
                 if is_running(pod) and (ip := pod.get("status", {}).get("podIP")):
-                    targets[side, name] = (_address(ip, port), who)
+                    targets[side, name] = (_address(ip, port), client_identity)
         return await shake_hands(targets, timeout=ANSWER_WITHIN) if targets else {}
 
     async def hashes(self, live: ObservedObjects, answers: Mapping[str, Answer]) -> Mapping[str, KeyHash] | None:
-        """The hashes of the members' keys, while etcd's corruption alarm is raised; asked once for each such alarm.
+        """Return the voters' key hashes: empty without a CORRUPT alarm, and None while hashing is in progress.
 
-        Nobody writes meanwhile. Hashing all keys may take longer than a look, and is not repeated before something
-        changed. Raises `EtcdError` if etcd denies access; the next call then asks again.
+        Hashing can outlast a reconcile. The alarm blocks writes, so the result is reused until the alarms or members
+        change. Raises `EtcdError` if etcd denies access; the next call then retries.
         """
         key = (live.names.namespace, live.names.name)
-        reports = {name: each.status for name, each in answers.items() if each.status and not each.status.is_learner}
-        alarms = {alarm for each in reports.values() for alarm in each.alarms if alarm.kind is AlarmKind.CORRUPT}
-        asked = (frozenset(alarms), frozenset(each.member_id for each in reports.values()))
-        known = self._compared.get(key)
-        if known is not None and known[0] != asked:
-            known[1].cancel()
+        reports = {name: item.status for name, item in answers.items() if item.status and not item.status.is_learner}
+        alarms = {alarm for item in reports.values() for alarm in item.alarms if alarm.kind is AlarmKind.CORRUPT}
+        inputs = (frozenset(alarms), frozenset(item.member_id for item in reports.values()))
+        cached = self._compared.get(key)
+        if cached is not None and cached[0] != inputs:
+            cached[1].cancel()
             del self._compared[key]
         if not alarms:
             return {}
         if key not in self._compared:
-            revision = sorted(each.revision for each in reports.values())[(len(reports) - 1) // 2]
-            endpoints = {name: each for name, each in self.endpoints(live).items() if name in reports}
-            self._compared[key] = (asked, asyncio.create_task(compare(self._etcd, endpoints, revision)))
+            revision = sorted(item.revision for item in reports.values())[(len(reports) - 1) // 2]
+            endpoints = {name: item for name, item in self.endpoints(live).items() if name in reports}
+            self._compared[key] = (inputs, asyncio.create_task(compare(self._etcd, endpoints, revision)))
         task = self._compared[key][1]
         await asyncio.wait({task}, timeout=1.0)
         if task.done() and task.exception():
@@ -113,7 +112,7 @@ class MemberObserver:
 
 
 def _removed(live: ObservedObjects) -> set[str]:
-    """Members whose pods are going after they were taken off the list; what the others say as they go still counts."""
+    """Return the removed members whose pods are terminating. Responses from other terminating pods still count."""
     members = seats_on(live.objects.config_maps.get(live.names.config_map))
     return {name for name, pod in live.objects.pods.items() if members and name not in members and is_terminating(pod)}
 
@@ -123,5 +122,5 @@ def _address(ip: str, port: int) -> str:
 
 
 def _speaks_tls(pod: Manifest) -> bool:
-    """Whether the pod's etcd was started with a server certificate; what the spec says now may differ."""
+    """Whether the pod was started with a server certificate. The current spec may differ."""
     return any(volume["name"] == "server" for volume in pod["spec"].get("volumes") or [])

@@ -1,8 +1,8 @@
-"""Looking up where members can run: their PersistentVolumes, and the nodes that those and their pods are tied to.
+"""Reads the placement of members: their PersistentVolumes, and the nodes that their volumes and pods are bound to.
 
-Reads only, and only for members whose pods are not well: a cluster at rest costs nothing here. What was read a moment
-ago serves all clusters, as one dead node makes many members ill; before anything is changed it is read anew. Where the
-operator may not read nodes or volumes (an install for single namespaces), nothing is known, and nothing is said of it.
+Placement is read only for unhealthy members. All clusters share a short-lived cache, because one failed node affects
+many members. The cache is refreshed before any change. If the operator cannot read nodes or volumes, as in a
+namespaced install, the placement is unknown and is not reported.
 """
 
 import asyncio
@@ -22,24 +22,24 @@ from etcd_operator.core.kube.views import is_ready
 
 log = structlog.get_logger(__name__)
 
-#: Seconds for which an answer serves looks that change nothing.
+#: Cache lifetime for reconciles that change nothing.
 FRESH = 3.0
-#: Nodes that are asked for of those that a volume can be mounted on: so many are no single place that could be lost.
+#: A volume that more nodes than this can mount counts as reachable, without reading all of those nodes.
 FEW = 4
-#: Combinations of labels that are looked up for one volume.
+#: The maximum number of label combinations to look up for one volume.
 MOST_SELECTORS = 8
-#: Seconds until the operator tries again to read what it was forbidden: permissions are given, and break for a while.
+#: Delay before a forbidden read is retried. RBAC permissions can be granted later, or be missing temporarily.
 FORBIDDEN_FOR = 600.0
 
 Labels = tuple[tuple[str, str], ...]
 
-#: Labels of which each node has its own: `kubernetes.io/hostname`, `topology.topolvm.io/node`, `openebs.io/nodename`. A
-#: zone without a node is no place that is lost: the next node there mounts the volume.
+#: Labels that identify one node, such as `kubernetes.io/hostname`, `topology.topolvm.io/node` or `openebs.io/nodename`.
+#: In contrast, a volume in a zone without nodes is not lost: the next node in that zone can mount it.
 _OF_ONE_NODE = re.compile(r"(^|[/.-])(metadata\.name|host-?name|node(-?(name|id))?)$")
 
 
 class Places:
-    """Looks up places for all clusters of one operator; `allowed`: it may read what is not in any namespace."""
+    """Reads placements for all clusters. `allowed` is whether the operator may read cluster-scoped resources."""
 
     def __init__(self, kube: Kube, *, allowed: bool) -> None:
         self._kube = kube
@@ -48,13 +48,15 @@ class Places:
         self._read: dict[tuple[str, str], tuple[float, list[Manifest]]] = {}
 
     async def of(self, names: Names, objects: Objects, *, anew: bool) -> dict[str, Placement]:
-        """The places of the members that are not well, by member; `anew`: read now."""
+        """Return the known placements of unhealthy members, by name. `refresh` skips the cache."""
         members = _in_question(names, objects) if self._may_read() else []
-        found = await asyncio.gather(*(self._place(names, objects, member, anew=anew) for member in members))
-        return {member: place for member, place in zip(members, found, strict=True) if place is not None}
+        placements = await asyncio.gather(*(self._place(names, objects, member, anew=anew) for member in members))
+        return {
+            member: placement for member, placement in zip(members, placements, strict=True) if placement is not None
+        }
 
     async def nodes(self) -> tuple[Node, ...] | None:
-        """All nodes by name, or one more than `MOST_NAMED` where there are more; `None`: nobody knows."""
+        """Return the nodes sorted by name, or None if unknown. One node beyond the limit shows that there are more."""
         if not self._may_read():
             return None
         read = lambda: self._kube.list(NODES, None, most=MOST_NAMED + 1)  # noqa: E731
@@ -66,7 +68,7 @@ class Places:
         except KubeError as error:
             log.info("places.unknown_nodes", error=str(error))
             return None
-        return tuple(sorted(map(_addresses, nodes), key=lambda each: each.name))
+        return tuple(sorted(map(_addresses, nodes), key=lambda node: node.name))
 
     def _may_read(self) -> bool:
         return self._allowed and monotonic() >= self._forbidden_until
@@ -80,11 +82,11 @@ class Places:
         node = (pod or {}).get("spec", {}).get("nodeName")
         volume = (claim or {}).get("spec", {}).get("volumeName")
         try:
-            of_pod = await self._node(node, anew=anew) if node else None
+            pod_node_state = await self._node(node, anew=anew) if node else None
             live = await self._volume(volume, anew=anew) if volume else None
             if live is None:
-                return Placement(node=of_pod)
-            home, homes = await self._home(live, anew=anew)
+                return Placement(node=pod_node_state)
+            affinity_state, affinity_names = await self._home(live, anew=anew)
         except Forbidden as error:
             self._forbid(error)
             return None
@@ -95,29 +97,29 @@ class Places:
             volume=live["metadata"]["name"],
             uid=live["metadata"]["uid"],
             retained=live["spec"].get("persistentVolumeReclaimPolicy") == "Retain",
-            home=home,
-            homes=homes,
-            node=of_pod,
+            home=affinity_state,
+            homes=affinity_names,
+            node=pod_node_state,
         )
 
     async def _node(self, name: str, *, anew: bool) -> Nodes:
         async def read() -> list[Manifest]:
-            found = await self._kube.get(NODES, None, name)
-            return [] if found is None else [found]
+            manifest = await self._kube.get(NODES, None, name)
+            return [] if manifest is None else [manifest]
 
         return _state(await self._cached(("node", name), read, anew=anew))
 
     async def _volume(self, name: str, *, anew: bool) -> Manifest | None:
         async def read() -> list[Manifest]:
-            found = await self._kube.get(PVS, None, name)
-            return [] if found is None else [found]
+            manifest = await self._kube.get(PVS, None, name)
+            return [] if manifest is None else [manifest]
 
         return next(iter(await self._cached(("volume", name), read, anew=anew)), None)
 
     async def _home(self, volume: Manifest, *, anew: bool) -> tuple[Nodes | None, str]:
-        """What there is of the nodes that a volume is tied to, and their names; one tied to none is at home anywhere.
+        """Return the state and names of the nodes that match a volume's node affinity.
 
-        Affinities that are no plain list of values are not judged.
+        The state is READY for a volume without affinity, and None if the affinity is not a short list of values.
         """
         required = ((volume["spec"].get("nodeAffinity") or {}).get("required") or {}).get("nodeSelectorTerms")
         if required is None:
@@ -128,10 +130,10 @@ class Places:
         nodes: list[Manifest] = []
         for labels in filter(None, selectors):
             nodes += await self._labelled(labels, anew=anew)
-        told = ", ".join(dict.fromkeys(value for labels in filter(None, selectors) for _, value in labels))
+        node_names = ", ".join(dict.fromkeys(value for labels in filter(None, selectors) for _, value in labels))
         if not nodes and not all(map(_names_a_node, filter(None, selectors))):
-            return Nodes.NOT_READY, told
-        return (Nodes.READY if len(nodes) > FEW else _state(nodes)), told
+            return Nodes.NOT_READY, node_names
+        return (Nodes.READY if len(nodes) > FEW else _state(nodes)), node_names
 
     async def _labelled(self, labels: Labels, *, anew: bool) -> list[Manifest]:
         if labels[0][0] == "metadata.name":
@@ -144,36 +146,38 @@ class Places:
     async def _cached(
         self, key: tuple[str, str], read: Callable[[], Awaitable[list[Manifest]]], *, anew: bool
     ) -> list[Manifest]:
-        at, found = self._read.get(key, (float("-inf"), []))
-        if not anew and monotonic() - at < FRESH:
-            return found
-        begun = monotonic()
-        self._read = {old: kept for old, kept in self._read.items() if begun - kept[0] < FRESH}
-        found = await read()
-        self._read[key] = (begun, found)
-        return found
+        cached_at, manifests = self._read.get(key, (float("-inf"), []))
+        if not anew and monotonic() - cached_at < FRESH:
+            return manifests
+        started_at = monotonic()
+        self._read = {cache_key: entry for cache_key, entry in self._read.items() if started_at - entry[0] < FRESH}
+        manifests = await read()
+        self._read[key] = (started_at, manifests)
+        return manifests
 
 
 def _in_question(names: Names, objects: Objects) -> list[str]:
-    """Members whose pod is not there or not ready, and those whose volume was given up."""
-    made = objects.stateful_sets.get(names.stateful_set)
-    members = {*names.members((made or {}).get("spec", {}).get("replicas") or 0), *objects.pods}
+    """Return the members whose pod is missing, terminating or not ready, or whose volume was abandoned."""
+    stateful_set = objects.stateful_sets.get(names.stateful_set)
+    members = {*names.members((stateful_set or {}).get("spec", {}).get("replicas") or 0), *objects.pods}
     abandoned = {
         member
         for claim, manifest in objects.claims.items()
         if (member := names.member_of_claim(claim)) and annotations(manifest).get(ABANDONED)
     }
     pods = {member: objects.pods.get(member) for member in members}
-    ill = {member for member, pod in pods.items() if pod is None or is_terminating(pod) or not is_ready(pod)}
-    return sorted(ill | abandoned)
+    unhealthy = {member for member, pod in pods.items() if pod is None or is_terminating(pod) or not is_ready(pod)}
+    return sorted(unhealthy | abandoned)
 
 
 def _addresses(node: Manifest) -> Node:
-    """Internal addresses first: they are reached from the same network, at no cost and behind no firewall."""
-    told = node.get("status", {}).get("addresses") or []
+    """Parse a Node. Internal addresses come first: within the network, they have no traffic cost or firewall."""
+    reported = node.get("status", {}).get("addresses") or []
     kinds = ("InternalIP", "ExternalIP")
-    found = sorted((each for each in told if each["type"] in kinds), key=lambda each: kinds.index(each["type"]))
-    addresses = tuple(dict.fromkeys(each["address"] for each in found))
+    ordered = sorted(
+        (address for address in reported if address["type"] in kinds), key=lambda address: kinds.index(address["type"])
+    )
+    addresses = tuple(dict.fromkeys(address["address"] for address in ordered))
     return Node(name=node["metadata"]["name"], addresses=addresses, ready=_state([node]) is Nodes.READY)
 
 
@@ -188,12 +192,18 @@ def _names_a_node(labels: Labels) -> bool:
 
 
 def _selectors(terms: list[Manifest]) -> Iterator[Labels | None]:
-    """Every set of labels that one of the terms asks a node for; `None` for a term that says it otherwise."""
+    """Yield every label set that satisfies one of the terms, and None for a term that labels cannot express."""
     for term in terms:
         expressions, fields = term.get("matchExpressions") or [], term.get("matchFields") or []
-        every = [*expressions, *fields]
-        if not every or any(each.get("operator") != "In" for each in every) or (fields and len(every) > 1):
+        requirements = [*expressions, *fields]
+        if (
+            not requirements
+            or any(requirement.get("operator") != "In" for requirement in requirements)
+            or (fields and len(requirements) > 1)
+        ):
             yield None
             continue
-        pairs = ([(each["key"], value) for value in each.get("values") or []] for each in every)
+        pairs = (
+            [(requirement["key"], value) for value in requirement.get("values") or []] for requirement in requirements
+        )
         yield from itertools.product(*pairs)

@@ -1,7 +1,7 @@
-"""Reading what Kubernetes has of one EtcdCluster, into one `Picture`.
+"""Reads the Kubernetes objects of an EtcdCluster into `ObservedObjects`.
 
-Reads only, and past the watch, so that no step is judged from a stale cache. Labels tell which objects are a cluster's;
-where a stray hand took one off, and missing the object would be taken for a proof, it is looked up by its name.
+Reads go to the API server, so that no step is planned from a stale watch cache. Objects are selected by label. An
+object whose absence would count as evidence is also looked up by name, in case someone removed its label.
 """
 
 import asyncio
@@ -45,7 +45,7 @@ _RESOURCES = {
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ObservedObjects:
-    """What Kubernetes has of one cluster at one moment; it stays right until a watch event says otherwise."""
+    """A snapshot of one cluster's Kubernetes objects. It is valid until the next watch event."""
 
     raw: Manifest
     cluster: EtcdCluster
@@ -57,20 +57,20 @@ class ObservedObjects:
     nodes: tuple[Node, ...] | None
 
     def with_raw(self, raw: Manifest) -> "ObservedObjects":
-        """The same picture with the EtcdCluster as it is after its status was written."""
+        """Return a copy with the EtcdCluster that a status update returned."""
         return replace(self, raw=raw, cluster=EtcdCluster.model_validate(raw))
 
 
 class ObjectObserver:
-    """Reads the objects of one operator's clusters; `domain` is that of the Kubernetes cluster's names."""
+    """Reads the objects of all clusters. `domain` is the DNS domain of the Kubernetes cluster."""
 
     def __init__(self, kube: Kube, places: Places, *, domain: str) -> None:
         self._kube = kube
         self._places = places
         self._domain = domain
 
-    async def picture(self, namespace: str, name: str, before: ObservedObjects | None) -> ObservedObjects | None:
-        """Everything that Kubernetes has of the cluster; `None` when there is no such EtcdCluster, or it is going."""
+    async def picture(self, namespace: str, name: str, previous: ObservedObjects | None) -> ObservedObjects | None:
+        """Read the cluster's objects. Return None if the EtcdCluster does not exist or is being deleted."""
         raw, objects = await asyncio.gather(
             self._kube.get(ETCDCLUSTERS, namespace, name), self._objects(namespace, name)
         )
@@ -86,31 +86,31 @@ class ObjectObserver:
             names=names,
             objects=objects,
             complaints=await complaints(self._kube, namespace, name, objects),
-            remembered=_remembered(raw, names, objects, before),
+            remembered=_remembered(raw, names, objects, previous),
             provided=await self._provided(cluster),
             nodes=await self._places.nodes() if needs_nodes(cluster.spec, names, objects.services) else (),
         )
 
     async def _provided(self, cluster: EtcdCluster) -> dict[Side, Manifest]:
-        """The Secrets with the user's own authorities."""
-        tls, found = cluster.spec.tls, dict[Side, Manifest]()
+        """Read the Secrets that contain user-provided CAs."""
+        tls, secrets = cluster.spec.tls, dict[Side, Manifest]()
         sides: tuple[tuple[Side, LocalObjectReference | None], ...] = (
             ("peer", tls.peer.secret_ref),
             ("client", tls.client.secret_ref),
         )
         for side, reference in sides:
             if reference and (secret := await self._kube.get(SECRETS, cluster.metadata.namespace, reference.name)):
-                found[side] = secret
-        return found
+                secrets[side] = secret
+        return secrets
 
     async def _objects(self, namespace: str, name: str) -> Objects:
         lists = await asyncio.gather(*(self._labelled(kind, namespace, name) for kind in _RESOURCES.values()))
-        stateful_sets, config_maps, services, found, budgets, deployments, policies, pods, claims = lists
+        stateful_sets, config_maps, services, secrets, budgets, deployments, policies, pods, claims = lists
         return Objects(
             stateful_sets=stateful_sets,
             config_maps=config_maps,
             services=services,
-            secrets=found,
+            secrets=secrets,
             disruption_budgets=budgets,
             deployments=deployments,
             network_policies=policies,
@@ -119,35 +119,35 @@ class ObjectObserver:
         )
 
     async def _labelled(self, resource: Resource, namespace: str, name: str) -> dict[str, Manifest]:
-        found = await self._kube.list(resource, namespace, labels={CLUSTER_LABEL: name})
-        return {manifest["metadata"]["name"]: manifest for manifest in found}
+        manifests = await self._kube.list(resource, namespace, labels={CLUSTER_LABEL: name})
+        return {manifest["metadata"]["name"]: manifest for manifest in manifests}
 
     async def _with_own_pods(self, raw: Manifest, names: Names, objects: Objects) -> Objects:
-        """The objects with the pods of this cluster's members apart from all others.
+        """Separate this cluster's member pods from all other pods.
 
-        The lists are read side by side: pods that were orphaned when their StatefulSet was to be made anew may have
-        been read before it, and still name it. Where some would not count they are read again, now surely after it.
+        The lists are read concurrently. While a StatefulSet is recreated, the pod list can be older and still name
+        the previous owner. If any pod appears not to belong to the cluster, the pods are therefore listed again.
         """
         uid, stateful_set, pods = raw["metadata"]["uid"], objects.stateful_sets.get(names.name), objects.pods
-        own = _own_pods(names, pods, stateful_set, uid)
-        if len(own) < len(pods):
+        member_pods = _own_pods(names, pods, stateful_set, uid)
+        if len(member_pods) < len(pods):
             pods = {**pods, **await self._labelled(PODS, names.namespace, names.name)}
-            own = _own_pods(names, pods, stateful_set, uid)
-        others = {name: pod for name, pod in pods.items() if name not in own}
-        return replace(objects, pods=own, other_pods=others)
+            member_pods = _own_pods(names, pods, stateful_set, uid)
+        others = {name: pod for name, pod in pods.items() if name not in member_pods}
+        return replace(objects, pods=member_pods, other_pods=others)
 
     async def _with_unlabelled(self, cluster: EtcdCluster, names: Names, objects: Objects) -> Objects:
         """Look up by name what the label selector did not return, and separate our objects from foreign ones."""
         listed = {(manifest["kind"], manifest["metadata"]["name"]) for manifest in objects.all()}
         missing = [key for key in _names_in_use(cluster, names, objects) if key not in listed]
-        found = await asyncio.gather(
+        manifests = await asyncio.gather(
             *(self._kube.get(_RESOURCES[kind], names.namespace, name) for kind, name in missing)
         )
-        labelled_claims = [claim for claim in objects.claims.values() if member_ordinal(claim, names) is not None]
+        labeled_claims = [claim for claim in objects.claims.values() if member_ordinal(claim, names) is not None]
         pods = dict(objects.pods)
         claims: dict[str, Manifest] = {}
         foreign: list[Manifest] = []
-        for manifest in (*filter(None, found), *labelled_claims):
+        for manifest in (*filter(None, manifests), *labeled_claims):
             if not belongs_to_cluster(manifest, names, cluster.metadata.uid):
                 foreign.append(manifest)
             elif manifest["kind"] == CLAIM:
@@ -193,35 +193,37 @@ def _names_in_use(cluster: EtcdCluster, names: Names, objects: Objects) -> list[
 def _own_pods(
     names: Names, pods: Mapping[str, Manifest], stateful_set: Manifest | None, uid: str
 ) -> dict[str, Manifest]:
-    """The pods of this StatefulSet, and members' that no controller owns; none of an older EtcdCluster's."""
-    mine = stateful_set is not None and (not (owners := owner_uids(stateful_set)) or uid in owners)
-    controller = stateful_set["metadata"]["uid"] if stateful_set is not None and mine else None
-    own = {}
+    """Return the member pods of this StatefulSet or without a controller. Excludes an earlier EtcdCluster's pods."""
+    is_owned = stateful_set is not None and (not (owners := owner_uids(stateful_set)) or uid in owners)
+    controller = stateful_set["metadata"]["uid"] if stateful_set is not None and is_owned else None
+    member_pods = {}
     for name, pod in pods.items():
         controllers = [
             owner["uid"] for owner in pod["metadata"].get("ownerReferences") or [] if owner.get("controller")
         ]
         if names.ordinal(name) is not None and (not controllers or controllers == [controller]):
-            own[name] = pod
-    return own
+            member_pods[name] = pod
+    return member_pods
 
 
-def _remembered(raw: Manifest, names: Names, objects: Objects, before: ObservedObjects | None) -> Named:
-    """The authorities of this EtcdCluster as they were first seen, and as a rotation changed them since.
+def _remembered(raw: Manifest, names: Names, objects: Objects, previous: ObservedObjects | None) -> Named:
+    """Return the cluster's CA Secrets as first observed, updated only by CA rotations.
 
-    What a stray hand does to them is undone; one that has expired may be replaced by any other.
+    The operator uses them to revert external changes. An expired CA can be replaced by any other.
     """
-    known = before.remembered if before and before.raw["metadata"]["uid"] == raw["metadata"]["uid"] else {}
+    known = previous.remembered if previous and previous.raw["metadata"]["uid"] == raw["metadata"]["uid"] else {}
     now = datetime.now(UTC)
-    known = {name: each for name, each in known.items() if not has_expired(secret_data(each)["tls.crt"], now)}
-    sound = {
+    known = {
+        name: ca_secret for name, ca_secret in known.items() if not has_expired(secret_data(ca_secret)["tls.crt"], now)
+    }
+    valid = {
         name: secret
         for name in (names.peer_authority, names.client_authority)
         if (secret := objects.secrets.get(name)) is not None and not authority_problem(secret_data(secret))
     }
-    followed = {
+    rotated = {
         name: secret
-        for name, secret in sound.items()
+        for name, secret in valid.items()
         if name in known and is_successor(secret_data(known[name]), secret_data(secret))
     }
-    return {**sound, **known, **followed}
+    return {**valid, **known, **rotated}

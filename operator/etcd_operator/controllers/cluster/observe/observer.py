@@ -1,6 +1,6 @@
-"""Reading one EtcdCluster: its objects from Kubernetes and its members from etcd, into one `Observation`.
+"""Combines an EtcdCluster's Kubernetes objects and its members' responses into an `Observation`.
 
-Reads only, and beside those two only what the state of the cluster asks for: places, nodes, API servers, a restore.
+Placements, nodes, bindings and restore data are read only when the cluster's state requires them.
 """
 
 import asyncio
@@ -29,20 +29,17 @@ from etcd_operator.core.etcd.model import Answer, Endpoint
 from etcd_operator.core.kube.names import OLD_DATA
 from etcd_operator.core.kube.views import secret_data
 
-#: Seconds until bindings are asked again whether they still list a member that is gone, while nothing else happens.
+#: How often an idle cluster checks whether bindings still list a removed member.
 LISTED_ANEW = 30.0
 
 
 class Observer:
-    """Reads clusters for one operator."""
+    """Observes all EtcdClusters that this operator watches."""
 
     def __init__(
         self, *, kube: Kube, etcd: EtcdClient, domain: str, served: Sequence[str], images: AgentImage, namespace: str
     ) -> None:
-        """`served`: the namespaces that the operator serves; empty: all, and then it may read what is in none.
-
-        `namespace` is its own.
-        """
+        """`namespace` is the operator's own. Empty `watch_namespaces` means all, and enables cluster-scoped reads."""
         self._kube = kube
         self._namespace = namespace
         self._images = images
@@ -51,26 +48,28 @@ class Observer:
         self._objects = ObjectObserver(kube, self._places, domain=domain)
         self._members = MemberObserver(etcd)
         self._restores = RestoreObserver(kube, etcd)
-        #: When bindings were last asked for what they list, and what they said.
+        #: When the etcd URLs of the bindings were last read, and the result.
         self._listed: tuple[float, frozenset[str] | None] = (float("-inf"), None)
 
-    async def picture(self, namespace: str, name: str, before: ObservedObjects | None) -> ObservedObjects | None:
-        """Everything that Kubernetes has of the cluster; `None` when there is no such EtcdCluster, or it is going."""
-        return await self._objects.picture(namespace, name, before)
+    async def picture(self, namespace: str, name: str, previous: ObservedObjects | None) -> ObservedObjects | None:
+        """Read the cluster's objects. Return None if the EtcdCluster does not exist or is being deleted."""
+        return await self._objects.picture(namespace, name, previous)
 
     def endpoints(self, live: ObservedObjects) -> dict[str, Endpoint]:
-        """Where the members whose etcd runs are reached, by name."""
+        """Return the client endpoints of the running members, by name."""
         return self._members.endpoints(live)
 
     async def observation(
         self, picture: ObservedObjects, answers: Mapping[str, Answer] | None = None, *, anew: bool = True
     ) -> Observation:
-        """The picture together with what the members answer now, or with `answers` that they gave a moment ago.
+        """Combine the objects with the members' responses.
 
-        `anew`: the picture is of this very moment, and what else is read of Kubernetes is to be.
+        Args:
+            answers: Recent responses to reuse. None queries the members.
+            refresh: Whether further Kubernetes reads skip their caches. Set it if the objects were just read.
         """
         now = datetime.now(UTC)
-        places, told, handshakes, behind, nodes, listed = await asyncio.gather(
+        placements, responses, handshakes, outdated_bindings, nodes, server_urls = await asyncio.gather(
             self._look_up(picture, anew=anew),
             self._told(picture, answers),
             self._members.handshakes(picture, now),
@@ -78,26 +77,26 @@ class Observer:
             self._nodes(picture),
             self._listed_servers(picture, anew=anew),
         )
-        backup, no_backup = await self._restores.backup(picture.cluster)
+        backup, backup_problem = await self._restores.backup(picture.cluster)
         observed = Observation(
             at=now,
             server_time=self._kube.server_time,
             cluster=picture.cluster,
             names=picture.names,
             objects=picture.objects,
-            answers=told,
+            answers=responses,
             handshakes=handshakes,
-            api_servers_behind=behind,
+            api_servers_behind=outdated_bindings,
             complaints=picture.complaints,
-            places=places,
+            places=placements,
             remembered=picture.remembered,
             provided=picture.provided,
             nodes=nodes,
-            listed_servers=listed,
+            listed_servers=server_urls,
             operator_namespace=self._namespace,
             agent_image=await self._images.name() if _needs_agent(picture) else "",
             backup=backup,
-            no_backup=no_backup,
+            no_backup=backup_problem,
             fresh_incarnation=uuid.uuid4().hex[:10],
             fresh_login=Login(f"stats-{secrets.token_hex(4)}", secrets.token_urlsafe(18)),
         )
@@ -115,9 +114,9 @@ class Observer:
         return replace(observed, hashes=hashes, restored_keys=restored_keys)
 
     async def _look_up(self, live: ObservedObjects, *, anew: bool) -> Mapping[str, Placement]:
-        """Where the members that are not well could run.
+        """Read the placements of unhealthy members.
 
-        While the cluster is being made nobody asks, unless a pod finds no node: its volume may be tied to a lost one.
+        During bootstrap this is needed only if a pod is unschedulable, because its volume may be on a lost node.
         """
         pods = live.objects.pods.items()
         if live.cluster.status.bootstrap is None and not any(unschedulable(name, pod) for name, pod in pods):
@@ -128,18 +127,18 @@ class Observer:
         return await self._members.answers(live) if answers is None else answers
 
     async def _api_servers_behind(self, live: ObservedObjects) -> tuple[str, ...]:
-        authority = held("client", secret_data(live.objects.secrets.get(live.names.client_authority)))
-        if authority is None or authority.phase not in (Phase.TRUST, Phase.REISSUE):
+        ca = held("client", secret_data(live.objects.secrets.get(live.names.client_authority)))
+        if ca is None or ca.phase not in (Phase.TRUST, Phase.REISSUE):
             return ()
         access = secret_data(live.objects.secrets.get(live.names.client_access))
-        return await bindings.behind(self._kube, self._served, live.raw, trusted=authority.trusted, access=access)
+        return await bindings.behind(self._kube, self._served, live.raw, trusted=ca.trusted, access=access)
 
     async def _nodes(self, live: ObservedObjects) -> tuple[Node, ...] | None:
-        """As they were when the picture was taken; what was not known then may be now."""
+        """Return the nodes that were read with the objects, or retry if that read failed."""
         return await self._places.nodes() if live.nodes is None else live.nodes
 
     async def _listed_servers(self, live: ObservedObjects, *, anew: bool) -> frozenset[str] | None:
-        """What bindings list, for a Service whose member may be gone; asked seldom where nothing is to be changed."""
+        """Return the bindings' etcd URLs if a member Service may be obsolete. None means not needed or unknown."""
         access, objects = live.cluster.spec.access, live.objects
         members = {member for service in objects.services if (member := live.names.member_of_service(service))}
         if not members or (access.members == "NodePort" and members <= objects.pods.keys()):
@@ -150,7 +149,7 @@ class Observer:
 
 
 def _needs_agent(live: ObservedObjects) -> bool:
-    """Whether the agent's programs may have something to do: old data to delete, a rebuild, or a restore."""
+    """Whether the agent image may be needed to delete old data, recover quorum, or restore."""
     old_data = any(annotations(claim).get(OLD_DATA) for claim in live.objects.claims.values())
-    lost = live.cluster.status.quorum_lost is not None
-    return old_data or lost or concerns_restore(live.cluster, live.objects)
+    quorum_lost = live.cluster.status.quorum_lost is not None
+    return old_data or quorum_lost or concerns_restore(live.cluster, live.objects)

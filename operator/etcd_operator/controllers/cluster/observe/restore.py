@@ -1,4 +1,4 @@
-"""Reading what a restore needs to be judged, and only while there is one: the backup, and the keys that came of it."""
+"""Reads the source backup and the restored keys while a restore is in progress."""
 
 import asyncio
 from collections.abc import Callable, Mapping
@@ -18,14 +18,14 @@ from etcd_operator.core.kube.names import RESTORE, RESTORED
 
 
 def concerns_restore(cluster: EtcdCluster, objects: Objects) -> bool:
-    """Whether a restore is asked for or under way."""
-    begins = cluster.status.bootstrap is None and cluster.spec.bootstrap.from_ is not None
-    recorded = any(RESTORE in annotations(each) for each in objects.config_maps.values())
-    return begins or recorded or RESTORE in cluster.metadata.annotations
+    """Whether a restore is requested or in progress."""
+    bootstraps_from_backup = cluster.status.bootstrap is None and cluster.spec.bootstrap.from_ is not None
+    recorded = any(RESTORE in annotations(config_map) for config_map in objects.config_maps.values())
+    return bootstraps_from_backup or recorded or RESTORE in cluster.metadata.annotations
 
 
 def awaited_backup(cluster: EtcdCluster) -> str:
-    """The name of the EtcdBackup that an etcd is to begin with; empty where it names none, or has begun."""
+    """Return the name of the EtcdBackup to bootstrap from, or "" if there is none or the cluster is bootstrapped."""
     source = cluster.spec.bootstrap.from_
     if cluster.status.bootstrap is not None or source is None or source.backup_ref is None:
         return ""
@@ -33,21 +33,21 @@ def awaited_backup(cluster: EtcdCluster) -> str:
 
 
 class RestoreObserver:
-    """Reads for the restores of one operator's clusters."""
+    """Observes the restores of all clusters."""
 
     def __init__(self, kube: Kube, etcd: EtcdClient) -> None:
         self._kube = kube
         self._etcd = etcd
-        #: By cluster: the comparison of its members' keys that is under way.
+        #: The running hash comparison of each cluster.
         self._compared: dict[tuple[str, str], asyncio.Task[RestoredKeys]] = {}
 
     async def backup(self, cluster: EtcdCluster) -> tuple[RestoreRequest | None, Obstacle | None]:
-        """The backup that `spec.bootstrap.from` refers to, of an etcd that has not begun; or why there is none."""
+        """Resolve the bootstrap backup into a restore request or a problem. Both are None if no backup is needed."""
         if not (name := awaited_backup(cluster)):
             return None, None
         raw = await self._kube.get(ETCDBACKUPS, cluster.metadata.namespace, name)
-        found = source_of(EtcdBackup.model_validate(raw)) if raw else not_there("EtcdBackup", name)
-        return (None, found) if isinstance(found, Obstacle) else (request_for(found, request=BOOTSTRAP), None)
+        source = source_of(EtcdBackup.model_validate(raw)) if raw else not_there("EtcdBackup", name)
+        return (None, source) if isinstance(source, Obstacle) else (request_for(source, request=BOOTSTRAP), None)
 
     async def restored_keys(
         self,
@@ -56,15 +56,15 @@ class RestoreObserver:
         answers: Mapping[str, Answer],
         endpoints: Callable[[], Mapping[str, Endpoint]],
     ) -> RestoredKeys | None:
-        """What members that were just restored have; `None` while they are not all there, or hash their keys.
+        """Return the key hashes and key count of newly restored members, or None until all have responded.
 
         Raises `EtcdError` if etcd denies access.
         """
         key = (cluster.metadata.namespace, cluster.metadata.name)
-        records = (annotations(each).get(RESTORED, "") for each in objects.config_maps.values())
-        checked = any('"state":"Starting"' in record for record in records)
+        records = (annotations(config_map).get(RESTORED, "") for config_map in objects.config_maps.values())
+        is_starting = any('"state":"Starting"' in record for record in records)
         reports = [answer.status for answer in answers.values() if answer.status and answer.linearizable]
-        if not checked or not reports or len(reports) < len(objects.pods):
+        if not is_starting or not reports or len(reports) < len(objects.pods):
             if (stale := self._compared.pop(key, None)) is not None:
                 stale.cancel()
             return None
@@ -80,19 +80,19 @@ class RestoreObserver:
         try:
             return RestoredKeys(hashes=hashes, count=await self._count(endpoints, hashes))
         except EtcdError:
-            return RestoredKeys(hashes={}, count=None)  # all is asked again
+            return RestoredKeys(hashes={}, count=None)  # The next reconcile repeats the comparison.
 
     async def _count(self, endpoints: Mapping[str, Endpoint], hashes: Mapping[str, KeyHash]) -> int | None:
-        """How many keys there were when the etcd began: a restore marks that revision as compacted, so it is known.
+        """Count the keys at the restored revision. A restore marks that revision as compacted, which identifies it.
 
         Once clients have compacted further, the count is unknown. Raises `EtcdError` if no member answers.
         """
-        failed: EtcdError | None = None
-        for name, told in hashes.items():
+        last_error: EtcdError | None = None
+        for name, key_hash in hashes.items():
             try:
-                return (await self._etcd.count(endpoints[name], revision=told.compact_revision))[0]
+                return (await self._etcd.count(endpoints[name], revision=key_hash.compact_revision))[0]
             except EtcdError as error:
-                failed = error
-        if failed is not None and failed.kind != "compacted":
-            raise failed
+                last_error = error
+        if last_error is not None and last_error.kind != "compacted":
+            raise last_error
         return None

@@ -1,7 +1,7 @@
-"""Whether the API server takes the pods that a changed spec describes, asked before any member restarts for it.
+"""Validates a changed pod template with a dry run before any member restarts.
 
-Reads only: nothing is kept of a dry run. The CRD cannot judge `spec.podTemplate` and `spec.resources` in full. Were it
-found out once a member's file has changed, the StatefulSet could not be written, and nobody would be healed.
+The CRD cannot fully validate `spec.podTemplate` and `spec.resources`. If an error appeared only after a member's
+configuration file changed, the StatefulSet could not be written and no member could be healed.
 """
 
 from collections.abc import Mapping
@@ -15,41 +15,41 @@ from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.records.cluster import annotations
 from etcd_operator.core.kube.names import REVISION, Manifest
 
-#: Seconds until what was refused is tried again: a policy may have been changed instead of the spec.
+#: Delay before a rejected template is retried. The user may have changed an admission policy instead of the spec.
 AGAIN = 60.0
-#: How the API server refuses to try what a webhook would have to judge that has effects of its own.
+#: The API server's error for a dry run that would call a webhook with side effects.
 UNTRIABLE = "does not support dry run"
 
 
 class TemplateCheck:
-    """Asks once for each change of a spec, and every minute while it is refused."""
+    """Runs one dry run for each spec change, and repeats it every minute while it is rejected."""
 
     def __init__(self, kube: Kube) -> None:
         self._kube = kube
-        #: The revision that was asked for last, what was said against it, and until when that counts.
+        #: By cluster: the last checked revision, its rejection message ("" if accepted), and when the result expires.
         self._said: dict[tuple[str, str], tuple[str, str, float]] = {}
 
     async def refusals(self, state: ClusterState) -> Mapping[str, str]:
-        """What is said against the pods that members are to restart for, by revision: `Observation.refused_pods`."""
+        """Return the rejection message for the pending pod template, by revision. Empty if no rejection is known."""
         revision = _untried(state)
         if not revision:
             return {}
         key = state.observed.cluster.metadata.namespace, state.observed.cluster.metadata.name
-        asked, refusal, until = self._said.get(key, ("", "", 0.0))
-        if asked != revision or monotonic() >= until:
-            said = await self._try(stateful_set(replace(state.desired, template_revision=revision)))
-            if said is None:
+        checked_revision, rejection, expires_at = self._said.get(key, ("", "", 0.0))
+        if checked_revision != revision or monotonic() >= expires_at:
+            result = await self._try(stateful_set(replace(state.desired, template_revision=revision)))
+            if result is None:
                 return {}
-            refusal = said
-            self._said[key] = (revision, refusal, monotonic() + AGAIN if refusal else float("inf"))
-        return {revision: refusal} if refusal else {}
+            rejection = result
+            self._said[key] = (revision, rejection, monotonic() + AGAIN if rejection else float("inf"))
+        return {revision: rejection} if rejection else {}
 
     def forget(self, namespace: str, name: str) -> None:
-        """The EtcdCluster is gone."""
+        """Drop the cached result of a deleted EtcdCluster."""
         self._said.pop((namespace, name), None)
 
     async def _try(self, manifest: Manifest) -> str | None:
-        """Why it is refused, empty where it is not; `None` where nobody could say."""
+        """Return the rejection message, "" if the manifest was not rejected, or None if the request failed."""
         try:
             await self._kube.apply(manifest, dry_run=True)
         except (Invalid, Forbidden) as error:
@@ -60,11 +60,11 @@ class TemplateCheck:
 
 
 def _untried(state: ClusterState) -> str:
-    """The revision that members are to restart for, while no pod was made from it yet; empty where there is none."""
+    """Return the target revision of a rolling restart if no pod uses it yet, otherwise an empty string."""
     desired = state.desired
-    made = {annotations(pod).get(REVISION) for pod in state.observed.objects.pods.values()}
+    pod_revisions = {annotations(pod).get(REVISION) for pod in state.observed.objects.pods.values()}
     return (
         ""
-        if not desired.bootstrapped or desired.target_revision in {desired.revision, *made}
+        if not desired.bootstrapped or desired.target_revision in {desired.revision, *pod_revisions}
         else desired.target_revision
     )

@@ -1,8 +1,7 @@
-"""From nothing to a recorded etcd cluster: the rules that found, record and, if need be, found anew.
+"""Records a successful bootstrap, and restarts one that cannot succeed.
 
-Pure. An incarnation bootstraps once. Until it is recorded no client was given a way in, so a bootstrap that
-cannot succeed may be given up for a new incarnation, in other directories and with another token; once recorded
-none of these rules speaks again.
+Each bootstrap ID is used once. Clients have no access until the cluster ID is recorded, so until then the operator may
+start over with new data directories and a new token. Afterward, no rule in this module starts another bootstrap.
 """
 
 from datetime import datetime, timedelta
@@ -23,14 +22,14 @@ from etcd_operator.core.etcd.model import hex_id
 from etcd_operator.core.kube.compare import with_hash
 from etcd_operator.core.kube.names import INCARNATION
 
-#: All members run and still have no leader after this long: etcd elects one within seconds of the last start.
+#: How long all members may run without a leader. etcd normally elects one within seconds of the last start.
 STUCK_AFTER = timedelta(seconds=30)
-#: What etcd says when a directory is from a bootstrap that can no longer succeed.
+#: Problems that show that a data directory belongs to a bootstrap that can no longer succeed.
 HOPELESS = {"DataMissing", "DataCorrupt", "ForeignData"}
 
 
 def refuse_to_found_on_bad_input(state: ClusterState) -> Plan | None:
-    """Nothing is founded on a spec that cannot work; what was founded before goes on as it was."""
+    """Do not initialize a cluster from an invalid spec. An initialized cluster is not affected."""
     if state.problems and not state.initialized:
         return Plan(waiting="; ".join(state.problems))
     return None
@@ -39,9 +38,9 @@ def refuse_to_found_on_bad_input(state: ClusterState) -> Plan | None:
 def record_bootstrap(state: ClusterState) -> Plan | None:
     """Record the cluster ID once a quorum confirmed the member list and every member published its client URLs.
 
-    Both are needed: until they are published, a member may not have started at all, which the fuse would then
-    forbid for good, and one whose directory is emptied would bootstrap again under its old identity. Names prove
-    nothing: founders bear theirs from the first entry on (seen on 3.7; etcd's isMemberBootstrapped asks for URLs).
+    A member without client URLs may never have started, and the bootstrap guard would then block it permanently. If
+    its directory were emptied, it could also bootstrap again under its old identity. Names prove nothing, because
+    initial members have them from the first log entry (observed on 3.7; etcd's isMemberBootstrapped checks URLs).
     """
     desired, members = state.desired, state.membership
     if desired.bootstrapped or desired.awaits_backup or members.list is None or not members.confirmed:
@@ -52,7 +51,7 @@ def record_bootstrap(state: ClusterState) -> Plan | None:
     cluster_id = hex_id(members.list.cluster_id)
     live = state.observed.objects.stateful_sets.get(desired.names.stateful_set)
     if cluster_id != desired.founding_id or annotations(live).get(INCARNATION) != desired.bootstrap_id:
-        return None  # what answers, or what runs it, is of a bootstrap that was given up
+        return None  # The members or the StatefulSet belong to an abandoned bootstrap.
     step = RecordBootstrap(
         cluster_id=cluster_id,
         incarnation=desired.bootstrap_id,
@@ -63,7 +62,7 @@ def record_bootstrap(state: ClusterState) -> Plan | None:
 
 
 def refound_after_change(state: ClusterState) -> Plan | None:
-    """Start over with the spec as it is now, when it changed before bootstrap was recorded."""
+    """Restart the bootstrap if the spec changed before the cluster ID was recorded."""
     desired = state.desired
     if desired.bootstrapped or state.problems or not state.initialized:
         return None
@@ -73,10 +72,10 @@ def refound_after_change(state: ClusterState) -> Plan | None:
 
 
 def refound_when_stuck(state: ClusterState) -> Plan | None:
-    """Start over when etcd itself shows that this bootstrap cannot succeed.
+    """Restart the bootstrap when etcd shows that it cannot succeed.
 
-    Seen when a member is killed within milliseconds of its first write: it comes back with an empty log, and
-    the members wait for each other for good.
+    This was observed when a member was killed within milliseconds of its first write. The member restarts with an
+    empty log, and the members wait for each other indefinitely.
     """
     desired = state.desired
     if desired.bootstrapped or desired.awaits_backup:
@@ -90,14 +89,14 @@ def refound_when_stuck(state: ClusterState) -> Plan | None:
 
 
 def remove_abandoned_members(state: ClusterState) -> Plan | None:
-    """Take away what still runs of an abandoned bootstrap, volumes that never existed included."""
+    """Delete the StatefulSet, the pods and the unbound claims of an abandoned bootstrap."""
     observed, desired = state.observed, state.desired
     live = observed.objects.stateful_sets.get(desired.names.stateful_set)
     if desired.bootstrapped:
         return None
     if live is None or annotations(live).get(INCARNATION) == desired.bootstrap_id:
         return _remove_abandoned_pods(state)
-    if foundation_on(live) is None:  # stripped of its annotations by a stray hand: the next apply puts them back
+    if foundation_on(live) is None:  # The annotations were removed externally. The next apply restores them.
         return None
     steps: list[Step] = [
         Delete.of("StatefulSet", live, "its bootstrap was given up for a new one", propagation="Foreground")
@@ -117,7 +116,7 @@ def remove_abandoned_members(state: ClusterState) -> Plan | None:
 
 
 def _remove_abandoned_pods(state: ClusterState) -> Plan | None:
-    """Pods that outlived their StatefulSet (`kubectl delete --cascade=orphan`), and that the new one adopted."""
+    """Delete old pods that the new StatefulSet adopted after `kubectl delete --cascade=orphan`."""
     steps = tuple(
         Delete.of("Pod", member.pod, "it takes part in a bootstrap that was given up")
         for member in state.membership.members
@@ -131,14 +130,14 @@ def _remove_abandoned_pods(state: ClusterState) -> Plan | None:
 
 
 def wait_for_bootstrap(state: ClusterState) -> Plan | None:
-    """Say how far the members are."""
+    """Report how many members respond during the bootstrap."""
     if state.desired.bootstrapped:
         return None
     return Plan(waiting=f"Bootstrapping: {state.membership.answering} of {len(state.desired.members)} members answer")
 
 
 def _refound(state: ClusterState, reason: str) -> Plan:
-    """The new incarnation is written down first: from there on every later round knows what to take away."""
+    """Record a new bootstrap ID. Later reconciles use it to identify the objects to delete."""
     manifest = with_hash(config_map(refounded(state.observed)))
     return Plan(steps=(Apply(manifest=manifest, absent=True, reason=f"bootstrap starts over: {reason}"),))
 

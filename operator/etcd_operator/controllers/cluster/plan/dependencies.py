@@ -1,6 +1,6 @@
 """Which later rules must not run while a write of an earlier rule is rejected.
 
-Pure. Most of the order in `plan.RULES` expresses urgency. This module lists the part that safety requires. It omits
+Most of the order in `phases.RULES` expresses urgency. This module lists the part that safety requires. It omits
 dependencies that a rule checks itself: `promote_learners`, for example, requires the learner's bootstrap guard.
 """
 

@@ -1,8 +1,8 @@
-"""What to do next about an EtcdCluster, judged from one observation.
+"""Chooses the next steps for an EtcdCluster, and defines the order of all rules.
 
-Pure: no clock but `seen.at`, no I/O, no memory of earlier rounds. Whatever a crash left half done shows in the
-observation, so finishing it is just another rule. Rules are asked in order, and the first that speaks wins; the
-order is the design, so it stands in one place where it can be read aloud.
+A rule returns a plan, or `None` if it has nothing to do. Rules run in order, and the first plan wins. They do no I/O,
+keep no state between reconciles, and use `observed.at` as their only clock. Work that a crash interrupted is visible in
+the observation, so ordinary rules finish it.
 """
 
 from dataclasses import dataclass, replace

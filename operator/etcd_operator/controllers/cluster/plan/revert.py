@@ -1,6 +1,6 @@
 """Returns a member to the last working pod template when its new pod is not created.
 
-Pure. A dry run can pass although the real pod is rejected: another workload may take the freed quota, or a policy may
+A dry run can pass although the real pod is rejected: another workload may take the freed quota, or a policy may
 treat the StatefulSet controller differently. The rule relies on a timeout, because Kubernetes drops repeated events.
 """
 
@@ -49,10 +49,10 @@ def revert_rejected_rollout(state: ClusterState) -> Plan | None:
     cause = f"Pod {overdue[0]} was not created within {POD_CREATION_TIMEOUT_SECONDS} s"
     if rejection := refused_pods(state.observed.complaints):
         cause += f" ({shorten(rejection.message, MAX_CAUSE_CHARACTERS)})"
-    seats = {name: replace(desired.member_record(name), revision="") for name in overdue}
+    member_records = {name: replace(desired.member_record(name), revision="") for name in overdue}
     reverted = replace(
         desired,
-        member_records={**desired.member_records, **seats},
+        member_records={**desired.member_records, **member_records},
         reverted=RevertedRollout(revision=requested_revision(state.observed, desired), cause=cause),
     )
     return record(reverted, f"Returning {', '.join(overdue)} to the last working pod template. {cause}.")

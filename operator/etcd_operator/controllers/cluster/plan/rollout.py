@@ -1,8 +1,8 @@
-"""Restarting members in order, for every change that a running etcd does not take by itself.
+"""Performs a rolling restart for changes that etcd cannot apply while it runs.
 
-Pure. One member at a time: its file is changed, the pod template follows, then its pod is deleted, and the next one
-waits until it is back. Members that are down go first, as the change may be what cures them; then followers; the
-leader last, after it has handed over the lead. A restart that does not come back stops all that follow.
+For each member, the operator updates the configuration file, updates the pod template, deletes the pod, and waits for
+the member to recover. Members that are down go first, because the change may fix them. Followers are next. The leader
+transfers leadership and goes last. A member that does not recover stops the rollout.
 """
 
 from dataclasses import replace
@@ -29,14 +29,14 @@ from etcd_operator.controllers.cluster.state.records.cluster import is_terminati
 from etcd_operator.core.kube.compare import with_hash
 from etcd_operator.core.kube.views import is_ready
 
-#: The reason that is told while members restart in order.
+#: The reason of the Progressing condition during a rolling restart.
 RESTARTING = "RestartingMembers"
-#: After which a pod has the newest files in any case: mounted Secrets lag by up to 90 s.
+#: After this time, a pod is certain to have the current files. Mounted Secrets lag by up to 90 s.
 MOUNTED_WITHIN = timedelta(minutes=2)
 
 
 def members_to_restart(state: ClusterState) -> tuple[MemberState, ...]:
-    """Members whose file or pod is not of the revision that is wanted; where none is, what was begun is finished."""
+    """Return the members with an outdated file or pod. Without a target revision, only started restarts continue."""
     desired = state.desired
     if not desired.bootstrapped:
         return ()
@@ -50,17 +50,17 @@ def members_to_restart(state: ClusterState) -> tuple[MemberState, ...]:
 
 
 def _missed_new_authority(state: ClusterState, member: MemberState) -> bool:
-    """Whether the member read older files than its pod tells when it started, as it refuses the new authority."""
-    rotating, pod = state.rotating, member.pod
-    if rotating is None or pod is None or is_terminating(pod):
+    """Whether the member rejects the new CA, which means that it started with older files than its pod indicates."""
+    rotating_ca, pod = state.rotating, member.pod
+    if rotating_ca is None or pod is None or is_terminating(pod):
         return False
-    shook = state.observed.handshakes.get((rotating.side, member.name))
+    handshake = state.observed.handshakes.get((rotating_ca.side, member.name))
     age = state.observed.at - datetime.fromisoformat(pod["metadata"]["creationTimestamp"])
-    return shook is not None and not shook.accepted and age > MOUNTED_WITHIN
+    return handshake is not None and not handshake.accepted and age > MOUNTED_WITHIN
 
 
 def restart_in_order(state: ClusterState) -> Plan | None:
-    """The next step of the restart of the next member."""
+    """Return the next step of the rolling restart."""
     member = next_to_restart(state)
     if member is None or blocked_by(state, member):
         return None
@@ -73,7 +73,7 @@ def restart_in_order(state: ClusterState) -> Plan | None:
 def _next_restart_step(state: ClusterState, member: MemberState) -> Plan | None:
     desired, members = state.desired, state.membership
     if desired.in_memory and not desired.member_record(member.name).joining:
-        return removal(state, member, (), f"it restarts: {why(state)}")  # its data goes with its pod
+        return removal(state, member, (), f"it restarts: {why(state)}")  # The data is lost with the pod.
     if member is members.leader and members.voter_count > 1 and member.healthy:
         return move_leader(state, member, (member,), f"{member.name} is to be restarted: {why(state)}")
     if desired.target_revision and desired.revision_of(member.name) != desired.target_revision:
@@ -84,21 +84,21 @@ def _next_restart_step(state: ClusterState, member: MemberState) -> Plan | None:
 
 
 def next_to_restart(state: ClusterState) -> MemberState | None:
-    """Who restarts next, or is restarting now.
+    """Return the member that is restarting or restarts next, or `None` if there is none.
 
-    The first in the order who may; where nobody may, the first. While the members themselves change only who cannot run
-    as it is: the restart may be what lets it join.
+    This is the first unblocked member in restart order, or the first member if all are blocked. During a membership
+    change, only members that cannot run qualify, because the restart may allow them to join.
     """
-    waiting = members_to_restart(state)
+    pending_members = members_to_restart(state)
     if _members_change(state):
-        waiting = tuple(member for member in waiting if member.cannot_run)
-    if not waiting:
+        pending_members = tuple(member for member in pending_members if member.cannot_run)
+    if not pending_members:
         return None
     desired, leader = state.desired, state.membership.leader
     order = sorted(
-        waiting,
+        pending_members,
         key=lambda member: (
-            desired.revision_of(member.name) != desired.target_revision,  # what was begun is finished
+            desired.revision_of(member.name) != desired.target_revision,  # Finish a started restart first.
             not member.cannot_run,
             member is leader,
             desired.names.ordinal(member.name) or 0,
@@ -114,10 +114,10 @@ def _members_change(state: ClusterState) -> bool:
 
 
 def blocked_by(state: ClusterState, member: MemberState) -> str:
-    """Why the member must not be restarted now; empty when it may.
+    """Return why the member must not restart now, or "" if it may.
 
-    One that cannot run as it is serves nobody, and the restart may be what cures it; but a new spec reaches no second
-    member before the first that runs it answers. One whose volume would go with its pod is replaced instead.
+    A member that cannot run serves no clients, and a restart may fix it. Even so, a second member gets a new spec only
+    after the first one responds. A member with a terminating claim is replaced instead of restarted.
     """
     if claim := deleted_claim(state, member):
         return f"PersistentVolumeClaim {claim} was deleted, and goes with all data when its pod ends"
@@ -147,15 +147,15 @@ def _unproved(state: ClusterState, member: MemberState) -> str:
 
 
 def move_file(desired: DesiredCluster, member: MemberState, reason: str) -> Apply:
-    """The member's file at the revision that is wanted, and its pod to be replaced: the pod template follows that."""
+    """Update the member's file to the target revision, and mark its pod as outdated. The pod template follows."""
     pod = member.pod["metadata"]["uid"] if member.pod else ""
-    seat = replace(desired.member_record(member.name), revision=desired.target_revision, outdated_pod=pod)
-    moved = replace(desired, member_records={**desired.member_records, member.name: seat})
-    return Apply(manifest=with_hash(config_map(moved)), absent=True, reason=reason)
+    member_record = replace(desired.member_record(member.name), revision=desired.target_revision, outdated_pod=pod)
+    updated_cluster = replace(desired, member_records={**desired.member_records, member.name: member_record})
+    return Apply(manifest=with_hash(config_map(updated_cluster)), absent=True, reason=reason)
 
 
 def why(state: ClusterState) -> str:
-    """What the restart is for, in the user's words."""
+    """Describe the cause of the rolling restart for the user."""
     if state.pending and must_restart_first(state.desired, state.observed.cluster.spec):
         running, older = state.desired.spec.version, state.desired.log_version
         return f"on {running} once more, as {state.observed.cluster.spec.version} cannot read logs of {older}"
@@ -171,20 +171,19 @@ def why(state: ClusterState) -> str:
 
 
 def _is_taken_back(state: ClusterState, member: MemberState) -> bool:
-    """Whether the member ran, or was to run, what the user wanted for a while, and restarts for what was there before.
+    """Whether the member is restarting to return to the applied spec after the user reverted a change.
 
-    That it has been restarted already shows in the status that stands alone: then its file is the right one again, and
-    its pod was made since.
+    Once its file is correct again, the only evidence is a pod that is newer than the Progressing condition.
     """
-    desired, seat = state.desired, state.desired.member_record(member.name)
+    desired, member_record = state.desired, state.desired.member_record(member.name)
     if desired.target_revision != desired.revision:
         return False
     if desired.revision_of(member.name) != desired.revision:
         return True
-    if seat.replaces(member.pod):
+    if member_record.replaces(member.pod):
         return True
     since = _told_since(state)
-    if since is None or not seat.outdated_pod or _is_back(member):
+    if since is None or not member_record.outdated_pod or _is_back(member):
         return False
     return member.pod is None or datetime.fromisoformat(member.pod["metadata"]["creationTimestamp"]) >= since
 
@@ -194,64 +193,69 @@ def _is_back(member: MemberState) -> bool:
 
 
 def _told_since(state: ClusterState) -> datetime | None:
-    """Since when something is under way, where the status that stands says that it is a restart in order."""
-    standing = state.observed.cluster.status.conditions if state.observed.cluster.status else ()
-    told = (each for each in standing if each.type == "Progressing" and each.reason == RESTARTING)
-    return next((each.last_transition_time for each in told), None)
+    """Return the last transition time of Progressing if it reports a rolling restart, otherwise `None`."""
+    conditions = state.observed.cluster.status.conditions if state.observed.cluster.status else ()
+    matches = (
+        condition for condition in conditions if condition.type == "Progressing" and condition.reason == RESTARTING
+    )
+    return next((condition.last_transition_time for condition in matches), None)
 
 
 def restart_under_way(state: ClusterState) -> str:
-    """How far a restart is, in a sentence; empty when none is."""
-    desired, all_ = state.desired, state.membership.members
-    waiting = members_to_restart(state)
-    away = [member for member in all_ if member not in waiting and is_restarting(state, member)]
-    if not desired.bootstrapped or not (waiting or away or desired.log_index):
+    """Describe the progress of the rolling restart, or return "" if there is none."""
+    desired, members = state.desired, state.membership.members
+    pending_members = members_to_restart(state)
+    unready_members = [member for member in members if member not in pending_members and is_restarting(state, member)]
+    if not desired.bootstrapped or not (pending_members or unready_members or desired.log_index):
         return ""
-    told = _what_restarts(state, f"{len(all_) - len(waiting) - len(away)} of {len(all_)}")
-    if not waiting and not away:
-        return f"{told}; waiting until etcd has saved snapshots"
-    if away:
-        return f"{told}; {away[0].name} comes back: {away[0].why or 'it is not ready yet'}"
+    message = _what_restarts(state, f"{len(members) - len(pending_members) - len(unready_members)} of {len(members)}")
+    if not pending_members and not unready_members:
+        return f"{message}; waiting until etcd has saved snapshots"
+    if unready_members:
+        return f"{message}; {unready_members[0].name} comes back: {unready_members[0].why or 'it is not ready yet'}"
     member = next_to_restart(state)
     if member is None:
-        return told
+        return message
     reason = blocked_by(state, member)
-    return f"{told}; {member.name} waits: {reason}" if reason else f"{told}; {member.name} restarts"
+    return f"{message}; {member.name} waits: {reason}" if reason else f"{message}; {member.name} restarts"
 
 
 def _what_restarts(state: ClusterState, done: str) -> str:
-    desired, rotating = state.desired, state.rotating
-    if rotating is None or desired.target_revision not in ("", desired.revision):
+    desired, rotating_ca = state.desired, state.rotating
+    if rotating_ca is None or desired.target_revision not in ("", desired.revision):
         return f"Restarting members, {done} done: {why(state)}"
-    purpose = "trust the new one" if rotating.phase is Phase.TRUST else "forget the old one"
-    return f"Rotating the {rotating.side} authority: {done} restarted to {purpose}"
+    purpose = "trust the new one" if rotating_ca.phase is Phase.TRUST else "forget the old one"
+    return f"Rotating the {rotating_ca.side} authority: {done} restarted to {purpose}"
 
 
 def is_restarting(state: ClusterState, member: MemberState) -> bool:
-    """Whether the member was restarted for a change that is under way, and is not back yet."""
+    """Whether the member was restarted for a change in progress, and has not recovered yet."""
     return not _is_back(member) and (_is_taken_back(state, member) or runs_what_is_new(state, member))
 
 
 def runs_what_is_new(state: ClusterState, member: MemberState) -> bool:
-    """Whether the member was restarted for a change that is under way, which may be what ails it."""
+    """Whether the member has not recovered since it got a new spec or CA bundle, which may be the cause."""
     desired = state.desired
-    under_way = desired.target_revision not in ("", desired.revision)
-    moved = under_way and desired.revision_of(member.name) == desired.target_revision
-    return not _is_back(member) and (moved or _restarts_for_trust(state, member))
+    in_progress = desired.target_revision not in ("", desired.revision)
+    has_new_spec = in_progress and desired.revision_of(member.name) == desired.target_revision
+    return not _is_back(member) and (has_new_spec or _restarts_for_trust(state, member))
 
 
 def _restarts_for_trust(state: ClusterState, member: MemberState) -> bool:
-    """Whether a rotation restarts members just now, by the status that stands, and this one has been."""
+    """Whether the status reports a rolling restart during a CA rotation, and the restart has reached this member."""
     if state.rotating is None or state.rotating.phase is Phase.REISSUE:
         return False
     if _told_since(state) is None:
         return False
-    going = member.pod is None or is_terminating(member.pod)
-    return going or not sides_to_restart_for(state.desired, member.pod or {})
+    pod_deleted = member.pod is None or is_terminating(member.pod)
+    return pod_deleted or not sides_to_restart_for(state.desired, member.pod or {})
 
 
 def fill_log(state: ClusterState) -> Plan | None:
-    """Bring on the snapshots that a restart is for, where clients do not write enough; see `upgrade.LOG_UNREADABLE`."""
+    """Append no-op entries if clients write too little to trigger the Raft snapshots that an upgrade needs.
+
+    See `state.desired.upgrade`.
+    """
     leader, index = state.membership.leader, state.desired.log_index
     report = leader.answer.status if leader and leader.answer else None
     if leader is None or report is None or not state.membership.confirmed or report.raft_applied_index >= index:
@@ -264,5 +268,5 @@ def fill_log(state: ClusterState) -> Plan | None:
 
 
 def wait_for_restart(state: ClusterState) -> Plan | None:
-    told = restart_under_way(state)
-    return Plan(waiting=told) if told else None
+    message = restart_under_way(state)
+    return Plan(waiting=message) if message else None

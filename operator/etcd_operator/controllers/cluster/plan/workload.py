@@ -1,11 +1,7 @@
-"""Keeping a cluster's objects as they should be, and its members behind the right doors.
+"""Maintains the StatefulSet, the ConfigMap, the Services and the PodDisruptionBudget.
 
-Pure. What a person or another controller changed or deleted is put back; what belongs to somebody else, or to
-an EtcdCluster of the same name that is being deleted, is not touched.
-
-How many members a drain may take at once.
-
-Pure.
+These rules revert external changes and deletions. They do not touch objects that have another owner, including a
+deleted EtcdCluster of the same name.
 """
 
 from collections import Counter
@@ -36,7 +32,7 @@ from etcd_operator.core.kube import names as n
 from etcd_operator.core.kube.compare import is_satisfied
 from etcd_operator.core.kube.names import Manifest
 
-#: How long pods may be missing before the StatefulSet's controller is nudged, and the longest pause between two nudges.
+#: How long pods may be missing before the StatefulSet is resynced, and the longest interval between two resyncs.
 NUDGE_AT_LEAST, NUDGE_AT_MOST = timedelta(seconds=3), timedelta(minutes=1)
 
 
@@ -82,7 +78,7 @@ def wait_when_paused(state: ClusterState) -> Plan | None:
 
 
 def wait_for_leftovers(state: ClusterState) -> Plan | None:
-    """Let an EtcdCluster of the same name that was deleted go first, with all its objects; also what terminates now."""
+    """Wait for the objects of a deleted EtcdCluster of the same name, and for terminating objects, to disappear."""
     leftovers = [
         f"{manifest['kind']} {manifest['metadata']['name']}"
         for manifest in state.observed.objects.all()
@@ -93,9 +89,9 @@ def wait_for_leftovers(state: ClusterState) -> Plan | None:
     live = state.observed.objects.stateful_sets.get(state.desired.names.stateful_set)
     if is_terminating(live):
         return Plan(waiting=f"Waiting for the old StatefulSet {state.desired.names.stateful_set} to be gone")
-    going = [name for name, claim in state.observed.objects.claims.items() if is_terminating(claim)]
-    if going and not state.initialized:
-        return Plan(waiting=f"Waiting for PersistentVolumeClaim {going[0]}, which was deleted, to be gone")
+    terminating_claims = [name for name, claim in state.observed.objects.claims.items() if is_terminating(claim)]
+    if terminating_claims and not state.initialized:
+        return Plan(waiting=f"Waiting for PersistentVolumeClaim {terminating_claims[0]}, which was deleted, to be gone")
     return None
 
 
@@ -121,7 +117,7 @@ def refuse_disputed_records(state: ClusterState) -> Plan | None:
 
 
 def put_labels_back(state: ClusterState) -> Plan | None:
-    """Put back labels that a stray hand took off members' pods, while nobody is to run: else they would never end."""
+    """Restore selector labels on member pods while scaled to zero. The StatefulSet deletes only pods it selects."""
     names = state.desired.names
     stateful_set = state.observed.objects.stateful_sets.get(names.stateful_set)
     if stateful_set is None or stateful_set["spec"].get("replicas") != 0:
@@ -136,7 +132,7 @@ def put_labels_back(state: ClusterState) -> Plan | None:
 
 
 def lay_foundation(state: ClusterState) -> Plan | None:
-    """Write down what is founded before anything else is made, so that every later round means the same incarnation."""
+    """Create the ConfigMap before any other object, so that all later reconciles use the same bootstrap ID."""
     if state.initialized:
         return None
     steps = applies(state, state.observed.objects.config_maps, [config_map(state.desired)])
@@ -144,7 +140,7 @@ def lay_foundation(state: ClusterState) -> Plan | None:
 
 
 def lower_budget(state: ClusterState) -> Plan | None:
-    """Let a drain take less before members are removed: of those that are left it could take a quorum until then."""
+    """Lower maxUnavailable before a scale-down. A drain could otherwise evict a quorum of the remaining members."""
     if allowed_now(state) <= evicted_at_once(state):
         return None
     steps = _correct_budget(state)
@@ -162,11 +158,11 @@ def keep_objects_right(state: ClusterState) -> Plan | None:
     A StatefulSet that only shrinks is applied at once, because the pods of removed members keep restarting until then.
     """
     observed, desired = state.observed, state.desired
-    mounted = _pod_prerequisites(state)
+    prerequisites = _pod_prerequisites(state)
     wanted = stateful_set(desired)
-    if mounted and not only_shrinks(observed.objects.stateful_sets.get(desired.names.stateful_set), wanted):
-        return Plan(steps=tuple(mounted))
-    steps = (*mounted, *applies(state, observed.objects.stateful_sets, [wanted]))
+    if prerequisites and not only_shrinks(observed.objects.stateful_sets.get(desired.names.stateful_set), wanted):
+        return Plan(steps=tuple(prerequisites))
+    steps = (*prerequisites, *applies(state, observed.objects.stateful_sets, [wanted]))
     return Plan(steps=steps) if steps else None
 
 
@@ -203,11 +199,11 @@ def keep_supporting_objects(state: ClusterState) -> Plan | None:
 
 
 def refresh_mounted_files(state: ClusterState) -> Plan | None:
-    """Make the kubelet take the fuse files to pods that started before they were written.
+    """Annotate the pods, so that the kubelet mounts the configuration with the bootstrap guard immediately.
 
-    A pod that mounted its file during bootstrap still reads `new` there until the kubelet's next refresh, about
-    a minute later; a changed annotation makes it sync the pod at once. Pods that start later get it as
-    well: comparing times would trust that no clock is off.
+    The guard makes etcd refuse to start on an empty data directory. A pod that started during bootstrap would keep
+    `initial-cluster-state: new` until the kubelet's next sync, about a minute later. Newer pods are annotated too,
+    because comparing timestamps would depend on synchronized clocks.
     """
     desired = state.desired
     if not desired.bootstrapped:
@@ -229,7 +225,7 @@ def refresh_mounted_files(state: ClusterState) -> Plan | None:
 
 
 def shield_from_foreign_members(state: ClusterState) -> Plan | None:
-    """Take a member that serves another cluster's data out of the client Service, and put it back when it does not."""
+    """Exclude a member from the client Service for as long as it serves another cluster's data."""
     steps: list[Step] = []
     for member in state.membership.members:
         if member.pod is None or member.answer is None or member.answer.status is None:
@@ -244,9 +240,10 @@ def shield_from_foreign_members(state: ClusterState) -> Plan | None:
 
 
 def publish_access(state: ClusterState) -> Plan | None:
-    """Let clients in: last, so that no write can be acknowledged before the bootstrap is proved and fused.
+    """Publish the client Service and Secret once the bootstrap is recorded and the bootstrap guards are in place.
 
-    A volume must tell it too: only volumes outlive the EtcdCluster, and their data would not be found again.
+    No write may be acknowledged earlier. At least one claim must also record the cluster ID. Only claims outlive the
+    EtcdCluster, and their data could not be found again without the record.
     """
     observed, desired = state.observed, state.desired
     recorded = any(record.cluster_id == desired.cluster_id for record in volume_records(observed).values())
@@ -258,29 +255,29 @@ def publish_access(state: ClusterState) -> Plan | None:
 
 
 def nudge_the_controller_of_missing_pods(state: ClusterState) -> Plan | None:
-    """Make Kubernetes look at the StatefulSet again when pods stay missing, at growing intervals.
+    """Annotate the StatefulSet at increasing intervals while pods are missing. Any write ends its controller's backoff.
 
-    Its controller backs off for up to 16 minutes while it cannot make a pod, and hears nothing when the cause goes
-    away: a quota that was raised, or a pod of the same name that a deleted StatefulSet left terminating (seen: five
-    minutes without a member). Any write to the StatefulSet ends the back-off.
+    The controller backs off for up to 16 minutes when it cannot create a pod. It is not notified when the cause
+    disappears, such as a full quota or a terminating pod of the same name from a deleted StatefulSet. In one
+    experiment, a member was missing for five minutes.
     """
     live = state.observed.objects.stateful_sets.get(state.desired.names.stateful_set)
     missing = [member.name for member in state.membership.members if member.pod is None]
     since = _missing_since(state, live) if live is not None and missing else None
     if live is None or since is None:
         return None
-    nudged_at = annotations(live).get(n.NUDGED_AT)
-    last = max(since, datetime.fromisoformat(nudged_at)) if nudged_at else since
+    resynced_at = annotations(live).get(n.NUDGED_AT)
+    last = max(since, datetime.fromisoformat(resynced_at)) if resynced_at else since
     if state.observed.at - last < min(max((last - since) / 2, NUDGE_AT_LEAST), NUDGE_AT_MOST):
         return None
     reason = f"{', '.join(missing)}: no pod was made"
     step = Annotate.of("StatefulSet", live, reason, annotations={n.NUDGED_AT: timestamp(state.observed.at)})
-    told = wait_for_members(state) if state.desired.bootstrapped else wait_for_bootstrap(state)
-    return Plan(steps=(step,), waiting=told.waiting if told else "")
+    wait_plan = wait_for_members(state) if state.desired.bootstrapped else wait_for_bootstrap(state)
+    return Plan(steps=(step,), waiting=wait_plan.waiting if wait_plan else "")
 
 
 def _missing_since(state: ClusterState, live: n.Manifest) -> datetime | None:
-    """Since when the StatefulSet could have made its pods, or the cluster is told as degraded; `None`: just now."""
+    """Return the later of the StatefulSet's creation and the start of Degraded. `None` means that it just happened."""
     created = datetime.fromisoformat(live["metadata"]["creationTimestamp"])
     if not state.desired.bootstrapped:
         return created
@@ -292,30 +289,30 @@ def _missing_since(state: ClusterState, live: n.Manifest) -> datetime | None:
 
 
 def wait_for_members(state: ClusterState) -> Plan | None:
-    ailing = state.membership.unhealthy
-    if not ailing:
+    unhealthy = state.membership.unhealthy
+    if not unhealthy:
         return None
-    return Plan(waiting="Waiting for " + "; ".join(f"{member.name}: {member.why}" for member in ailing))
+    return Plan(waiting="Waiting for " + "; ".join(f"{member.name}: {member.why}" for member in unhealthy))
 
 
 def evicted_at_once(state: ClusterState) -> int:
-    """As many as share a node, and never so many that the other voters are no quorum, now or once there are fewer.
+    """Return the largest number of members on one node, limited so that quorum holds before and after a scale-down.
 
-    A member whose volume is bound to its node waits for that: with a budget of one, the drain of a node that has two
-    would never end. Two of them may as well be on two nodes that are drained at once, which the others bear. While a
-    member has no node, it cannot be told with whom it shares one: what the budget says stands.
+    An evicted member with a node-local volume waits for its node. With a budget of one, draining a node that has two
+    members would never finish. The budget also allows draining two nodes at once, which the quorum tolerates. While a
+    member is unscheduled, its placement is unknown, so placement does not lower the current budget.
     """
     members = state.membership.members
-    shared = Counter(member.node for member in members if member.node)
-    most = max(shared.values(), default=1)
+    members_per_node = Counter(member.node for member in members if member.node)
+    max_per_node = max(members_per_node.values(), default=1)
     if any(not member.node for member in members):
-        most = max(most, allowed_now(state))
+        max_per_node = max(max_per_node, allowed_now(state))
     voters = min(state.membership.voter_count, state.observed.cluster.spec.members)
-    return max(min(most, (voters - 1) // 2), 1)
+    return max(min(max_per_node, (voters - 1) // 2), 1)
 
 
 def allowed_now(state: ClusterState) -> int:
-    """What the budget says that stands; a stray hand may have written a share of the members."""
+    """Return the live maxUnavailable, or 1 if it is missing or was externally changed to a percentage."""
     live: Manifest = state.observed.objects.disruption_budgets.get(state.desired.names.disruption_budget) or {}
     allowed = live.get("spec", {}).get("maxUnavailable")
     return allowed if isinstance(allowed, int) else 1

@@ -1,11 +1,15 @@
-"""One etcd configuration file per member, the fuse among them.
+"""Builds the ConfigMap that has one etcd configuration file per member.
 
-Pure. While a cluster bootstraps, each file carries the whole initial cluster and `new`. Once bootstrap was
-recorded, a member's file lists only itself with `existing`: on its data a restart ignores the list, on an
-emptied directory etcd exits and refuses again (seen on 3.5, 3.6 and 3.7). Only the file of a member that was added
-and has not started yet carries the whole member list with `existing`, which is how etcd joins; it must be exactly
-etcd's own list, learners that have not started included ("member count is unequal" otherwise). An etcd that is to begin
-with a backup's data has the fuse from the start: its members refuse until their volumes are filled.
+A file takes one of three forms, which differ in `initial-cluster` and `initial-cluster-state`:
+
+- Bootstrap: all initial members, and `new`. It is used until the cluster ID is recorded.
+- Join: all members, and `existing`. It is used for a member that was added and has not started. The list must equal
+  etcd's member list, including unstarted learners, or etcd fails with "member count is unequal".
+- Bootstrap guard: only the member itself, and `existing`. It is used at all other times.
+
+The bootstrap guard keeps a member that lost its data from starting empty (invariant 2). If the data directory has data,
+etcd ignores both settings. If it is empty, etcd has no peer to join and exits on every start (observed on 3.5 to 3.7).
+A cluster that is created from a backup has the guard from the beginning, so its members wait for the staged data.
 """
 
 from etcd_operator.api import EtcdClusterSpec
@@ -13,7 +17,7 @@ from etcd_operator.controllers.cluster.resources.desired import DesiredCluster, 
 from etcd_operator.core.etcd.config import Options, member_file, recovery_file
 from etcd_operator.core.kube.names import Manifest
 
-#: The key of the file that makes a member the only one; no member has such a name.
+#: The key of the configuration file for quorum recovery. It cannot collide with a member's file.
 RECOVERY_FILE = "recovery.yaml"
 
 
@@ -27,7 +31,7 @@ def config_map(desired: DesiredCluster) -> Manifest:
 
 
 def _recovery(desired: DesiredCluster) -> dict[str, str]:
-    """The file that makes a member the only one, for just as long as that is done; no member's pod reads it."""
+    """Build the force-new-cluster file, only while a quorum recovery is Forcing. No member pod reads it."""
     recovery = desired.recovery
     if recovery is None or recovery.state != "Forcing":
         return {}
@@ -45,16 +49,16 @@ def _recovery(desired: DesiredCluster) -> dict[str, str]:
 
 
 def _file(desired: DesiredCluster, member: str) -> str:
-    seat, desired = desired.member_record(member), desired.as_of(desired.revision_of(member))
-    fused = desired.awaits_backup or (desired.bootstrapped and not seat.joining)
-    listed = (member,) if fused else desired.members
+    record, desired = desired.member_record(member), desired.as_of(desired.revision_of(member))
+    has_bootstrap_guard = desired.awaits_backup or (desired.bootstrapped and not record.joining)
+    initial_members = (member,) if has_bootstrap_guard else desired.members
     return member_file(
         name=member,
-        data_dir=desired.names.data_directory(seat.directory_id),
+        data_dir=desired.names.data_directory(record.directory_id),
         version=desired.spec.version,
         peer_url=desired.peer_url(member),
         client_url=desired.client_url(member),
-        initial_cluster={name: desired.peer_url(name) for name in listed},
+        initial_cluster={name: desired.peer_url(name) for name in initial_members},
         state="existing" if desired.bootstrapped or desired.awaits_backup else "new",
         token=desired.token,
         tls_peer=desired.peer_tls,
@@ -64,15 +68,15 @@ def _file(desired: DesiredCluster, member: str) -> str:
 
 
 def options(spec: EtcdClusterSpec) -> Options:
-    """The user's options in etcd's own units: bytes and milliseconds."""
-    wanted = spec.options
-    compaction = wanted.auto_compaction
+    """Convert `spec.options` to etcd's units, bytes and milliseconds."""
+    spec_options = spec.options
+    compaction = spec_options.auto_compaction
     return Options(
-        quota_bytes=wanted.quota_backend_bytes.bytes,
-        heartbeat_ms=wanted.heartbeat_interval.milliseconds(),
-        election_ms=wanted.election_timeout.milliseconds(),
-        snapshot_count=wanted.snapshot_count,
+        quota_bytes=spec_options.quota_backend_bytes.bytes,
+        heartbeat_ms=spec_options.heartbeat_interval.milliseconds(),
+        election_ms=spec_options.election_timeout.milliseconds(),
+        snapshot_count=spec_options.snapshot_count,
         auto_compaction_mode=compaction.mode.lower() if compaction else None,
         auto_compaction_retention=str(compaction.retention) if compaction else None,
-        extra=wanted.extra,
+        extra=spec_options.extra,
     )

@@ -1,7 +1,4 @@
-"""What the builders build from: one cluster's names, owner and settled facts, and nothing of the live objects.
-
-Pure.
-"""
+"""The desired state of a cluster, which is the input of the resource builders."""
 
 import hashlib
 import json
@@ -42,13 +39,16 @@ from etcd_operator.core.kube.names import (
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class MemberRecord:
-    """One member of the etcd as the objects record it.
+    """The stored state of one member.
 
-    `incarnation` names its data directory: the founding's for a founder, its own member ID in hex for a member that
-    was added later, so that no member ever finds another one's data. `member_id` is hex, empty while it is not known.
-    `joining`: it was added and has not started yet, so that its file is the one that joins. `revision` names the spec
-    that its file is written from, empty for the applied one; `outdated_pod` is the UID of the pod that ran when the
-    file was last changed, and that another one is to replace.
+    Attributes:
+        directory_id: Name of the data directory: the bootstrap ID for an initial member, the member ID for one that
+            was added later. A member therefore never opens the data of another member.
+        member_id: etcd's member ID in hex, or "" if unknown.
+        joining: The member was added and has not started, so it gets the join configuration.
+        revision: Spec revision of the member's configuration file, or "" for the applied spec.
+        outdated_pod: UID of the pod that ran when the file last changed. That pod must be replaced.
+        pod: With in-memory storage, the UID of the pod that was observed to have the member's data.
     """
 
     directory_id: str
@@ -56,11 +56,10 @@ class MemberRecord:
     joining: bool = False
     revision: str = ""
     outdated_pod: str = ""
-    #: With data in memory: the UID of the pod that was seen to have this member's.
     pod: str = ""
 
     def replaces(self, pod: Manifest | None) -> bool:
-        """Whether this pod ran when the member's file was last changed, so that another is to take its place."""
+        """Whether `pod` predates the last change of the member's configuration file and must be replaced."""
         return pod is not None and pod["metadata"]["uid"] == self.outdated_pod
 
 
@@ -77,16 +76,17 @@ RecoveryState = Literal["Stopping", "Forcing", "Bumping", "Switched", "Rebuilt"]
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Recovery:
-    """A rebuild of this etcd from one member's data, as the objects record it.
+    """The stored progress of a quorum recovery from one member's data. The field names are JSON keys.
 
-    `loss` is when the loss of the quorum was first seen that it is for, and `revision` the member's, 0 where that was
-    not known. While it is Stopping, nothing has happened that cannot be taken back, unless `alone`: then another member
-    was the only one in the roster before, and the volumes of the others are marked as removed members'. While it is
-    Forcing, `member` is the only one in the roster, and made so in etcd. Until it is Rebuilt, the StatefulSet runs
-    nobody.
-
-    `rivals` are the members whose logs are compared before that, as long as it is not known whose goes furthest, and
-    `asked` whom the user named, where that was another one than `member`.
+    Attributes:
+        loss: When the quorum loss was first observed.
+        member: The member whose data is used.
+        state: Stopping can be canceled unless `alone` is set. During Forcing, `member` is the only recorded member and
+            becomes the only one in etcd. The StatefulSet has no replicas until Rebuilt.
+        revision: The member's etcd revision, or 0 if unknown.
+        alone: Another member was the only recorded one before, and the other volumes are already marked as removed.
+        rivals: The candidates whose logs are compared, until the most advanced one is known.
+        asked: The member that the user named, if it differs from `member`.
     """
 
     loss: str
@@ -107,16 +107,18 @@ class Recovery:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class DesiredCluster:
-    """One EtcdCluster as it is to stand.
+    """The desired state of one EtcdCluster for the current reconcile.
 
-    `spec` is the settled spec: what the members run, which is not what the user wrote last while a change
-    waits for an ordered restart. `applied_spec` is its JSON, kept on the objects so that it outlives a lost
-    status, and `revision` its short name. While members restart, `revisions` has the other specs that some run
-    already, or are to run, by revision; the pod template is written from that of `template_revision`.
-
-    `members` are those that are to run: once founded, what etcd's own member list says, and `seats` tells where each
-    has its data. `cluster_id` is empty until bootstrap was recorded; from then on every member's file is the fuse, but
-    those of members that are joining.
+    Attributes:
+        spec: The spec that the members run. It differs from the user's spec until a rolling restart completes.
+        applied_spec: JSON of `spec`. It is stored in annotations, so that it survives the loss of the status.
+        members: Names of the members that should run. After bootstrap, they follow etcd's member list.
+        bootstrap_id: Identifies one bootstrap, and names the data directory of its initial members.
+        revision: Short hash of the applied spec.
+        revisions: During a rolling restart, the other specs that members run or will run, by revision.
+        template_revision: The revision from which the pod template is built.
+        cluster_id: etcd's cluster ID, or "" until bootstrap is recorded. Once it is set, every member that is not
+            joining has the bootstrap guard.
     """
 
     names: Names
@@ -125,44 +127,43 @@ class DesiredCluster:
     applied_spec: str
     members: tuple[str, ...]
     bootstrap_id: str
-    #: The member that is to be added next, where its pod and volume are made already; no member of etcd has its name.
+    #: The next member to add, if its pod and claim are created in advance. It is not in etcd's member list yet.
     upcoming: str = ""
     revision: str = ""
     revisions: Mapping[str, EtcdClusterSpec] = field(default_factory=dict)
     template_revision: str = ""
-    #: The revision that all members are to run: another one than the applied one while they restart in order, none
-    #: while the user's spec cannot be run.
+    #: The revision that all members should reach. It differs from `revision` during a rolling restart, and is ""
+    #: while the user's spec cannot be rolled out.
     target_revision: str = ""
     reverted: RevertedRollout | None = None
-    #: The restart that was asked for last and is done, see `names.RESTART`.
+    #: The value of the restart annotation for the last completed restart.
     restart: str = ""
-    #: The older version that ran before, until the members have restarted on this one; see `upgrade.LOG_UNREADABLE`.
+    #: The older etcd version whose entries may remain in the Raft logs, or "". See `state.desired.upgrade`.
     log_version: str = ""
-    #: The index up to which all members have to apply their logs before they have saved snapshots of all that it wrote;
-    #: 0 while that is not known.
+    #: The applied index at which every member has a snapshot that covers those entries, or 0 if unknown.
     log_index: int = 0
     member_records: Mapping[str, MemberRecord] = field(default_factory=dict)
     cluster_id: str = ""
     recorded_at: str = ""
     recovery: Recovery | None = None
-    #: The restore that is prepared, and the last one that the members were switched to.
+    #: The restore before its cutover, and the last restore that reached its cutover.
     restore: Restore | None = None
     restored: Restored | None = None
     #: By kind of object, annotations that are written back unchanged because one of them cannot be parsed.
     preserved_records: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
     #: Finished restore requests and former cluster IDs, see `restore_history`.
     restore_history: frozenset[str] = frozenset()
-    #: Names and addresses by which clients come from outside, beside those that the user gave.
+    #: Discovered external names and addresses for the server certificate, in addition to the user's extra SANs.
     outside: tuple[str, ...] = ()
-    #: Where the operator runs; for NetworkPolicies.
+    #: Used in NetworkPolicies.
     operator_namespace: str = ""
-    #: Digests of the authorities that a member trusts when it starts now; empty while there is none.
+    #: Digests of the CA bundles that a member would trust if it started now, or "" without a CA.
     peer_authority: str = ""
     client_authority: str = ""
 
     @property
     def authority_annotations(self) -> dict[str, str]:
-        """What a pod that starts now carries, to tell which authorities it trusts."""
+        """The annotations that record which CAs a new pod trusts."""
         digests = {PEER_AUTHORITY: self.peer_authority, CLIENT_AUTHORITY: self.client_authority}
         return {key: digest for key, digest in digests.items() if digest}
 
@@ -172,12 +173,12 @@ class DesiredCluster:
 
     @property
     def awaits_backup(self) -> bool:
-        """Whether the etcd is to begin with a backup's data and has not yet: then no member may found an empty one."""
+        """Whether the cluster still has to be created from a backup. If so, it must not bootstrap empty."""
         return not self.bootstrapped and self.spec.bootstrap.from_ is not None
 
     @property
     def stopped_for_restore(self) -> bool:
-        """Whether nobody is to run, as the data is being switched."""
+        """Whether all members must be stopped for the cutover of a restore."""
         stopping = self.restore is not None and self.restore.state == "Stopping"
         return stopping or (self.restored is not None and self.restored.state == "Switched")
 
@@ -188,7 +189,7 @@ class DesiredCluster:
 
     @property
     def in_memory(self) -> bool:
-        """Whether the members' data goes with their pods."""
+        """Whether a member's data is lost with its pod."""
         return self.spec.storage.medium == "Memory"
 
     @property
@@ -209,20 +210,20 @@ class DesiredCluster:
 
     @property
     def token(self) -> str:
-        """`initial-cluster-token`: no two bootstraps share one, so their members can never mix."""
+        """The `initial-cluster-token`. It is unique, so members of different bootstraps cannot join each other."""
         return f"{self.names.name}-{self.bootstrap_id}"
 
     @property
     def founding_id(self) -> str:
-        """The cluster ID, in hex, of the etcd that these members found with this token, and of no other.
+        """The cluster ID, in hex, that results from bootstrapping these members with this token.
 
-        etcd makes it from nothing else: membership.computeMemberID and RaftCluster.genID, the same in 3.5 to 3.7.
+        This follows etcd's membership.computeMemberID and RaftCluster.genID, which are the same in 3.5 to 3.7.
         """
-        founders = sorted(self._founder(member) for member in self.members)
-        return _hex(_sha1(b"".join(founders)))
+        member_ids = sorted(self._founder(member) for member in self.members)
+        return _hex(_sha1(b"".join(member_ids)))
 
     def founding_member_id(self, member: str) -> str:
-        """The member ID, in hex, that a founder with this name and token has."""
+        """Return the ID, in hex, that etcd assigns to an initial member with this name."""
         return _hex(self._founder(member))
 
     def _founder(self, member: str) -> bytes:
@@ -230,12 +231,12 @@ class DesiredCluster:
 
     @property
     def with_upcoming(self) -> tuple[str, ...]:
-        """All whose pods and volumes are to be there."""
+        """The names of all members that need a pod and a claim."""
         return (*self.members, self.upcoming) if self.upcoming else self.members
 
     @property
     def replicas(self) -> int:
-        """Pods of the StatefulSet: its ordinals have no gaps, also where a member in the middle is being replaced."""
+        """The StatefulSet's replicas. They cover the highest ordinal, even while a lower member is being replaced."""
         if self.stopped_for_restore or (self.recovery is not None and self.recovery.active):
             return 0
         return max((self.names.ordinal(member) or 0 for member in self.with_upcoming), default=-1) + 1
@@ -244,12 +245,12 @@ class DesiredCluster:
         return self.member_records.get(member, MemberRecord(directory_id=self.bootstrap_id))
 
     def as_of(self, revision: str) -> Self:
-        """The same cluster as the spec of that revision has it; the applied one where it is not known."""
+        """Return a copy with the spec of `revision`. An unknown revision leaves the spec unchanged."""
         return replace(self, spec=self.revisions.get(revision, self.spec))
 
     @property
     def oldest_version(self) -> str:
-        """The oldest version that any member runs or is to run."""
+        """The oldest etcd version that any member runs or will run."""
         specs = [self.spec, *(spec for revision, spec in self.revisions.items() if revision in self._revisions_in_use)]
         return min((spec.version for spec in specs), key=version_number)
 
@@ -261,9 +262,9 @@ class DesiredCluster:
         return self.member_record(member).revision or self.revision
 
     def refreshed(self, member: str) -> str:
-        """What a pod carries once its file is this member's fuse; empty while there is none."""
-        seat = self.member_record(member)
-        return "" if seat.joining or not self.bootstrapped else f"{self.cluster_id}.{seat.directory_id}"
+        """Return the value that marks a pod as having the member's bootstrap guard, or "" if there is no guard yet."""
+        record = self.member_record(member)
+        return "" if record.joining or not self.bootstrapped else f"{self.cluster_id}.{record.directory_id}"
 
     def peer_url(self, member: str) -> str:
         return f"{'https' if self.peer_tls else 'http'}://{self.names.host(member)}:2380"
@@ -292,7 +293,7 @@ def owner_reference(names: Names, uid: str) -> Manifest:
 
 
 def owned_metadata(desired: DesiredCluster, name: str, annotations: Mapping[str, str] | None = None) -> Manifest:
-    """Metadata of an object that goes with the EtcdCluster."""
+    """Build the metadata of an object that the EtcdCluster owns."""
     metadata: Manifest = {
         "name": name,
         "namespace": desired.names.namespace,
@@ -305,8 +306,10 @@ def owned_metadata(desired: DesiredCluster, name: str, annotations: Mapping[str,
 
 
 def foundation_annotations(desired: DesiredCluster, kind: Literal["ConfigMap", "StatefulSet"]) -> dict[str, str]:
-    """What StatefulSet and ConfigMap both record, so that either can be rebuilt from the other."""
-    recorded = {CLUSTER_ID: desired.cluster_id, RECORDED_AT: desired.recorded_at} if desired.bootstrapped else {}
+    """Build the records that the StatefulSet and ConfigMap both store, so each can be recreated from the other."""
+    bootstrap_record = (
+        {CLUSTER_ID: desired.cluster_id, RECORDED_AT: desired.recorded_at} if desired.bootstrapped else {}
+    )
     return {
         ORIGIN: desired.names.origin,
         INCARNATION: desired.bootstrap_id,
@@ -322,7 +325,7 @@ def foundation_annotations(desired: DesiredCluster, kind: Literal["ConfigMap", "
         **({RESTORE: _json(desired.restore)} if desired.restore else {}),
         **({RESTORED: _json(desired.restored)} if desired.restored else {}),
         **({RESTORES: format_history(desired.restore_history)} if desired.restore_history else {}),
-        **recorded,
+        **bootstrap_record,
         **desired.preserved_records.get(kind, {}),
     }
 
@@ -336,24 +339,24 @@ def _reverted(rollout: RevertedRollout | None) -> dict[str, str]:
 
 
 def _revisions(desired: DesiredCluster) -> dict[str, str]:
-    """The specs that members run beside the applied one; none at rest."""
-    used = {desired.revision_of(member) for member in desired.members} - {desired.revision}
+    """Build the annotation with the specs in use other than the applied one. It is absent in steady state."""
+    revisions_in_use = {desired.revision_of(member) for member in desired.members} - {desired.revision}
     specs = {
         revision: spec.model_dump(by_alias=True, exclude_none=True, mode="json")
         for revision, spec in desired.revisions.items()
-        if revision in used
+        if revision in revisions_in_use
     }
     return {REVISIONS: json.dumps(specs, separators=(",", ":"), sort_keys=True)} if specs else {}
 
 
 def _roster(desired: DesiredCluster) -> str:
-    seats = {}
+    entries = {}
     for member in desired.members:
-        seat = desired.member_record(member)
-        seats[member] = {"incarnation": seat.directory_id}
-        seats[member] |= {"id": seat.member_id} if seat.member_id else {}
-        seats[member] |= {"state": "joining"} if seat.joining else {}
-        seats[member] |= {"revision": desired.revision_of(member)}
-        seats[member] |= {"outdatedPod": seat.outdated_pod} if seat.outdated_pod else {}
-        seats[member] |= {"pod": seat.pod} if seat.pod else {}
-    return json.dumps(seats, separators=(",", ":"), sort_keys=True)
+        record = desired.member_record(member)
+        entries[member] = {"incarnation": record.directory_id}
+        entries[member] |= {"id": record.member_id} if record.member_id else {}
+        entries[member] |= {"state": "joining"} if record.joining else {}
+        entries[member] |= {"revision": desired.revision_of(member)}
+        entries[member] |= {"outdatedPod": record.outdated_pod} if record.outdated_pod else {}
+        entries[member] |= {"pod": record.pod} if record.pod else {}
+    return json.dumps(entries, separators=(",", ":"), sort_keys=True)

@@ -1,37 +1,36 @@
-"""The configuration of the proxy in front of the members: HAProxy 2.6 or newer, in TCP mode.
+"""Builds the configuration of the client proxy: HAProxy 2.6 or newer, in TCP mode.
 
-Pure. TLS passes through: the proxy holds no key. Members are found by DNS SRV, so that nothing is reloaded when they
-change; whether one gets connections is decided by etcd's own readiness (a linearizable read), asked on its metrics
-port, so that a member without a quorum is taken out.
+TLS passes through, so the proxy holds no keys. It discovers members through DNS SRV records, so a membership change
+needs no reload. It checks etcd's /readyz (a linearizable read), so a member without a quorum gets no connections.
 """
 
 from etcd_operator.api import ProxySpec
 from etcd_operator.core.kube.names import CLIENT_PORT, HTTP_PORT, METRICS_PORT, MOST_MEMBERS, Names
 
-#: Where the proxy tells of itself: /haproxy_stats, /metrics, /livez and /readyz.
+#: Serves /haproxy_stats, /metrics, /livez and /readyz.
 STATS_PORT = 9000
 STATS_PATH = "/haproxy_stats"
-#: The environment that holds the page's user and password.
+#: The environment variables with the credentials of the statistics page.
 STATS_USER, STATS_PASSWORD = "STATS_USER", "STATS_PASSWORD"
 BALANCE = {"RoundRobin": "roundrobin", "LeastConnections": "leastconn", "First": "first"}
-#: By the port that they lead to, the parts of the file that lead to members.
+#: The name of the member port for each HAProxy backend.
 BACKENDS = {"members": "client", "members-http": "http"}
-#: Seconds that connections are given to end by themselves when a proxy is to stop; below the pod's grace period.
+#: How long a stopping proxy waits for connections to close. It must be below the pod's grace period.
 HARD_STOP_AFTER = 20
-#: File descriptors that a proxy uses at most, two for each connection: HAProxy derives from it, and from what the
-#: container may have, how many connections it takes. It makes room for all of them when it starts.
+#: A connection uses two descriptors. HAProxy derives its connection limit from this value and the container's limit,
+#: and allocates memory for all descriptors at startup.
 MOST_FILES = 20000
 
-#: How long; an address that is somebody else's by then shows in TLS.
+#: How long members keep their addresses during a DNS outage. TLS detects an address that was reassigned.
 NAMES_KEPT = "1h"
 
-#: How often a member is asked while all is well, while that is in doubt, and while it is down. Each answer costs a
-#: member a linearizable read, which every proxy asks for of every member, and an overloaded etcd most of all.
+#: Check intervals for a member that is up, changing state, or down. Every check by every proxy costs the member a
+#: linearizable read, which matters most when etcd is overloaded.
 _CHECKS = "inter 1s fastinter 500ms downinter 500ms"
-#: The HTTP port serves single requests, which can be made again, and few: no watch waits there.
+#: The HTTP port is checked less often. It serves few requests, which can be retried, and no watches.
 _HTTP_CHECKS = "inter 5s fastinter 1s downinter 1s"
 
-#: What a proxy tells of itself: that it runs, whether a member is ready behind it, and figures.
+#: The frontend for the proxy's liveness, readiness, metrics and statistics.
 _STATS = f"""\
 frontend stats
   mode http
@@ -57,7 +56,7 @@ frontend stats
 
 
 def haproxy_config(names: Names, spec: ProxySpec) -> str:
-    """The whole haproxy.cfg, the same for every proxy of the cluster."""
+    """Build haproxy.cfg, which is the same for every proxy of the cluster."""
     timeouts = spec.timeouts
     return f"""\
 global
@@ -104,7 +103,7 @@ frontend http
 
 
 def _backend(names: Names, spec: ProxySpec, name: str, checks: str) -> str:
-    """Members behind one of their ports; as many places as there can be members."""
+    """Build the backend for one member port, with a server slot for every possible member."""
     return f"""\
 backend {name}
   balance {BALANCE[spec.balance]}

@@ -1,6 +1,6 @@
-"""Who may reach members and proxies over the network; `None` where the operator is to keep no NetworkPolicies.
+"""Builds the NetworkPolicies. Every builder returns `None` if `spec.access.networkPolicy` is Off.
 
-Pure. Kubelets need not be named: a node always reaches its own pods.
+Kubelets need no rule, because a node can always reach its own pods.
 """
 
 from collections.abc import Sequence
@@ -14,24 +14,24 @@ NAMESPACE_NAME = "kubernetes.io/metadata.name"
 
 
 def members_policy(desired: DesiredCluster) -> Manifest | None:
-    """Members reach each other, proxies all that clients use and their health, and the operator all.
+    """Allow traffic to the members from peers, proxies, the operator, clients and metrics scrapers.
 
-    Clients may come to them in any case: they are led there while no proxy is ready, and what is closed behind them
-    when one is may cut connections that stand (on some networks).
+    Clients are always allowed, because they connect directly while no proxy is ready. On some networks, removing that
+    rule later would break established connections.
     """
-    own, proxies = selector_labels(desired.names.name), proxy_selector(desired.names.name)
+    members, proxies = selector_labels(desired.names.name), proxy_selector(desired.names.name)
     rules = [
-        _rule([_pods(own)], "peer"),
+        _rule([_pods(members)], "peer"),
         _rule([_pods(proxies)], "client", "http", "metrics"),
         _rule([_operator(desired)], "client", "http", "metrics", "peer"),
         _clients(desired),
         *_metrics(desired, "metrics"),
     ]
-    return _policy(desired, desired.names.members_policy, own, rules)
+    return _policy(desired, desired.names.members_policy, members, rules)
 
 
 def proxy_policy(desired: DesiredCluster) -> Manifest | None:
-    """Clients may come to the proxies, and the operator to where it tells them who is about to stop."""
+    """Allow clients to reach the proxies, and the operator to drain members through the statistics port."""
     if not desired.proxy.enabled:
         return None
     selector = proxy_selector(desired.names.name)
@@ -40,9 +40,9 @@ def proxy_policy(desired: DesiredCluster) -> Manifest | None:
 
 
 def relay_policy(desired: DesiredCluster) -> Manifest | None:
-    """Only the pods that fill this etcd's volumes come to the relay of a backup."""
-    fillers, relay = (helper_labels(desired.names.name, purpose) for purpose in ("restore", "relay"))
-    return _policy(desired, desired.names.relay, relay, [_rule([_pods(fillers)], "relay")])
+    """Allow only this cluster's staging pods to reach the backup relay."""
+    staging_pods, relay = (helper_labels(desired.names.name, purpose) for purpose in ("restore", "relay"))
+    return _policy(desired, desired.names.relay, relay, [_rule([_pods(staging_pods)], "relay")])
 
 
 def _policy(desired: DesiredCluster, name: str, selector: dict[str, str], rules: list[Manifest]) -> Manifest | None:
@@ -57,9 +57,9 @@ def _policy(desired: DesiredCluster, name: str, selector: dict[str, str], rules:
 
 
 def _rule(peers: Sequence[Manifest], *ports: str) -> Manifest:
-    """Those who may reach these ports, by their names on the pods; everybody, where nobody is named."""
-    reached = [{"protocol": "TCP", "port": port} for port in ports]
-    return {"from": list(peers), "ports": reached} if peers else {"ports": reached}
+    """Build an ingress rule for named ports. Empty `peers` allows all sources."""
+    policy_ports = [{"protocol": "TCP", "port": port} for port in ports]
+    return {"from": list(peers), "ports": policy_ports} if peers else {"ports": policy_ports}
 
 
 def _metrics(desired: DesiredCluster, port: str) -> list[Manifest]:
@@ -68,11 +68,15 @@ def _metrics(desired: DesiredCluster, port: str) -> list[Manifest]:
 
 
 def _clients(desired: DesiredCluster) -> Manifest:
-    """Whom the user names, clients beside the etcd by their label, and namespaces whose API servers may be bound."""
+    """Allow `spec.access.from`, labeled client pods and binding namespaces, or all sources if `from` is empty."""
     access = desired.spec.access
-    beside = _pods({CLIENT_OF: desired.names.name})
-    bound = [{"namespaceSelector": {"matchLabels": {NAMESPACE_NAME: each}}} for each in sorted(access.bindings)]
-    return _rule([*_peers(access.from_), beside, *bound] if access.from_ else [], "client", "http")
+    labeled_clients = _pods({CLIENT_OF: desired.names.name})
+    binding_namespaces = [
+        {"namespaceSelector": {"matchLabels": {NAMESPACE_NAME: name}}} for name in sorted(access.bindings)
+    ]
+    return _rule(
+        [*_peers(access.from_), labeled_clients, *binding_namespaces] if access.from_ else [], "client", "http"
+    )
 
 
 def _pods(labels: dict[str, str]) -> Manifest:
@@ -80,7 +84,7 @@ def _pods(labels: dict[str, str]) -> Manifest:
 
 
 def _operator(desired: DesiredCluster) -> Manifest:
-    """The operator's namespace: how its pods are labelled is for whoever installs it to say."""
+    """Select the operator's whole namespace, because its pod labels depend on the installation."""
     return {"namespaceSelector": {"matchLabels": {NAMESPACE_NAME: desired.operator_namespace}}}
 
 

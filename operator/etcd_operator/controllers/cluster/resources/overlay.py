@@ -1,8 +1,7 @@
-"""Laying the user's `spec.podTemplate` over the operator's own pod template.
+"""Merges `spec.podTemplate` into the operator's pod template, and validates it.
 
-Pure. Maps are merged, lists with a natural key are merged by it, other lists are replaced, and `null` takes a
-field out: what `kubectl patch --type strategic` does, as far as pods need it. What would break the members is
-refused by name, so that the status can say so before anything is applied.
+The merge is a subset of a strategic merge patch: maps are merged, lists with a merge key are merged by that key, other
+lists are replaced, and `null` removes a field. Fields that would break the members are reported before any write.
 """
 
 import posixpath
@@ -22,13 +21,13 @@ MERGE_KEYS = {
     "imagePullSecrets": "name",
     "hostAliases": "ip",
 }
-#: Of those, the lists of a pod, and of the etcd container.
+#: The keyed lists of the pod spec and of the etcd container.
 POD_LISTS = ("containers", "initContainers", "ephemeralContainers", "volumes", "imagePullSecrets", "hostAliases")
 CONTAINER_LISTS = ("env", "volumeMounts")
 OWN_VOLUMES = {"data", "config", "server", "peer"}
 OWN_PATHS = tuple(PurePosixPath(path) for path in ("/var/lib/etcd", "/etc/etcd", "/tls"))
-#: What of the etcd container is the operator's alone: its arguments and files decide what data it serves, and Services
-#: and probes find it by the names of its ports.
+#: Users cannot set these on the etcd container. Its arguments and files determine which data it serves, and Services
+#: and probes refer to its port names.
 OWN_CONTAINER_FIELDS = (
     "command",
     "args",
@@ -42,33 +41,35 @@ OWN_CONTAINER_FIELDS = (
 OWN_POD_FIELDS = ("hostname", "subdomain", "restartPolicy", "setHostnameAsFQDN", "hostNetwork")
 
 
-def merge(base: Any, over: Any, *, key: str = "") -> Any:
-    """`over` laid upon `base`; neither is changed."""
-    if isinstance(base, dict) and isinstance(over, dict):
-        merged = {name: value for name, value in base.items() if name not in over}
-        for name, value in over.items():
+def merge(base: Any, patch: Any, *, key: str = "") -> Any:
+    """Merge `patch` into `base` without modifying either. `key` is the name of the field that holds them."""
+    if isinstance(base, dict) and isinstance(patch, dict):
+        merged = {name: value for name, value in base.items() if name not in patch}
+        for name, value in patch.items():
             if value is not None:
                 merged[name] = merge(base.get(name), value, key=name)
         return merged
-    if isinstance(base, list) and isinstance(over, list) and key in MERGE_KEYS:
-        return _merge_list(base, over, MERGE_KEYS[key])
-    return over
+    if isinstance(base, list) and isinstance(patch, list) and key in MERGE_KEYS:
+        return _merge_list(base, patch, MERGE_KEYS[key])
+    return patch
 
 
-def _merge_list(base: list[Any], over: list[Any], by: str) -> list[Any]:
-    if not _is_keyed([*base, *over], by):
-        return over
-    changed = {item[by]: item for item in over}
-    known = {item[by] for item in base}
-    return [merge(item, changed.get(item[by], {})) for item in base] + [item for item in over if item[by] not in known]
+def _merge_list(base: list[Any], patch: list[Any], key: str) -> list[Any]:
+    if not _is_keyed([*base, *patch], key):
+        return patch
+    patches = {item[key]: item for item in patch}
+    base_keys = {item[key] for item in base}
+    return [merge(item, patches.get(item[key], {})) for item in base] + [
+        item for item in patch if item[key] not in base_keys
+    ]
 
 
-def _is_keyed(items: Any, by: str) -> bool:
-    return isinstance(items, list) and all(isinstance(each, dict) and isinstance(each.get(by), str) for each in items)
+def _is_keyed(items: Any, key: str) -> bool:
+    return isinstance(items, list) and all(isinstance(item, dict) and isinstance(item.get(key), str) for item in items)
 
 
 def overlay_problems(overlay: Manifest) -> list[str]:
-    """Why this overlay cannot be used, one sentence each; empty when it can."""
+    """Return one message for each reason why the overlay cannot be used."""
     metadata, pod = overlay.get("metadata") or {}, overlay.get("spec") or {}
     problems = [
         f"spec.podTemplate.metadata.labels: {label} belongs to the operator"
@@ -81,8 +82,8 @@ def overlay_problems(overlay: Manifest) -> list[str]:
         if name.startswith(f"{GROUP}/")
     ]
     problems += [f"spec.podTemplate.spec.{field} belongs to the operator" for field in OWN_POD_FIELDS if field in pod]
-    given = {name: items for name, items in pod.items() if name in POD_LISTS and items is not None}
-    problems += _unkeyed("spec.podTemplate.spec", given)
+    lists = {name: items for name, items in pod.items() if name in POD_LISTS and items is not None}
+    problems += _unkeyed("spec.podTemplate.spec", lists)
     problems += [
         f"spec.podTemplate.spec.volumes: the name {volume['name']} is taken by the operator"
         for volume in _keyed(pod.get("volumes"), "name")
@@ -95,24 +96,24 @@ def overlay_problems(overlay: Manifest) -> list[str]:
 
 
 def _container_problems(container: Manifest) -> list[str]:
-    where = "spec.podTemplate.spec.containers[etcd]"
-    instead = {
+    path = "spec.podTemplate.spec.containers[etcd]"
+    alternatives = {
         "image": "use spec.image and spec.version",
         "ports": "use spec.access.members to reach members from outside",
     }
     problems = [
-        f"{where}.{field} belongs to the operator; {instead.get(field, 'use spec.options for settings of etcd')}"
+        f"{path}.{field} belongs to the operator; {alternatives.get(field, 'use spec.options for settings of etcd')}"
         for field in OWN_CONTAINER_FIELDS
         if field in container
     ]
-    problems += _unkeyed(where, {name: items for name, items in container.items() if name in CONTAINER_LISTS})
+    problems += _unkeyed(path, {name: items for name, items in container.items() if name in CONTAINER_LISTS})
     problems += [
-        f"{where}.volumeMounts: {mount['mountPath']} belongs to the operator"
+        f"{path}.volumeMounts: {mount['mountPath']} belongs to the operator"
         for mount in _keyed(container.get("volumeMounts"), "mountPath")
         if _is_own_path(mount["mountPath"])
     ]
     problems += [
-        f"{where}.env: {variable['name']} belongs to the operator"
+        f"{path}.env: {variable['name']} belongs to the operator"
         for variable in _keyed(container.get("env"), "name")
         if variable["name"] in ("POD_NAME", "POD_NAMESPACE")
     ]
@@ -120,19 +121,19 @@ def _container_problems(container: Manifest) -> list[str]:
 
 
 def _is_own_path(path: str) -> bool:
-    """Whether a mount there would hide, or stand within, one of the operator's own."""
-    wanted = PurePosixPath(posixpath.normpath(f"/{path}".replace("//", "/")))
-    return any(wanted == own or wanted in own.parents or own in wanted.parents for own in OWN_PATHS)
+    """Whether a mount at `path` would hide one of the operator's mounts or be inside one."""
+    mount = PurePosixPath(posixpath.normpath(f"/{path}".replace("//", "/")))
+    return any(mount == reserved or mount in reserved.parents or reserved in mount.parents for reserved in OWN_PATHS)
 
 
-def _unkeyed(where: str, lists: Manifest) -> list[str]:
-    """What cannot be merged item by item, and would take away what the operator has there."""
+def _unkeyed(path: str, lists: Manifest) -> list[str]:
+    """Report lists that cannot be merged by key and would replace the operator's entries."""
     return [
-        f"{where}.{name} must be a list of objects, each with a {MERGE_KEYS[name]}"
+        f"{path}.{name} must be a list of objects, each with a {MERGE_KEYS[name]}"
         for name, items in lists.items()
         if not _is_keyed(items, MERGE_KEYS[name])
     ]
 
 
-def _keyed(items: Any, by: str) -> list[Manifest]:
-    return [item for item in items if _is_keyed([item], by)] if isinstance(items, list) else []
+def _keyed(items: Any, key: str) -> list[Manifest]:
+    return [item for item in items if _is_keyed([item], key)] if isinstance(items, list) else []

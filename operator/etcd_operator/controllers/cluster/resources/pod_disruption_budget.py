@@ -1,14 +1,11 @@
-"""How many members a drain may take at once.
-
-Pure.
-"""
+"""Builds the PodDisruptionBudget of the members."""
 
 from etcd_operator.controllers.cluster.resources.desired import DesiredCluster, owned_metadata
 from etcd_operator.core.kube.names import Manifest, selector_labels
 
 
 def pod_disruption_budget(desired: DesiredCluster, at_once: int = 1) -> Manifest | None:
-    """A budget that lets so many members go at once; `None` for a single member, which has no spare."""
+    """Build the budget, or return `None` for a single member, which has no redundancy to protect."""
     if len(desired.members) == 1:
         return None
     return {

@@ -1,7 +1,4 @@
-"""The objects of the proxy in front of the members, one builder for each; `None` while it is switched off.
-
-Pure. See `haproxy` for what the proxy does.
-"""
+"""Builds the objects of the client proxy (see `haproxy`). Every builder returns `None` if the proxy is disabled."""
 
 import base64
 from typing import NamedTuple
@@ -30,20 +27,20 @@ from etcd_operator.core.kube.names import (
 
 #: The user of the official image.
 USER = 99
-#: Seconds that a proxy which is to stop still takes connections, until every node knows that it goes.
+#: How long a terminating proxy still accepts connections, so that every node can remove its endpoint.
 LINGER = 3
 _FOLDER = "/usr/local/etc/haproxy"
 
 
 class Login(NamedTuple):
-    """What opens the statistics page, by the keys of its Secret."""
+    """Credentials for the statistics page. The field names are the keys of the Secret."""
 
     username: str
     password: str
 
 
 def proxy_secret(desired: DesiredCluster, login: Login) -> Manifest | None:
-    """User and password of the statistics page."""
+    """Build the Secret with the credentials for the statistics page."""
     if not desired.proxy.enabled:
         return None
     return {
@@ -56,7 +53,6 @@ def proxy_secret(desired: DesiredCluster, login: Login) -> Manifest | None:
 
 
 def proxy_config_map(desired: DesiredCluster) -> Manifest | None:
-    """The proxy's configuration file."""
     if not desired.proxy.enabled:
         return None
     return {
@@ -68,7 +64,7 @@ def proxy_config_map(desired: DesiredCluster) -> Manifest | None:
 
 
 def members_service(desired: DesiredCluster) -> Manifest | None:
-    """Headless: whom the proxy asks whether they are ready. Never a member that serves another cluster's data."""
+    """Build the headless Service for member discovery. It excludes members that serve another cluster's data."""
     if not desired.proxy.enabled:
         return None
     return {
@@ -77,7 +73,7 @@ def members_service(desired: DesiredCluster) -> Manifest | None:
         "metadata": owned_metadata(desired, desired.names.members_service),
         "spec": {
             "clusterIP": "None",
-            # The proxy's own checks see within a second what the kubelet's tell after several.
+            # The proxy's health checks react within a second. The kubelet's probes take several.
             "publishNotReadyAddresses": True,
             "selector": {**selector_labels(desired.names.name), SERVING_LABEL: "true"},
             "ports": [service_port("client", CLIENT_PORT), service_port("http", HTTP_PORT)],
@@ -86,7 +82,7 @@ def members_service(desired: DesiredCluster) -> Manifest | None:
 
 
 def proxy_disruption_budget(desired: DesiredCluster) -> Manifest | None:
-    """A budget that lets one proxy go at a time; `None` for a single one, which would never let a node be drained."""
+    """Allow one proxy disruption at a time. Return `None` for a single replica, so that its node can be drained."""
     if not desired.proxy.enabled or desired.proxy.replicas == 1:
         return None
     return {
@@ -98,9 +94,9 @@ def proxy_disruption_budget(desired: DesiredCluster) -> Manifest | None:
 
 
 def proxy_deployment(desired: DesiredCluster, login: Login) -> Manifest | None:
-    """The proxies: a new one is ready before an old one goes, and each lingers until nobody is sent to it any more.
+    """Build the proxy Deployment. During a rollout, a new pod is ready before an old one stops.
 
-    login: that of the Secret, which HAProxy reads when it starts, as it does its file.
+    `login` must match the Secret. HAProxy reads its credentials and configuration only at startup.
     """
     config = proxy_config_map(desired)
     if config is None:
@@ -117,7 +113,7 @@ def proxy_deployment(desired: DesiredCluster, login: Login) -> Manifest | None:
             "template": {
                 "metadata": {
                     "labels": helper_labels(desired.names.name, "proxy"),
-                    # Another file is another pod, and so is another login, of which this says next to nothing.
+                    # A change of either digest replaces the pods. The second is truncated to protect the password.
                     "annotations": {CONFIG_DIGEST: f"{digest(config['data'])}-{digest(login._asdict())[:4]}"},
                 },
                 "spec": _pod(desired),

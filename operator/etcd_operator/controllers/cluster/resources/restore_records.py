@@ -1,6 +1,6 @@
-"""What the objects record of restores: the one that is prepared, and the last one that the members were switched to.
+"""The stored progress of a restore, before and after its cutover.
 
-Pure. Both stand on ConfigMap and StatefulSet, so that the operator may die between any two writes.
+Both records are JSON annotations on the ConfigMap and the StatefulSet, so the operator can resume after any write.
 """
 
 from dataclasses import dataclass
@@ -9,25 +9,28 @@ from typing import Literal
 from etcd_operator.core.backup.restore_history import request_key
 from etcd_operator.core.backup.revision_bump import MIN_GAP_REVISIONS
 
-#: The name of the request that `spec.bootstrap.from` is.
+#: The request ID that represents `spec.bootstrap.from`.
 BOOTSTRAP = "bootstrap"
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Restore:
-    """A restore that can still be withdrawn: nobody serves anything of it yet.
+    """A restore or rollback before its cutover. It can be canceled, because no member serves its data yet.
 
-    Filling: on the volume of each of `members` a pod makes the directory `incarnation`, with the data of the restored
-    etcd that they will be. Stopping: all are filled, and every pod that could run an old member has to go; `filled` has
-    the claims, by UID, in the order of `members`. Failed: it cannot be done, for the reason `problem`.
-
-    `wish` is a digest of the request. `raised` is by how much the revision is raised, `highest` the highest that the
-    etcd of now is known to have had. A rollback takes its data from the directory `source` of its only member, and has
-    none while the logs of all `members` are compared; directories that it could not read are `spoiled`, and `problem`
-    says what may be missing for want of them. `kept` is told by `Restored`, and `spoiled` is written alike.
-
-    `revision`, `latest` and `keys` are the backup's, as its manifest has them; 0 and `None` for a rollback. `misfit`:
-    it failed as that backup is not the one that is meant, or not for this version, and would fail again.
+    Attributes:
+        wish: Hash of the request.
+        state: During Filling, pods stage the data on the volumes of `members`. During Stopping, every pod that could
+            run an old member must terminate. Failed means that the restore cannot proceed.
+        incarnation: ID of the directory that receives the data.
+        raised: The revision bump.
+        source: For a rollback, the directory to read on its only member. "" while the logs of `members` are compared.
+        spoiled: The directories that a rollback could not read, as `member/directory`.
+        filled: UIDs of the staged claims, in the order of `members`.
+        kept: See `Restored`.
+        highest: The highest known revision of the current cluster.
+        revision: From the backup's manifest, as are `latest` and `keys`. They are 0 or `None` for a rollback.
+        problem: Why the restore failed, or what a rollback may lose because of unreadable directories.
+        misfit: The failure is permanent: the backup is not the requested one, or is incompatible with this version.
     """
 
     id: str
@@ -63,17 +66,18 @@ class Restore:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Restored:
-    """The last restore that the members were switched to.
+    """The last restore or rollback that reached its cutover.
 
-    Switched: the files are those of the restored etcd, and nobody runs before volumes and status say the same.
-    Starting: the members run; Done once they proved to have what they should. Failed: they have not (`problem`). Of a
-    rollback that is not Failed, `problem` tells whose data could not be read.
-
-    `former` is the cluster ID of before, empty for an etcd that began so, `version` what it ran, and `revision_before`
-    one that it had reached. `kept` tells where its data is, as `member/directory`, the most advanced first once a
-    rollback has compared them.
-
-    The restored etcd begins at a revision from `revision` to `latest`, and has `keys` keys but for changes between.
+    Attributes:
+        state: Switched means that the configuration refers to the restored data, but the members stay stopped until
+            the claims and the status agree. During Starting, they run. Verification then leads to Done or Failed.
+        former: The previous cluster ID, or "" for a cluster that was created from a backup.
+        version: The etcd version of the previous cluster.
+        revision_before: A revision that the previous cluster had reached.
+        kept: Locations of the previous data, as `member/directory`. A rollback sorts the most advanced one first.
+        revision: The lowest revision at which the restored cluster may start. `latest` is the highest.
+        keys: The expected number of keys, apart from changes between those two revisions.
+        problem: Why verification failed. For a rollback that did not fail, whose data was unreadable.
     """
 
     id: str

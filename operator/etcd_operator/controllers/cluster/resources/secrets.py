@@ -1,7 +1,6 @@
-"""The Secrets of a cluster: two authorities, and the leaf certificates that they sign.
+"""Describes the certificates that a cluster needs, and builds their Secrets.
 
-Pure: says which certificates are wanted, for which names, and how a Secret that holds one looks. Issuing them
-is `pki`'s; deciding when is `cluster.certificates`'.
+There are two CAs, one for each side (peer and client). `core.pki` issues certificates, and `plan.tls` decides when.
 """
 
 import base64
@@ -29,8 +28,8 @@ from etcd_operator.core.kube.names import (
 
 Side = Literal["peer", "client"]
 
-#: The newest minor version whose members check a peer's address against the DNS names of its certificate, which
-#: a wildcard cannot pass: there the certificate lists every member by name (design: TLS).
+#: The last minor version that checks a peer's address against the DNS names in its certificate. A wildcard fails that
+#: check, so the certificate must list every member (see TLS in docs/design.md).
 LAST_MINOR_WITH_SAN_CHECK = (3, 5)
 
 
@@ -39,7 +38,7 @@ NONE: Mapping[str, str] = MappingProxyType({})
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class LeafRequest:
-    """A certificate that the cluster wants, and the Secret that is to hold it."""
+    """A leaf certificate to issue, and the name of its Secret."""
 
     secret: str
     side: Side
@@ -58,14 +57,14 @@ def rotate_annotation(side: Side) -> str:
 
 
 def wanted_authorities(desired: DesiredCluster) -> tuple[Side, ...]:
-    wanted: list[tuple[Side, bool]] = [("peer", desired.peer_tls), ("client", desired.client_tls)]
-    return tuple(side for side, on in wanted if on)
+    sides: list[tuple[Side, bool]] = [("peer", desired.peer_tls), ("client", desired.client_tls)]
+    return tuple(side for side, enabled in sides if enabled)
 
 
 def peer_leaf(desired: DesiredCluster) -> LeafRequest:
     names = desired.names
-    checked = minor_number(desired.oldest_version) <= LAST_MINOR_WITH_SAN_CHECK
-    hosts = tuple(names.host(member) for member in desired.members) if checked else (f"*.{names.peer_domain}",)
+    checks_sans = minor_number(desired.oldest_version) <= LAST_MINOR_WITH_SAN_CHECK
+    hosts = tuple(names.host(member) for member in desired.members) if checks_sans else (f"*.{names.peer_domain}",)
     return LeafRequest(secret=names.peer_certificate, side="peer", common_name=f"{names.name} peer", dns_names=hosts)
 
 
@@ -90,20 +89,20 @@ def server_leaf(desired: DesiredCluster) -> LeafRequest:
 
 
 def client_leaf(desired: DesiredCluster) -> LeafRequest:
-    """What applications present. Its common name is fit to be etcd's all-powerful user, as that is what it is."""
+    """Describe the default client certificate. It grants full access, so its common name is etcd's root user."""
     return LeafRequest(
         secret=desired.names.client_access, side="client", common_name=ROOT_USER, dns_names=("root",), server=False
     )
 
 
 def named_client_leaf(desired: DesiredCluster, client: str) -> LeafRequest:
-    """What one of `spec.clients` presents: it is an etcd user of that name, should etcd be told to have users."""
+    """Describe the certificate for an entry of `spec.clients`. With authentication, `client` is its etcd user."""
     name = desired.names.client_secret(client)
     return LeafRequest(secret=name, side="client", common_name=client, dns_names=(client,), server=False)
 
 
 def client_copy(desired: DesiredCluster, client: str, namespace: str, data: Mapping[str, bytes]) -> Manifest:
-    """The copy of a client's Secret in another namespace: no owner reference reaches there, labels tell whose it is."""
+    """Build a client Secret's copy. Labels identify its owner, because owner references cannot cross namespaces."""
     labels = {
         MANAGED_BY_LABEL: MANAGER,
         CLIENT_CLUSTER: desired.names.name,
@@ -134,7 +133,7 @@ def is_address(name: str) -> bool:
 def secret(
     desired: DesiredCluster, name: str, data: Mapping[str, bytes], *, issued_at: str, rotation: Mapping[str, str] = NONE
 ) -> Manifest:
-    """A Secret of the cluster; `data` maps keys to raw bytes, `rotation` is what the annotations tell beside."""
+    """Build a Secret that the cluster owns. `data` has raw bytes, and `rotation` has additional annotations."""
     return {
         "apiVersion": "v1",
         "kind": "Secret",

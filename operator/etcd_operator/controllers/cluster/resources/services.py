@@ -1,7 +1,4 @@
-"""The Services of a cluster: the members' stable names, the one address that clients learn, members from outside.
-
-Pure.
-"""
+"""Builds the peer Service, the client Service and the per-member NodePort Services."""
 
 from etcd_operator.api import ProxyService
 from etcd_operator.controllers.cluster.resources.desired import DesiredCluster, owned_metadata
@@ -19,7 +16,7 @@ from etcd_operator.core.kube.names import (
 
 
 def peer_service(desired: DesiredCluster) -> Manifest:
-    """Headless; names members before they are ready, as they must find each other to become so."""
+    """Build the headless Service. It publishes unready members, which must find each other to become ready."""
     return {
         "apiVersion": "v1",
         "kind": "Service",
@@ -39,32 +36,32 @@ def peer_service(desired: DesiredCluster) -> Manifest:
 
 
 def client_service(desired: DesiredCluster, *, through_proxy: bool = False) -> Manifest | None:
-    """The proxies, or the members, that are ready.
+    """Build the Service that routes clients to the ready proxies or members.
 
-    `None` until bootstrap was recorded, so that no client writes into an abandoned one.
+    Returns `None` until bootstrap is recorded, so that no client writes to a cluster that may be abandoned.
     """
     if not desired.bootstrapped:
         return None
-    name, wanted = desired.names.name, desired.proxy.service if desired.proxy.enabled else ProxyService()
-    ranges = {"loadBalancerSourceRanges": list(wanted.load_balancer_source_ranges)}
+    name, service = desired.names.name, desired.proxy.service if desired.proxy.enabled else ProxyService()
+    ranges = {"loadBalancerSourceRanges": list(service.load_balancer_source_ranges)}
     return {
         "apiVersion": "v1",
         "kind": "Service",
-        "metadata": owned_metadata(desired, desired.names.client_service, wanted.annotations),
+        "metadata": owned_metadata(desired, desired.names.client_service, service.annotations),
         "spec": {
-            "type": wanted.type,
+            "type": service.type,
             "selector": proxy_selector(name) if through_proxy else {**selector_labels(name), SERVING_LABEL: "true"},
             "ports": [
-                service_port("client", CLIENT_PORT, node_port=wanted.node_port),
+                service_port("client", CLIENT_PORT, node_port=service.node_port),
                 service_port("http", HTTP_PORT),
             ],
-            **(ranges if wanted.load_balancer_source_ranges else {}),
+            **(ranges if service.load_balancer_source_ranges else {}),
         },
     }
 
 
 def member_services(desired: DesiredCluster) -> list[Manifest]:
-    """One for each member, by which it is reached at a port of every node, where the user wants that."""
+    """Build one Service per member if `spec.access.members` is NodePort."""
     names = desired.names
     if not desired.bootstrapped or desired.spec.access.members != "NodePort":
         return []
@@ -84,6 +81,6 @@ def member_services(desired: DesiredCluster) -> list[Manifest]:
 
 
 def service_port(name: str, number: int, *, node_port: int | None = None) -> Manifest:
-    """A port of a Service, and of the pods behind it, by its name."""
+    """Build a Service port that targets the container port of the same name."""
     port: Manifest = {"name": name, "port": number, "targetPort": name, "protocol": "TCP"}
     return port if node_port is None else {**port, "nodePort": node_port}

@@ -1,7 +1,4 @@
-"""Keeping pods of one kind apart: what members and proxies have in common.
-
-Pure.
-"""
+"""Spreads member pods and proxy pods across nodes and zones."""
 
 from collections.abc import Mapping
 
@@ -9,15 +6,15 @@ from etcd_operator.core.kube.names import Manifest
 
 
 def apart(selector: Mapping[str, str]) -> Manifest:
-    """The affinity that prefers another node for each pod that the labels select, then another zone.
+    """Build an affinity that prefers separate nodes, and then separate zones, for the selected pods.
 
-    Softly: a cluster on too few nodes is better than no cluster; the status reports members that share one.
-    Anti-affinity and not topology spread constraints: of those the scheduler ignores all on nodes that lack the
-    label of any, so that a Kubernetes without zones would not spread over nodes either (seen).
+    It is only a preference, so that a cluster also runs on too few nodes. The status reports members that share a node.
+    Topology spread constraints do not work here. The scheduler ignores all of them on a node that lacks any of their
+    labels, so without zones it does not spread across nodes either (observed).
     """
-    wishes = [_apart(selector, "kubernetes.io/hostname", weight=100)]
-    wishes += [_apart(selector, "topology.kubernetes.io/zone", weight=50)]
-    return {"podAntiAffinity": {"preferredDuringSchedulingIgnoredDuringExecution": wishes}}
+    terms = [_apart(selector, "kubernetes.io/hostname", weight=100)]
+    terms += [_apart(selector, "topology.kubernetes.io/zone", weight=50)]
+    return {"podAntiAffinity": {"preferredDuringSchedulingIgnoredDuringExecution": terms}}
 
 
 def _apart(selector: Mapping[str, str], topology_key: str, *, weight: int) -> Manifest:

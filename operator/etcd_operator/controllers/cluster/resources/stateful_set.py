@@ -1,7 +1,7 @@
 """The StatefulSet that runs the members.
 
-Pure. The operator orders restarts (`OnDelete`), members start side by side (`Parallel`), and volumes outlive
-the StatefulSet whatever happens to it (`Retain`, always).
+The operator controls restarts (`OnDelete`), members start concurrently (`Parallel`), and claims always outlive the
+StatefulSet (`Retain`).
 """
 
 from etcd_operator.controllers.cluster.resources.desired import DesiredCluster, foundation_annotations, owned_metadata
@@ -21,16 +21,16 @@ from etcd_operator.core.kube.names import (
     selector_labels,
 )
 
-#: The user that etcd runs as; upstream's image brings none of its own.
+#: The upstream etcd image defines no user.
 USER = 65532
-#: Whether an etcd that stands alone can be read: an alarm CORRUPT, which came with its data, is about others.
+#: Readiness of a member that runs alone. It ignores a CORRUPT alarm in the data, which concerns other members.
 READABLE = "/readyz?exclude=data_corruption"
 #: The labels that the StatefulSet controller adds to a pod.
 _CONTROLLER_LABELS = ("statefulset.kubernetes.io/pod-name", "apps.kubernetes.io/pod-index", "controller-revision-hash")
 
 
 def stateful_set(desired: DesiredCluster) -> Manifest:
-    # The same whatever the members run: it is immutable.
+    # Claim templates are immutable, so they do not follow the template revision.
     claims = [] if desired.in_memory else [_volume_claim(desired)]
     desired = desired.as_of(desired.template_revision)
     overlay = desired.spec.pod_template.model_dump(by_alias=True, exclude_none=True, mode="json")
@@ -123,7 +123,7 @@ def _etcd_container(desired: DesiredCluster) -> Manifest:
             {"name": "metrics", "containerPort": METRICS_PORT},
             {"name": "http", "containerPort": HTTP_PORT},
         ],
-        # Why etcd exited, in its own words, without asking for logs.
+        # Exposes the cause of an exit in the pod status, so the operator does not have to read logs.
         "terminationMessagePolicy": "FallbackToLogsOnError",
         "securityContext": {
             "allowPrivilegeEscalation": False,
@@ -137,12 +137,12 @@ def _etcd_container(desired: DesiredCluster) -> Manifest:
 
 
 def _probes() -> Manifest:
-    """Liveness and startup ask /livez: /readyz fails while quorum is lost, and would kill members just then.
+    """Build the probes. Startup and liveness use /livez, because /readyz would kill members during a quorum loss.
 
-    The startup budget is ten minutes, as the metrics port listens only after the log was replayed. Readiness
-    is a linearizable read; three failures, so that an election does not empty the Service.
-    Liveness leaves out the read that /livez makes: a member that is defragmented answers none, for minutes where the
-    database is large, and would be killed in the middle of it each time. One that hangs for good is replaced.
+    Startup may take ten minutes, because the metrics port opens only after the log is replayed.
+    Readiness is a linearizable read. It takes three failures, so that an election does not empty the Service.
+    Liveness excludes the read check, because defragmentation can block reads for minutes. The operator replaces a
+    member that hangs permanently.
     """
     return {
         "startupProbe": _probe("/livez", period=1, failures=600),

@@ -1,11 +1,11 @@
-"""An authority as its Secret has it: who signs, who is trusted beside, and how far a rotation is.
+"""Reads a CA and the phase of its rotation from its Secret.
 
-Pure. etcd reads the authorities that it trusts only when it starts, so one is replaced in phases, each of them one
-write of this Secret, and nothing but the Secret says which it is:
+etcd loads trusted CAs only at startup, so a rotation has three phases. Each begins with one write of the Secret, whose
+keys are the only record of the phase:
 
-`next.crt`, `next.key`: the new one is trusted beside the one that signs, once all members have restarted.
-`previous.crt`: the new one signs, and the one before is still trusted, until no member shows a certificate of it.
-`dropped.crt`: it is trusted no more, once all members have restarted.
+1. TRUST (`next.crt`, `next.key`): the members restart to trust the new CA. The old CA still signs.
+2. REISSUE (`previous.crt`): the new CA signs. The old CA is trusted until no member presents a certificate from it.
+3. DROP (`dropped.crt`): the members restart to stop trusting the old CA.
 """
 
 import hashlib
@@ -23,7 +23,7 @@ from etcd_operator.core.pki import Authority, PKIError, bundle, inspect, key_mat
 
 
 class Phase(Enum):
-    """How far a rotation is."""
+    """The phase of a CA rotation."""
 
     REST = "rest"
     TRUST = "trust"
@@ -33,7 +33,7 @@ class Phase(Enum):
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class HeldAuthority:
-    """The authority of one side. `previous` and `dropped` are certificates (PEM), empty where there is none."""
+    """The contents of the peer or client CA Secret. `previous` and `dropped` are PEM certificates, or empty."""
 
     side: Side
     signer: Authority
@@ -51,60 +51,59 @@ class HeldAuthority:
 
     @property
     def newest(self) -> Authority:
-        """Who signs when the rotation is over."""
+        """The CA that signs after the rotation."""
         return self.next or self.signer
 
     @property
     def trusted(self) -> bytes:
-        """All that members and clients are to trust now, the older one first: the same text before and after the new
-        one begins to sign."""
+        """The CAs to trust now. The older one is first, so the bundle does not change when the new one takes over."""
         return _bundle(self.previous, self.signer.cert_pem, self.next.cert_pem if self.next else b"")
 
     @property
     def data(self) -> dict[str, bytes]:
         """The content of the Secret."""
-        following = {"next.crt": self.next.cert_pem, "next.key": self.next.key_pem} if self.next else {}
-        former = {"previous.crt": self.previous, "dropped.crt": self.dropped}
+        next_data = {"next.crt": self.next.cert_pem, "next.key": self.next.key_pem} if self.next else {}
+        old_certificates = {"previous.crt": self.previous, "dropped.crt": self.dropped}
         signer = {"tls.crt": self.signer.cert_pem, "tls.key": self.signer.key_pem}
-        return signer | following | {key: value for key, value in former.items() if value}
+        return signer | next_data | {key: value for key, value in old_certificates.items() if value}
 
-    def beside(self, following: Authority) -> Self:
-        """Phase one: another one is to be trusted beside the one that signs."""
-        return type(self)(side=self.side, signer=self.signer, next=following)
+    def beside(self, next_ca: Authority) -> Self:
+        """Return the TRUST phase of a rotation to `next_ca`."""
+        return type(self)(side=self.side, signer=self.signer, next=next_ca)
 
-    def replaced(self, by: Authority) -> Self:
-        """Another one in the place of the one that signs, which has expired: nobody takes its word any more."""
-        return type(self)(side=self.side, signer=by, dropped=self.signer.cert_pem)
+    def replaced(self, new_ca: Authority) -> Self:
+        """Return the DROP phase directly, because an expired signer can no longer authenticate anyone."""
+        return type(self)(side=self.side, signer=new_ca, dropped=self.signer.cert_pem)
 
     def advanced(self) -> Self:
-        """The next phase of the rotation that is under way."""
+        """Return the next phase of the current rotation."""
         if self.next is not None:
             return type(self)(side=self.side, signer=self.next, previous=self.signer.cert_pem)
         return type(self)(side=self.side, signer=self.signer, dropped=self.previous)
 
 
 def held(side: Side, data: Mapping[str, bytes]) -> HeldAuthority | None:
-    """The authority in a Secret; `None` where what signs cannot."""
+    """Parse the data of a CA Secret. Return `None` if the signing CA is unusable."""
     if authority_problem(data):
         return None
-    following = Authority(cert_pem=data.get("next.crt", b""), key_pem=data.get("next.key", b""))
+    next_ca = Authority(cert_pem=data.get("next.crt", b""), key_pem=data.get("next.key", b""))
     return HeldAuthority(
         side=side,
         signer=Authority(cert_pem=data["tls.crt"], key_pem=data["tls.key"]),
-        next=None if pair_problem(following.cert_pem, following.key_pem) else following,
+        next=None if pair_problem(next_ca.cert_pem, next_ca.key_pem) else next_ca,
         previous=_readable(data.get("previous.crt", b"")),
         dropped=_readable(data.get("dropped.crt", b"")),
     )
 
 
 def authority_problem(data: Mapping[str, bytes]) -> str:
-    """Why the content of a Secret is no authority that can sign; empty when it is one."""
+    """Return why a Secret's data is not a CA that can sign, or "" if it is."""
     return pair_problem(data.get("tls.crt", b""), data.get("tls.key", b""))
 
 
 @lru_cache(maxsize=4096)
 def pair_problem(cert: bytes, key: bytes) -> str:
-    """Why certificate and key are no authority; empty when they are."""
+    """Return why the certificate and key do not form a CA, or "" if they do."""
     try:
         if not inspect(cert).is_authority:
             return "the certificate is no authority's"
@@ -114,7 +113,7 @@ def pair_problem(cert: bytes, key: bytes) -> str:
 
 
 def has_expired(certificate: bytes, now: datetime) -> bool:
-    """Whether nobody takes its word any more; what cannot be read has not expired."""
+    """Whether the certificate has expired. An unreadable certificate does not count as expired."""
     try:
         return now >= inspect(certificate).not_after
     except PKIError:
@@ -122,50 +121,54 @@ def has_expired(certificate: bytes, now: datetime) -> bool:
 
 
 def is_successor(before: Mapping[str, bytes], after: Mapping[str, bytes]) -> bool:
-    """Whether a Secret's content can have come of the one before by a step of a rotation, and not by a stray hand."""
+    """Whether a rotation step, as opposed to an external change, can explain this change of a CA Secret."""
     return after.get("tls.crt") in (before.get("tls.crt"), before.get("next.crt", b"-"))
 
 
 def trust_digest(certificates: bytes) -> str:
-    """Short names of all certificates of a bundle, for an annotation; empty for none."""
+    """Return dot-separated short hashes of a bundle's certificates for an annotation, or "" for an empty bundle."""
     return _digest(certificates) if certificates else ""
 
 
 @lru_cache(maxsize=4096)
 def _digest(certificates: bytes) -> str:
     try:
-        each: Iterable[bytes] = split_bundle(certificates) or (certificates,)
+        pems: Iterable[bytes] = split_bundle(certificates) or (certificates,)
     except PKIError:
-        each = (certificates,)
-    return ".".join(hashlib.sha256(one).hexdigest()[:16] for one in each)
+        pems = (certificates,)
+    return ".".join(hashlib.sha256(pem).hexdigest()[:16] for pem in pems)
 
 
 def sides_to_restart_for(desired: DesiredCluster, pod: Manifest) -> tuple[Side, ...]:
-    """The sides of which the pod's etcd trusts other authorities than one that starts now, though some are the same.
+    """Return the sides on which the pod's trusted CAs differ from the desired ones but overlap with them.
 
-    Where none is the same, or it is not known which it trusts, no restart in order mends that.
+    A rolling restart cannot fix a pod whose CAs are unknown or have no overlap.
     """
-    return tuple(side for side, trusts, wanted in _trust(desired, pod) if trusts != wanted and trusts & wanted)
+    return tuple(side for side, actual, expected in _trust(desired, pod) if actual != expected and actual & expected)
 
 
 def trusts_only(pod: Manifest, side: Side, certificate: bytes) -> bool:
-    """Whether the pod's etcd trusts that authority of the side, and no other."""
+    """Whether `certificate` is the only CA that the pod trusts on this side."""
     key = PEER_AUTHORITY if side == "peer" else CLIENT_AUTHORITY
     return (pod["metadata"].get("annotations") or {}).get(key) == trust_digest(certificate)
 
 
 def trusts_strangers(desired: DesiredCluster, pod: Manifest) -> bool:
-    """Whether the pod's etcd trusts no authority of a side that one that starts now would."""
-    return any(not trusts & wanted for _, trusts, wanted in _trust(desired, pod))
+    """Whether there is a side on which the pod trusts none of the desired CAs."""
+    return any(not actual & expected for _, actual, expected in _trust(desired, pod))
 
 
 def _trust(desired: DesiredCluster, pod: Manifest) -> list[tuple[Side, set[str], set[str]]]:
-    found = pod["metadata"].get("annotations") or {}
+    annotations = pod["metadata"].get("annotations") or {}
     sides: tuple[tuple[Side, str, str], ...] = (
         ("peer", PEER_AUTHORITY, desired.peer_authority),
         ("client", CLIENT_AUTHORITY, desired.client_authority),
     )
-    return [(side, set(found.get(key, "").split(".")), set(wanted.split("."))) for side, key, wanted in sides if wanted]
+    return [
+        (side, set(annotations.get(key, "").split(".")), set(expected.split(".")))
+        for side, key, expected in sides
+        if expected
+    ]
 
 
 @lru_cache(maxsize=4096)

@@ -1,8 +1,7 @@
-"""Who of `spec.clients` gets a Secret where, and what keeps somebody from it.
+"""Determines where the Secrets of `spec.clients` belong, and what prevents their delivery.
 
-Pure. A client's Secret is in the cluster's own namespace; other namespaces get copies where they agree to it, by a
-label that only who owns a namespace can set. What cannot be read is not known: neither is a copy made for it nor taken
-back.
+A client's Secret is in the cluster's namespace. Another namespace gets a copy only if its owner opts in with a label.
+A namespace that cannot be read is unknown, which justifies neither creating nor deleting a copy.
 """
 
 from collections.abc import Iterator, Mapping
@@ -14,56 +13,56 @@ from etcd_operator.core.kube.names import ACCEPTS_CLIENTS, ACCEPTS_SEPARATOR, CL
 
 
 def client_names(state: ClusterState) -> tuple[str, ...]:
-    """The clients that get certificates; none where an etcd was adopted that runs without TLS."""
-    return tuple(each.name for each in state.observed.cluster.spec.clients) if state.desired.client_tls else ()
+    """Return the clients that get certificates. An adopted cluster without client TLS has none."""
+    return tuple(client.name for client in state.observed.cluster.spec.clients) if state.desired.client_tls else ()
 
 
 def named_spots(state: ClusterState) -> dict[NamespacedName, str]:
-    """Where the spec asks for copies, and of which client's Secret."""
+    """Return the client name for each copy that the spec requests."""
     names, clients = state.observed.names, client_names(state)
     return {
-        (namespace, names.client_copy(each.name)): each.name
-        for each in state.observed.cluster.spec.clients
-        for namespace in each.namespaces
-        if each.name in clients and namespace != names.namespace
+        (namespace, names.client_copy(client.name)): client.name
+        for client in state.observed.cluster.spec.clients
+        for namespace in client.namespaces
+        if client.name in clients and namespace != names.namespace
     }
 
 
 def wanted_spots(state: ClusterState) -> dict[NamespacedName, str]:
-    """Where copies are to be: those of the spec whose namespaces are there and agree."""
-    spots = named_spots(state)
-    return {spot: client for spot, client in spots.items() if not obstacle(state.observed, spot[0])}
+    """Return the requested copies whose namespaces exist and have opted in."""
+    copies = named_spots(state)
+    return {key: client for key, client in copies.items() if not obstacle(state.observed, key[0])}
 
 
 def is_ours(observed: Observation, live: Manifest) -> bool:
-    """Whether a Secret elsewhere is one of this very EtcdCluster's copies."""
+    """Whether a Secret is a copy that was written for this EtcdCluster's UID."""
     return annotations(live).get(CLIENT_UID) == observed.cluster.metadata.uid
 
 
 def is_held(observed: Observation) -> bool:
-    """Whether the EtcdCluster stays until what it has elsewhere is gone."""
+    """Whether the EtcdCluster has the finalizer that waits for the deletion of its copies."""
     return CLIENTS_ELSEWHERE in observed.cluster.metadata.finalizers
 
 
 def stray_spots(state: ClusterState) -> dict[NamespacedName, str]:
-    """Where copies of this EtcdCluster's are to be taken back, and why."""
-    observed, named, wanted = state.observed, named_spots(state), wanted_spots(state)
-    strays = {}
-    for spot, live in observed.elsewhere.copies.items():
-        if not is_ours(observed, live) or is_terminating(live) or spot in wanted:
+    """Return the copies to delete, each with the reason."""
+    observed, requested, allowed = state.observed, named_spots(state), wanted_spots(state)
+    obsolete = {}
+    for key, live in observed.elsewhere.copies.items():
+        if not is_ours(observed, live) or is_terminating(live) or key in allowed:
             continue
-        if spot not in named:
-            strays[spot] = "spec.clients does not ask for it any more"
-        elif _refuses(observed, spot[0]):
-            strays[spot] = f"the namespace does not agree any more, as its label {ACCEPTS_CLIENTS} tells"
-    return strays
+        if key not in requested:
+            obsolete[key] = "spec.clients does not ask for it any more"
+        elif _refuses(observed, key[0]):
+            obsolete[key] = f"the namespace does not agree any more, as its label {ACCEPTS_CLIENTS} tells"
+    return obsolete
 
 
 def obstacle(observed: Observation, namespace: str) -> str:
-    """Why a namespace that the spec names gets no copies, and what to do; empty where it gets them."""
-    if why := observed.elsewhere.unreadable.get(namespace):
+    """Return why a namespace gets no copies and how to fix that, or "" if it gets them."""
+    if error := observed.elsewhere.unreadable.get(namespace):
         return (
-            f"namespace {namespace} is not the operator's to serve ({why}): let it read and write there, or take the "
+            f"namespace {namespace} is not the operator's to serve ({error}): let it read and write there, or take the "
             "namespace out of spec.clients"
         )
     live = observed.elsewhere.namespaces.get(namespace)
@@ -72,21 +71,24 @@ def obstacle(observed: Observation, namespace: str) -> str:
     if is_terminating(live):
         return f"namespace {namespace} is being deleted"
     if _refuses(observed, namespace):
-        return f"namespace {namespace} does not agree to get clients' Secrets from here; to agree: {_command(observed, live)}"
+        return (
+            f"namespace {namespace} does not agree to get clients' Secrets from here; to agree: "
+            f"{_command(observed, live)}"
+        )
     return ""
 
 
 def _refuses(observed: Observation, namespace: str) -> bool:
-    """Whether it is known that a namespace does not agree."""
+    """Whether the namespace is known not to have opted in."""
     live = observed.elsewhere.namespaces.get(namespace)
     if live is None or is_terminating(live) or namespace in observed.elsewhere.unreadable:
         return False
     return not accepts(live, observed.names.namespace)
 
 
-def accepts(namespace: Manifest | None, own: str) -> bool:
-    """Whether a namespace is there and agrees to get Secrets of clients of EtcdClusters in `own`."""
-    return namespace is not None and own in _accepted(namespace).split(ACCEPTS_SEPARATOR)
+def accepts(namespace: Manifest | None, source_namespace: str) -> bool:
+    """Whether the namespace exists and accepts client Secrets from EtcdClusters in `source_namespace`."""
+    return namespace is not None and source_namespace in _accepted(namespace).split(ACCEPTS_SEPARATOR)
 
 
 def _accepted(namespace: Manifest) -> str:
@@ -94,18 +96,18 @@ def _accepted(namespace: Manifest) -> str:
 
 
 def _command(observed: Observation, live: Manifest) -> str:
-    before, name = _accepted(live), live["metadata"]["name"]
-    value = ACCEPTS_SEPARATOR.join(filter(None, (before, observed.names.namespace)))
-    return f"kubectl label {'--overwrite ' if before else ''}namespace {name} {ACCEPTS_CLIENTS}={value}"
+    current, name = _accepted(live), live["metadata"]["name"]
+    value = ACCEPTS_SEPARATOR.join(filter(None, (current, observed.names.namespace)))
+    return f"kubectl label {'--overwrite ' if current else ''}namespace {name} {ACCEPTS_CLIENTS}={value}"
 
 
 def client_problems(state: ClusterState) -> str:
-    """What keeps clients from their Secrets, or Secrets from being taken back, and what to do; empty for nothing."""
+    """Describe what prevents writing or deleting client Secrets, with remedies. Return "" if nothing does."""
     return "; ".join(_problems(state)) if state.desired.bootstrapped else ""
 
 
 def _problems(state: ClusterState) -> Iterator[str]:
-    observed, spots = state.observed, named_spots(state)
+    observed, copies = state.observed, named_spots(state)
     if observed.cluster.spec.clients and not state.desired.client_tls:
         yield "spec.clients: no certificates are issued, as this etcd runs without TLS for clients"
     for client in client_names(state):
@@ -114,21 +116,21 @@ def _problems(state: ClusterState) -> Iterator[str]:
                 f"Secret {name} exists and does not belong to this EtcdCluster: delete or rename it, or give client "
                 f"{client} another name"
             )
-    if why := observed.elsewhere.unlisted:
-        yield f"Secrets in other namespaces cannot be listed, so that none is taken back there: {why}"
-    yield from dict.fromkeys(filter(None, (obstacle(observed, namespace) for namespace, _ in spots)))
+    if error := observed.elsewhere.unlisted:
+        yield f"Secrets in other namespaces cannot be listed, so that none is taken back there: {error}"
+    yield from dict.fromkeys(filter(None, (obstacle(observed, namespace) for namespace, _ in copies)))
     yield from _at_spots(state, wanted_spots(state), stray_spots(state))
 
 
 def _at_spots(
-    state: ClusterState, wanted: Mapping[NamespacedName, str], strays: Mapping[NamespacedName, str]
+    state: ClusterState, allowed: Mapping[NamespacedName, str], obsolete: Mapping[NamespacedName, str]
 ) -> Iterator[str]:
-    observed = state.observed.elsewhere
-    for spot in (*wanted, *strays):
-        namespace, name = spot
-        live, refusal = observed.copies.get(spot), observed.refusals.get(spot)
+    secrets = state.observed.elsewhere
+    for key in (*allowed, *obsolete):
+        namespace, name = key
+        live, refusal = secrets.copies.get(key), secrets.refusals.get(key)
         if live is not None and not is_ours(state.observed, live):
             yield f"Secret {name} in namespace {namespace} exists and does not belong to this EtcdCluster: delete it"
         elif refusal:
-            does = "written to" if spot in wanted else "removed from"
-            yield f"Secret {name} cannot be {does} namespace {namespace}: {refusal.message}"
+            action = "written to" if key in allowed else "removed from"
+            yield f"Secret {name} cannot be {action} namespace {namespace}: {refusal.message}"

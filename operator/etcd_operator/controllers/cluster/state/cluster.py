@@ -1,7 +1,4 @@
-"""The observation with everything that follows from it, worked out once for `plan` and `status` alike.
-
-Pure.
-"""
+"""Evaluates an observation once, for use by both `plan` and `status`."""
 
 from dataclasses import dataclass
 from typing import Self
@@ -22,18 +19,21 @@ from etcd_operator.controllers.cluster.state.records.cluster import Proof, found
 from etcd_operator.controllers.cluster.state.trust import authority
 from etcd_operator.core.kube.names import COPIED_DATA, NAME_TAKEN, RECORD_UNREADABLE
 
-#: Reasons of the condition Available that are told before clients were ever let in.
+#: Reasons of the Available condition that mean that clients have never had access.
 BEFORE_ACCESS = {"Bootstrapping", "Publishing", "Starting", "InvalidSpec", COPIED_DATA, NAME_TAKEN, RECORD_UNREADABLE}
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ClusterState:
-    """One observation and what it amounts to.
+    """An observation and the state that is derived from it.
 
-    `problems` and `pending` speak of the user's spec: sentences that say what is wrong with it, and the fields in
-    which it differs from what the members run. `refused` says why its version cannot follow the one that runs.
-    `founded` tells whether objects record what that is, `published` whether the status that stands says that clients
-    were let in. `rotating` is the authority that is being replaced.
+    Attributes:
+        problems: Messages that explain why the user's spec is invalid.
+        version_problem: Why `spec.version` cannot follow the running version, or "".
+        pending: The fields in which the user's spec differs from the applied spec.
+        initialized: The ConfigMap or the StatefulSet has a `ClusterRecord`. Bootstrap may still be in progress.
+        published: The current status shows that clients were given access.
+        rotating_ca: The CA that is being rotated, if any.
     """
 
     observed: Observation
@@ -54,27 +54,27 @@ class ClusterState:
 
     @classmethod
     def of(cls, observed: Observation) -> Self:
-        proven = proof(observed)
-        desired = blueprint(observed, proven)
+        evidence = proof(observed)
+        desired = blueprint(observed, evidence)
         blocker = find_blocker(observed, desired)
         observed = limit_scale_up(observed, desired)
-        plan, spec = with_upcoming(observed, desired), observed.cluster.spec
+        desired_with_next, spec = with_upcoming(observed, desired), observed.cluster.spec
         return cls(
             observed=observed,
-            proof=proven,
-            desired=plan,
-            membership=membership(observed, plan),
+            proof=evidence,
+            desired=desired_with_next,
+            membership=membership(observed, desired_with_next),
             problems=(
                 *problems(spec),
-                *(_refused_pods(observed) if proven.cluster_id else provided_problems(observed)),
+                *(_refused_pods(observed) if evidence.cluster_id else provided_problems(observed)),
             ),
-            refused=no_way_back(observed, plan, spec)
-            if plan.target_revision
-            else upgrade_problem(observed, plan.spec, spec),
-            pending=pending(_awaited(observed, plan), plan.spec),
+            refused=no_way_back(observed, desired_with_next, spec)
+            if desired_with_next.target_revision
+            else upgrade_problem(observed, desired_with_next.spec, spec),
+            pending=pending(_awaited(observed, desired_with_next), desired_with_next.spec),
             initialized=foundation(observed) is not None,
             published=_was_published(observed),
-            rotating=_rotating(observed, plan),
+            rotating=_rotating(observed, desired_with_next),
             blocker=blocker,
         )
 
@@ -84,15 +84,15 @@ def _refused_pods(observed: Observation) -> list[str]:
 
 
 def _awaited(observed: Observation, desired: DesiredCluster) -> EtcdClusterSpec:
-    """The user's spec, of a founded cluster as far as members restart for it: volumes grow without that."""
+    """Return the user's spec. After bootstrap, ignore the volume size, which changes without a restart."""
     return target_spec(observed.cluster.spec, desired.spec) if desired.bootstrapped else observed.cluster.spec
 
 
 def _was_published(observed: Observation) -> bool:
-    standing = observed.cluster.status.conditions if observed.cluster.status else ()
-    return any(each.type == "Available" and each.reason not in BEFORE_ACCESS for each in standing)
+    conditions = observed.cluster.status.conditions if observed.cluster.status else ()
+    return any(condition.type == "Available" and condition.reason not in BEFORE_ACCESS for condition in conditions)
 
 
 def _rotating(observed: Observation, desired: DesiredCluster) -> HeldAuthority | None:
-    found = (authority(observed, desired, side) for side in wanted_authorities(desired))
-    return next((each for each in found if each and each.phase is not Phase.REST), None)
+    cas = (authority(observed, desired, side) for side in wanted_authorities(desired))
+    return next((ca for ca in cas if ca and ca.phase is not Phase.REST), None)

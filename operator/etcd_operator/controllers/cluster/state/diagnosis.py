@@ -1,6 +1,6 @@
-"""Why a member's pod does not run: what Kubernetes and etcd's last words say, in a sentence a person can act on.
+"""Explains why a pod is not running, from its status, termination message and Warning events.
 
-Pure. Judges pods and the Warning events about them; says nothing about whether etcd is healthy.
+This module does not evaluate etcd's health. A function that returns a `Problem` returns `None` if it finds none.
 """
 
 import json
@@ -12,23 +12,21 @@ from etcd_operator.controllers.cluster.state.observation import WarningEvent
 from etcd_operator.core.etcd.failures import judge
 from etcd_operator.core.kube.names import Manifest
 
-#: Reasons of a waiting container that mean its image cannot be had (kubelet's images and container managers).
+#: The kubelet's waiting reasons for an unavailable image (from its image and container managers).
 IMAGE_REASONS = {"ErrImagePull", "ImagePullBackOff", "ErrImageNeverPull", "InvalidImageName", "ImageInspectError"}
-#: Reasons that mean the container cannot be made from its spec.
+#: The kubelet's waiting reasons for a container that cannot be created from its spec.
 CREATE_REASONS = {"CreateContainerConfigError", "CreateContainerError", "RunContainerError"}
 
 
-#: How long Kubernetes may complain about an object before it is believed: mounts and volumes that only take their
-#: turn leave Warning events behind as well.
+#: Warning events about younger objects are ignored, because normal provisioning and mounting also produce them.
 PATIENCE = timedelta(seconds=8)
-#: How long the scheduler may say that it finds no place before it is believed: it may have heard of the pod before it
-#: heard of the pod's claim (seen: a member that was taken for one that cannot start).
+#: A younger pod does not count as unschedulable, because the scheduler may see the pod before its claim (observed).
 SCHEDULED_WITHIN = timedelta(seconds=3)
-#: The reason where etcd ended as its volume has no room.
+#: etcd exited because its volume is full.
 DISK_FULL = "DiskFull"
-#: The reason where etcd found its directory empty.
+#: etcd found its data directory empty.
 DATA_MISSING = "DataMissing"
-#: The reason where etcd was started before its file was written.
+#: etcd started before its configuration file was written.
 NO_FILE = "FileMissing"
 #: A webhook can reject a write with a message of any length.
 MAX_CAUSE_CHARACTERS = 800
@@ -36,21 +34,21 @@ MAX_CAUSE_CHARACTERS = 800
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Problem:
-    """What keeps an object from working: a CamelCase reason for machines and a sentence for people."""
+    """Why an object does not work, as a CamelCase reason and a human-readable message."""
 
     reason: str
     message: str
 
 
 def etcd_container(pod: Manifest) -> dict[str, Any]:
-    """The status of the pod's etcd container; empty before the kubelet has reported any."""
+    """Return the status of the etcd container, or {} if the kubelet has not reported it."""
     return container_of(pod, "etcd")
 
 
 def container_of(pod: Manifest, name: str) -> dict[str, Any]:
-    """The status of one of the pod's containers; empty before the kubelet has reported any."""
-    told = pod.get("status", {})
-    for status in (*(told.get("containerStatuses") or ()), *(told.get("initContainerStatuses") or ())):
+    """Return the status of a container or init container, or {} if the kubelet has not reported it."""
+    pod_status = pod.get("status", {})
+    for status in (*(pod_status.get("containerStatuses") or ()), *(pod_status.get("initContainerStatuses") or ())):
         if status["name"] == name:
             return dict(status)
     return {}
@@ -61,67 +59,71 @@ def is_running(pod: Manifest) -> bool:
 
 
 def is_unready_for_others(pod: Manifest) -> bool:
-    """Whether a container of the user's keeps the pod from being ready, and etcd does not.
+    """Whether etcd is ready but one of the user's containers keeps the pod unready.
 
-    The container's own word alone would not do: on a node that went away it stays as it was, and only Ready changes.
+    The container status alone is not enough. When a node becomes unreachable, only the Ready condition changes.
     """
     conditions = pod.get("status", {}).get("conditions") or []
-    found = any(each["type"] == "ContainersReady" and each["status"] == "False" for each in conditions)
-    return found and bool(etcd_container(pod).get("ready"))
+    has_unready_container = any(
+        condition["type"] == "ContainersReady" and condition["status"] == "False" for condition in conditions
+    )
+    return has_unready_container and bool(etcd_container(pod).get("ready"))
 
 
 def told_change(pod: Manifest) -> str:
-    """When Kubernetes last changed its mind about whether the pod is ready, as it says it; empty where it does not."""
+    """Return the raw `lastTransitionTime` of the Ready condition, or "" if there is none."""
     conditions = pod.get("status", {}).get("conditions") or []
-    return next((str(each.get("lastTransitionTime") or "") for each in conditions if each["type"] == "Ready"), "")
+    return next(
+        (str(condition.get("lastTransitionTime") or "") for condition in conditions if condition["type"] == "Ready"), ""
+    )
 
 
 def ready_changed(pod: Manifest) -> datetime | None:
-    """`told_change` as a time; None where it is not told."""
-    told = told_change(pod)
-    return datetime.fromisoformat(told) if told else None
+    """Return when the Ready condition last changed, or `None` if unknown."""
+    text = told_change(pod)
+    return datetime.fromisoformat(text) if text else None
 
 
-def pod_trouble(pod: Manifest, complaints: tuple[WarningEvent, ...], now: datetime) -> Problem | None:
-    """The first reason in the order in which a pod comes up; `None` while it runs or simply starts."""
+def pod_trouble(pod: Manifest, events: tuple[WarningEvent, ...], now: datetime) -> Problem | None:
+    """Return the first problem in the order of pod startup, or `None` if the pod runs or starts normally."""
     name = pod["metadata"]["name"]
     if age(pod, now) > SCHEDULED_WITHIN and (problem := unschedulable(name, pod)):
         return problem
-    for judgement in (_held_up, _unusable_image, _uncreatable, _crashed):
-        if problem := judgement(name, pod):
+    for check in (_held_up, _unusable_image, _uncreatable, _crashed):
+        if problem := check(name, pod):
             return problem
     if not is_running(pod) and age(pod, now) > PATIENCE:
-        overcome = {"FailedScheduling"} if has_place(pod) else set[str]()
-        return _complained(name, tuple(each for each in complaints if each.reason not in overcome))
+        stale_reasons = {"FailedScheduling"} if has_place(pod) else set[str]()
+        return _complained(name, tuple(event for event in events if event.reason not in stale_reasons))
     return None
 
 
-def claim_trouble(claim: Manifest, complaints: tuple[WarningEvent, ...], now: datetime) -> Problem | None:
-    """Why a volume is not there yet."""
+def claim_trouble(claim: Manifest, events: tuple[WarningEvent, ...], now: datetime) -> Problem | None:
+    """Explain why a claim is not bound."""
     if claim.get("status", {}).get("phase") == "Bound" or age(claim, now) < PATIENCE:
         return None
     name = claim["metadata"]["name"]
-    for complaint in complaints:
-        if complaint.kind == "PersistentVolumeClaim" and complaint.name == name:
-            return Problem(reason="VolumeUnavailable", message=f"PersistentVolumeClaim {name}: {complaint.message}")
+    for event in events:
+        if event.kind == "PersistentVolumeClaim" and event.name == name:
+            return Problem(reason="VolumeUnavailable", message=f"PersistentVolumeClaim {name}: {event.message}")
     return None
 
 
-def refused_pods(complaints: tuple[WarningEvent, ...]) -> Problem | None:
-    """Why the StatefulSet controller cannot make pods: a quota, Pod Security, a missing service account."""
-    for complaint in complaints:
-        if complaint.kind == "StatefulSet" and complaint.reason == "FailedCreate":
-            return Problem(reason="PodsRefused", message=f"StatefulSet {complaint.name}: {complaint.message}")
+def refused_pods(events: tuple[WarningEvent, ...]) -> Problem | None:
+    """Explain why the StatefulSet cannot create pods, such as a quota, Pod Security or a missing service account."""
+    for event in events:
+        if event.kind == "StatefulSet" and event.reason == "FailedCreate":
+            return Problem(reason="PodsRefused", message=f"StatefulSet {event.name}: {event.message}")
     return None
 
 
 def has_place(pod: Manifest) -> bool:
-    """Whether the scheduler has a node for it, but waits for the volume: what it said before still stands there."""
+    """Whether the scheduler chose a node and waits for the volume. The PodScheduled condition is then stale."""
     return bool(pod.get("status", {}).get("nominatedNodeName"))
 
 
 def unschedulable(name: str, pod: Manifest) -> Problem | None:
-    """What the scheduler says of a pod that it finds no place for."""
+    """Return the scheduler's explanation if it finds no node for the pod."""
     if has_place(pod):
         return None
     for condition in pod.get("status", {}).get("conditions") or []:
@@ -131,31 +133,33 @@ def unschedulable(name: str, pod: Manifest) -> Problem | None:
 
 
 def _held_up(name: str, pod: Manifest) -> Problem | None:
-    """What keeps a container from its end that has to run before etcd."""
+    """Explain why an init container does not complete."""
     if _waiting(pod).get("reason") != "PodInitializing":
         return None
     for status in pod["status"].get("initContainerStatuses") or []:
-        program, state = status["name"], status.get("state") or {}
-        if problem := unusable_image(name, pod, program) or _uncreatable(name, pod, program):
+        container, state = status["name"], status.get("state") or {}
+        if problem := unusable_image(name, pod, container) or _uncreatable(name, pod, container):
             return problem
-        ended = {} if "running" in state else state.get("terminated") or status.get("lastState", {}).get("terminated")
-        if ended and ended.get("exitCode"):
-            return Problem(reason="InitFailed", message=f"{name}: {program}: {last_words(ended)[0]}")
+        terminated = (
+            {} if "running" in state else state.get("terminated") or status.get("lastState", {}).get("terminated")
+        )
+        if terminated and terminated.get("exitCode"):
+            return Problem(reason="InitFailed", message=f"{name}: {container}: {last_words(terminated)[0]}")
     return None
 
 
-def last_words(ended: Manifest) -> tuple[str, bool]:
-    """How a container ended that did not run etcd itself, and whether another try would end alike.
+def last_words(terminated: Manifest) -> tuple[str, bool]:
+    """Return the error of a terminated container other than etcd, and whether the error is permanent.
 
-    The operator's programs say it as an object with `error` and `final`; of any other it is the end of its log.
+    Agents write a JSON object with `error` and `final`. For other programs, the error is the last line of the log.
     """
-    message = str(ended.get("message") or "").strip()
+    message = str(terminated.get("message") or "").strip()
     try:
-        told = json.loads(message)
-        return str(told["error"]), bool(told.get("final"))
+        report = json.loads(message)
+        return str(report["error"]), bool(report.get("final"))
     except (ValueError, KeyError, TypeError):
-        last = message.splitlines()[-1][:500] if message else ""
-        return last or str(ended.get("reason") or f"exit code {ended.get('exitCode')}"), False
+        last_line = message.splitlines()[-1][:500] if message else ""
+        return last_line or str(terminated.get("reason") or f"exit code {terminated.get('exitCode')}"), False
 
 
 def _unusable_image(name: str, pod: Manifest) -> Problem | None:
@@ -163,14 +167,14 @@ def _unusable_image(name: str, pod: Manifest) -> Problem | None:
 
 
 def unusable_image(name: str, pod: Manifest, container: str) -> Problem | None:
-    """Why the image of one of the pod's containers cannot be had; `None` where it can."""
+    """Explain why a container's image is unavailable."""
     waiting = _waiting(pod, container)
     if waiting.get("reason") not in IMAGE_REASONS:
         return None
     containers = (*pod["spec"].get("initContainers", ()), *pod["spec"]["containers"])
     image = next((c["image"] for c in containers if c["name"] == container), "?")
-    told = _said(waiting)
-    return Problem(reason="ImageUnavailable", message=f"{name}: image {image} cannot be used: {told}")
+    cause = _said(waiting)
+    return Problem(reason="ImageUnavailable", message=f"{name}: image {image} cannot be used: {cause}")
 
 
 def _uncreatable(name: str, pod: Manifest, container: str = "etcd") -> Problem | None:
@@ -181,25 +185,25 @@ def _uncreatable(name: str, pod: Manifest, container: str = "etcd") -> Problem |
 
 
 def _crashed(name: str, pod: Manifest) -> Problem | None:
-    """How it ended the last time, until it has come up again: what crashes on each start runs for a moment as well."""
+    """Explain etcd's last exit until its startup probe passes. A container in a crash loop also runs briefly."""
     status = etcd_container(pod)
     if "running" in status.get("state", {}) and status.get("started"):
         return None
-    ended = status.get("state", {}).get("terminated") or status.get("lastState", {}).get("terminated")
-    if not ended:
+    terminated = status.get("state", {}).get("terminated") or status.get("lastState", {}).get("terminated")
+    if not terminated:
         return None
-    if ended.get("reason") == "OOMKilled":
+    if terminated.get("reason") == "OOMKilled":
         return Problem(reason="OutOfMemory", message=f"{name} was killed for using more memory than its limit")
-    if ended.get("exitCode", 0) == 0:
+    if terminated.get("exitCode", 0) == 0:
         return None
-    failure = judge(ended.get("message", ""), ended.get("exitCode", 0))
+    failure = judge(terminated.get("message", ""), terminated.get("exitCode", 0))
     return Problem(reason=_CRASH_REASONS.get(failure.kind, "EtcdExited"), message=f"{name}: {failure.sentence}")
 
 
 def backs_off_without_file(pod: Manifest) -> bool:
-    """Whether the kubelet starts it again only after a while, up to 5 min, as it found no file more than once."""
-    found = _crashed("", pod)
-    return found is not None and found.reason == NO_FILE and _waiting(pod).get("reason") == "CrashLoopBackOff"
+    """Whether etcd is in CrashLoopBackOff, for up to 5 minutes, because its configuration file was missing."""
+    problem = _crashed("", pod)
+    return problem is not None and problem.reason == NO_FILE and _waiting(pod).get("reason") == "CrashLoopBackOff"
 
 
 _CRASH_REASONS = {
@@ -220,16 +224,16 @@ _CRASH_REASONS = {
 }
 
 
-def _complained(name: str, complaints: tuple[WarningEvent, ...]) -> Problem | None:
-    for complaint in complaints:
-        # A failed probe tells of the container that ran before, not of why none runs now.
-        if complaint.kind == "Pod" and complaint.name == name and complaint.reason != "Unhealthy":
-            return Problem(reason=complaint.reason, message=f"{name}: {complaint.message}")
+def _complained(name: str, events: tuple[WarningEvent, ...]) -> Problem | None:
+    for event in events:
+        # A failed probe concerns the previous container. It does not explain why none is running now.
+        if event.kind == "Pod" and event.name == name and event.reason != "Unhealthy":
+            return Problem(reason=event.reason, message=f"{name}: {event.message}")
     return None
 
 
 def age(manifest: Manifest, now: datetime) -> timedelta:
-    """How long ago it was made."""
+    """Return the time since the object was created."""
     return now - datetime.fromisoformat(manifest["metadata"]["creationTimestamp"])
 
 

@@ -1,7 +1,7 @@
-"""The names and addresses by which clients come from outside, which the server certificates carry as well.
+"""Computes the external URLs of a cluster, and the names that the server certificate needs for them.
 
-Pure. Nodes that are not known are not gone: what clients were told once stays told, and named, until somebody knows
-better.
+A node that cannot be observed may still exist. Its address stays published, and in the certificate, until the node is
+known to be gone.
 """
 
 from collections import Counter
@@ -17,39 +17,39 @@ from etcd_operator.core.kube.names import CLIENT_PORT, Manifest, Names
 from etcd_operator.core.kube.views import secret_data
 from etcd_operator.core.pki import PKIError, inspect
 
-#: Nodes by which clients are told to come: one may be lost, and another one drained meanwhile.
+#: Three addresses tolerate the loss of one node while another one is drained.
 FRONT_NODES = 3
 
 
 def needs_nodes(spec: EtcdClusterSpec, names: Names, services: Iterable[str]) -> bool:
-    """Whether clients come by a port of every node, or may still come by one of a member."""
-    wanted = (spec.proxy.enabled and spec.proxy.service.type == "NodePort") or spec.access.members == "NodePort"
-    return wanted or any(map(names.member_of_service, services))
+    """Whether the spec requests a NodePort, or a per-member Service still exists."""
+    uses_node_port = (spec.proxy.enabled and spec.proxy.service.type == "NodePort") or spec.access.members == "NodePort"
+    return uses_node_port or any(map(names.member_of_service, services))
 
 
 def outside_names(observed: Observation) -> tuple[str, ...]:
-    """What the cluster and its members are reached by beside their names in DNS, sorted; of a node port, all nodes.
+    """Return the sorted Service and load balancer addresses, and the node addresses if a NodePort is used.
 
-    While not all nodes are known, also what clients were told and what the certificate names already: a handshake that
-    works is not to fail for what nobody could read.
+    If the node list is incomplete, the result also keeps the addresses in the status and in the current certificate.
+    A failed read must not break TLS handshakes.
     """
-    spec, found = observed.cluster.spec, set[str]()
+    spec, sans = observed.cluster.spec, set[str]()
     if needs_nodes(spec, observed.names, observed.objects.services):
-        found |= {address for node in _nodes(observed) for address in node.addresses}
+        sans |= {address for node in _nodes(observed) for address in node.addresses}
         if not _all_known(observed):
             hosts = (urlsplit(url).hostname or "" for url in _told(observed))
-            found |= {*_named_now(observed), *(host for host in hosts if is_address(host))}
+            sans |= {*_named_now(observed), *(host for host in hosts if is_address(host))}
     service = observed.objects.services.get(observed.names.client_service)
     if service is not None:
-        found |= {*_cluster_addresses(service), *_balancer(service)}
-    return tuple(sorted(found))
+        sans |= {*_cluster_addresses(service), *_balancer(service)}
+    return tuple(sorted(sans))
 
 
 def external_urls(observed: Observation, scheme: str) -> tuple[str, ...]:
-    """Where clients from outside find the one address: a load balancer, or a port of up to `FRONT_NODES` nodes.
+    """Return the external URLs of the client Service: its load balancer, or its NodePort on a few nodes.
 
-    Nodes that were told once stay as long as they are nodes: clients have them in their files. Beside those of which
-    nobody knows whether they still are, there are `FRONT_NODES` that are.
+    A published node stays published while it exists, because clients have it in their configuration. Nodes whose
+    existence is unknown do not count toward `PUBLISHED_NODE_COUNT`.
     """
     spec, service = observed.cluster.spec.proxy, observed.objects.services.get(observed.names.client_service)
     if service is None or not spec.enabled:
@@ -60,15 +60,15 @@ def external_urls(observed: Observation, scheme: str) -> tuple[str, ...]:
     if spec.service.type == "ClusterIP" or not port:
         return ()
     endpoints = observed.cluster.status.endpoints
-    told = (endpoints and endpoints.external) or ()
-    front = _front(_nodes(observed), told)
-    unsure = [] if _all_known(observed) else [host for url in told if (host := _host(url, scheme, port))]
-    unsure = [host for host in unsure if host not in front][: 2 * FRONT_NODES - len(front)]
-    return tuple(_url(scheme, each, port) for each in sorted([*front, *unsure]))
+    published_urls = (endpoints and endpoints.external) or ()
+    addresses = _front(_nodes(observed), published_urls)
+    unverified = [] if _all_known(observed) else [host for url in published_urls if (host := _host(url, scheme, port))]
+    unverified = [host for host in unverified if host not in addresses][: 2 * FRONT_NODES - len(addresses)]
+    return tuple(_url(scheme, address, port) for address in sorted([*addresses, *unverified]))
 
 
 def external_member_urls(observed: Observation, scheme: str, members: Sequence[str]) -> dict[str, str]:
-    """The same of each member that has a Service of its own, spread over nodes; each keeps the node it was told by."""
+    """Return the NodePort URL of each member that has a Service. New URLs are spread across nodes; old ones stay."""
     if observed.cluster.spec.access.members != "NodePort":
         return {}
     ports = {
@@ -77,21 +77,21 @@ def external_member_urls(observed: Observation, scheme: str, members: Sequence[s
     nodes = _nodes(observed)
     known = sorted(node.addresses[0] for node in nodes)
     ready = sorted(node.addresses[0] for node in nodes if node.ready) or known
-    told = {member.name: member.external or "" for member in observed.cluster.status.members}
-    found, used = dict[str, str](), Counter[str]()
+    published_urls = {member.name: member.external or "" for member in observed.cluster.status.members}
+    urls, usage = dict[str, str](), Counter[str]()
     for member, port in ports.items():
-        former = _host(told.get(member, ""), scheme, port)
-        if former and _all_known(observed) and former not in known:
-            former = ""
-        if port and (former or ready):
-            address = former or min(ready, key=lambda each: (used[each], each))
-            used[address] += 1
-            found[member] = _url(scheme, address, port)
-    return found
+        previous = _host(published_urls.get(member, ""), scheme, port)
+        if previous and _all_known(observed) and previous not in known:
+            previous = ""
+        if port and (previous or ready):
+            address = previous or min(ready, key=lambda candidate: (usage[candidate], candidate))
+            usage[address] += 1
+            urls[member] = _url(scheme, address, port)
+    return urls
 
 
 def is_listed(observed: Observation, service: Manifest) -> bool:
-    """Whether an API server may still have a member's port in its list; it may where nobody knows."""
+    """Whether an API server may still use this Service's NodePort. True if the API servers' endpoints are unknown."""
     port = _node_port(service)
     if not port:
         return False
@@ -103,25 +103,25 @@ def _all_known(observed: Observation) -> bool:
 
 
 def _nodes(observed: Observation) -> list[Node]:
-    """Nodes by which clients can come: all, or of too many those that were told and enough that are ready."""
+    """Return the nodes that have an address. If there are too many, return the published and enough ready ones."""
     nodes = [node for node in observed.nodes or () if node.addresses]
     if _all_known(observed):
         return nodes
     hosts = {urlsplit(url).hostname for url in _told(observed)}
-    kept = [node for node in nodes if node.addresses[0].lower() in hosts]
-    fresh = [node for node in nodes if node.ready and node not in kept]
-    return [*kept, *fresh[: max(0, FRONT_NODES - sum(node.ready for node in kept))]]
+    current = [node for node in nodes if node.addresses[0].lower() in hosts]
+    candidates = [node for node in nodes if node.ready and node not in current]
+    return [*current, *candidates[: max(0, FRONT_NODES - sum(node.ready for node in current))]]
 
 
 def _told(observed: Observation) -> list[str]:
-    """All URLs that clients from outside were told."""
+    """Return all external URLs in the current status."""
     status = observed.cluster.status
     members = [member.external for member in status.members if member.external]
     return [*((status.endpoints and status.endpoints.external) or ()), *members]
 
 
 def _named_now(observed: Observation) -> tuple[str, ...]:
-    """The addresses that the server certificate names."""
+    """Return the IP addresses in the current server certificate."""
     certificate = secret_data(observed.objects.secrets.get(observed.names.server_certificate)).get("tls.crt", b"")
     return _addresses_in(certificate) if certificate else ()
 
@@ -134,12 +134,12 @@ def _addresses_in(certificate: bytes) -> tuple[str, ...]:
         return ()
 
 
-def _front(nodes: Sequence[Node], told: Sequence[str]) -> list[str]:
-    """Addresses of nodes, those that were told first, then those that are ready."""
+def _front(nodes: Sequence[Node], published_urls: Sequence[str]) -> list[str]:
+    """Choose the node addresses to publish: first those already published, then those of ready nodes."""
     addresses = {node.addresses[0]: node for node in nodes}
-    kept = [each for each in addresses if any(f"//{bracketed(each)}:" in url for url in told)]
-    fresh = [each for each, node in addresses.items() if each not in kept and node.ready]
-    return sorted([*kept, *fresh][:FRONT_NODES])
+    current = [address for address in addresses if any(f"//{bracketed(address)}:" in url for url in published_urls)]
+    candidates = [address for address, node in addresses.items() if address not in current and node.ready]
+    return sorted([*current, *candidates][:FRONT_NODES])
 
 
 def _url(scheme: str, host: str, port: int) -> str:
@@ -147,7 +147,7 @@ def _url(scheme: str, host: str, port: int) -> str:
 
 
 def _host(url: str, scheme: str, port: int) -> str:
-    """The host of a URL with that scheme and port; empty for any other."""
+    """Return the URL's host, or "" if its scheme or port differs."""
     host = url.removeprefix(f"{scheme}://").removesuffix(f":{port}").strip("[]")
     return host if host and _url(scheme, host, port) == url else ""
 
@@ -160,9 +160,9 @@ def _port(url: str) -> int | None:
 
 
 def _node_port(service: Manifest | None) -> int:
-    """The nodes' port for gRPC; 0 while there is none."""
+    """Return the NodePort for gRPC, or 0 if none is assigned."""
     ports = (service or {}).get("spec", {}).get("ports") or []
-    return next((int(each.get("nodePort") or 0) for each in ports if each.get("name") == "client"), 0)
+    return next((int(port.get("nodePort") or 0) for port in ports if port.get("name") == "client"), 0)
 
 
 def _cluster_addresses(service: Manifest) -> Iterator[str]:

@@ -1,8 +1,7 @@
-"""Each member as it was seen: what etcd says of it, what Kubernetes says of it, and whether they prove it down.
+"""Evaluates the health of the members and the quorum from what etcd and Kubernetes report.
 
-Pure. Unknown is not down: a member counts as down only when its pod is gone or not running, when nothing
-listens on its port, or when the kubelet too has found it not ready for a while; silence, or an election, alone leaves
-it unknown.
+Unknown is not down (invariant 4). A member is down only if its pod is missing or not running, its port refuses
+connections, or the kubelet has also found it unready for some time. A timeout or an election alone leaves it unknown.
 """
 
 from dataclasses import dataclass
@@ -32,15 +31,21 @@ from etcd_operator.core.kube.views import is_ready
 
 Role = Literal["Voter", "Learner"]
 
-#: How long a process that runs must not have served, to the kubelet as well, before it counts as down: on a machine
-#: that is short of CPU all members may miss a probe together (seen: for 2.3 s), or elect a leader for longer than the
-#: operator waits, and a lost quorum alarms people.
+#: How long a running member must be unready before it counts as down. This avoids false reports of quorum loss: with
+#: too little CPU, all members can miss a probe together (observed for 2.3 s), or an election can outlast our timeout.
 SILENCE = timedelta(seconds=5)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class MemberState:
-    """One member. `why` tells in a few words why it is not healthy; `listed` is its entry in etcd's member list."""
+    """The evaluated state of one member.
+
+    Attributes:
+        list_entry: Its entry in etcd's member list, if known.
+        down: It is proven not to serve. A member that is neither healthy nor down is unknown.
+        foreign: It reports the ID of another etcd cluster.
+        unhealthy_reason: A short explanation, or "" if it is healthy.
+    """
 
     name: str
     pod: Manifest | None
@@ -58,17 +63,17 @@ class MemberState:
 
     @property
     def cannot_start(self) -> bool:
-        """Whether what is told of it keeps its process from running now; not while that tries once more."""
+        """Whether a known problem keeps etcd from running. False while a new attempt is running."""
         return self.problem is not None and not is_running(self.pod or {})
 
     @property
     def cannot_run(self) -> bool:
-        """Whether it has a pod that stays, and its process is proved not to run in it."""
+        """Whether etcd cannot start in a pod that exists and is not terminating."""
         return self.cannot_start and self.pod is not None and not is_terminating(self.pod)
 
     @property
     def is_full(self) -> bool:
-        """Whether etcd ended as its volume has no room."""
+        """Whether etcd exited because its volume is full."""
         return self.cannot_run and self.problem is not None and self.problem.reason == DISK_FULL
 
     @property
@@ -78,7 +83,7 @@ class MemberState:
 
 
 class Quorum(Enum):
-    """Whether etcd can take a write, as far as can be known."""
+    """Whether etcd has the quorum that it needs to accept writes."""
 
     HEALTHY = "healthy"
     LOST = "lost"
@@ -87,7 +92,7 @@ class Quorum(Enum):
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Membership:
-    """All members of one cluster in one round; `list` is etcd's own, from a quorum where one answered."""
+    """All members of a cluster. `list` is etcd's member list, and `confirmed` means that a quorum confirmed it."""
 
     members: tuple[MemberState, ...]
     list: MemberList | None
@@ -100,7 +105,7 @@ class Membership:
 
     @property
     def voter_count(self) -> int:
-        """Voters by etcd's own list where it is known: members without a pod count, as their votes do."""
+        """The number of voters, from etcd's member list if known. It includes voters without a pod."""
         if self.list is not None:
             return sum(not member.is_learner for member in self.list.members)
         return len(self.voters)
@@ -111,7 +116,7 @@ class Membership:
 
     @property
     def unhealthy(self) -> tuple[MemberState, ...]:
-        """Members that should be well and are not; a learner that simply comes up is none of them."""
+        """The unhealthy members, except learners that are starting normally or terminating."""
         return tuple(
             m
             for m in self.members
@@ -124,33 +129,33 @@ class Membership:
 
     @property
     def connected(self) -> MemberState | None:
-        """The member to tell etcd anything through: the leader, or any other that a quorum answers."""
-        sound = [member for member in self.healthy if member.answer and member.answer.linearizable]
-        return self.leader if self.leader in sound else next(iter(sound), None)
+        """The member to send requests to: a healthy voter that passed a linearizable read, preferably the leader."""
+        candidates = [member for member in self.healthy if member.answer and member.answer.linearizable]
+        return self.leader if self.leader in candidates else next(iter(candidates), None)
 
-    def survives_without(self, gone: MemberState) -> bool:
-        """Whether the voters that remain would hold a quorum of healthy ones (invariant 1)."""
+    def survives_without(self, voter: MemberState) -> bool:
+        """Whether the healthy voters would form a quorum after this voter's removal (invariant 1)."""
         remaining = self.voter_count - 1
-        return sum(member.healthy for member in self.voters if member is not gone) >= remaining // 2 + 1
+        return sum(member.healthy for member in self.voters if member is not voter) >= remaining // 2 + 1
 
-    def survives_with(self, promoted: MemberState) -> bool:
-        """Whether a quorum of the voters, this learner among them, would be healthy (invariant 1)."""
-        return promoted.healthy and len(self.healthy) + 1 >= (self.voter_count + 1) // 2 + 1
+    def survives_with(self, learner: MemberState) -> bool:
+        """Whether the healthy voters would form a quorum after this learner's promotion (invariant 1)."""
+        return learner.healthy and len(self.healthy) + 1 >= (self.voter_count + 1) // 2 + 1
 
     @property
     def alarms(self) -> frozenset[Alarm]:
-        """The alarms that are raised, as members tell that a quorum answers; a member that lags may not know yet."""
+        """The active alarms. Only members that passed a linearizable read count, because others may lag."""
         reports = [m.answer.status for m in self.members if m.answer and m.answer.linearizable and m.answer.status]
         return frozenset(alarm for report in reports for alarm in report.alarms)
 
     @property
     def alarmed(self) -> bool:
-        """Whether etcd refuses writes, as the data of members differs."""
+        """Whether a CORRUPT alarm makes etcd reject writes."""
         return any(alarm.kind is AlarmKind.CORRUPT for alarm in self.alarms)
 
     @property
     def answering(self) -> int:
-        """Members of which etcd said anything at all."""
+        """The number of members that returned their status."""
         return sum(member.answer is not None and member.answer.status is not None for member in self.members)
 
     @property
@@ -159,9 +164,8 @@ class Membership:
 
     @property
     def quorum(self) -> Quorum:
-        if (
-            self.confirmed or len(self.healthy) >= self.needed
-        ):  # one member's word is enough: etcd asked a quorum for it
+        # One linearizable read is enough, because it needs a quorum.
+        if self.confirmed or len(self.healthy) >= self.needed:
             return Quorum.HEALTHY
         possible = len(self.healthy) + sum(not member.down for member in self.voters if not member.healthy)
         return Quorum.UNKNOWN if possible >= self.needed else Quorum.LOST
@@ -173,7 +177,7 @@ class Membership:
 
     @property
     def leader(self) -> MemberState | None:
-        """The member that a healthy member names as leader, of the newest term if they differ."""
+        """The leader according to the healthy members. If they disagree, the newest term wins."""
         reports = [m.answer.status for m in self.members if m.healthy and m.answer and m.answer.status]
         for report in sorted(reports, key=lambda report: report.raft_term, reverse=True):
             for member in self.members:
@@ -183,43 +187,46 @@ class Membership:
 
 
 def membership(observed: Observation, desired: DesiredCluster) -> Membership:
-    """The members of `plan`, each with what was seen of it."""
-    listed, confirmed = member_list(observed, desired.cluster_id)
-    by_name = {member.name: member for member in listed.members} if listed else {}
-    by_url = {url: member for member in (listed.members if listed else ()) for url in member.peer_urls}
+    """Evaluate each member of `desired` against the observation."""
+    etcd_list, confirmed = member_list(observed, desired.cluster_id)
+    by_name = {member.name: member for member in etcd_list.members} if etcd_list else {}
+    by_url = {url: member for member in (etcd_list.members if etcd_list else ()) for url in member.peer_urls}
     members = tuple(
         _seen_member(observed, desired, name, by_url.get(desired.peer_url(name)) or by_name.get(name))
         for name in desired.members
     )
     return Membership(
-        members=members, list=listed, confirmed=confirmed, cluster_id=hex_id(listed.cluster_id) if listed else ""
+        members=members,
+        list=etcd_list,
+        confirmed=confirmed,
+        cluster_id=hex_id(etcd_list.cluster_id) if etcd_list else "",
     )
 
 
-def _seen_member(observed: Observation, desired: DesiredCluster, name: str, listed: Member | None) -> MemberState:
+def _seen_member(observed: Observation, desired: DesiredCluster, name: str, list_entry: Member | None) -> MemberState:
     pod, answer = observed.objects.pods.get(name), observed.answers.get(name)
     foreign = _is_foreign(answer, desired.cluster_id)
     problem = _foreign_volume(observed, desired, name) or _trouble(observed, name, pod)
     if problem and problem.reason == NO_FILE and desired.member_record(name).joining:
-        problem = None  # its pod was made ahead, and starts again with the file that it has now
+        problem = None  # The pod was created in advance. It finds its file on the next start.
     if problem and desired.awaits_backup and problem.reason == DATA_MISSING:
-        problem = None  # it refuses until its volume is filled
-    why = _why(pod, answer, foreign=foreign, listed=listed, plan=desired, trouble=problem)
+        problem = None  # The bootstrap guard stops the member until the backup is staged.
+    reason = _why(pod, answer, foreign=foreign, listed=list_entry, plan=desired, trouble=problem)
     return MemberState(
         name=name,
         pod=pod,
         answer=answer,
-        listed=listed,
-        healthy=not why,
-        down=bool(why) and _is_down(observed, name, pod, answer),
+        listed=list_entry,
+        healthy=not reason,
+        down=bool(reason) and _is_down(observed, name, pod, answer),
         foreign=foreign,
-        why=why,
+        why=reason,
         problem=problem,
     )
 
 
 def _foreign_volume(observed: Observation, desired: DesiredCluster, name: str) -> Problem | None:
-    """A volume that another etcd cluster's data is recorded on; this cluster's directory is not there."""
+    """Return a problem if the member's claim records the data of another etcd cluster."""
     claim = observed.objects.claims.get(observed.names.claim(name))
     record = volume_record(claim, name) if claim else None
     if record is None or not desired.cluster_id or record.cluster_id == desired.cluster_id:
@@ -233,8 +240,8 @@ def _foreign_volume(observed: Observation, desired: DesiredCluster, name: str) -
 
 def _trouble(observed: Observation, name: str, pod: Manifest | None) -> Problem | None:
     claim = observed.objects.claims.get(observed.names.claim(name))
-    from_claim = claim_trouble(claim, observed.complaints, observed.at) if claim else None
-    return from_claim or (
+    claim_problem = claim_trouble(claim, observed.complaints, observed.at) if claim else None
+    return claim_problem or (
         pod_trouble(pod, observed.complaints, observed.at) if pod else refused_pods(observed.complaints)
     )
 
@@ -252,16 +259,16 @@ def _why(
     plan: DesiredCluster,
     trouble: Problem | None,
 ) -> str:
-    """Why a member is not healthy; empty when it is."""
+    """Return why a member is unhealthy, or "" if it is healthy."""
     if pod is None:
         return "its pod is missing"
-    if is_terminating(pod):  # also while it still answers: nothing may be built on it any more
+    if is_terminating(pod):  # It may still respond, but no decision may rely on it.
         return "its pod is terminating"
     if foreign and answer and answer.status:
         return f"it serves the data of another etcd cluster ({hex_id(answer.status.cluster_id)})"
     if answer is None:
-        starting = "it could not be asked" if is_running(pod) else "its pod is starting"
-        return trouble.reason if trouble else starting
+        fallback = "it could not be asked" if is_running(pod) else "its pod is starting"
+        return trouble.reason if trouble else fallback
     if answer.status and listed and answer.status.member_id != listed.id:
         return "it still runs as the member that was removed"
     if answer.status and any(_is_corrupt(alarm, answer.status.member_id) for alarm in answer.status.alarms):
@@ -282,15 +289,15 @@ def _is_corrupt(alarm: Alarm, member_id: int) -> bool:
 
 
 def _is_down(observed: Observation, name: str, pod: Manifest | None, answer: Answer | None) -> bool:
-    """Proof: see the module's docstring. etcd's own readiness, the kubelet's probe, takes a quorum."""
+    """Whether the member is proven down, as the module docstring defines. The readiness probe needs a quorum."""
     if pod is None or is_terminating(pod) or not is_running(pod):
         return True
     if answer and answer.error and answer.error.kind == "refused":
         return True
-    place = observed.places.get(name)
-    stale = place is not None and place.node in AWAY  # what the kubelet said last of its containers
+    placement = observed.places.get(name)
+    stale = placement is not None and placement.node in AWAY  # The kubelet no longer updates the container statuses.
     if is_ready(pod) or (is_unready_for_others(pod) and not stale):
         return False
-    changed = ready_changed(pod)
-    # A time to come is that of a node whose clock is ahead: it says nothing about how long.
-    return changed is None or not timedelta(0) <= observed.at - changed < SILENCE
+    changed_at = ready_changed(pod)
+    # A future time comes from a node whose clock is ahead, so it gives no duration.
+    return changed_at is None or not timedelta(0) <= observed.at - changed_at < SILENCE

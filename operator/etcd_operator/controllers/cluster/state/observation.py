@@ -1,8 +1,4 @@
-"""What was seen of one EtcdCluster in one round: the only thing that `plan` and `status` judge from.
-
-Pure data. Nothing here remembers earlier rounds but `remembered`, the Secrets that were seen before and
-have vanished since: an authority's key exists nowhere else.
-"""
+"""The data that one reconcile observes about an EtcdCluster. It is the only input of `plan` and `status`."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -22,7 +18,7 @@ Named = Mapping[str, Manifest]
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Objects:
-    """The live Kubernetes objects of one cluster, by name; read at one moment, past the watch."""
+    """A snapshot of one cluster's Kubernetes objects, by kind and name."""
 
     stateful_sets: Named = field(default_factory=dict)
     config_maps: Named = field(default_factory=dict)
@@ -32,7 +28,7 @@ class Objects:
     deployments: Named = field(default_factory=dict)
     network_policies: Named = field(default_factory=dict)
     pods: Named = field(default_factory=dict)
-    #: Pods with the cluster's label that are no members': that of a recovery, and what an older StatefulSet left.
+    #: Pods with the cluster's label that are not members: proxies, helper pods, and pods of an earlier StatefulSet.
     other_pods: Named = field(default_factory=dict)
     claims: Named = field(default_factory=dict)
     #: Objects that have a name that the cluster may need, and no proof that they are ours. See `ownership`.
@@ -56,7 +52,7 @@ class Objects:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class WarningEvent:
-    """A Warning event that Kubernetes wrote about an object of the cluster, such as a volume that cannot be made."""
+    """A Kubernetes Warning event about one of the cluster's objects, such as a provisioning failure."""
 
     kind: str
     name: str
@@ -65,23 +61,26 @@ class WarningEvent:
 
 
 class Nodes(Enum):
-    """What there is of the nodes that something is tied to."""
+    """The combined state of the nodes to which a pod or volume is bound."""
 
-    READY = "ready"  # at least one; also where it is tied to none
+    READY = "ready"  # At least one is ready, or there is no node constraint.
     NOT_READY = "not ready"
-    GONE = "gone"  # no Node object is left of any
+    GONE = "gone"  # None of the Node objects exists.
 
 
-#: Nobody runs there just now.
 AWAY = frozenset({Nodes.GONE, Nodes.NOT_READY})
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Placement:
-    """Where a member's volume can be mounted (`home`), and where its pod is (`node`); `None`: not known.
+    """The nodes on which a member's volume and pod depend.
 
-    `volume` and `uid` are those of the PersistentVolume, `homes` names the nodes that it is tied to, `retained` tells
-    whether it outlives its claim.
+    Attributes:
+        volume: Name of the PersistentVolume. `uid` is its UID.
+        retained: The volume outlives its claim.
+        volume_node_state: State of the nodes that can mount the volume, or `None` if unknown.
+        volume_nodes: The names of those nodes.
+        pod_node_state: State of the pod's node, or `None` if unknown.
     """
 
     volume: str = ""
@@ -94,33 +93,33 @@ class Placement:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ResizeRefusal:
-    """What the API server said when a claim was to ask for `size`, and when it said it."""
+    """The API server's rejection of a request to expand a claim to `size`."""
 
     size: str
     message: str
     at: datetime
 
 
-#: Nodes whose addresses a certificate may name: more would not fit into handshakes that anybody wants.
+#: The addresses of more nodes would make the certificate too large for a practical TLS handshake.
 MOST_NAMED = 100
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Node:
-    """A node of this Kubernetes and its addresses, the one that serves others best first."""
+    """A Kubernetes node. The preferred address for clients is first."""
 
     name: str
     addresses: tuple[str, ...]
     ready: bool
 
 
-#: A Secret outside the cluster's namespace: namespace and name.
+#: The namespace and name of a Secret outside the cluster's namespace.
 NamespacedName = tuple[str, str]
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class DeliveryRefusal:
-    """What the API server said when a client's Secret was to be written or removed elsewhere; when to try again."""
+    """The API server's rejection of a request to write or delete a client Secret's copy."""
 
     message: str
     again_at: datetime
@@ -128,26 +127,28 @@ class DeliveryRefusal:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Elsewhere:
-    """What there is of, or for, `spec.clients` beside the cluster's own objects; read only where it matters."""
+    """The additional objects that `spec.clients` depends on. They are read only when needed."""
 
-    #: Secrets with the labels of this EtcdCluster's copies, and whatever stands where a copy is to be.
+    #: Secrets that are labeled as this cluster's copies, or that have the name of a requested copy.
     copies: Mapping[NamespacedName, Manifest] = field(default_factory=dict)
     #: Namespaces that the spec names, `None` for one that does not exist.
     namespaces: Mapping[str, Manifest | None] = field(default_factory=dict)
-    #: Namespaces that could not be read, or in which Secrets could not, and why.
+    #: The error for each namespace that could not be read, or whose Secrets could not be read.
     unreadable: Mapping[str, str] = field(default_factory=dict)
-    #: Why it is not known where copies are; empty where it is.
+    #: Why the copies could not be listed, or "".
     unlisted: str = ""
-    #: Secrets of others in the cluster's own namespace that have the names of clients'.
+    #: Unowned Secrets in the cluster's namespace that have the name of a client Secret.
     taken: frozenset[str] = frozenset()
     refusals: Mapping[NamespacedName, DeliveryRefusal] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class RestoredKeys:
-    """What members that were just restored tell of their keys: the hash of all, by member, at one revision.
+    """The data that verifies a restore.
 
-    count: how many keys the backup had; `None` where etcd cannot tell that any more.
+    Attributes:
+        hashes: The hash of all keys at one revision, by member.
+        count: The number of keys that the backup had, or `None` if etcd can no longer report it.
     """
 
     hashes: Mapping[str, KeyHash]
@@ -156,67 +157,65 @@ class RestoredKeys:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Observation:
-    """One picture of one cluster. `answers` has an entry for every member whose pod could be asked."""
+    """One observation of a cluster. `answers` has an entry for every member that could be queried."""
 
     at: datetime
-    #: What the API server's clock showed when it last answered; `None`: not known.
+    #: The API server's time in its last response, or `None` if unknown.
     server_time: datetime | None = None
     cluster: EtcdCluster
     names: Names
     objects: Objects
     answers: Mapping[str, Answer] = field(default_factory=dict)
     complaints: tuple[WarningEvent, ...] = ()
-    #: By member, of those whose pods are not well; empty where the operator may not read nodes and volumes.
+    #: By member, for unhealthy pods. Empty without permission to read Nodes and PersistentVolumes.
     places: Mapping[str, Placement] = field(default_factory=dict)
     operator_namespace: str = ""
-    #: All of them, where a Service is of type NodePort: more than `MOST_NAMED`, and there are others beside; `None`
-    #: where they are not known.
+    #: Read if a Service has type NodePort. `None` if unknown, and incomplete if longer than `MAX_CERTIFICATE_NODES`.
     nodes: tuple[Node, ...] | None = ()
-    #: What API servers are told, or run with, to reach their etcd, by ApiServerBindings; `None` where that is not
-    #: known. Read only while there is a Service of a member that may be gone.
+    #: The etcd URLs that bound API servers use or are configured to use, or `None` if unknown. Read only while a
+    #: Service exists for a member that may have been removed.
     listed_servers: frozenset[str] | None = None
-    #: By member, at one revision: asked only while etcd's corruption alarm is raised; `None` while they are computed.
+    #: Key hashes at one revision, by member. Requested only during a CORRUPT alarm, and `None` while in progress.
     hashes: Mapping[str, KeyHash] | None = field(default_factory=dict)
     #: etcd's error if it denied access to the hashes for `hashes` or `restored_keys`.
     hash_denial: EtcdError | None = None
+    #: Secrets from earlier reconciles that have since disappeared. A CA's key exists nowhere else.
     remembered: Named = field(default_factory=dict)
-    #: Objects that the API server keeps otherwise than they were applied, by kind and name: the digest of what was
-    #: wanted, and the state that came of it. Applying them again would change nothing.
+    #: Objects that the API server mutated when they were applied, by kind and name. The value is the desired hash and
+    #: the resulting `write_version`. Applying them again would change nothing.
     accepted: Mapping[tuple[str, str], tuple[str, str]] = field(default_factory=dict)
-    #: What etcd answered to a change of its members a moment ago, in words; empty when it may be asked again.
+    #: etcd's recent rejection of a membership change, or "" if a change may be attempted.
     refusal: str = ""
-    #: Members that were told to defragment their databases a while ago: those that did not shrink are let alone.
+    #: Members that were recently asked to defragment. They are not asked again if their database did not shrink.
     #: The value is the error with which the request ended, if any.
     defragmented: Mapping[str, EtcdError | None] = field(default_factory=dict)
-    #: What the API server answered to volume claims that were to grow and did not, by the claim's UID.
+    #: Rejected volume expansions, by claim UID.
     resizes: Mapping[str, ResizeRefusal] = field(default_factory=dict)
-    #: What the API server says against the pods that the user's spec describes, by the spec's revision, before any is
-    #: made; see `template_check`.
+    #: The API server's dry-run rejections of the pod template, by spec revision. See `observe.template_check`.
     refused_pods: Mapping[str, str] = field(default_factory=dict)
-    #: The members whose pod has not been created from a new template in time; see `revert_rules`.
+    #: The members whose pod has not been created from a new template in time. See `plan.revert`.
     overdue_pods: frozenset[str] = frozenset()
-    #: While an authority is rotated, what members did in a handshake with one for whom the newest authority vouches.
+    #: During a CA rotation, the result of a handshake with each member, using a certificate from the newest CA.
     handshakes: Mapping[tuple[Side, str], Handshake] = field(default_factory=dict)
-    #: Bindings whose API servers do not all trust the client authorities of now; read while those are rotated.
+    #: During a client CA rotation, the bindings whose API servers do not all trust the current CAs.
     api_servers_behind: tuple[str, ...] = ()
-    #: The Secrets with authorities that the user provides, by side, where they exist.
+    #: The user-provided CA Secrets that exist.
     provided: Mapping[Side, Manifest] = field(default_factory=dict)
-    #: For `spec.bootstrap.from` with a reference: the backup that it leads to, or why it leads to none.
+    #: The backup that `spec.bootstrap.from` refers to, or why the reference cannot be resolved.
     backup: RestoreRequest | None = None
     no_backup: Obstacle | None = None
-    #: Asked only while a restored etcd is to prove its data; `None` while that is being worked out.
+    #: Requested only while restored data is verified, and `None` while in progress.
     restored_keys: RestoredKeys | None = None
-    #: For `spec.clients`.
     elsewhere: Elsewhere = field(default_factory=Elsewhere)
-    #: The image of `etcd_operator.agent`; empty where it is not known, or not needed.
+    #: The image of `etcd_operator.agent`, or "" if it is unknown or not needed.
     agent_image: str = ""
-    #: A new incarnation's name, should one be needed; drawn outside so that `plan` stays pure.
+    #: A random ID for a new data directory. The observer generates it, so that planning is deterministic.
     fresh_incarnation: str
-    #: A user and a password that nobody knows yet, should they be needed; drawn outside as well.
+    #: Random credentials for the proxy, in case new ones are needed.
     fresh_login: Login = field(repr=False)
 
     def is_accepted(self, desired: Manifest, live: Manifest | None) -> bool:
-        """Whether `live` is still just what came of applying `desired`, which somebody in the API server rewrites."""
+        """Whether `live` is still the result of applying `desired`, as the API server mutated it."""
         if live is None:
             return False
         key = (desired["kind"], desired["metadata"]["name"])
@@ -224,6 +223,6 @@ class Observation:
 
 
 def state_of(manifest: Manifest) -> str:
-    """What changes whenever somebody writes an object, but not when a controller reports on it."""
+    """Return a value that changes when the object is written, but not when a controller updates its status."""
     metadata = manifest["metadata"]
     return f"{metadata['uid']}/{metadata.get('generation') or metadata['resourceVersion']}"

@@ -1,8 +1,7 @@
-"""Authorities that the user provides, checked before they are used.
+"""Validates user-provided CAs.
 
-Pure. Such an authority takes the place of one that the operator would make: it is copied into the cluster's own Secret,
-from which all certificates are issued, and another one in its place is taken over by a rotation. What cannot be used is
-told and left alone: the cluster goes on with the copy that it has.
+The operator copies a provided CA into the cluster's CA Secret and issues certificates from the copy. Providing another
+CA starts a rotation. An unusable CA is reported, and the cluster keeps its current copy.
 """
 
 from datetime import timedelta
@@ -13,18 +12,18 @@ from etcd_operator.controllers.cluster.state.observation import Observation
 from etcd_operator.core.kube.views import secret_data
 from etcd_operator.core.pki import Authority, PKIError, inspect, signed_by, split_bundle
 
-#: An authority must be valid for so long still: it takes two restarts of all members to replace it.
+#: Replacing a CA takes two rolling restarts, so it must remain valid for at least this long.
 AT_LEAST = timedelta(hours=1)
 
 
 def secret_of(observed: Observation, side: Side) -> str:
-    """The Secret that the user's spec names for that side; empty where the operator's own authority is wanted."""
+    """Return the name of the Secret that the spec refers to, or "" if this side has no provided CA."""
     tls = observed.cluster.spec.tls.peer if side == "peer" else observed.cluster.spec.tls.client
     return tls.secret_ref.name if tls.mode == "Provided" and tls.secret_ref else ""
 
 
 def provided(observed: Observation, side: Side) -> Authority | None:
-    """The user's authority; `None` where there is none that can be used."""
+    """Return the provided CA, or `None` if it is absent or unusable."""
     if not secret_of(observed, side) or _problem(observed, side):
         return None
     data = secret_data(observed.provided.get(side))
@@ -32,7 +31,7 @@ def provided(observed: Observation, side: Side) -> Authority | None:
 
 
 def provided_problems(observed: Observation) -> list[str]:
-    """What is wrong with the user's authorities, and what to do, one sentence each."""
+    """Return one message, with the remedy, for each unusable provided CA."""
     sides: tuple[Side, ...] = ("client", "peer")
     return [
         f"Secret {secret_of(observed, side)} (spec.tls.{side}.secretRef): {problem}"
@@ -58,7 +57,7 @@ def _problem(observed: Observation, side: Side) -> str:
         return f"{field}: {problem}"
     if not signed_by(info.pem, info.pem):
         return "tls.crt: it is signed by another authority; put a self-signed one there"
-    if info.limited:  # members are also `localhost`, and clients have names without a domain
+    if info.limited:  # Certificates also name `localhost`, and client names have no domain.
         return "tls.crt: it may not sign for every name (name constraints); put one there that may"
     if observed.at < info.not_before:
         return f"tls.crt: it is not valid before {info.not_before:%Y-%m-%d %H:%M} UTC"

@@ -18,25 +18,25 @@ from etcd_operator.core.pki import PKIError, key_matches, signed_by, split_bundl
 
 
 def expired_ca(observed: Observation, desired: DesiredCluster, side: Side) -> HeldAuthority | None:
-    """The authority of that side where it has expired, by the operator's clock and by the API server's.
+    """Return the side's CA if it has expired by both the operator's and the API server's clock, otherwise `None`.
 
-    One clock alone may be wrong, and an authority that is taken away too early takes the quorum along. Nor is one that
-    a stray hand put there the members': they trust another, which has not expired.
+    One clock can be wrong, and replacing a CA too early breaks the quorum. An expired CA from an external change does
+    not count, because the members trust another CA that is still valid.
     """
-    own = held(side, secret_data(observed.objects.secrets.get(authority_name(desired, side))))
-    if own is None or not has_expired(own.signer.cert_pem, earliest_time(observed)):
+    ca = held(side, secret_data(observed.objects.secrets.get(authority_name(desired, side))))
+    if ca is None or not has_expired(ca.signer.cert_pem, earliest_time(observed)):
         return None
-    trusted, following = trusted_bundle(observed, desired, side), own.next.cert_pem if own.next else b""
-    return own if is_in_bundle(following, trusted) else None
+    trusted, next_cert = trusted_bundle(observed, desired, side), ca.next.cert_pem if ca.next else b""
+    return ca if is_in_bundle(next_cert, trusted) else None
 
 
 def earliest_time(observed: Observation) -> datetime:
-    """The time of now, by the clock that is behind: a certificate of a time that is yet to come lets nobody in."""
+    """Return the earlier of the operator's and the API server's time, so that new certificates are valid at once."""
     return min(observed.at, observed.server_time or observed.at)
 
 
 def is_ca_usable(observed: Observation, desired: DesiredCluster, side: Side) -> bool:
-    """Whether the authority's Secret holds one that can sign, and the one that is trusted already, if any is."""
+    """Whether the CA Secret has an unexpired CA that can sign and is in the members' trust bundle, if one exists."""
     data = secret_data(observed.objects.secrets.get(authority_name(desired, side)))
     trusted = trusted_bundle(observed, desired, side)
     return (
@@ -47,7 +47,7 @@ def is_ca_usable(observed: Observation, desired: DesiredCluster, side: Side) -> 
 
 
 def is_in_bundle(certificate: bytes, trusted: bytes) -> bool:
-    """Whether it is among those that are trusted, or none is."""
+    """Whether the bundle contains the certificate or is empty."""
     return not trusted or certificate in bundle_certificates(trusted)
 
 
@@ -60,17 +60,14 @@ def bundle_certificates(certificates: bytes) -> tuple[bytes, ...]:
 
 
 def authority(observed: Observation, desired: DesiredCluster, side: Side) -> HeldAuthority | None:
-    """The authority that signs certificates of that side now; `None` while none can."""
+    """Return the CA that signs this side's certificates, or `None` if it is unusable."""
     if not is_ca_usable(observed, desired, side):
         return None
     return held(side, secret_data(observed.objects.secrets.get(authority_name(desired, side))))
 
 
 def trusted_bundle(observed: Observation, desired: DesiredCluster, side: Side) -> bytes:
-    """The authorities that members and clients of that side trust now, by their own Secret; empty for none.
-
-    One that has expired is none: whoever trusts it lets nobody in by it.
-    """
+    """Return the unexpired CAs in the Secret that the members mount for this side, or b"" if there are none."""
     if not desired.bootstrapped:
         return b""
     for request in member_leaf_requests(desired, side):
@@ -78,7 +75,7 @@ def trusted_bundle(observed: Observation, desired: DesiredCluster, side: Side) -
         trusted = data.get("ca.crt", b"")
         if trusted and not key_pair_problem(data.get("tls.crt", b""), data.get("tls.key", b""), trusted):
             return b"".join(
-                each for each in bundle_certificates(trusted) if not has_expired(each, earliest_time(observed))
+                cert for cert in bundle_certificates(trusted) if not has_expired(cert, earliest_time(observed))
             )
     return b""
 
@@ -88,9 +85,9 @@ def member_leaf_requests(desired: DesiredCluster, side: Side) -> list[LeafReques
 
 
 @lru_cache(maxsize=4096)
-def key_pair_problem(cert: bytes, key: bytes, authority: bytes) -> str:
+def key_pair_problem(cert: bytes, key: bytes, ca_bundle: bytes) -> str:
     try:
-        if not signed_by(cert, authority):
+        if not signed_by(cert, ca_bundle):
             return "the certificate is not signed by the authority"
         return "" if key_matches(cert, key) else "the key does not belong to the certificate"
     except PKIError as error:

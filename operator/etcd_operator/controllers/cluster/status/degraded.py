@@ -1,7 +1,4 @@
-"""The condition Degraded of an EtcdCluster: what needs attention although, or because, clients may be served.
-
-Pure.
-"""
+"""Computes the Degraded condition, which reports problems that need attention even if clients are served."""
 
 from collections.abc import Sequence
 from datetime import datetime
@@ -32,7 +29,7 @@ from etcd_operator.core.kube.names import NO_SPACE
 
 
 def degraded(state: ClusterState, outcome: Outcome) -> ConditionState:
-    """Whether something needs attention although, or because, clients may be served.
+    """Report the most important problem.
 
     A refusal by etcd comes first, because it keeps the operator from repairing the other problems.
     """
@@ -48,44 +45,46 @@ def degraded(state: ClusterState, outcome: Outcome) -> ConditionState:
 
 def _degraded(state: ClusterState, outcome: Outcome) -> ConditionState:
     if not state.desired.bootstrapped:
-        trouble = outcome.rejection or first_trouble(state) or founding_problem(state)
-        if trouble:
-            return ConditionState("Degraded", "True", trouble.reason, trouble.message)
+        bootstrap_problem = outcome.rejection or first_trouble(state) or founding_problem(state)
+        if bootstrap_problem:
+            return ConditionState("Degraded", "True", bootstrap_problem.reason, bootstrap_problem.message)
         if state.problems and not state.initialized:
             return ConditionState("Degraded", "True", "InvalidSpec", "; ".join(state.problems))
         return ConditionState("Degraded", "False", "Bootstrapping", "the cluster is being made")
     if outcome.rejection is not None and (is_switching(state) or is_starting(state)):
         return ConditionState("Degraded", "True", outcome.rejection.reason, outcome.rejection.message)
-    if held_up := stuck(state):
-        return ConditionState("Degraded", "True", "Restoring", held_up)
+    if delay := stuck(state):
+        return ConditionState("Degraded", "True", "Restoring", delay)
     if is_switching(state):
         return ConditionState("Degraded", "False", "Restoring", "the members start again with the data of a backup")
     if is_starting(state) and not first_trouble(state):
         return ConditionState("Degraded", "False", "Starting", "the members are starting")
-    if at_risk := data_at_risk(state):
-        return ConditionState("Degraded", "True", "VolumeDeleted", at_risk)
-    if lost := lost_authorities(state.observed, state.desired):
+    if risk := data_at_risk(state):
+        return ConditionState("Degraded", "True", "VolumeDeleted", risk)
+    if secret_names := lost_authorities(state.observed, state.desired):
         message = (
-            f"Secret {', '.join(lost)} was deleted or replaced: certificates are valid but cannot be renewed; "
+            f"Secret {', '.join(secret_names)} was deleted or replaced: certificates are valid but cannot be renewed; "
             "put the Secret back from a backup"
         )
         return ConditionState("Degraded", "True", "AuthorityLost", message)
-    if refused := provided_problems(state.observed):
+    if ca_errors := provided_problems(state.observed):
         sides = wanted_authorities(state.desired)
-        kept = all(authority(state.observed, state.desired, side) for side in sides)
-        then = "the members keep the authority that they have" if kept else "the one that the members have has expired"
-        message = f"{'; '.join(refused)}; {then}"
-        return ConditionState("Degraded", "True", "AuthorityRefused", message)
-    if late := expiry(state):
-        return ConditionState("Degraded", "True", "CertificateExpires", late)
-    if differ := corruption(state):
-        return ConditionState("Degraded", "True", "CorruptionAlarm", differ)
-    if full := no_space(state):
-        return ConditionState("Degraded", "True", NO_SPACE, full)
-    if ailing := tuple(member for member in state.membership.unhealthy if not _restarts_as_planned(state, member)):
-        return ConditionState(
-            "Degraded", "True", "MembersUnhealthy", "; ".join(_ailment(state, each) for each in ailing)
+        has_usable_cas = all(authority(state.observed, state.desired, side) for side in sides)
+        effect = (
+            "the members keep the authority that they have"
+            if has_usable_cas
+            else "the one that the members have has expired"
         )
+        message = f"{'; '.join(ca_errors)}; {effect}"
+        return ConditionState("Degraded", "True", "AuthorityRefused", message)
+    if expiry_notice := expiry(state):
+        return ConditionState("Degraded", "True", "CertificateExpires", expiry_notice)
+    if corruption_alarm := corruption(state):
+        return ConditionState("Degraded", "True", "CorruptionAlarm", corruption_alarm)
+    if quota_notice := no_space(state):
+        return ConditionState("Degraded", "True", NO_SPACE, quota_notice)
+    if unhealthy := tuple(member for member in state.membership.unhealthy if not _restarts_as_planned(state, member)):
+        return ConditionState("Degraded", "True", "MembersUnhealthy", "; ".join(_ailment(state, m) for m in unhealthy))
     if outcome.rejection is not None:
         return ConditionState("Degraded", "True", outcome.rejection.reason, outcome.rejection.message)
     if reverted := reverted_rollout(state):
@@ -98,8 +97,8 @@ def _degraded(state: ClusterState, outcome: Outcome) -> ConditionState:
         return ConditionState("Degraded", "False", "Restarting", f"{', '.join(restarting)} restarts as planned")
     if problem := proxy_problem(state):
         return ConditionState("Degraded", "True", "ProxiesUnhealthy", problem)
-    if full := nearly_full(state):
-        return ConditionState("Degraded", "False", "NearlyFull", full)
+    if quota_notice := nearly_full(state):
+        return ConditionState("Degraded", "False", "NearlyFull", quota_notice)
     if memory := memory_limit_problem(state):
         return ConditionState("Degraded", "False", "MemoryLimit", memory)
     if shared := _shared_nodes(state):
@@ -108,32 +107,32 @@ def _degraded(state: ClusterState, outcome: Outcome) -> ConditionState:
 
 
 def _ailment(state: ClusterState, member: MemberState) -> str:
-    told, due = member.problem.message if member.problem else f"{member.name}: {member.why}", None
-    told += whereabouts(state, member)
+    message, deadline = member.problem.message if member.problem else f"{member.name}: {member.why}", None
+    message += whereabouts(state, member)
     if member.name in wanted_members(state):
-        due = cure_due(state, member)
-    if due is None:
-        return told
-    what = "it is restarted once more" if cure(state, member) is Cure.RESTART else "a new member takes its place"
-    if due <= state.observed.at:
-        return f"{told}; {what} as soon as the others can do without it"
-    return f"{told}; {what} unless it is back by {due:%Y-%m-%dT%H:%M:%SZ}"
+        deadline = cure_due(state, member)
+    if deadline is None:
+        return message
+    action = "it is restarted once more" if cure(state, member) is Cure.RESTART else "a new member takes its place"
+    if deadline <= state.observed.at:
+        return f"{message}; {action} as soon as the others can do without it"
+    return f"{message}; {action} unless it is back by {deadline:%Y-%m-%dT%H:%M:%SZ}"
 
 
 def _restarts_as_planned(state: ClusterState, member: MemberState) -> bool:
-    """Whether a member is away for a restart in order, and not for longer than one takes."""
+    """Whether the member is unavailable because of a rolling restart, and within the grace period."""
     if not is_restarting(state, member) or member.problem or _is_told(state, member):
         return False
-    created = (member.pod or {}).get("metadata", {}).get("creationTimestamp")
+    since = (member.pod or {}).get("metadata", {}).get("creationTimestamp")
     if is_terminating(member.pod):
-        created = (member.pod or {})["metadata"]["deletionTimestamp"]
-    return member.pod is None or (created is not None and state.observed.at - datetime.fromisoformat(created) < START)
+        since = (member.pod or {})["metadata"]["deletionTimestamp"]
+    return member.pod is None or (since is not None and state.observed.at - datetime.fromisoformat(since) < START)
 
 
 def _is_told(state: ClusterState, member: MemberState) -> bool:
-    """Whether the status that stands tells of it already: then another process is no news before it is well."""
-    standing = state.observed.cluster.status.conditions if state.observed.cluster.status else ()
-    return any(each.reason == "MembersUnhealthy" and member.name in each.message for each in standing)
+    """Whether the status already reports the member as unhealthy. If so, it stays reported through a restart."""
+    conditions = state.observed.cluster.status.conditions if state.observed.cluster.status else ()
+    return any(condition.reason == "MembersUnhealthy" and member.name in condition.message for condition in conditions)
 
 
 def _all_healthy(members: Sequence[MemberState]) -> str:
@@ -143,12 +142,12 @@ def _all_healthy(members: Sequence[MemberState]) -> str:
 
 
 def _shared_nodes(state: ClusterState) -> str:
-    on: dict[str, list[str]] = {}
+    by_node: dict[str, list[str]] = {}
     for member in state.membership.members:
         if member.node:
-            on.setdefault(member.node, []).append(member.name)
+            by_node.setdefault(member.node, []).append(member.name)
     return "; ".join(
         f"{' and '.join(names)} share node {node}: its loss would take {len(names)} members at once"
-        for node, names in sorted(on.items())
+        for node, names in sorted(by_node.items())
         if len(names) > 1
     )

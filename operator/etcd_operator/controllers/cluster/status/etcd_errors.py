@@ -1,4 +1,4 @@
-"""Explains a request that etcd keeps refusing: what is blocked, etcd's message, and the remedy. Pure."""
+"""Explains a request that etcd keeps refusing: what is blocked, etcd's message, and the remedy."""
 
 from etcd_operator.api import EtcdCluster
 from etcd_operator.controllers.cluster.plan.common.steps import Outcome

@@ -1,7 +1,6 @@
-"""The events of an EtcdCluster: the story of each change, told once.
+"""Derives Kubernetes events from plan steps and status changes.
 
-Pure. Judged from the status that stood and the one that follows, so that a restart of the operator tells nothing
-twice.
+Status events result from comparing the stored status with the new one, so an operator restart does not repeat them.
 """
 
 from dataclasses import dataclass
@@ -42,7 +41,7 @@ class Event:
 
 
 def tales_of_steps(plan: Plan, *, published: bool) -> list[Event]:
-    """What is done about a cluster that clients use, one event a step; making one is told by its conditions."""
+    """Return at most one event per step. Routine writes before the cluster is `published` produce none."""
     events = []
     for step in plan.steps:
         match step:
@@ -76,13 +75,13 @@ def tales_of_steps(plan: Plan, *, published: bool) -> list[Event]:
             case MoveLeader():
                 events.append(_tale("MovingLeader", f"{step.member} is to lead: {step.reason}"))
             case DisarmAlarm():
-                told = f"disarming the alarm {step.alarm.kind} of member {step.member}: {step.reason}"
-                events.append(_tale("DisarmingAlarm", told))
+                message = f"disarming the alarm {step.alarm.kind} of member {step.member}: {step.reason}"
+                events.append(_tale("DisarmingAlarm", message))
             case Defragment():
                 events.append(_tale("Defragmenting", f"defragmenting {step.member}: {step.reason}"))
             case FillLog():
-                told = f"putting {step.entries} entries without effect into the log: {step.reason}"
-                events.append(_tale("SavingSnapshots", told))
+                message = f"putting {step.entries} entries without effect into the log: {step.reason}"
+                events.append(_tale("SavingSnapshots", message))
             case RetainVolume():
                 events.append(
                     _tale("KeepingVolume", f"PersistentVolume {step.volume} outlives its claim: {step.reason}")
@@ -101,19 +100,19 @@ def _tale(reason: str, message: str) -> Event:
 
 
 def tales_of_status(before: EtcdClusterStatus | None, after: EtcdClusterStatus) -> list[Event]:
-    """What changed between two statuses, as far as a person would want to be told."""
+    """Return events for the significant changes between two statuses."""
     old = {condition.type: condition for condition in (before.conditions if before else ())}
     events = [_told(old.get(new.type), new) for new in after.conditions]
     return [event for event in (*events, _beginning(before, after)) if event is not None]
 
 
 def _beginning(before: EtcdClusterStatus | None, after: EtcdClusterStatus) -> Event | None:
-    """An etcd that runs, and not with the backup that it was to begin with."""
-    told, stood = after.restore, before.restore if before else None
-    if told is None or after.bootstrap is None or (told.id, told.state) != (BOOTSTRAP, "Failed"):
+    """Warn once if the cluster runs without the backup that `spec.bootstrap.from` requested."""
+    restore, previous = after.restore, before.restore if before else None
+    if restore is None or after.bootstrap is None or (restore.id, restore.state) != (BOOTSTRAP, "Failed"):
         return None
-    known = stood is not None and (stood.id, stood.state) == (told.id, told.state)
-    return None if known else Event(type="Warning", reason="BackupNotRestored", message=told.message)
+    is_reported = previous is not None and (previous.id, previous.state) == (restore.id, restore.state)
+    return None if is_reported else Event(type="Warning", reason="BackupNotRestored", message=restore.message)
 
 
 def _told(old: Condition | None, new: Condition) -> Event | None:
@@ -123,8 +122,8 @@ def _told(old: Condition | None, new: Condition) -> Event | None:
         case "Available", "True":
             return Event(type="Normal", reason="Available", message=new.message)
         case "Available", _:
-            begins = old is None or new.reason in {"Bootstrapping", "Publishing", "Starting"}
-            return Event(type="Normal" if begins else "Warning", reason=new.reason, message=new.message)
+            is_startup = old is None or new.reason in {"Bootstrapping", "Publishing", "Starting"}
+            return Event(type="Normal" if is_startup else "Warning", reason=new.reason, message=new.message)
         case "Degraded", "True":
             return Event(type="Warning", reason=new.reason, message=new.message)
         case "Degraded", "False" if new.reason in {"NodeShared", "NearlyFull"} or (

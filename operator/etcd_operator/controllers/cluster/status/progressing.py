@@ -1,7 +1,4 @@
-"""The condition Progressing of an EtcdCluster: what is under way, or what keeps it from what the user asked for.
-
-Pure.
-"""
+"""Computes the Progressing condition, which reports the current operation or what blocks it."""
 
 from etcd_operator.controllers.cluster.plan.common.steps import CommitDatabase, Operation, Outcome
 from etcd_operator.controllers.cluster.plan.membership.changes import change_of_membership
@@ -21,23 +18,25 @@ from etcd_operator.core.kube.conditions import ConditionState
 
 
 def progressing(state: ClusterState, outcome: Outcome) -> ConditionState:
-    """What is under way, or what keeps the cluster from what the user asked for.
+    """Return the result of the first check that applies.
 
-    What is refused around the members comes behind that: rules judge restarts by what is told of them here.
+    A rejected write of a supporting object is only appended, because the rollout rules read this condition's reason.
     """
-    told, around = _progressing(state, outcome), outcome.rejection
-    if around is None or told.reason == around.reason:
-        return told
-    if told.reason == "AsSpecified":
-        return ConditionState("Progressing", "False", around.reason, around.message)
-    return ConditionState("Progressing", told.status, told.reason, f"{told.message}; beside that: {around.message}")
+    condition, rejection = _progressing(state, outcome), outcome.rejection
+    if rejection is None or condition.reason == rejection.reason:
+        return condition
+    if condition.reason == "AsSpecified":
+        return ConditionState("Progressing", "False", rejection.reason, rejection.message)
+    return ConditionState(
+        "Progressing", condition.status, condition.reason, f"{condition.message}; beside that: {rejection.message}"
+    )
 
 
 def _progressing(state: ClusterState, outcome: Outcome) -> ConditionState:
-    known = (_paused, _disputed, _invalid, _refused, _failed, _restoring, _recovering, _blocked, _ungrown, _working)
-    for judge in (*known, _reverted, _pending, _unserved):
-        if told := judge(state, outcome):
-            return told
+    checks = (_paused, _disputed, _invalid, _refused, _failed, _restoring, _recovering, _blocked, _ungrown, _working)
+    for check in (*checks, _reverted, _pending, _unserved):
+        if condition := check(state, outcome):
+            return condition
     return ConditionState("Progressing", "False", "AsSpecified", f"the cluster is as its spec asks{idle_wish(state)}")
 
 
@@ -58,14 +57,14 @@ def _disputed(state: ClusterState, outcome: Outcome) -> ConditionState | None:
 def _invalid(state: ClusterState, outcome: Outcome) -> ConditionState | None:
     if not state.problems:
         return None
-    goes_on = (
+    effect = (
         ""
         if outcome.plan.operation is Operation.INVALID_SPEC
         else "; the members keep their settings until that is corrected"
     )
     change = change_of_membership(state) if state.desired.bootstrapped else ""
-    meanwhile = f"; meanwhile: {in_lower(change)}" if change else ""
-    return ConditionState("Progressing", "False", "InvalidSpec", "; ".join(state.problems) + goes_on + meanwhile)
+    suffix = f"; meanwhile: {in_lower(change)}" if change else ""
+    return ConditionState("Progressing", "False", "InvalidSpec", "; ".join(state.problems) + effect + suffix)
 
 
 def _refused(state: ClusterState, outcome: Outcome) -> ConditionState | None:
@@ -83,9 +82,9 @@ def _failed(state: ClusterState, outcome: Outcome) -> ConditionState | None:
 
 
 def _restoring(state: ClusterState, outcome: Outcome) -> ConditionState | None:
-    """A restore from a backup, or why it is not done."""
-    if refused := refused_restore(state):
-        return ConditionState("Progressing", "False", "RestoreRefused", refused)
+    """Report a restore that is in progress or was refused."""
+    if cause := refused_restore(state):
+        return ConditionState("Progressing", "False", "RestoreRefused", cause)
     if outcome.plan.operation is not Operation.RESTORE:
         return None
     message = outcome.plan.waiting or "; ".join(dict.fromkeys(step.reason for step in outcome.plan.steps))
@@ -93,10 +92,10 @@ def _restoring(state: ClusterState, outcome: Outcome) -> ConditionState | None:
 
 
 def _recovering(state: ClusterState, outcome: Outcome) -> ConditionState | None:
-    """A rebuild from one member's data, or why it is not done."""
+    """Report a quorum recovery that is in progress or was refused."""
     plan = outcome.plan
-    if refused := refusal(state):
-        return ConditionState("Progressing", "False", "RecoveryRefused", refused)
+    if cause := refusal(state):
+        return ConditionState("Progressing", "False", "RecoveryRefused", cause)
     if plan.operation is not Operation.QUORUM_RECOVERY and not is_rebuilding(state):
         return None
     message = plan.waiting or "; ".join(dict.fromkeys(step.reason for step in plan.steps)) or "its member starts"
@@ -104,14 +103,14 @@ def _recovering(state: ClusterState, outcome: Outcome) -> ConditionState | None:
 
 
 def _blocked(state: ClusterState, outcome: Outcome) -> ConditionState | None:
-    """Kubernetes or etcd refuses something, and waiting alone will not help."""
-    if denied := denied_read(state):
-        return ConditionState("Progressing", "False", denied.reason, denied.message)
+    """Report an error from Kubernetes or etcd that waiting does not resolve."""
+    if denial := denied_read(state):
+        return ConditionState("Progressing", "False", denial.reason, denial.message)
     problem = first_trouble(state)
     if problem is None or change_of_membership(state):
         return None
-    stopped = "; no other member is restarted until it is back" if restart_under_way(state) else ""
-    return ConditionState("Progressing", "False", problem.reason, problem.message + stopped)
+    suffix = "; no other member is restarted until it is back" if restart_under_way(state) else ""
+    return ConditionState("Progressing", "False", problem.reason, problem.message + suffix)
 
 
 def _ungrown(state: ClusterState, outcome: Outcome) -> ConditionState | None:
@@ -122,17 +121,17 @@ def _ungrown(state: ClusterState, outcome: Outcome) -> ConditionState | None:
 def _working(state: ClusterState, outcome: Outcome) -> ConditionState | None:
     plan = outcome.plan
     if not plan.waiting and all(isinstance(step, CommitDatabase) for step in plan.steps):
-        return None  # nothing to do, or a look for space that somebody else may have freed
-    if told := growth_under_way(state):
-        return ConditionState("Progressing", "True", "GrowingVolumes", told)
-    if told := change_of_membership(state):
+        return None  # The plan is empty, or only checks whether database space was freed externally.
+    if detail := growth_under_way(state):
+        return ConditionState("Progressing", "True", "GrowingVolumes", detail)
+    if detail := change_of_membership(state):
         if state.desired.in_memory and restart_under_way(state):
-            told = f"{told}; members are replaced one by one: {why(state)}"
-        return ConditionState("Progressing", "True", "ChangingMembers", told)
-    if told := restart_under_way(state):
-        return ConditionState("Progressing", "True", RESTARTING, told)
-    if told := rotation_under_way(state):
-        return ConditionState("Progressing", "True", "RotatingAuthority", told)
+            detail = f"{detail}; members are replaced one by one: {why(state)}"
+        return ConditionState("Progressing", "True", "ChangingMembers", detail)
+    if detail := restart_under_way(state):
+        return ConditionState("Progressing", "True", RESTARTING, detail)
+    if detail := rotation_under_way(state):
+        return ConditionState("Progressing", "True", "RotatingAuthority", detail)
     reason = "Reconciling" if state.desired.bootstrapped else "Bootstrapping"
     message = plan.waiting or "; ".join(dict.fromkeys(step.reason for step in plan.steps))
     return ConditionState("Progressing", "True", reason, message)
@@ -159,22 +158,24 @@ def _unserved(state: ClusterState, outcome: Outcome) -> ConditionState | None:
 
 
 def pending_changes(state: ClusterState) -> tuple[str, ...]:
-    """Each edit that waits, with what it waits for."""
-    restart = [path for path in state.pending if path != "spec.members"]
-    told = []
-    if growth := growth_problem(state) or growth_under_way(state):
-        told.append(f"spec.storage.size: {growth}")
-    if restart:
-        late = "" if restart_under_way(state) else unraised(state.observed, state.desired, state.observed.cluster.spec)
-        soon = "the members are restarted for it, one by one"
+    """Describe each pending spec change and what it waits for."""
+    restart_paths = [path for path in state.pending if path != "spec.members"]
+    messages = []
+    if expansion := growth_problem(state) or growth_under_way(state):
+        messages.append(f"spec.storage.size: {expansion}")
+    if restart_paths:
+        wait_message = (
+            "" if restart_under_way(state) else unraised(state.observed, state.desired, state.observed.cluster.spec)
+        )
+        default_reason = "the members are restarted for it, one by one"
         if state.desired.reverted:
-            soon = "the rollout is stopped, because a new pod was not created"
-        reason = state.refused or "; ".join(state.problems) or late or soon
-        told.append(f"{', '.join(restart)}: {reason}")
-    return tuple(told)
+            default_reason = "the rollout is stopped, because a new pod was not created"
+        reason = state.refused or "; ".join(state.problems) or wait_message or default_reason
+        messages.append(f"{', '.join(restart_paths)}: {reason}")
+    return tuple(messages)
 
 
 def first_trouble(state: ClusterState) -> Problem | None:
-    """The first thing that Kubernetes or etcd refuses, of all members."""
-    troubles = [member.problem for member in state.membership.members if member.problem and not member.healthy]
-    return refused_pods(state.observed.complaints) or (troubles[0] if troubles else None)
+    """Return the StatefulSet's failure to create pods, or else the first problem of an unhealthy member."""
+    problems = [member.problem for member in state.membership.members if member.problem and not member.healthy]
+    return refused_pods(state.observed.complaints) or (problems[0] if problems else None)

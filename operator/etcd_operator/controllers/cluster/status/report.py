@@ -1,7 +1,7 @@
-"""The status of an EtcdCluster, from one observation; and whether it differs from the one that stands.
+"""Builds the status of an EtcdCluster and decides whether to write it.
 
-Pure. The status changes only when something changed: sizes ride along with a change, they do not cause one. So no
-clock, size or revision stands in a condition's message; it says what happens now and what the user can do.
+Database sizes are updated with other changes but never cause a write (invariant 7). For the same reason, condition
+messages must not contain the current time, size or revision.
 """
 
 from datetime import datetime
@@ -27,18 +27,20 @@ from etcd_operator.core.etcd.options import version_number
 from etcd_operator.core.kube.conditions import conditions
 from etcd_operator.core.kube.names import CLUSTER_LABEL
 
-#: Fields that change without anything having happened.
+#: Member fields that change in steady state.
 DRIFTING = ("dbSize", "dbInUse")
 
 
 def status(judged: ClusterState, outcome: Outcome) -> EtcdClusterStatus:
-    """Everything that was observed; times of conditions are carried over from the status that stands."""
+    """Build the complete status. Unchanged conditions keep their transition times."""
     observed, desired, members = judged.observed, judged.desired, judged.membership
-    told = blocked_conditions(judged, available(judged), progressing(judged, outcome), degraded(judged, outcome))
+    condition_states = blocked_conditions(
+        judged, available(judged), progressing(judged, outcome), degraded(judged, outcome)
+    )
     leader = members.leader
     voters = members.voter_count
     external = external_member_urls(observed, desired.client_scheme, [member.name for member in members.members])
-    derived = EtcdClusterStatus(
+    new_status = EtcdClusterStatus(
         observed_generation=observed.cluster.metadata.generation,
         ready_members=len(members.healthy),
         selector=f"{CLUSTER_LABEL}={desired.names.name}",
@@ -52,15 +54,18 @@ def status(judged: ClusterState, outcome: Outcome) -> EtcdClusterStatus:
         members=tuple(_member(judged, member, external.get(member.name)) for member in members.members),
         pending=pending_changes(judged),
         bootstrap=_bootstrap(judged),
-        quorum_lost=named_loss(judged, lost=told[0].reason == "QuorumLost"),
+        quorum_lost=named_loss(judged, lost=condition_states[0].reason == "QuorumLost"),
         recovery=told_recovery(judged),
         restore=_restore(judged, outcome),
         restore_history=reported_history(judged),
         conditions=conditions(
-            told, observed.cluster.status.conditions, generation=observed.cluster.metadata.generation, at=observed.at
+            condition_states,
+            observed.cluster.status.conditions,
+            generation=observed.cluster.metadata.generation,
+            at=observed.at,
         ),
     )
-    return blocked_fields(judged, derived)
+    return blocked_fields(judged, new_status)
 
 
 def _restore(state: ClusterState, outcome: Outcome) -> RestoreProgress | None:
@@ -71,21 +76,21 @@ def _restore(state: ClusterState, outcome: Outcome) -> RestoreProgress | None:
     return restore.model_copy(update={"message": outcome.error.message, "trouble": outcome.error.message})
 
 
-def has_changed(new: dict[str, Any], standing: dict[str, Any] | None) -> bool:
-    """Whether the status must be written: two of them as JSON, compared without what merely drifts."""
-    return _without_drift(new) != _without_drift(standing or {})
+def has_changed(new: dict[str, Any], current: dict[str, Any] | None) -> bool:
+    """Whether two serialized statuses differ in anything but `VOLATILE_MEMBER_FIELDS`."""
+    return _without_drift(new) != _without_drift(current or {})
 
 
-def _without_drift(told: dict[str, Any]) -> dict[str, Any]:
+def _without_drift(fields: dict[str, Any]) -> dict[str, Any]:
     members = [
-        {key: value for key, value in member.items() if key not in DRIFTING} for member in told.get("members") or []
+        {key: value for key, value in member.items() if key not in DRIFTING} for member in fields.get("members") or []
     ]
-    return {**told, "members": members}
+    return {**fields, "members": members}
 
 
 def _member(state: ClusterState, member: MemberState, external: str | None) -> MemberStatus:
     report = member.answer.status if member.answer else None
-    leader, count = state.membership.leader, unwell(state, member)
+    leader, period = state.membership.leader, unwell(state, member)
     return MemberStatus(
         name=member.name,
         id=hex_id(member.listed.id) if member.listed else None,
@@ -98,18 +103,18 @@ def _member(state: ClusterState, member: MemberState, external: str | None) -> M
         db_in_use=Quantity.from_bytes(report.db_size_in_use) if report else None,
         node=member.node,
         reason=member.why or None,
-        unwell_since=count.since if count else None,
-        unwell_until=count.until if count else None,
+        unwell_since=period.since if period else None,
+        unwell_until=period.until if period else None,
     )
 
 
 def _version(state: ClusterState) -> str | None:
-    """The lowest version that runs; what the members were last seen to run where none answers now."""
-    running = [m.answer.status.version for m in state.membership.members if m.answer and m.answer.status]
-    if running:
-        return min(running, key=version_number)
-    standing = state.observed.cluster.status
-    return standing.version if standing else None
+    """Return the lowest running version, or the last reported one if no member responds."""
+    versions = [m.answer.status.version for m in state.membership.members if m.answer and m.answer.status]
+    if versions:
+        return min(versions, key=version_number)
+    current = state.observed.cluster.status
+    return current.version if current else None
 
 
 def _endpoints(state: ClusterState) -> Endpoints | None:
@@ -128,8 +133,7 @@ def _bootstrap(state: ClusterState) -> Bootstrap | None:
     if not desired.bootstrapped:
         return None
     if desired.is_switched and not is_marked(state):
-        return (
-            state.observed.cluster.status.bootstrap
-        )  # volumes tell it first: of what is lost later, they are the last
+        # The claims must record the new cluster ID first, because they outlive all other records.
+        return state.observed.cluster.status.bootstrap
     at = datetime.fromisoformat(desired.recorded_at) if desired.recorded_at else None
     return Bootstrap(cluster_id=desired.cluster_id, incarnation=desired.bootstrap_id, recorded_at=at)

@@ -1,7 +1,4 @@
-"""What the status of an EtcdCluster tells of a restore.
-
-Pure. Judged from what is asked for and what the objects record, so that it is right whatever was told before.
-"""
+"""Computes `status.restore` from the request and the stored records, so that a stale status cannot affect it."""
 
 from datetime import datetime, timedelta
 
@@ -31,9 +28,9 @@ from etcd_operator.controllers.cluster.state.members import Quorum
 from etcd_operator.controllers.cluster.status.etcd_errors import denied_read
 from etcd_operator.core.backup.restore_history import ABANDONED_SUFFIX, request_key
 
-#: How long restored members may take to start before it is told that they have no quorum.
+#: How long members may take to stop or start during a cutover before the status reports a problem.
 COMES_UP = timedelta(seconds=60)
-#: What is told of an etcd that was to begin with a backup, and found data of its own.
+#: Reported if a cluster should have been created from a backup but adopted existing data.
 PASSED_OVER = (
     "the backup of spec.bootstrap.from was not restored, as volumes of a former EtcdCluster of this name were kept;"
     " their data is served. An EtcdRestore with clusterRef brings the backup in; or delete this EtcdCluster and its"
@@ -42,9 +39,9 @@ PASSED_OVER = (
 
 
 def refusal(state: ClusterState) -> str:
-    """Why what is asked for is not done; empty where it is done, or nothing is asked for."""
-    if unreadable := malformed(state):
-        return unreadable
+    """Return why the requested restore is refused, or "" if it can proceed or there is no request."""
+    if parse_error := malformed(state):
+        return parse_error
     request, restore = standing(state), state.desired.restore
     if request is None:
         return ""
@@ -54,17 +51,17 @@ def refusal(state: ClusterState) -> str:
 
 
 def founding_problem(state: ClusterState) -> Problem | None:
-    """Why an etcd does not begin with its backup until a person does something."""
+    """Return the problem that a person must resolve before the cluster can be created from its backup, if any."""
     if not state.desired.awaits_backup:
         return None
-    if refused := refusal(state):
-        return Problem(reason="RestoreRefused", message=refused)
-    missing = state.observed.no_backup
-    return Problem(reason=missing.reason, message=missing.message) if missing and not missing.waits else None
+    if cause := refusal(state):
+        return Problem(reason="RestoreRefused", message=cause)
+    problem = state.observed.no_backup
+    return Problem(reason=problem.reason, message=problem.message) if problem and not problem.waits else None
 
 
 def is_switching(state: ClusterState) -> bool:
-    """Whether members are down because their data is replaced, or have only just started after that."""
+    """Whether the members are stopped for a cutover, or are starting after one within the grace period."""
     restored, quorum = state.desired.restored, state.membership.quorum
     if state.desired.stopped_for_restore:
         return True
@@ -72,7 +69,7 @@ def is_switching(state: ClusterState) -> bool:
 
 
 def stuck(state: ClusterState) -> str:
-    """What keeps members down that are stopped for a restore; empty while that takes no longer than it should."""
+    """Return why the members are still stopped for a cutover, or "" if it is not delayed."""
     desired = state.desired
     if not desired.stopped_for_restore:
         return ""
@@ -81,8 +78,8 @@ def stuck(state: ClusterState) -> str:
     record = desired.restore or desired.restored
     if record is None or state.observed.at - datetime.fromisoformat(record.since) < COMES_UP:
         return ""
-    awaited = still_there(state, standing_pods(state))
-    return f"the members are stopped for a restore: {awaited}" if awaited else ""
+    details = still_there(state, standing_pods(state))
+    return f"the members are stopped for a restore: {details}" if details else ""
 
 
 def _is_young(state: ClusterState) -> bool:
@@ -90,38 +87,38 @@ def _is_young(state: ClusterState) -> bool:
     return restored is not None and state.observed.at - datetime.fromisoformat(restored.since) < COMES_UP
 
 
-def progress(judged: ClusterState) -> RestoreProgress | None:
-    """The restore that is asked for, or else the last one."""
-    desired, request = judged.desired, asked(judged)
+def progress(state: ClusterState) -> RestoreProgress | None:
+    """Return the progress of the requested restore, or else of the last one. Return `None` if there is neither."""
+    desired, request = state.desired, asked(state)
     restored = desired.restored
     if request is None and desired.awaits_backup:
-        return _told(judged, BOOTSTRAP, "Filling", awaited(judged))
-    if request is None and passed_over(judged):
-        return _told(judged, BOOTSTRAP, "Failed", PASSED_OVER)
+        return _told(state, BOOTSTRAP, "Filling", awaited(state))
+    if request is None and passed_over(state):
+        return _told(state, BOOTSTRAP, "Failed", PASSED_OVER)
     if request is None:
-        return _after(judged, restored) if restored else None
-    if standing(judged) is None:
+        return _after(state, restored) if restored else None
+    if standing(state) is None:
         if request_key(request.id, rollback=request.rollback) in desired.restore_history:
             if restored and restored.id == request.id:
-                return _after(judged, restored)
-            before = "it was carried out before, and nothing is done again"
-            state: RestoreState = "RolledBack" if request.rollback else "Done"
-            return _told(judged, request.id, state, before)
-        if is_abandoned(judged, request):
-            return _told(judged, request.id, "Failed", ABANDONED_MESSAGE)
-        return _told(judged, request.id, "RolledBack", "nothing was restored: the members serve what they did before")
-    if refused := refusal(judged):
-        goes_on = (
+                return _after(state, restored)
+            message = "it was carried out before, and nothing is done again"
+            phase: RestoreState = "RolledBack" if request.rollback else "Done"
+            return _told(state, request.id, phase, message)
+        if is_abandoned(state, request):
+            return _told(state, request.id, "Failed", ABANDONED_MESSAGE)
+        return _told(state, request.id, "RolledBack", "nothing was restored: the members serve what they did before")
+    if cause := refusal(state):
+        effect = (
             "the members serve what they did before"
             if desired.bootstrapped
             else "nothing is founded until it is corrected"
         )
-        return _told(judged, request.id, "Failed", f"{refused}; {goes_on}")
+        return _told(state, request.id, "Failed", f"{cause}; {effect}")
     if desired.restore is None or desired.restore.id != request.id:
-        first = f"EtcdCluster {judged.observed.cluster.metadata.name} finishes what it is doing first"
-        waits = "spec.paused is true" if judged.observed.cluster.spec.paused else first
-        return _told(judged, request.id, "RollingBack" if request.rollback else "Filling", f"waiting: {waits}")
-    return _before(judged, desired.restore)
+        busy_message = f"EtcdCluster {state.observed.cluster.metadata.name} finishes what it is doing first"
+        wait_reason = "spec.paused is true" if state.observed.cluster.spec.paused else busy_message
+        return _told(state, request.id, "RollingBack" if request.rollback else "Filling", f"waiting: {wait_reason}")
+    return _before(state, desired.restore)
 
 
 def reported_history(state: ClusterState) -> tuple[str, ...] | None:
@@ -136,19 +133,19 @@ def reported_history(state: ClusterState) -> tuple[str, ...] | None:
     return tuple(sorted(history)) or None
 
 
-def _before(judged: ClusterState, restore: Restore) -> RestoreProgress:
+def _before(state: ClusterState, restore: Restore) -> RestoreProgress:
     problem = None
     if restore.state == "Stopping":
-        state: RestoreState = "Stopping"
-        message = stuck(judged) or f"all volumes are filled; the members stop, to start again with {_data(restore)}"
+        phase: RestoreState = "Stopping"
+        message = stuck(state) or f"all volumes are filled; the members stop, to start again with {_data(restore)}"
     else:
-        state = "Filling"
-        fills = [fill_of(judged, restore, member) for member in restore.members]
-        message = told_filling(judged, restore, fills)
-        of_pods = (f"{fill.member}: {fill.trouble}" for fill in fills if fill.pod and fill.trouble)
-        problem = relay_trouble(judged) or unreachable(judged) or next(of_pods, None)
-    told = _told(judged, restore.id, "RollingBack" if restore.rollback else state, message)
-    return told.model_copy(update={"trouble": problem})
+        phase = "Filling"
+        volumes = [fill_of(state, restore, member) for member in restore.members]
+        message = told_filling(state, restore, volumes)
+        pod_problems = (f"{volume.member}: {volume.trouble}" for volume in volumes if volume.pod and volume.trouble)
+        problem = relay_trouble(state) or unreachable(state) or next(pod_problems, None)
+    result = _told(state, restore.id, "RollingBack" if restore.rollback else phase, message)
+    return result.model_copy(update={"trouble": problem})
 
 
 def _data(restore: Restore | Restored) -> str:
@@ -159,37 +156,37 @@ def _after(state: ClusterState, restored: Restored) -> RestoreProgress:
     revision, rollback = restored.revision, restored.rollback
     match restored.state:
         case "Done" if rollback:
-            doubt = f"; its last writes may be missing, as not all could be read ({restored.problem})"
-            message = f"the data of before is served again{doubt if restored.problem else ''}"
-            told = _told(state, restored.id, "RolledBack", message)
+            warning = f"; its last writes may be missing, as not all could be read ({restored.problem})"
+            message = f"the data of before is served again{warning if restored.problem else ''}"
+            result = _told(state, restored.id, "RolledBack", message)
         case "Done":
-            told = _told(state, restored.id, "Done", "all members have the restored data")
+            result = _told(state, restored.id, "Done", "all members have the restored data")
         case "Failed":
             message = f"{restored.problem}; it is served all the same: {_ways_out(state)}"
-            told = _told(state, restored.id, "Failed", message)
+            result = _told(state, restored.id, "Failed", message)
         case _:
-            told = _told(state, restored.id, "RollingBack" if rollback else "Starting", _starting(state, restored))
-    return told.model_copy(update={"cluster_id": state.desired.cluster_id, "revision": revision})
+            result = _told(state, restored.id, "RollingBack" if rollback else "Starting", _starting(state, restored))
+    return result.model_copy(update={"cluster_id": state.desired.cluster_id, "revision": revision})
 
 
 def _starting(state: ClusterState, restored: Restored) -> str:
     members = state.membership
-    if held_up := stuck(state):
-        return held_up
-    if denied := denied_read(state):
-        return f"The restored data is not verified yet. {denied.message}"
+    if delay := stuck(state):
+        return delay
+    if denial := denied_read(state):
+        return f"The restored data is not verified yet. {denial.message}"
     if members.quorum is Quorum.HEALTHY and members.unhealthy and not _is_young(state):
-        awaited = "; ".join(f"{member.name}: {member.why}" for member in members.unhealthy)
-        return f"the restored data is served, and is checked once all members are well ({awaited})"
+        details = "; ".join(f"{member.name}: {member.why}" for member in members.unhealthy)
+        return f"the restored data is served, and is checked once all members are well ({details})"
     if members.quorum is Quorum.HEALTHY or state.desired.stopped_for_restore or _is_young(state):
         return f"the members start with {_data(restored)}, and are checked"
-    ailing = "; ".join(f"{member.name}: {member.why}" for member in members.unhealthy)
-    ways_out = f"{_ways_out(state)}, spec.recovery.forceFrom goes on from one member"
-    return f"the restored etcd has no quorum ({ailing}): {ways_out}"
+    reasons = "; ".join(f"{member.name}: {member.why}" for member in members.unhealthy)
+    remedies = f"{_ways_out(state)}, spec.recovery.forceFrom goes on from one member"
+    return f"the restored etcd has no quorum ({reasons}): {remedies}"
 
 
 def _ways_out(state: ClusterState) -> str:
-    """What can be done about a restored etcd that is not as it should be."""
+    """Describe the user's options after a restore with a bad result."""
     if not sources_of_rollback(state):
         return "an EtcdRestore with clusterRef puts other data in its place"
     return (
@@ -198,9 +195,9 @@ def _ways_out(state: ClusterState) -> str:
     )
 
 
-def _told(judged: ClusterState, request: str, state: RestoreState, message: str) -> RestoreProgress:
-    """With the time since when it is so."""
-    standing_status = judged.observed.cluster.status.restore
-    same = standing_status is not None and (standing_status.id, standing_status.state) == (request, state)
-    since = standing_status.since if standing_status and same else judged.observed.at
-    return RestoreProgress(id=request, state=state, message=message, since=since)
+def _told(state: ClusterState, request_id: str, phase: RestoreState, message: str) -> RestoreProgress:
+    """Build the progress. `since` is preserved while the request and the phase stay the same."""
+    previous = state.observed.cluster.status.restore
+    is_unchanged = previous is not None and (previous.id, previous.state) == (request_id, phase)
+    since = previous.since if previous and is_unchanged else state.observed.at
+    return RestoreProgress(id=request_id, state=phase, message=message, since=since)

@@ -1,7 +1,4 @@
-"""The STATUS column of an EtcdCluster: the most pressing thing, in a few words.
-
-Pure.
-"""
+"""Computes the STATUS column of an EtcdCluster."""
 
 from etcd_operator.controllers.cluster.plan.common.steps import Outcome
 from etcd_operator.controllers.cluster.plan.healing.quota import no_space
@@ -18,11 +15,11 @@ from etcd_operator.controllers.cluster.status.restore import is_switching, stuck
 
 
 def summary(state: ClusterState, outcome: Outcome) -> str:
-    """The STATUS column: the most pressing thing, in a few words."""
+    """Describe the most urgent fact about the cluster in a few words."""
     observed, members = state.observed, state.membership
-    told = progressing(state, outcome)
+    condition = progressing(state, outcome)
     if not state.desired.bootstrapped:
-        return _shortened(told.message if told.status == "False" else outcome.plan.waiting or "Creating")
+        return _shortened(condition.message if condition.status == "False" else outcome.plan.waiting or "Creating")
     if state.desired.recovery is not None and is_rebuilding(state):
         return _shortened(f"Rebuilding from {state.desired.recovery.member}")
     if members.quorum is Quorum.UNKNOWN and denied_read(state):
@@ -36,8 +33,8 @@ def summary(state: ClusterState, outcome: Outcome) -> str:
         case Quorum.LOST:
             if data_lost(state):
                 return f"Data lost with the pods of {', '.join(m.name for m in members_without_data(state))}"
-            silent = ", ".join(m.name for m in members.unhealthy if m.answer is None or m.answer.status is None)
-            return f"Quorum lost: {silent} down" if silent else f"No leader among {down}"
+            unresponsive = ", ".join(m.name for m in members.unhealthy if m.answer is None or m.answer.status is None)
+            return f"Quorum lost: {unresponsive} down" if unresponsive else f"No leader among {down}"
         case Quorum.UNKNOWN:
             return f"Unknown: {down} silent"
     if members.alarmed:
@@ -52,16 +49,20 @@ def summary(state: ClusterState, outcome: Outcome) -> str:
         return "Available; paused"
     if refusal := etcd_refusal(state, outcome):
         return _shortened(f"Available; {in_lower(refusal.message)}")
-    if told.reason in ("ChangingMembers", RESTARTING, "GrowingVolumes", "RotatingAuthority", "Restoring"):
-        return _shortened(f"Available; {in_lower(told.message)}")
+    if condition.reason in ("ChangingMembers", RESTARTING, "GrowingVolumes", "RotatingAuthority", "Restoring"):
+        return _shortened(f"Available; {in_lower(condition.message)}")
     if down:
         return f"Available; {down} down"
     if at_risk := irreplaceable(state):
         return f"Available; the volume of {at_risk[0].name} was deleted"
-    if told.status == "False" and told.reason == "ChangePending":
+    if condition.status == "False" and condition.reason == "ChangePending":
         return "Available; change pending"
-    return "Available" if told.status == "True" or told.reason == "AsSpecified" else f"Available; {told.reason}"
+    return (
+        "Available"
+        if condition.status == "True" or condition.reason == "AsSpecified"
+        else f"Available; {condition.reason}"
+    )
 
 
-def _shortened(text: str, most: int = 80) -> str:
-    return text if len(text) <= most else text[: most - 1] + "…"
+def _shortened(text: str, max_length: int = 80) -> str:
+    return text if len(text) <= max_length else text[: max_length - 1] + "…"

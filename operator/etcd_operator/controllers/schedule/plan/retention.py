@@ -1,8 +1,7 @@
-"""Which backups of a schedule have had their time.
+"""Decides which backups of a schedule have expired.
 
-Pure. Age is the time in which backups were made since, and not that of a clock: while they fail, or the operator is
-away, the same ones stay however long that lasts, and do not all go with the first new one either. So a clock that jumps
-by years deletes nothing.
+A backup ages only while newer backups succeed. Nothing expires while backups fail or the operator is down, and the
+first success afterward does not expire all older backups at once. A clock that jumps by years deletes nothing.
 """
 
 from collections.abc import Iterator
@@ -14,49 +13,57 @@ from etcd_operator.controllers.schedule.state.timetable import Timetable
 
 
 def expired(backups: tuple[Made, ...], retention: Retention | None, timetable: Timetable) -> tuple[Made, ...]:
-    """Those to be deleted, of backups in order, the oldest first; of each etcd that there was, the last good one stays.
+    """Return the backups to delete. Both the input and the result are sorted oldest first.
 
-    So does the one with the highest revision, which is another one where a clock was wrong, or an etcd has lost writes.
-    An EtcdCluster that was deleted by mistake and made anew is another etcd, and empty: its backups are good as well,
-    and would push out all that is worth anything. One that was made without a quorum pushes out none: its member may
-    have been behind for days.
+    For each etcd cluster ID, the last good backup and the one with the highest revision are always kept. They differ if
+    a clock was wrong or etcd lost writes. Grouping by cluster ID protects against an EtcdCluster that was deleted by
+    mistake and recreated: its empty backups would otherwise displace all useful ones.
+
+    A backup taken without a quorum displaces no other backup, because its member may have been days behind.
     """
     if retention is None:
         return ()
-    good = [each for each in backups if each.good and not each.going]
-    sure = [each for each in good if each.confirmed]
-    furthest = sorted(good, key=lambda each: each.revision)
-    kept = {each.name for last in (good, sure, furthest) for each in {each.etcd: each for each in last}.values()}
+    good = [record for record in backups if record.good and not record.going]
+    confirmed = [record for record in good if record.confirmed]
+    by_revision = sorted(good, key=lambda record: record.revision)
+    protected_names = {
+        record.name
+        for group in (good, confirmed, by_revision)
+        for record in {record.etcd: record for record in group}.values()
+    }
     # A failed lookup says nothing about the stored data, which may be the last good backup of an earlier etcd.
-    kept |= {backup.name for backup in backups if backup.recreated and not backup.good}
+    protected_names |= {backup.name for backup in backups if backup.recreated and not backup.good}
     return tuple(
-        each
-        for each, newer, age in reversed(list(_aged(backups, timetable)))
-        if newer and not each.running and each.name not in kept and _has_had_its_time(newer, age, retention)
+        record
+        for record, newer_count, age in reversed(list(_aged(backups, timetable)))
+        if newer_count
+        and not record.running
+        and record.name not in protected_names
+        and _has_had_its_time(newer_count, age, retention)
     )
 
 
 def _aged(backups: tuple[Made, ...], timetable: Timetable) -> Iterator[tuple[Made, int, timedelta]]:
-    """Each backup, the newest first, with how many good ones came after it, and its age.
+    """Yield (backup, number of newer good backups, age), newest first.
 
-    Between two good ones no more time counts than is between two runs: the longest such pause that was met so far.
+    The time between two good backups is capped at the longest scheduled interval encountered so far.
     """
-    newer, passed, pause = 0, timedelta(), timedelta()
-    after: Made | None = None
-    for each in reversed(backups):
-        age = passed
-        if after is not None:
-            between = max(after.created - each.created, timedelta())
-            if between > pause:
-                pause = max(pause, timetable.pause(each.scheduled))
-            age += min(between, pause)
-        yield each, newer, age
-        if each.good and each.confirmed and not each.going:
-            newer, passed, after = newer + 1, age, each
+    newer_count, successor_age, max_interval = 0, timedelta(), timedelta()
+    successor: Made | None = None
+    for record in reversed(backups):
+        age = successor_age
+        if successor is not None:
+            gap = max(successor.created - record.created, timedelta())
+            if gap > max_interval:
+                max_interval = max(max_interval, timetable.pause(record.scheduled))
+            age += min(gap, max_interval)
+        yield record, newer_count, age
+        if record.good and record.confirmed and not record.going:
+            newer_count, successor_age, successor = newer_count + 1, age, record
 
 
-def _has_had_its_time(newer: int, age: timedelta, retention: Retention) -> bool:
-    """Whether all that is said of how long backups stay is fulfilled; newer: so many good ones came after it."""
-    enough = retention.keep_last is None or newer >= retention.keep_last
-    old = retention.max_age is None or age.total_seconds() > retention.max_age.total_seconds()
-    return enough and old
+def _has_had_its_time(newer_count: int, age: timedelta, retention: Retention) -> bool:
+    """Return whether a backup exceeds every configured retention limit."""
+    exceeds_count = retention.keep_last is None or newer_count >= retention.keep_last
+    exceeds_age = retention.max_age is None or age.total_seconds() > retention.max_age.total_seconds()
+    return exceeds_count and exceeds_age

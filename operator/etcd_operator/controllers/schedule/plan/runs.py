@@ -1,7 +1,6 @@
-"""When a schedule's next backup begins, and what it waits for.
+"""Decides when a schedule's next backup starts.
 
-Pure. Nothing is remembered but what the API server has: the moments for which there are EtcdBackups, and the last one
-that the status told.
+Past runs are known only from the API server: the existing EtcdBackups and `status.lastScheduleTime`.
 """
 
 from dataclasses import dataclass
@@ -10,15 +9,15 @@ from datetime import datetime, timedelta
 from etcd_operator.controllers.schedule.state.observation import CLOCKS_DIFFER, Made, Observation
 from etcd_operator.controllers.schedule.state.timetable import Timetable
 
-#: So many runs in a row without a good backup are too many, where the user set no limit.
+#: Without `spec.maxBackupAge`, a schedule is overdue after this many consecutive runs without a good backup.
 MOST_IN_VAIN = 3
-#: Every schedule has had a moment within that time, but for those of leap days.
+#: Every schedule runs at least once in this period, except schedules for leap days.
 A_YEAR = timedelta(days=366)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Run:
-    """A backup that is to begin now, for that moment, in the place of those."""
+    """A backup to start now, with its scheduled time and the unfinished backups that it replaces."""
 
     moment: datetime
     replaces: tuple[Made, ...] = ()
@@ -26,73 +25,74 @@ class Run:
 
 @dataclass(frozen=True, slots=True)
 class Waits:
-    """A backup that is due and does not begin yet, or not any more; why."""
+    """A run that is due but is delayed or skipped."""
 
     why: str
 
 
 def due(observed: Observation, timetable: Timetable) -> Run | Waits | None:
-    """What is to begin now: one run however many were missed, for the last of their moments."""
+    """Return the run that is due, or None. If several runs were missed, only the latest is due."""
     spec, until = observed.schedule.spec, observed.at - observed.delay
-    moment = None if spec.suspend else timetable.last(_handled(observed), until)
-    if moment is None:
+    run_time = None if spec.suspend else timetable.last(_handled(observed), until)
+    if run_time is None:
         return None
-    if spec.starting_deadline and (until - moment).total_seconds() > spec.starting_deadline.total_seconds():
-        return Waits(f"the run of {moment:%Y-%m-%d %H:%M} UTC was left out: spec.startingDeadline was over")
-    return _beside(observed.running, moment, spec.concurrency_policy)
+    if spec.starting_deadline and (until - run_time).total_seconds() > spec.starting_deadline.total_seconds():
+        return Waits(f"the run of {run_time:%Y-%m-%d %H:%M} UTC was left out: spec.startingDeadline was over")
+    return _beside(observed.running, run_time, spec.concurrency_policy)
 
 
-def _beside(running: tuple[Made, ...], moment: datetime, policy: str) -> Run | Waits:
-    """The run, judged by those that have not ended.
+def _beside(running: tuple[Made, ...], run_time: datetime, policy: str) -> Run | Waits:
+    """Apply `spec.concurrencyPolicy` to a due run.
 
-    One that only waits goes whatever the policy: what it waits for may have been corrected in the schedule since, and
-    never comes.
+    A backup that is still waiting to start is replaced under every policy. It could otherwise wait forever because of
+    a mistake that has since been corrected in the schedule.
     """
-    at_work = [each for each in running if not each.waiting]
-    if not at_work or policy == "Allow":
-        return Run(moment=moment, replaces=tuple(each for each in running if each.waiting))
-    names = ", ".join(each.name for each in at_work)
+    active = [backup for backup in running if not backup.waiting]
+    if not active or policy == "Allow":
+        return Run(moment=run_time, replaces=tuple(backup for backup in running if backup.waiting))
+    names = ", ".join(backup.name for backup in active)
     if policy == "Forbid":
         return Waits(f"the next backup waits for {names}")
-    if any(each.replaces for each in at_work):
+    if any(backup.replaces for backup in active):
         return Waits(f"the next backup waits for {names}, which took the place of one that had not ended either")
-    return Run(moment=moment, replaces=running)
+    return Run(moment=run_time, replaces=running)
 
 
 def _handled(observed: Observation) -> datetime:
-    """Up to when nothing is missed. Times that are yet to come are a wrong clock's, and count for nothing."""
-    begun = observed.schedule.metadata.creation_timestamp or observed.at
-    if (
-        begun > observed.at + CLOCKS_DIFFER
-    ):  # the operator's clock is behind, and may stay so: that is no reason to wait
-        begun = observed.at - A_YEAR
-    known = (begun, observed.schedule.status.last_schedule_time, *(each.scheduled for each in observed.backups))
-    return max((each for each in known if each is not None and each <= observed.at), default=observed.at)
+    """Return the time up to which all runs are handled. Future times come from a wrong clock and are ignored."""
+    start = observed.schedule.metadata.creation_timestamp or observed.at
+    # The operator's clock may be permanently behind. That must not delay backups.
+    if start > observed.at + CLOCKS_DIFFER:
+        start = observed.at - A_YEAR
+    times = (start, observed.schedule.status.last_schedule_time, *(time.scheduled for time in observed.backups))
+    return max((time for time in times if time is not None and time <= observed.at), default=observed.at)
 
 
 def too_old_at(observed: Observation, timetable: Timetable) -> datetime | None:
-    """When the last good backup is, or was, older than it may be; the schedule's own age counts where there is none.
+    """Return when the last good backup becomes or became too old, or None if it never does.
 
-    How old one is whose time is yet to come nobody knows: the last before it counts. Where the user set no limit, a run
-    that has neither failed nor succeeded counts as one in vain when the next one is due.
+    Without a good backup, the schedule's creation time is used. Backups dated in the future are ignored, because their
+    age is unknown. Without `spec.maxBackupAge`, an unfinished run counts as failed when the next run is due.
     """
-    times = [each.created for each in observed.good if each.created <= observed.at + CLOCKS_DIFFER]
-    begun = times[-1] if times else observed.schedule.metadata.creation_timestamp or observed.at
+    times = [backup.created for backup in observed.good if backup.created <= observed.at + CLOCKS_DIFFER]
+    start = times[-1] if times else observed.schedule.metadata.creation_timestamp or observed.at
     if limit := observed.schedule.spec.max_backup_age:
-        return begun + timedelta(seconds=limit.total_seconds())
-    since = [
-        each for each in observed.backups if begun < each.created <= observed.at + CLOCKS_DIFFER and not each.going
+        return start + timedelta(seconds=limit.total_seconds())
+    later_backups = [
+        backup
+        for backup in observed.backups
+        if start < backup.created <= observed.at + CLOCKS_DIFFER and not backup.going
     ]
-    if sum(not each.running for each in since) >= MOST_IN_VAIN:
+    if sum(not backup.running for backup in later_backups) >= MOST_IN_VAIN:
         return observed.at
-    moment: datetime | None = begun
+    run_time: datetime | None = start
     for _ in range(MOST_IN_VAIN + 1):
-        moment = timetable.next(moment) if moment else None
-    return moment
+        run_time = timetable.next(run_time) if run_time else None
+    return run_time
 
 
 def coming(observed: Observation, timetable: Timetable) -> datetime | None:
-    """The moment of the next run; `None` where none is to come."""
+    """Return the scheduled time of the next run, or None if the schedule is suspended or has no more runs."""
     return (
         None
         if observed.schedule.spec.suspend
@@ -101,8 +101,10 @@ def coming(observed: Observation, timetable: Timetable) -> datetime | None:
 
 
 def next_look(observed: Observation, timetable: Timetable) -> float | None:
-    """Seconds until time alone changes something; `None` where it never does."""
-    moment, old = coming(observed, timetable), too_old_at(observed, timetable)
-    moments = [each for each in (moment and moment + observed.delay, old) if each is not None and each > observed.at]
-    # A little later, as a moment is over only then.
-    return (min(moments) - observed.at).total_seconds() + 0.01 if moments else None
+    """Return the seconds until the next run starts or the last backup becomes too old. None if neither is ahead."""
+    run_time, stale_at = coming(observed, timetable), too_old_at(observed, timetable)
+    deadlines = [
+        time for time in (run_time and run_time + observed.delay, stale_at) if time is not None and time > observed.at
+    ]
+    # Add a margin so that the deadline has passed when the reconcile runs.
+    return (min(deadlines) - observed.at).total_seconds() + 0.01 if deadlines else None

@@ -1,7 +1,4 @@
-"""What one round saw of a schedule: everything that its rules may judge by, and nothing else.
-
-Pure.
-"""
+"""The observed state of an EtcdBackupSchedule, which is the only input to its rules and status."""
 
 from dataclasses import dataclass
 from datetime import datetime, timedelta
@@ -11,20 +8,25 @@ from zlib import crc32
 from etcd_operator.api import EtcdBackupSchedule
 from etcd_operator.core.kube.names import Manifest
 
-#: So far may the clock of the API server be ahead of the operator's.
+#: How far the API server's clock can be ahead of the operator's.
 CLOCKS_DIFFER = timedelta(minutes=10)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Made:
-    """An EtcdBackup of the schedule.
+    """An EtcdBackup that belongs to the schedule.
 
-    scheduled: the moment that it was made for; created: as the API server has it. running: it has not ended; waiting:
-    what keeps it from beginning; good: it is whole and was read back; confirmed: besides, a quorum vouched that it
-    lacks nothing, and where it was to be restored for a trial, it was (untried: why not). etcd: the cluster ID of the
-    etcd that it is of; revision: that etcd's when it was made; bytes: its size, unpacked. replaces: the names of those
-    whose place it took before they had ended. policy: what becomes of its data when it is deleted; finalizers: what it
-    stays for until then. why: what kept it from being good.
+    Attributes:
+        created_at: Creation time according to the API server.
+        running: The backup has not finished. It may not have started.
+        good: The backup is complete and verified.
+        wait_message: Why the backup cannot start, or "".
+        confirmed: A quorum confirmed that no writes are missing, and the test restore ran if one was requested.
+        test_restore_error: Why the requested test restore did not run, or "".
+        revision: The etcd revision of the snapshot, or 0 until it is stored.
+        snapshot_bytes: Uncompressed size.
+        replaces: Names of the unfinished backups that this one replaced.
+        failure_message: The cause to report if the backup is not good.
     """
 
     name: str
@@ -45,43 +47,43 @@ class Made:
     policy: Literal["Retain", "Delete"] = "Retain"
     finalizers: tuple[str, ...] = ()
     why: str = ""
-    #: The object refers to a backup that was stored earlier. `created` is then the time of that backup.
+    #: The object refers to a backup that was stored earlier. `created_at` is then the time of that backup.
     recreated: bool = False
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Observation:
-    """One observation of a schedule."""
+    """The objects that one reconcile read."""
 
     schedule: EtcdBackupSchedule
     raw: Manifest
     at: datetime
-    #: Its EtcdBackups, the oldest first, see `backups.in_order`.
+    #: The schedule's EtcdBackups, oldest first. See `sort_backups`.
     backups: tuple[Made, ...] = ()
 
     @property
     def delay(self) -> timedelta:
-        """How long after its moment a run begins: within that minute, at a second of each schedule's own.
+        """A fixed delay of 0 to 59 seconds after each scheduled time, derived from the schedule's UID.
 
-        A thousand that say `0 * * * *` would else start a thousand pods at once.
+        Without it, a thousand schedules with `0 * * * *` would start a thousand pods at once.
         """
         return timedelta(seconds=crc32(self.schedule.metadata.uid.encode()) % 60)
 
     @property
     def good(self) -> tuple[Made, ...]:
-        """Those that an etcd can be restored from, the oldest first.
+        """The restorable backups, oldest first.
 
-        Without a quorum a member may have been asked that was behind for days: what has less than an earlier one does
-        not pass for the last.
+        An unconfirmed backup is excluded if an earlier one has a higher revision. Without a quorum, it may come from a
+        member that was days behind.
         """
-        found, furthest = list[Made](), dict[str, int]()
-        for each in self.backups:
-            if not each.good or each.going:
+        restorable, max_revisions = list[Made](), dict[str, int]()
+        for backup in self.backups:
+            if not backup.good or backup.going:
                 continue
-            if each.confirmed or each.revision >= furthest.get(each.etcd, 0):
-                found.append(each)
-            furthest[each.etcd] = max(each.revision, furthest.get(each.etcd, 0))
-        return tuple(found)
+            if backup.confirmed or backup.revision >= max_revisions.get(backup.etcd, 0):
+                restorable.append(backup)
+            max_revisions[backup.etcd] = max(backup.revision, max_revisions.get(backup.etcd, 0))
+        return tuple(restorable)
 
     @property
     def last_good(self) -> Made | None:
@@ -95,10 +97,10 @@ class Observation:
     @property
     def running(self) -> tuple[Made, ...]:
         """Unfinished runs. A recreated EtcdBackup is not a run: replacing it would delete a complete backup."""
-        return tuple(each for each in self.backups if each.running and not each.going and not each.recreated)
+        return tuple(backup for backup in self.backups if backup.running and not backup.going and not backup.recreated)
 
     @property
     def replaced(self) -> tuple[Made, ...]:
-        """Those that have not ended, though others have taken their place; but for those that are whole already."""
-        names = {name for each in self.backups for name in each.replaces}
-        return tuple(each for each in self.running if each.name in names and not each.revision)
+        """Unfinished backups that a later run replaced, except those that are already fully stored."""
+        names = {name for backup in self.backups for name in backup.replaces}
+        return tuple(backup for backup in self.running if backup.name in names and not backup.revision)

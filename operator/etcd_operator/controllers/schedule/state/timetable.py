@@ -1,8 +1,8 @@
-"""The moments that a cron expression names in a time zone.
+"""Evaluates a cron expression in a time zone.
 
-Pure. As Debian's cron has it: what would begin in an hour that a change of clocks skips begins right after it, and what
-names a single hour that comes twice begins once, in the first of the two. Neither holds where the field of the minute
-or of the hour begins with `*`: that means every so often, and no time of the day.
+Daylight saving time is handled as in Debian's cron. A run in a skipped hour starts right after that hour. A run in a
+repeated hour starts once, in the first occurrence. Neither rule applies if the minute or hour field starts with `*`,
+because such an expression describes an interval rather than a time of day.
 """
 
 from datetime import UTC, datetime, timedelta
@@ -10,7 +10,7 @@ from zoneinfo import ZoneInfo
 
 from cronsim import CronSim, CronSimError
 
-#: What people write in place of five fields, as Kubernetes' CronJobs take it.
+#: The shorthands that Kubernetes CronJobs accept.
 MACROS = {
     "@yearly": "0 0 1 1 *",
     "@annually": "0 0 1 1 *",
@@ -20,26 +20,26 @@ MACROS = {
     "@midnight": "0 0 * * *",
     "@hourly": "0 * * * *",
 }
-#: How far back the last moment is looked for at first; longer each time, so that a schedule of every minute that was
-#: not looked at for a year costs no more than a yearly one.
+#: Initial window of the backward search for the last run. The window widens on each pass, so a year of missed runs
+#: costs no more for a schedule that runs every minute than for a yearly one.
 FIRST_WINDOW = timedelta(hours=1)
-#: Where one begins to look for whether there is any moment at all.
+#: Arbitrary starting point for checking that an expression ever matches.
 _ANY_DAY = datetime(2026, 1, 1, tzinfo=UTC)
 
 
 class UnusableError(Exception):
-    """An expression or a time zone that means nothing; the text is for the user."""
+    """The cron expression or time zone is invalid. The message is shown to the user."""
 
 
 class Timetable:
-    """When something begins. Moments are in UTC, whole minutes."""
+    """The run times of a schedule, in UTC and on whole minutes."""
 
     def __init__(self, expression: str, zone: str) -> None:
-        """Raises `UnusableError`."""
+        """Raises `InvalidScheduleError` if an argument is invalid or the expression never matches."""
         self._expression = MACROS.get(expression.lower(), expression)
         try:
             self._zone = ZoneInfo(zone)
-        except (KeyError, ValueError, OSError):  # a name that is unknown, none at all, or a folder's
+        except (KeyError, ValueError, OSError):  # The name is unknown, malformed, or a directory.
             raise UnusableError(f"spec.timeZone {zone!r} is no time zone; write it as Europe/Berlin or UTC") from None
         try:
             CronSim(self._expression, _ANY_DAY)
@@ -49,27 +49,27 @@ class Timetable:
             raise UnusableError(f"spec.schedule {expression!r} names a day that never comes")
 
     def next(self, after: datetime) -> datetime | None:
-        """The first moment after that one; `None` where there is none in fifty years."""
-        # What follows the first pass of an hour that comes twice may lie before `after` in its second pass.
-        for moment in CronSim(self._expression, after.astimezone(self._zone)):
-            if (found := moment.astimezone(UTC)) > after:
-                return found
+        """Return the first run time later than `after`, or None if there is none within 50 years."""
+        # If `after` is in the second occurrence of a repeated hour, CronSim can yield times from the first.
+        for candidate in CronSim(self._expression, after.astimezone(self._zone)):
+            if (run_time := candidate.astimezone(UTC)) > after:
+                return run_time
         return None
 
     def pause(self, after: datetime) -> timedelta:
-        """How long it is from a moment to the next."""
-        found = self.next(after)
-        return found - after if found else timedelta.max
+        """Return the time from `after` to the next run, or `timedelta.max` if there is none."""
+        run_time = self.next(after)
+        return run_time - after if run_time else timedelta.max
 
     def last(self, after: datetime, until: datetime) -> datetime | None:
-        """The last moment after the one and not after the other, if there is any between them."""
+        """Return the last run time in the interval (after, until], or None if there is none."""
         window = FIRST_WINDOW
         while after < until:
-            begin = max(after, until - window)
-            found = None
-            while (moment := self.next(found or begin)) is not None and moment <= until:
-                found = moment
-            if found is not None or begin == after:
-                return found
+            start = max(after, until - window)
+            run_time = None
+            while (candidate := self.next(run_time or start)) is not None and candidate <= until:
+                run_time = candidate
+            if run_time is not None or start == after:
+                return run_time
             window *= 4
         return None

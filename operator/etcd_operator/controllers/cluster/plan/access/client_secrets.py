@@ -1,7 +1,7 @@
-"""Giving the clients of the spec their Secrets, and taking them back.
+"""Creates and deletes the Secrets of `spec.clients`, including their copies in other namespaces.
 
-Pure. Late in the order of rules: nothing of the etcd itself ever waits for a client. An EtcdCluster with copies in
-other namespaces has a finalizer, which is there before the first copy and stays until none is left.
+These rules run late, so that etcd never waits for a client. The EtcdCluster gets a finalizer before the first copy is
+created, and keeps it until the last copy is deleted.
 """
 
 from collections.abc import Iterable
@@ -26,12 +26,11 @@ from etcd_operator.core.kube.compare import is_satisfied
 from etcd_operator.core.kube.names import CLIENTS_ELSEWHERE
 from etcd_operator.core.kube.views import secret_data
 
-#: What a copy has of the Secret that it is a copy of.
 KEYS = ("ca.crt", "tls.crt", "tls.key", "endpoints")
 
 
 def keep_client_secrets(state: ClusterState) -> Plan | None:
-    """Issue and renew each client's certificate in the cluster's own namespace; take away whose client is gone."""
+    """Issue and renew client certificates in the cluster's namespace, and delete the Secrets of removed clients."""
     observed, desired = state.observed, state.desired
     if not desired.bootstrapped or desired.names.client_access not in observed.objects.secrets:
         return None
@@ -59,7 +58,7 @@ def _secret_due(state: ClusterState, client: str) -> Iterable[Step]:
 
 
 def hold_for_copies(state: ClusterState) -> Plan | None:
-    """Have the EtcdCluster wait for its copies when it is deleted, before there is the first one."""
+    """Add the finalizer before the first Secret is copied to another namespace."""
     if is_held(state.observed) or not state.desired.bootstrapped or not wanted_spots(state):
         return None
     finalizers = (*state.observed.cluster.metadata.finalizers, CLIENTS_ELSEWHERE)
@@ -67,45 +66,47 @@ def hold_for_copies(state: ClusterState) -> Plan | None:
 
 
 def deliver_copies(state: ClusterState) -> Plan | None:
-    """Write the copies that are missing or differ from the Secrets that they are copies of, and take back the rest."""
+    """Write the Secret copies that are missing or outdated, and delete those that should not exist."""
     observed, desired = state.observed, state.desired
     if not desired.bootstrapped or not is_held(observed):
         return None
     steps: list[ClientStep] = []
-    for spot, client in wanted_spots(state).items():
+    for target, client in wanted_spots(state).items():
         data, live = (
             secret_data(observed.objects.secrets.get(desired.names.client_secret(client))),
-            observed.elsewhere.copies.get(spot),
+            observed.elsewhere.copies.get(target),
         )
-        if not set(KEYS) <= data.keys() or _is_out_of_bounds(state, spot):
+        if not set(KEYS) <= data.keys() or _is_out_of_bounds(state, target):
             continue
-        copy = client_copy(desired, client, spot[0], {key: data[key] for key in KEYS})
+        copy = client_copy(desired, client, target[0], {key: data[key] for key in KEYS})
         if not is_satisfied(copy, live):
-            reason = f"client {client} is to have Secret {spot[1]} in namespace {spot[0]}"
+            reason = f"client {client} is to have Secret {target[1]} in namespace {target[0]}"
             steps.append(Deliver(manifest=copy, uid=live["metadata"]["uid"] if live else "", reason=reason))
-    for spot, reason in stray_spots(state).items():
-        if not _is_out_of_bounds(state, spot):
-            uid = observed.elsewhere.copies[spot]["metadata"]["uid"]
-            steps.append(TakeBack(spot=spot, uid=uid, reason=reason))
+    for target, reason in stray_spots(state).items():
+        if not _is_out_of_bounds(state, target):
+            uid = observed.elsewhere.copies[target]["metadata"]["uid"]
+            steps.append(TakeBack(spot=target, uid=uid, reason=reason))
     return Plan(steps=tuple(steps)) if steps else None
 
 
-def _is_out_of_bounds(state: ClusterState, spot: NamespacedName) -> bool:
-    """Whether nothing may be done there now: a stranger's Secret is there, one that goes, or it was just refused."""
-    observed, live = state.observed, state.observed.elsewhere.copies.get(spot)
+def _is_out_of_bounds(state: ClusterState, target: NamespacedName) -> bool:
+    """Whether the target Secret is unowned or terminating, or a write to it was recently rejected."""
+    observed, live = state.observed, state.observed.elsewhere.copies.get(target)
     if live is not None and (not is_ours(observed, live) or is_terminating(live)):
         return True
-    refusal = observed.elsewhere.refusals.get(spot)
+    refusal = observed.elsewhere.refusals.get(target)
     return refusal is not None and observed.at < refusal.again_at
 
 
 def let_go_without_copies(state: ClusterState) -> Plan | None:
-    """Hold the EtcdCluster no longer once it is known that nothing of it is elsewhere, nor is to be."""
+    """Remove the finalizer once it is confirmed that no copies exist and none are desired."""
     observed = state.observed
     copies = [live for live in observed.elsewhere.copies.values() if is_ours(observed, live)]
     if not is_held(observed) or copies or observed.elsewhere.unlisted or wanted_spots(state):
         return None
-    finalizers = tuple(each for each in observed.cluster.metadata.finalizers if each != CLIENTS_ELSEWHERE)
+    finalizers = tuple(
+        finalizer for finalizer in observed.cluster.metadata.finalizers if finalizer != CLIENTS_ELSEWHERE
+    )
     return _finalizers(state, finalizers, "no client in another namespace has a Secret any more")
 
 

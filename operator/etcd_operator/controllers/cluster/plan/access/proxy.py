@@ -1,6 +1,6 @@
-"""Making the proxies, keeping them as they should be, and taking them away when they are switched off.
+"""Maintains the proxy, the per-member Services and the NetworkPolicies.
 
-Pure. Late in the order of rules: nothing of the etcd itself ever waits for a proxy.
+These rules run late, so that etcd never waits for the proxy.
 """
 
 from collections.abc import Iterator
@@ -26,16 +26,16 @@ from etcd_operator.core.kube.views import secret_data
 
 
 def keep_proxy_right(state: ClusterState) -> Plan | None:
-    """Apply every object of the proxy that is missing or differs; the Deployment after all that its pods use."""
+    """Apply missing or changed proxy objects. The Deployment comes after the objects that its pods use."""
     observed, desired = state.observed, state.desired
     login = _login(state)
-    used = (
+    prerequisites = (
         *applies(state, observed.objects.secrets, [proxy_secret(desired, login)]),
         *applies(state, observed.objects.config_maps, [proxy_config_map(desired)]),
         *applies(state, observed.objects.services, [members_service(desired)]),
     )
-    if used:
-        return Plan(steps=used)
+    if prerequisites:
+        return Plan(steps=prerequisites)
     steps = (
         *applies(state, observed.objects.deployments, [proxy_deployment(desired, login)]),
         *applies(state, observed.objects.disruption_budgets, [proxy_disruption_budget(desired)]),
@@ -44,33 +44,33 @@ def keep_proxy_right(state: ClusterState) -> Plan | None:
 
 
 def _login(state: ClusterState) -> Login:
-    """What the Secret has stays, also where a person has put it there; what it lacks is generated."""
-    known = secret_data(state.observed.objects.secrets.get(state.desired.names.proxy))
-    kept = {key: known[key].decode(errors="replace") for key in Login._fields if known.get(key)}
-    return state.observed.fresh_login._replace(**kept)
+    """Return the credentials in the proxy Secret, even if a user set them. Missing values are generated."""
+    data = secret_data(state.observed.objects.secrets.get(state.desired.names.proxy))
+    existing = {key: data[key].decode(errors="replace") for key in Login._fields if data.get(key)}
+    return state.observed.fresh_login._replace(**existing)
 
 
 def keep_member_services(state: ClusterState) -> Plan | None:
-    """A Service for each member that is to be reached from outside, and none for any other.
+    """Maintain a Service for each externally exposed member, and delete the other per-member Services.
 
-    One whose port an API server still has in its list stays until it has not: the port would be anybody's, and with it
-    that API server's requests. Once the member is gone nobody answers there.
+    A Service stays while an API server still lists its port. Otherwise another Service could take the port and receive
+    that API server's requests. The port does not answer after the member is removed.
     """
     desired, live = state.desired, state.observed.objects.services
     wanted = member_services(desired)
-    names = {each["metadata"]["name"] for each in wanted}
-    stray = (
-        Delete.of("Service", each, "no member is to be reached by it any more")
-        for name, each in live.items()
-        if desired.names.member_of_service(name) and name not in names and _is_own(state, each)
-        if not is_listed(state.observed, each)
+    names = {service["metadata"]["name"] for service in wanted}
+    deletions = (
+        Delete.of("Service", service, "no member is to be reached by it any more")
+        for name, service in live.items()
+        if desired.names.member_of_service(name) and name not in names and _is_own(state, service)
+        if not is_listed(state.observed, service)
     )
-    steps = (*applies(state, live, wanted), *stray)
+    steps = (*applies(state, live, wanted), *deletions)
     return Plan(steps=steps) if steps else None
 
 
 def keep_network_policies(state: ClusterState) -> Plan | None:
-    """Last of all: where the API server takes none, nothing else waits for it."""
+    """Apply the NetworkPolicies. This rule runs late, so that a rejected policy does not delay etcd or the proxy."""
     steps = applies(state, state.observed.objects.network_policies, _policies(state))
     return Plan(steps=tuple(steps)) if steps else None
 
@@ -81,14 +81,14 @@ def _policies(state: ClusterState) -> list[Manifest | None]:
 
 
 def remove_proxy(state: ClusterState) -> Plan | None:
-    """Take away what is not wanted any more, once clients are led past it."""
+    """Delete unneeded proxy objects and NetworkPolicies. A disabled proxy stays while the client Service selects it."""
     desired = state.desired
     live = state.observed.objects.services.get(desired.names.client_service)
     if not desired.proxy.enabled and (live or {}).get("spec", {}).get("selector") == proxy_selector(desired.names.name):
         return None
     wanted = {
-        (each["kind"], each["metadata"]["name"])
-        for each in (
+        (manifest["kind"], manifest["metadata"]["name"])
+        for manifest in (
             proxy_secret(desired, state.observed.fresh_login),
             proxy_config_map(desired),
             members_service(desired),
@@ -96,20 +96,20 @@ def remove_proxy(state: ClusterState) -> Plan | None:
             proxy_disruption_budget(desired),
             *_policies(state),
         )
-        if each is not None
+        if manifest is not None
     }
     steps = tuple(
-        Delete.of(each["kind"], each, "it is not needed any more")
-        for each in _made(state)
-        if (each["kind"], each["metadata"]["name"]) not in wanted
+        Delete.of(manifest["kind"], manifest, "it is not needed any more")
+        for manifest in _made(state)
+        if (manifest["kind"], manifest["metadata"]["name"]) not in wanted
     )
     return Plan(steps=steps) if steps else None
 
 
 def _made(state: ClusterState) -> Iterator[Manifest]:
-    """What there is of a proxy of this EtcdCluster, by the names that all of it has."""
+    """Yield the existing proxy objects and NetworkPolicies that this EtcdCluster owns."""
     objects, names = state.observed.objects, state.desired.names
-    places = (
+    candidates = (
         (objects.deployments, names.proxy),
         (objects.disruption_budgets, names.proxy),
         (objects.network_policies, names.proxy),
@@ -119,12 +119,12 @@ def _made(state: ClusterState) -> Iterator[Manifest]:
         (objects.secrets, names.proxy),
         (objects.services, names.members_service),
     )
-    for kind, name in places:
-        found = kind.get(name)
-        if found is not None and _is_own(state, found):
-            yield found
+    for kind, name in candidates:
+        live = kind.get(name)
+        if live is not None and _is_own(state, live):
+            yield live
 
 
-def _is_own(state: ClusterState, found: Manifest) -> bool:
-    """Whether it goes with this very EtcdCluster, and is not going already."""
-    return state.desired.uid in owner_uids(found) and not is_terminating(found)
+def _is_own(state: ClusterState, live: Manifest) -> bool:
+    """Whether this EtcdCluster owns the object and the object is not terminating."""
+    return state.desired.uid in owner_uids(live) and not is_terminating(live)

@@ -1,7 +1,7 @@
 """The admission checks that must pass before the operator stops a working member.
 
-Pure. The checks run immediately before the steps of their plan. A success is never cached, because policies and
-quotas can change at any time.
+The checks run immediately before the steps of their plan. A success is never cached, because policies and quotas can
+change at any time.
 """
 
 from collections.abc import Iterable

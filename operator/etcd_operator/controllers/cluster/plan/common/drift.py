@@ -10,14 +10,14 @@ from etcd_operator.core.kube.compare import differences, is_satisfied, with_hash
 
 
 def only_shrinks(live: n.Manifest | None, wanted: n.Manifest) -> bool:
-    """Whether a StatefulSet is to have fewer pods, of the same making."""
+    """Whether the desired StatefulSet has fewer replicas than the live one, and the same pod template."""
     if live is None or wanted["spec"]["replicas"] >= live["spec"].get("replicas", 1):
         return False
     return is_satisfied(wanted["spec"]["template"], live["spec"]["template"])
 
 
 def applies(state: ClusterState, live: Named, wanted: Iterable[n.Manifest | None]) -> list[Step]:
-    """The steps that make or correct those of the objects that are wanted and are not as they should be."""
+    """Return an Apply step for each desired object that is missing or has drifted. `None` entries are skipped."""
     steps: list[Step] = []
     for manifest in wanted:
         if manifest is None:
@@ -25,13 +25,13 @@ def applies(state: ClusterState, live: Named, wanted: Iterable[n.Manifest | None
         name, desired = manifest["metadata"]["name"], with_hash(manifest)
         existing = live.get(name)
         if not is_satisfied(desired, existing) and not state.observed.is_accepted(desired, existing):
-            did = "is needed" if existing is None else _what_changes(desired, existing)
-            steps.append(Apply(manifest=desired, absent=existing is None, reason=f"{manifest['kind']} {name} {did}"))
+            change = "is needed" if existing is None else _what_changes(desired, existing)
+            steps.append(Apply(manifest=desired, absent=existing is None, reason=f"{manifest['kind']} {name} {change}"))
     return steps
 
 
 def _what_changes(desired: n.Manifest, existing: n.Manifest) -> str:
-    """In a few words, for the event: about what the spec asks for as well as what a stray hand did."""
+    """Summarize the changed fields for an event. The cause can be a spec change or drift."""
     fields = differences(desired, existing)
     more = f" and {len(fields) - 2} more" if len(fields) > 2 else ""
     return f"is brought up to date: {', '.join(fields[:2]) or 'what does not belong there goes'}{more}"

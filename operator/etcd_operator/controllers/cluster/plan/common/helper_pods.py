@@ -1,7 +1,4 @@
-"""How a pod is doing that works on a member's volume, beside the member or in its place: what holds it up.
-
-Pure. The pods are those of `resources.volume_pod`; what a member's own pod lacks is told by `trouble`.
-"""
+"""Diagnoses helper pods, which work on a member's volume. `state.diagnosis` covers the members' own pods."""
 
 from datetime import timedelta
 
@@ -10,25 +7,27 @@ from etcd_operator.controllers.cluster.state.diagnosis import age, last_words
 from etcd_operator.controllers.cluster.state.observation import AWAY
 from etcd_operator.core.kube import names as n
 
-#: How long a pod may take to mount its volumes and to get its image before a person is told where to look: why it does
-#: not start stands in events alone, such as that another node still has a volume.
+#: How long a pod may take to mount its volumes and pull its image before the status refers the user to its events.
+#: Some causes, such as a volume that is still attached to another node, appear only there.
 STARTS_WITHIN = timedelta(seconds=60)
 
 
 def held_up(
     state: ClusterState, member: str, pod: n.Manifest, known: tuple[str, bool] | None = None
 ) -> tuple[str, bool]:
-    """Why a pod on the volume of that member gets nowhere, in words, and whether another would meet the same.
+    """Return why a helper pod makes no progress ("" if no problem is known), and whether the problem is permanent.
 
-    known: what the caller has found out already.
+    Args:
+        member: The member whose volume the pod uses.
+        known: The caller's own diagnosis, which takes precedence.
     """
-    problem, final = known or _trouble(pod)
-    if (place := state.observed.places.get(member)) is not None and AWAY & {place.home, place.node}:
+    problem, permanent = known or _trouble(pod)
+    if (placement := state.observed.places.get(member)) is not None and AWAY & {placement.home, placement.node}:
         problem = problem or "its node does not answer"
     if not problem and not _has_begun(pod) and age(pod, state.observed.at) > STARTS_WITHIN:
         name = pod["metadata"]["name"]
         problem = f"its pod does not start yet: `kubectl describe pod {name}` tells why"
-    return problem, final
+    return problem, permanent
 
 
 def has_failed(pod: n.Manifest) -> bool:
@@ -36,31 +35,31 @@ def has_failed(pod: n.Manifest) -> bool:
 
 
 def end(status: n.Manifest) -> n.Manifest:
-    """How a container ended; empty while it has not."""
+    """Return a container's `terminated` state, or an empty dict if it has not terminated."""
     return (status.get("state") or {}).get("terminated") or {}
 
 
 def statuses(pod: n.Manifest) -> list[n.Manifest]:
-    """Of all its containers."""
+    """Return the statuses of all containers, including init containers."""
     status = pod.get("status", {})
     return [*(status.get("initContainerStatuses") or []), *(status.get("containerStatuses") or [])]
 
 
 def _has_begun(pod: n.Manifest) -> bool:
-    return any({"running", "terminated"} & (each.get("state") or {}).keys() for each in statuses(pod))
+    return any({"running", "terminated"} & (container.get("state") or {}).keys() for container in statuses(pod))
 
 
 def _trouble(pod: n.Manifest) -> tuple[str, bool]:
-    """By its program, the kubelet or the scheduler."""
-    for each in statuses(pod):
-        state, before = each.get("state") or {}, each.get("lastState") or {}
-        ended, waits = state.get("terminated") or {}, state.get("waiting") or {}
-        if ended and ended.get("exitCode") != 0:
-            return last_words(ended)
-        if waits and before.get("terminated"):
-            return last_words(before["terminated"])[0], False  # it is started again and again
-        if waits.get("message"):
-            return str(waits["message"]), False
+    """Return the problem that a container, the kubelet or the scheduler reports, and whether it is permanent."""
+    for container in statuses(pod):
+        state, last_state = container.get("state") or {}, container.get("lastState") or {}
+        terminated, waiting = state.get("terminated") or {}, state.get("waiting") or {}
+        if terminated and terminated.get("exitCode") != 0:
+            return last_words(terminated)
+        if waiting and last_state.get("terminated"):
+            return last_words(last_state["terminated"])[0], False  # The container is in a crash loop.
+        if waiting.get("message"):
+            return str(waiting["message"]), False
     status = pod.get("status", {})
     for condition in status.get("conditions") or []:
         if condition["type"] == "PodScheduled" and condition["status"] == "False":
@@ -69,5 +68,5 @@ def _trouble(pod: n.Manifest) -> tuple[str, bool]:
 
 
 def relay_of(state: ClusterState) -> n.Manifest | None:
-    """Its pod, if there is one."""
+    """Return the restore's relay pod, or `None` if there is none."""
     return state.observed.objects.other_pods.get(state.desired.names.relay)

@@ -1,6 +1,6 @@
 """Writes that the API server or etcd rejected, and when to retry them.
 
-Pure. The controller keeps rejections in memory only. After a restart it attempts each write again.
+The controller keeps rejections in memory only. After a restart it attempts each write again.
 """
 
 from collections.abc import Mapping
@@ -95,10 +95,10 @@ def summarize(rejections: Rejections) -> Problem | None:
     for write, rejection in rejections.items():
         if write != STATUS_WRITE:
             by_rule.setdefault(write.rule, rejection.trouble)
-    troubles = list(dict.fromkeys(by_rule.values()))
-    if not troubles:
+    problems = list(dict.fromkeys(by_rule.values()))
+    if not problems:
         return None
-    return Problem(reason=troubles[0].reason, message=" ".join(problem.message for problem in troubles))
+    return Problem(reason=problems[0].reason, message=" ".join(problem.message for problem in problems))
 
 
 def write_of(rule: str, step: steps.Step | steps.Check) -> Write:

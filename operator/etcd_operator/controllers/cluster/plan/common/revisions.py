@@ -5,12 +5,14 @@ from etcd_operator.core.backup.revision_bump import revision_bump
 
 
 def highest_revision(state: ClusterState) -> int:
-    """The highest revision that this etcd is known to have had."""
+    """Return the highest revision that the cluster is known to have reached."""
     restored = state.desired.restored
-    told = [m.answer.status.revision for m in state.membership.members if m.answer and m.answer.status]
+    revisions = [m.answer.status.revision for m in state.membership.members if m.answer and m.answer.status]
     if (recovery := state.desired.recovery) and not recovery.active:
-        told.append(recovery.revision + recovery.bump)
-    return max([*told, restored.revision if restored else 0, restored.revision_before if restored else 0], default=0)
+        revisions.append(recovery.revision + recovery.bump)
+    return max(
+        [*revisions, restored.revision if restored else 0, restored.revision_before if restored else 0], default=0
+    )
 
 
 def bump_for(state: ClusterState, source_revision: int) -> int:

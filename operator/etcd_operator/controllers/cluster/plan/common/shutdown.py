@@ -1,7 +1,6 @@
-"""While nobody is to run: whether that is so, and how the objects are written meanwhile.
+"""Verifies that all members have stopped, and updates the records while they are stopped.
 
-Pure. What a rebuild from one member and a restore from a backup have in common: both change who the members are, which
-is safe only once no pod of before can take part any more.
+Quorum recovery and restore both replace the member list. That is safe only after every old pod is gone.
 """
 
 from collections.abc import Iterable
@@ -18,7 +17,7 @@ from etcd_operator.core.kube.compare import is_satisfied, with_hash
 
 
 def record(desired: DesiredCluster, reason: str) -> Plan:
-    """The ConfigMap is the record, as it is what pods start from; the StatefulSet follows in the next look."""
+    """Write the desired state to the ConfigMap, which pods start from. The next reconcile updates the StatefulSet."""
     return Plan(steps=(Apply(manifest=with_hash(config_map(desired)), absent=True, reason=reason),))
 
 
@@ -38,7 +37,7 @@ def _correct(state: ClusterState, manifest: n.Manifest, named: Named, reason: st
 
 
 def standing_pods(state: ClusterState) -> list[n.Manifest]:
-    """Every pod that could run a member from one of its volumes, whoever made it."""
+    """Return every pod that has a member's name or mounts a member's volume, regardless of its owner."""
     objects, names = state.observed.objects, state.desired.names
     return [
         pod
@@ -54,23 +53,23 @@ def _claims_of(pod: n.Manifest) -> list[str]:
 
 
 def is_seen_by_its_controller(state: ClusterState) -> bool:
-    """Whether the StatefulSet controller knows that it is to run nobody: one that does not may still make pods."""
+    """Whether the StatefulSet controller has observed the latest spec. Until then, it may still create pods."""
     live = state.observed.objects.stateful_sets.get(state.desired.names.stateful_set) or {"metadata": {}}
-    wanted, observed = live["metadata"].get("generation", 0), live.get("status", {}).get("observedGeneration", 0)
-    return bool(observed >= wanted)
+    generation, observed = live["metadata"].get("generation", 0), live.get("status", {}).get("observedGeneration", 0)
+    return bool(observed >= generation)
 
 
 def still_there(state: ClusterState, pods: Iterable[n.Manifest]) -> str:
-    """What is awaited before nobody runs; empty where that is proved."""
-    if told := "; ".join(going(pod) for pod in pods):
-        return told
+    """Describe what the shutdown is waiting for, or return "" once it is confirmed that no member runs."""
+    if message := "; ".join(going(pod) for pod in pods):
+        return message
     return "" if is_seen_by_its_controller(state) else "Kubernetes has not taken note yet that no member is to run"
 
 
 def going(pod: n.Manifest) -> str:
-    """How a pod that has to go is on its way."""
+    """Describe the progress of a pod that must terminate."""
     name, node = pod["metadata"]["name"], pod.get("spec", {}).get("nodeName")
     if not is_terminating(pod):
         return f"{name} stops"
-    where = f" on node {node}; if that is off for good, delete the Node" if node else ""
-    return f"{name} is not proved gone yet{where}"
+    hint = f" on node {node}; if that is off for good, delete the Node" if node else ""
+    return f"{name} is not proved gone yet{hint}"

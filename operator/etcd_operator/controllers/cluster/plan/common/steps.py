@@ -1,7 +1,7 @@
-"""The steps that `plan` can ask for: what each one changes, and the reason that a user will read.
+"""The steps that a plan can contain. Each step has a `reason` that is shown to the user.
 
-Pure data. Every step is safe to die before, after, and to repeat: it names the object and, where it deletes,
-the UID of the very object that was judged.
+Every step can be repeated, and the operator may crash before or after it. A step names its object, and a deletion also
+carries the UID of the observed object. In etcd steps, `via_member` is the member that receives the request.
 """
 
 from collections.abc import Mapping
@@ -33,10 +33,12 @@ class Apply:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class IssueAuthority:
-    """Make a certificate authority, in a Secret of its own, `beside` the one that signs until members trust it, or
-    `instead_of` one that has expired.
+    """Create a CA and store it in its own Secret.
 
-    `rotation` is the request that this fulfils, see `names.ROTATE_PEER`.
+    Attributes:
+        current_ca: The CA that keeps signing until the members trust the new one.
+        expired_ca: The expired CA that the new one replaces immediately.
+        rotation: The value of the rotation annotation that this step fulfills.
     """
 
     blueprint: DesiredCluster
@@ -49,7 +51,7 @@ class IssueAuthority:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class IssueLeaf:
-    """Make a certificate and its Secret, which holds what is `beside` it as well: whom to trust, above all."""
+    """Issue a certificate and write its Secret. `extra_data` holds the other keys, such as the CA bundle."""
 
     blueprint: DesiredCluster
     request: LeafRequest
@@ -60,7 +62,7 @@ class IssueLeaf:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class RecordBootstrap:
-    """Write the proof of bootstrap into the status, before anything else learns of it."""
+    """Record the completed bootstrap in the status, before it is recorded anywhere else."""
 
     cluster_id: str
     incarnation: str
@@ -70,7 +72,7 @@ class RecordBootstrap:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Annotate:
-    """Merge annotations and labels into an object that somebody else made, such as a volume claim or a pod."""
+    """Merge annotations and labels into an object that another controller created, such as a claim or a pod."""
 
     kind: str
     name: str
@@ -89,15 +91,15 @@ class Annotate:
         annotations: Mapping[str, str] | None = None,
         labels: Mapping[str, str] | None = None,
     ) -> Self:
-        """Merge these into just this object, as it was seen."""
+        """Build the step for an observed object, with its UID as a precondition."""
         name, uid = live["metadata"]["name"], live["metadata"]["uid"]
-        pairs, tags = tuple((annotations or {}).items()), tuple((labels or {}).items())
-        return cls(kind=kind, name=name, uid=uid, reason=reason, annotations=pairs, labels=tags)
+        annotation_pairs, label_pairs = tuple((annotations or {}).items()), tuple((labels or {}).items())
+        return cls(kind=kind, name=name, uid=uid, reason=reason, annotations=annotation_pairs, labels=label_pairs)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class SetOwner:
-    """Make a volume claim go with the EtcdCluster, or stay when it goes."""
+    """Set a claim's owner references, which determine whether it is deleted with the EtcdCluster."""
 
     claim: str
     uid: str
@@ -108,17 +110,16 @@ class SetOwner:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Delete:
-    """Delete an object, if it still is the one that was seen."""
+    """Delete an object if its UID still matches."""
 
     kind: str
     name: str
     uid: str
     reason: str
     propagation: Literal["Background", "Foreground", "Orphan"] = "Background"
-    #: Seconds that a pod has to end, instead of its own; 0: the object goes alone, without asking the kubelet whether
-    #: the pod's processes have ended.
+    #: Overrides the pod's grace period. 0 deletes the object without waiting for the kubelet to stop the processes.
     grace: int | None = None
-    #: The proxies send no new connections to this member's pod any more when it goes.
+    #: Whether the proxies must stop sending new connections to this member before its pod is deleted.
     drained: bool = False
 
     @classmethod
@@ -132,14 +133,14 @@ class Delete:
         grace: int | None = None,
         drained: bool = False,
     ) -> Self:
-        """Delete just this object, as it was seen."""
+        """Build the step for an observed object, with its UID as a precondition."""
         name, uid = live["metadata"]["name"], live["metadata"]["uid"]
         return cls(kind=kind, name=name, uid=uid, reason=reason, propagation=propagation, grace=grace, drained=drained)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class GrowVolume:
-    """Ask for more storage on a volume claim. That the API server refuses is an outcome to judge, not a failure."""
+    """Increase a claim's storage request. A rejection is input for the next plan, and does not fail the reconcile."""
 
     claim: str
     uid: str
@@ -149,7 +150,7 @@ class GrowVolume:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class RetainVolume:
-    """Make a PersistentVolume outlive its claim."""
+    """Set a PersistentVolume's reclaim policy to Retain, so that it outlives its claim."""
 
     volume: str
     uid: str
@@ -158,7 +159,7 @@ class RetainVolume:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class AddMember:
-    """Add a learner to etcd's member list; `through` is the member that is asked, as in all that follow."""
+    """Add a learner to etcd's member list."""
 
     member: str
     peer_url: str
@@ -168,7 +169,7 @@ class AddMember:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class RemoveMember:
-    """Remove a member from etcd's list for good."""
+    """Remove a member from etcd's member list permanently."""
 
     member: str
     member_id: int
@@ -178,7 +179,7 @@ class RemoveMember:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class PromoteMember:
-    """Make a voter of a learner."""
+    """Promote a learner to a voter."""
 
     member: str
     member_id: int
@@ -188,7 +189,7 @@ class PromoteMember:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class MoveLeader:
-    """Hand the lead to a voter; `through` is the leader."""
+    """Transfer leadership to the voter `member`. `via_member` is the current leader."""
 
     member: str
     member_id: int
@@ -198,7 +199,7 @@ class MoveLeader:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class DisarmAlarm:
-    """Take back an alarm; `member` is whose it is, in hex."""
+    """Disarm an alarm. `member` is the alarm's member ID in hexadecimal."""
 
     member: str
     alarm: Alarm
@@ -208,7 +209,7 @@ class DisarmAlarm:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Defragment:
-    """Have a member write its database anew, without the space that deleted keys left; `through` is the same member."""
+    """Rewrite a member's database file to release unused space. `via_member` equals `member`."""
 
     member: str
     through: str
@@ -217,8 +218,7 @@ class Defragment:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class CommitDatabase:
-    """Have all members commit to their databases, so that the sizes which they tell are those of now; `member`: who is
-    asked."""
+    """Make all members commit their databases, so that they report current sizes. `member` receives the request."""
 
     member: str
     through: str
@@ -227,7 +227,7 @@ class CommitDatabase:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class FillLog:
-    """Put so many entries without any effect into the log; `member` is who leads."""
+    """Append `entries` no-op entries to the Raft log. `member` is the leader."""
 
     member: str
     entries: int
@@ -237,9 +237,9 @@ class FillLog:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Deliver:
-    """Write a copy of a client's Secret into another namespace; `uid` of the one that was seen, empty for none.
+    """Copy a client Secret to another namespace. `uid` identifies the existing copy, and is "" if there is none.
 
-    That the API server refuses is an outcome to judge, not a failure; as in the next.
+    A rejection is input for the next plan, and does not fail the reconcile.
     """
 
     manifest: Manifest
@@ -253,7 +253,7 @@ class Deliver:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class TakeBack:
-    """Delete the copy of a client's Secret in another namespace, if it still is the one that was seen."""
+    """Delete a client Secret's copy if its UID still matches. A rejection does not fail the reconcile."""
 
     spot: NamespacedName
     uid: str
@@ -262,7 +262,7 @@ class TakeBack:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class SetFinalizers:
-    """Let the EtcdCluster itself be kept, or not be kept, from going before what it has elsewhere."""
+    """Set the EtcdCluster's finalizers, which delay its deletion until its Secret copies are deleted."""
 
     uid: str
     finalizers: tuple[str, ...]
@@ -307,9 +307,12 @@ class Operation(Enum):
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Plan:
-    """What to do now, side by side; `waiting` says what is awaited when there is nothing to do until it comes.
+    """The result of a rule.
 
-    `then`: what follows once all were carried out, group after group; the next look would ask for it as well.
+    Attributes:
+        steps: Steps to run concurrently.
+        then: Groups of steps to run in order after `steps`. The next reconcile would plan them too.
+        waiting: What the cluster is waiting for, or "".
     """
 
     steps: tuple[Step, ...] = ()
@@ -324,9 +327,11 @@ class Plan:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Outcome:
-    """What a round came to: the plan, and the error that kept it from being carried out or the rest from being seen.
+    """The result of a reconcile.
 
-    around: a rejected write that this plan does not depend on.
+    Attributes:
+        error: The problem that prevented executing the plan or completing the observation.
+        unrelated_rejection: A rejected write that this plan does not depend on.
     """
 
     plan: Plan

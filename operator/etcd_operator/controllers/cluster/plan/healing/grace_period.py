@@ -1,9 +1,8 @@
-"""How long a member has been unwell, as far as the operator saw it; and what would help it.
+"""Tracks how long a member has been unhealthy, and chooses a remediation.
 
-Pure. The count stands in the status, so that it outlives the operator. Unknown is not down: it runs only in looks in
-which a quorum answered the operator while Kubernetes too finds the member not ready. Of a break in which nobody looked
-one step counts; and where Kubernetes does not attest that the member was not ready all through it, the count starts
-over.
+The timer is stored in the status, so it survives operator restarts. Unknown is not down: the timer advances only while
+a quorum responds and Kubernetes also reports the member as not ready. A gap in observation counts as one checkpoint
+interval. The timer restarts unless Kubernetes confirms that the member was not ready throughout the gap.
 """
 
 from dataclasses import dataclass
@@ -21,122 +20,126 @@ from etcd_operator.controllers.cluster.state.records.cluster import is_terminati
 from etcd_operator.core.etcd.model import hex_id
 from etcd_operator.core.kube.views import is_ready
 
-#: The count is written down each time that this part of replaceAfter has passed, but not more often than that.
+#: How many times the timer is saved during `replaceAfter`, and the minimum interval between those writes.
 STEP, SHORTEST_STEP = 10, timedelta(seconds=2)
-#: Looks at an ill cluster are four seconds apart at the most, and take about as long when members hang: a longer break
-#: between two of them was one in which nobody looked.
+#: A degraded cluster is reconciled at least every 4 s, and a reconcile takes about as long when members hang.
+#: A longer interval is a gap in observation.
 BREAK = timedelta(seconds=8)
-#: What a person has to mend, or waits for with a reason: told by `Trouble`. Of all that keeps a process from running
-#: only an end that nobody can explain may well be one of the member's own data.
+#: Problems that a replacement may fix. Only an unexplained exit is likely to be caused by the member's own data.
+#: Other problems need the user's action, or have a known reason to wait.
 CURABLE = {"EtcdExited"}
 
 
 class Cure(Enum):
-    """What may well help a member that stays unwell."""
+    """The action to take on a member that stays unhealthy."""
 
-    #: Another member in its place.
+    #: Replace it with a new member.
     REPLACE = "replace"
-    #: A new process on its data: it was restarted for a change, and a new member would run what is new as well.
+    #: Restart it on its existing data. Used during a rollout, when a replacement would run the same new spec.
     RESTART = "restart"
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Unwell:
-    """`since` when the count runs, moved on by every break, and `until` when that is written down."""
+    """A member's timer. `since` is its start, moved forward by each observation gap. `until` is the last checkpoint."""
 
     since: datetime
     until: datetime
 
 
 def unwell(state: ClusterState, member: MemberState) -> Unwell | None:
-    """The count of this member as of this look; `None` for one that is well or would not be helped."""
-    patience, now = state.observed.cluster.spec.healing.patience, state.observed.at
-    if patience is None or member.healthy or member.listed is None or not state.desired.bootstrapped:
+    """Return the member's updated timer, or `None` if it is healthy or no remediation applies."""
+    grace_period, now = state.observed.cluster.spec.healing.patience, state.observed.at
+    if grace_period is None or member.healthy or member.listed is None or not state.desired.bootstrapped:
         return None
     if member is state.membership.leader:
-        return None  # the others follow it, whoever else does not hear it
-    standing = _standing(state, member)
+        return None  # The other members follow it, even if the operator cannot reach it.
+    previous = _standing(state, member)
     if not state.membership.confirmed:
-        return standing
+        return previous
     if not _is_not_ready(state, member) or cure(state, member) is None:
         return None
-    if standing is None or standing.until > now:
+    if previous is None or previous.until > now:
         return Unwell(since=now, until=now)
-    passed, step = now - standing.until, max(SHORTEST_STEP, patience / STEP)
-    if passed < step:
-        return standing
-    if passed < step + BREAK:
-        return Unwell(since=standing.since, until=now)
-    attested = _was_not_ready_since(member, standing.until)
-    # Where hundreds of clusters have members that hang, every pause is a break: the count is to go on all the same.
-    return Unwell(since=standing.since + passed - step if attested else now, until=now)
+    elapsed, interval = now - previous.until, max(SHORTEST_STEP, grace_period / STEP)
+    if elapsed < interval:
+        return previous
+    if elapsed < interval + BREAK:
+        return Unwell(since=previous.since, until=now)
+    stayed_unready = _was_not_ready_since(member, previous.until)
+    # With hung members in hundreds of clusters, every interval is a gap. The timer must still advance.
+    return Unwell(since=previous.since + elapsed - interval if stayed_unready else now, until=now)
 
 
 def unwell_for(state: ClusterState, member: MemberState) -> timedelta:
-    """How long a member has been seen unwell without a break."""
-    found = unwell(state, member)
-    return state.observed.at - found.since if found else timedelta(0)
+    """Return how long the member has been observed as continuously unhealthy."""
+    period = unwell(state, member)
+    return state.observed.at - period.since if period else timedelta(0)
 
 
 def cure_due(state: ClusterState, member: MemberState) -> datetime | None:
-    """When the member gets its `cure` unless it recovers; `None` where nothing would help.
+    """Return when the member is remediated unless it recovers, or `None` if no remediation applies.
 
-    Each new process has as long as the first one.
+    A restarted process gets the full grace period again.
     """
-    found, patience = unwell(state, member), state.observed.cluster.spec.healing.patience
-    if found is None or patience is None or not state.membership.confirmed:
+    period, grace_period = unwell(state, member), state.observed.cluster.spec.healing.patience
+    if period is None or grace_period is None or not state.membership.confirmed:
         return None
-    began = _running_since(member) if cure(state, member) is Cure.RESTART else None
-    return max(found.since, began or found.since) + patience
+    started_at = _running_since(member) if cure(state, member) is Cure.RESTART else None
+    return max(period.since, started_at or period.since) + grace_period
 
 
 def cure(state: ClusterState, member: MemberState) -> Cure | None:
-    """What may well make this member run; `None` where a person has to mend something, or nothing is wrong.
+    """Return the action that may fix the member, or `None` if nothing is wrong or the user must act.
 
-    Where its node is away, a new one runs on another. Else it would run in the same place, from the same image and
-    settings: only what is wrong with the old process and its directory is cured.
+    If the node is unavailable, a replacement runs on another node. Otherwise it has the same node, image and settings,
+    so it fixes only problems with the old process or data directory.
     """
     if state.observed.cluster.spec.paused or member.foreign or state.membership.alarmed:
         return None
     if is_cut_off(state, member):
         return Cure.REPLACE
     if member.name in state.observed.defragmented:
-        return None  # it answers nobody for as long as that takes
+        return None  # A member does not respond during defragmentation.
     if member.role == "Learner" or member.pod is None:
         return None
     if is_terminating(member.pod) and member.name in state.observed.places:
-        return None  # its node is there, and ends it some time
+        return None  # The node is available, so the pod terminates eventually.
     if runs_what_is_new(state, member) and not state.desired.in_memory:
         hangs = member.problem is None and etcd_container(member.pod).get("started") and not is_terminating(member.pod)
         return Cure.RESTART if hangs and not _catches_up(state, member) else None
-    curable = "nodeName" in member.pod["spec"] and (member.problem is None or member.problem.reason in CURABLE)
-    return Cure.REPLACE if curable else None
+    replaceable = "nodeName" in member.pod["spec"] and (member.problem is None or member.problem.reason in CURABLE)
+    return Cure.REPLACE if replaceable else None
 
 
 def _catches_up(state: ClusterState, member: MemberState) -> bool:
-    """Whether it hears the leader and lags: it may be getting a snapshot, which each new process would begin anew."""
+    """Whether the member has a leader but lags. It may be receiving a snapshot, which a restart would interrupt."""
     report = member.answer.status if member.answer else None
     return report is not None and report.leader_id != 0 and not is_caught_up(state, member)
 
 
 def is_cut_off(state: ClusterState, member: MemberState) -> bool:
-    """Whether its volume can be mounted on no node just now, or the node of its pod is away."""
-    place = state.observed.places.get(member.name)
-    return place is not None and not AWAY.isdisjoint({place.home, place.node})
+    """Whether no available node can mount the member's volume, or its pod's node is unavailable."""
+    placement = state.observed.places.get(member.name)
+    return placement is not None and not AWAY.isdisjoint({placement.home, placement.node})
 
 
 def whereabouts(state: ClusterState, member: MemberState) -> str:
-    """Which node keeps a member away, to be added to a sentence about it; empty where none does."""
-    place = state.observed.places.get(member.name)
-    if place is not None and place.node in AWAY:
-        return f"; its node {member.node} is {place.node.value}"
-    return f"; its volume is on {place.homes}, which is {place.home.value}" if place and place.home in AWAY else ""
+    """Return a message suffix that names the member's unavailable node, or "" if there is none."""
+    placement = state.observed.places.get(member.name)
+    if placement is not None and placement.node in AWAY:
+        return f"; its node {member.node} is {placement.node.value}"
+    return (
+        f"; its volume is on {placement.homes}, which is {placement.home.value}"
+        if placement and placement.home in AWAY
+        else ""
+    )
 
 
 def has_just_started(member: MemberState, now: datetime, within: timedelta) -> bool:
-    """Whether its container runs only since a moment ago, and may be about to be well."""
-    began = _running_since(member)
-    return began is not None and now - began < within
+    """Whether the etcd container started less than `within` ago, and so may be about to become healthy."""
+    started_at = _running_since(member)
+    return started_at is not None and now - started_at < within
 
 
 def _running_since(member: MemberState) -> datetime | None:
@@ -145,24 +148,30 @@ def _running_since(member: MemberState) -> datetime | None:
 
 
 def _standing(state: ClusterState, member: MemberState) -> Unwell | None:
-    """The count in the status that stands, if it is that of this very member."""
-    told: MemberStatus | None = next(
-        (each for each in state.observed.cluster.status.members if each.name == member.name), None
+    """Return the timer in the status, or `None` if there is none for this member ID."""
+    status: MemberStatus | None = next(
+        (entry for entry in state.observed.cluster.status.members if entry.name == member.name), None
     )
-    if told is None or told.unwell_since is None or told.unwell_until is None or member.listed is None:
+    if status is None or status.unwell_since is None or status.unwell_until is None or member.listed is None:
         return None
-    return Unwell(since=told.unwell_since, until=told.unwell_until) if told.id == hex_id(member.listed.id) else None
+    return (
+        Unwell(since=status.unwell_since, until=status.unwell_until) if status.id == hex_id(member.listed.id) else None
+    )
 
 
 def _is_not_ready(state: ClusterState, member: MemberState) -> bool:
-    """Whether Kubernetes finds etcd itself not ready, or its node away."""
+    """Whether Kubernetes reports etcd itself as not ready, or its node as unavailable."""
     if member.pod is None or is_terminating(member.pod) or is_cut_off(state, member):
         return True
     return not is_ready(member.pod) and not is_unready_for_others(member.pod)
 
 
 def _was_not_ready_since(member: MemberState, moment: datetime) -> bool:
-    """Whether Kubernetes has found this very pod not ready ever since."""
+    """Whether the pod already existed at `moment`, and its readiness has not changed since."""
     pod = member.pod or {}
-    made, changed = pod.get("metadata", {}).get("creationTimestamp"), ready_changed(pod)
-    return made is not None and changed is not None and max(datetime.fromisoformat(made), changed) <= moment
+    created_at, changed_at = pod.get("metadata", {}).get("creationTimestamp"), ready_changed(pod)
+    return (
+        created_at is not None
+        and changed_at is not None
+        and max(datetime.fromisoformat(created_at), changed_at) <= moment
+    )

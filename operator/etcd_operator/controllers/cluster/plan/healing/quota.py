@@ -1,9 +1,9 @@
-"""What follows from etcd's alarm NOSPACE: a database has reached its quota, and every member refuses writes.
+"""Handles etcd's NOSPACE alarm: a database has reached its quota, and all members reject writes.
 
-Pure. What counts is the size of the file (BackendQuota, server/storage/quota.go), which deleting and compacting keys
-leaves as it is: only defragmenting gives the space back, and the alarm stands until somebody disarms it. A
-kube-apiserver compacts by itself: what is left for a person is to raise the quota, or to find out who writes so much.
-A member answers nobody while it is defragmented, which costs clients little here: they cannot write anyhow.
+The quota applies to the file size (BackendQuota, server/storage/quota.go). Deletion and compaction do not shrink the
+file; only defragmentation does. The alarm stays until it is disarmed. kube-apiserver compacts by itself, so the user
+only has to raise the quota or find the source of the writes. A member does not respond during defragmentation, which
+matters little while clients cannot write.
 """
 
 from etcd_operator.api.units import Quantity
@@ -14,22 +14,21 @@ from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.members import MemberState
 from etcd_operator.core.etcd.model import Alarm, AlarmKind, MemberReport, hex_id
 
-#: How much of the quota may be in use when the alarm is disarmed: with less room it would soon be raised again.
+#: The largest fraction of the quota at which the alarm is disarmed. Above it, the alarm would soon return.
 ROOM = 0.9
-#: From which part of the quota on people are told that it will be used up.
+#: The fraction of the quota above which the user is warned.
 NEARLY = 0.8
 
 
 def make_room(state: ClusterState) -> Plan | None:
-    """Defragment one member after the other, the leader last, when it leads no more; disarm the alarm once all of them
-    have room.
+    """Defragment the members one at a time, then disarm the alarm. The leader transfers leadership and goes last.
 
-    Until then this always speaks, now and then: so it is asked after all rules that change anything else.
+    This rule keeps returning steps until the alarm is disarmed, so it runs after all other rules that make changes.
     """
-    alarms, through, members = _raised(state), told_through(state), state.membership
-    if members.alarmed:  # 3.5 takes writes again with the last alarm of *either* kind, see `corruption_rules`
+    alarms, via_member, members = _raised(state), told_through(state), state.membership
+    if members.alarmed:  # On 3.5, disarming NOSPACE would allow writes despite CORRUPT. See `corruption`.
         return None
-    if not alarms or through is None or members_to_restart(state):  # they may restart for a larger quota
+    if not alarms or via_member is None or members_to_restart(state):  # The restart may raise the quota.
         return None
     if any(not member.healthy or not is_caught_up(state, member) for member in members.members):
         return None
@@ -37,18 +36,18 @@ def make_room(state: ClusterState) -> Plan | None:
     if not full:
         reason = f"there is room in {_quota(state)} again"
         disarm = (
-            DisarmAlarm(member=hex_id(alarm.member_id), alarm=alarm, through=through.name, reason=reason)
+            DisarmAlarm(member=hex_id(alarm.member_id), alarm=alarm, through=via_member.name, reason=reason)
             for alarm in alarms
         )
         return Plan(steps=tuple(disarm))
     freeable = [(member, report) for member, report in full if _has_room(state, report.db_size_in_use)]
     if not freeable:
         reason = "members tell what is in use as of their last commit, and nobody writes"
-        return Plan(steps=(CommitDatabase(member=through.name, through=through.name, reason=reason),))
-    due = [each for each in freeable if each[0].name not in state.observed.defragmented]
-    if not due:
+        return Plan(steps=(CommitDatabase(member=via_member.name, through=via_member.name, reason=reason),))
+    candidates = [pair for pair in freeable if pair[0].name not in state.observed.defragmented]
+    if not candidates:
         return None
-    member, report = min(due, key=lambda each: each[0] is members.leader)
+    member, report = min(candidates, key=lambda pair: pair[0] is members.leader)
     if member is members.leader and len(members.members) > 1:
         return move_leader(state, member, (member,), f"{member.name} is to be defragmented")
     size, in_use = Quantity.from_bytes(report.db_size), Quantity.from_bytes(report.db_size_in_use)
@@ -57,21 +56,21 @@ def make_room(state: ClusterState) -> Plan | None:
 
 
 def no_space(state: ClusterState) -> str:
-    """What the alarm means for the user, in a sentence; empty while there is none."""
+    """Describe the NOSPACE alarm for the status, or return "" if there is none."""
     if not _raised(state):
         return ""
-    refuses = f"etcd refuses writes as its database has reached {_quota(state)} (alarm NOSPACE)"
+    prefix = f"etcd refuses writes as its database has reached {_quota(state)} (alarm NOSPACE)"
     if all(_has_room(state, report.db_size_in_use) for _, report in _databases(state)):
         if failure := _defragmentation_failure(state):
-            return f"{refuses}. {failure}"
-        if stay := _defragmented_in_vain(state):
+            return f"{prefix}. {failure}"
+        if names := _defragmented_in_vain(state):
             return (
-                f"{refuses}; defragmenting {' and '.join(stay)} gave nothing back: that takes room for the database a "
+                f"{prefix}; defragmenting {' and '.join(names)} gave nothing back: that takes room for the database a "
                 "second time on the volume, so raise spec.storage.size, or else spec.options.quotaBackendBytes"
             )
-        return f"{refuses}; writes resume after the operator has defragmented the members and disarmed the alarm"
+        return f"{prefix}; writes resume after the operator has defragmented the members and disarmed the alarm"
     return (
-        f"{refuses}: raise spec.options.quotaBackendBytes, or delete keys and compact the history; "
+        f"{prefix}: raise spec.options.quotaBackendBytes, or delete keys and compact the history; "
         "writes go on by themselves once there is room"
     )
 
@@ -90,9 +89,9 @@ def _defragmentation_failure(state: ClusterState) -> str:
 
 
 def _defragmented_in_vain(state: ClusterState) -> list[str]:
-    """Members that are as large as before: etcd does not tell why where it takes longer than one waits for it.
+    """Return the members that are still too large after defragmentation. After a timeout, the cause is unknown.
 
-    While it takes, the member is not healthy.
+    A member that is still defragmenting is unhealthy, and so is excluded.
     """
     return [
         member.name
@@ -102,29 +101,29 @@ def _defragmented_in_vain(state: ClusterState) -> list[str]:
 
 
 def nearly_full(state: ClusterState) -> str:
-    """That the quota will be used up soon, in a sentence; empty while there is room."""
-    most = NEARLY * state.desired.spec.options.quota_backend_bytes.bytes
-    near = [member.name for member, report in _databases(state) if report.db_size > most]
-    if not near:
+    """Return a warning that the quota is almost used up, or "" if there is enough space."""
+    threshold_bytes = NEARLY * state.desired.spec.options.quota_backend_bytes.bytes
+    names = [member.name for member, report in _databases(state) if report.db_size > threshold_bytes]
+    if not names:
         return ""
     return (
-        f"the database of {' and '.join(near)} takes more than {NEARLY:.0%} of {_quota(state)}: "
+        f"the database of {' and '.join(names)} takes more than {NEARLY:.0%} of {_quota(state)}: "
         "etcd refuses writes when all of it is used up"
     )
 
 
 def _databases(state: ClusterState) -> list[tuple[MemberState, MemberReport]]:
-    """What the members that answer tell of themselves, their databases' sizes among it."""
+    """Return each responding member with its status, which includes the database size."""
     members = state.membership.members
     return [(member, member.answer.status) for member in members if member.answer and member.answer.status]
 
 
 def _raised(state: ClusterState) -> list[Alarm]:
-    """Alarms of members that are some still; those of others are disarmed in any case."""
+    """Return the NOSPACE alarms of current members. `disarm_stale_alarms` handles those of removed members."""
     listed = state.membership.list
-    known = {member.id for member in listed.members} if listed else set()
-    found = (alarm for alarm in state.membership.alarms if alarm.kind is AlarmKind.NOSPACE)
-    return sorted((alarm for alarm in found if alarm.member_id in known), key=lambda alarm: alarm.member_id)
+    known_ids = {member.id for member in listed.members} if listed else set()
+    alarms = (alarm for alarm in state.membership.alarms if alarm.kind is AlarmKind.NOSPACE)
+    return sorted((alarm for alarm in alarms if alarm.member_id in known_ids), key=lambda alarm: alarm.member_id)
 
 
 def _has_room(state: ClusterState, size: int) -> bool:

@@ -1,9 +1,8 @@
-"""Replacing members that stay away or whose node is gone: who is given up when, and what becomes of the volume.
+"""Replaces members that stay unhealthy or whose node is gone.
 
-Pure. etcd's list changes first: once the removal of a member is acknowledged, it can never take part again, whatever
-still runs of it on a node that nobody reaches. Only then its pod and its claim are taken away, so that Kubernetes can
-make new ones elsewhere; the old volume is kept. A claim carries the mark of the member that was given up on it, so that
-each step follows from what is seen.
+The member is removed from etcd first. It can then never rejoin, even if it still runs on an unreachable node. Next, its
+pod and claim are deleted, so that Kubernetes can recreate them on another node. The PersistentVolume is retained. An
+annotation on the claim identifies the abandoned member, so that each step can be derived from the observed state.
 """
 
 from collections.abc import Container, Iterable
@@ -37,164 +36,173 @@ from etcd_operator.core.etcd.model import hex_id
 from etcd_operator.core.kube import names as n
 from etcd_operator.core.kube.views import is_ready
 
-#: A process that began so lately may be about to be well.
+#: A process that started this recently may be about to become healthy.
 STARTING = timedelta(seconds=60)
-#: How long a pod may outlast its deletion where nothing is known of its node.
+#: How long a pod may outlast its deletion timestamp when the state of its node is unknown.
 OVERDUE = timedelta(seconds=30)
 
 
 def replace_member_of_a_lost_node(state: ClusterState) -> Plan | None:
-    """Replace a member at once whose volume is tied to nodes of which none exists any more."""
+    """Replace a member immediately if all nodes that could mount its volume have been deleted."""
     for member in state.membership.members:
-        place = state.observed.places.get(member.name)
-        if place is None or place.home is not Nodes.GONE or member.healthy or _is_given_up(state, member):
+        placement = state.observed.places.get(member.name)
+        if placement is None or placement.home is not Nodes.GONE or member.healthy or _is_given_up(state, member):
             continue
-        reason = f"its volume is on {place.homes}, which is no node of this Kubernetes any more"
+        reason = f"its volume is on {placement.homes}, which is no node of this Kubernetes any more"
         if member.name in wanted_members(state) and (plan := _replacement(state, member, reason)):
             return plan
     return None
 
 
 def restart_member_that_hangs(state: ClusterState) -> Plan | None:
-    """Give a member a new process that hangs since it was restarted for a change: that waits for it, and so do others.
+    """Restart a member that has hung since a rollout restarted it. It blocks the rollout and other operations.
 
-    A liveness probe cannot do that: it would end members while a quorum is lost.
+    A liveness probe cannot do this, because it would also kill members while quorum is lost.
     """
     for member in state.membership.members:
         if not _is_due(state, member, Cure.RESTART) or member.pod is None:
             continue
         if has_just_started(member, state.observed.at, STARTING) or not state.membership.survives_without(member):
             continue
-        desired, patience = state.desired, state.observed.cluster.spec.healing.replace_after
-        reason = f"hangs since its restart, for longer than spec.healing.replaceAfter ({patience}): {member.why}"
-        own = desired.revision_of(member.name)
-        if desired.template_revision != own:
-            if own != desired.target_revision or desired.member_record(member.name).replaces(member.pod):
-                continue  # the template is that of one that lacks its pod: what that needs is other rules' work
+        desired, grace_period = state.desired, state.observed.cluster.spec.healing.replace_after
+        reason = f"hangs since its restart, for longer than spec.healing.replaceAfter ({grace_period}): {member.why}"
+        revision = desired.revision_of(member.name)
+        if desired.template_revision != revision:
+            if revision != desired.target_revision or desired.member_record(member.name).replaces(member.pod):
+                continue  # The template is set for another member that has no pod. Other rules handle that.
             return Plan(steps=(move_file(desired, member, f"{member.name} {reason}"),))
         return Plan(steps=(Delete.of("Pod", member.pod, f"it {reason}"),))
     return None
 
 
-def _is_due(state: ClusterState, member: MemberState, wanted: Cure) -> bool:
-    due = cure_due(state, member)
-    return due is not None and due <= state.observed.at and cure(state, member) is wanted
+def _is_due(state: ClusterState, member: MemberState, remediation: Cure) -> bool:
+    due_at = cure_due(state, member)
+    return due_at is not None and due_at <= state.observed.at and cure(state, member) is remediation
 
 
 def replace_unwell_member(state: ClusterState) -> Plan | None:
-    """Replace the member that has been unwell for spec.healing.replaceAfter; the one that has been for longest."""
-    for member in sorted(state.membership.members, key=lambda each: unwell_for(state, each), reverse=True):
+    """Replace the member that has been unhealthy the longest, once spec.healing.replaceAfter has passed."""
+    for member in sorted(state.membership.members, key=lambda candidate: unwell_for(state, candidate), reverse=True):
         if not _is_due(state, member, Cure.REPLACE) or _waits_its_turn(state, member):
             continue
         if member.name not in wanted_members(state):
             continue
         if has_just_started(member, state.observed.at, STARTING) and not is_cut_off(state, member):
             continue
-        where = whereabouts(state, member)
-        patience = state.observed.cluster.spec.healing.replace_after
-        reason = f"unwell for longer than spec.healing.replaceAfter ({patience}): {member.why}{where}"
+        location = whereabouts(state, member)
+        grace_period = state.observed.cluster.spec.healing.replace_after
+        reason = f"unwell for longer than spec.healing.replaceAfter ({grace_period}): {member.why}{location}"
         if plan := _replacement(state, member, reason):
             return plan
     return None
 
 
 def _is_waited_for(state: ClusterState, member: MemberState) -> bool:
-    """Whether those that are to be added wait for this member to be well, or for another in its place."""
+    """Whether no member can be added until this one recovers or is replaced."""
     return member.name in behind(state) or too_few_to_add(state) or restart_goes_first(state)
 
 
 def _waits_its_turn(state: ClusterState, member: MemberState) -> bool:
-    """One voter at a time. A learner waits for nobody: no quorum counts on it, and others may be waiting for it."""
+    """Whether another membership change must finish first.
+
+    Voters change one at a time. A learner never waits: it does not count toward quorum, and it may block others.
+    """
     if member.role == "Learner":
         return False
     return bool(state.membership.learners or (missing_members(state) and not _is_waited_for(state, member)))
 
 
 def _replacement(state: ClusterState, member: MemberState, reason: str) -> Plan | None:
-    """Mark the claim of a member whose node is away, then remove the member; the next looks do the rest."""
-    kept = "" if is_cut_off(state, member) else kept_data(state, member)
-    plan = removal(state, member, (), reason + kept)
+    """Remove the member, after marking its claim if its node is unavailable. Later reconciles add the replacement."""
+    retention_note = "" if is_cut_off(state, member) else kept_data(state, member)
+    plan = removal(state, member, (), reason + retention_note)
     claim = state.observed.objects.claims.get(state.desired.names.claim(member.name))
     if plan is None or claim is None or is_terminating(claim) or not is_cut_off(state, member):
         return plan
     mark = _mark(member)
     if annotations(claim).get(n.ABANDONED) == mark:
         return plan
-    told = f"member {member.name} is given up: {reason}"
-    return Plan(steps=(Annotate.of("PersistentVolumeClaim", claim, told, annotations={n.ABANDONED: mark}),))
+    message = f"member {member.name} is given up: {reason}"
+    return Plan(steps=(Annotate.of("PersistentVolumeClaim", claim, message, annotations={n.ABANDONED: mark}),))
 
 
 def _mark(member: MemberState) -> str:
-    """Which member is given up, and the pod that ran it; of a later pod of the name the mark says nothing."""
-    pod = member.pod["metadata"]["uid"] if member.pod else ""
-    return f"{hex_id(member.listed.id) if member.listed else ''}/{pod}"
+    """Return "<member ID>/<pod UID>". The UID keeps the mark from matching a later pod with the same name."""
+    pod_uid = member.pod["metadata"]["uid"] if member.pod else ""
+    return f"{hex_id(member.listed.id) if member.listed else ''}/{pod_uid}"
 
 
 def _abandoned(state: ClusterState, member: str) -> tuple[str, str]:
-    """The member ID and the pod that a member's claim was given up with, once etcd has removed it; else nothing."""
+    """Return the member ID and pod UID marked on the claim. Both are "" until etcd has removed that member."""
     claim = state.observed.objects.claims.get(state.desired.names.claim(member))
-    given_up, _, pod = annotations(claim).get(n.ABANDONED, "").partition("/")
+    member_id, _, pod_uid = annotations(claim).get(n.ABANDONED, "").partition("/")
     members = state.membership
-    if not given_up or not members.confirmed or members.list is None:
+    if not member_id or not members.confirmed or members.list is None:
         return "", ""
-    return ("", "") if any(hex_id(each.id) == given_up for each in members.list.members) else (given_up, pod)
+    return (
+        ("", "")
+        if any(hex_id(candidate.id) == member_id for candidate in members.list.members)
+        else (member_id, pod_uid)
+    )
 
 
 def _is_given_up(state: ClusterState, member: MemberState) -> bool:
-    """Whether the claim is that of a member that was removed already: it goes, and tells nothing of the new one."""
+    """Whether the claim is terminating or belongs to a removed member, and so says nothing about the new member."""
     claim = state.observed.objects.claims.get(state.desired.names.claim(member.name))
     return is_terminating(claim) or bool(_abandoned(state, member.name)[0])
 
 
 def move_volumes_of_removed_members(state: ClusterState) -> Plan | None:
-    """Take the claim away that holds a new member on a node that is gone or away; its PersistentVolume is kept.
+    """Delete claims that tie a replacement member to an unavailable node. The PersistentVolumes are retained.
 
-    Where the node came back meanwhile, the new member starts there, in a directory of its own.
+    If the node has recovered in the meantime, the new member starts there in a new data directory.
     """
-    # Before its file is written, a pod that was made would read the one before.
+    # Wait for the new member's configuration file. A pod created earlier would read the old one.
     joining = [name for name in wanted_members(state) if state.desired.member_record(name).joining]
     return _departures(state, (name for name in joining if _abandoned(state, name)[0]), AWAY)
 
 
 def move_founders_of_lost_nodes(state: ClusterState) -> Plan | None:
-    """Take the claim away that holds a founder on a node that is gone for good, or the bootstrap waits for ever.
+    """Delete claims that tie an initial member to a deleted node. The bootstrap would otherwise never finish.
 
-    Where etcd takes its new, empty directory for that of a member that lost its data, the bootstrap starts over.
+    If etcd treats the new, empty directory as data loss, the bootstrap restarts.
     """
     if state.desired.bootstrapped:
         return None
     return _departures(state, state.desired.members, (Nodes.GONE,))
 
 
-def _departures(state: ClusterState, members: Iterable[str], homes: Container[Nodes]) -> Plan | None:
-    """Let those leave their claims whose volumes are bound to such nodes."""
+def _departures(state: ClusterState, members: Iterable[str], node_states: Container[Nodes]) -> Plan | None:
+    """Retain the volume, then delete the claim, of each member whose volume's nodes are in one of `node_states`."""
     steps: list[Step] = []
     for name in members:
-        claim, place = (
+        claim, placement = (
             state.observed.objects.claims.get(state.desired.names.claim(name)),
             state.observed.places.get(name),
         )
-        if claim is None or place is None or is_terminating(claim) or place.home not in homes:
+        if claim is None or placement is None or is_terminating(claim) or placement.home not in node_states:
             continue
         # A pending claim can name a PersistentVolume that is bound to another claim.
-        if claim.get("status", {}).get("phase") == "Bound" and place.volume == claim["spec"].get("volumeName"):
-            steps.append(_departure(claim, place, name))
+        if claim.get("status", {}).get("phase") == "Bound" and placement.volume == claim["spec"].get("volumeName"):
+            steps.append(_departure(claim, placement, name))
     return Plan(steps=tuple(steps)) if steps else None
 
 
-def _departure(claim: n.Manifest, place: Placement, member: str) -> Step:
-    where = f"on {place.homes}, which is {'no node any more' if place.home is Nodes.GONE else 'not ready'}"
-    if not place.retained:
-        reason = f"it holds the old data of {member}, {where}"
-        return RetainVolume(volume=place.volume, uid=place.uid, reason=f"{reason}; delete it when nobody needs that")
-    reason = f"{member} is replaced on another node; the old volume {place.volume} is kept {where}"
+def _departure(claim: n.Manifest, placement: Placement, member: str) -> Step:
+    location = f"on {placement.homes}, which is {'no node any more' if placement.home is Nodes.GONE else 'not ready'}"
+    if not placement.retained:
+        reason = f"it holds the old data of {member}, {location}"
+        return RetainVolume(
+            volume=placement.volume, uid=placement.uid, reason=f"{reason}; delete it when nobody needs that"
+        )
+    reason = f"{member} is replaced on another node; the old volume {placement.volume} is kept {location}"
     return Delete.of("PersistentVolumeClaim", claim, reason)
 
 
 def free_names_of_stranded_pods(state: ClusterState) -> Plan | None:
-    """Take away pods of removed members that no kubelet will: a StatefulSet makes no second pod of the name.
+    """Force-delete removed members' pods on unavailable nodes, so that the StatefulSet can reuse their names.
 
-    What may still run there is no member of the etcd any more, so it does no harm.
+    A process that still runs there is harmless, because it is no longer an etcd member.
     """
     steps = tuple(
         Delete.of("Pod", member.pod, "the member that it ran was removed, and its node does not answer", grace=0)
@@ -205,25 +213,25 @@ def free_names_of_stranded_pods(state: ClusterState) -> Plan | None:
 
 
 def _was_removed(state: ClusterState, member: MemberState) -> bool:
-    """Whether the pod ran a member that etcd's list does not have any more: it had a fuse, or bears the mark."""
+    """Whether the pod ran a removed member: the claim marks it, or it has a bootstrap guard while a new one joins."""
     if not state.membership.confirmed or member.pod is None:
         return False
     if _abandoned(state, member.name)[1] == member.pod["metadata"]["uid"]:
         return True
-    had_fuse = bool(annotations(member.pod).get(n.FILES_REFRESHED))
-    return had_fuse and state.desired.member_record(member.name).joining
+    had_guard = bool(annotations(member.pod).get(n.FILES_REFRESHED))
+    return had_guard and state.desired.member_record(member.name).joining
 
 
 def _is_stranded(state: ClusterState, member: MemberState) -> bool:
-    place = state.observed.places.get(member.name)
-    if place is not None and place.node is not None:
-        return place.node in AWAY
-    deleted = (member.pod or {})["metadata"].get("deletionTimestamp")
-    return bool(deleted) and state.observed.at - datetime.fromisoformat(deleted) > OVERDUE
+    placement = state.observed.places.get(member.name)
+    if placement is not None and placement.node is not None:
+        return placement.node in AWAY
+    deleted_at = (member.pod or {})["metadata"].get("deletionTimestamp")
+    return bool(deleted_at) and state.observed.at - datetime.fromisoformat(deleted_at) > OVERDUE
 
 
 def forget_what_was_given_up(state: ClusterState) -> Plan | None:
-    """Take the mark off a claim on which the new member serves."""
+    """Clear the abandoned mark on claims whose member is healthy and ready."""
     steps = []
     for member in state.membership.members:
         claim = state.observed.objects.claims.get(state.desired.names.claim(member.name))

@@ -1,9 +1,8 @@
-"""Who is to be a member: scaling, and replacing members whose data is gone.
+"""Adds and promotes members, and replaces members that lost their data.
 
-Pure. etcd's own list, confirmed by a quorum in this very look, is where every change starts and what it is judged by;
-the objects follow it (`roster`). One voter at a time: voters are removed and learners promoted one by one, only while
-the voters that remain are a quorum of healthy ones. A member joins as a learner, under a member ID and in a directory
-that no one had before.
+Every change starts from etcd's member list, as confirmed by a quorum in the same reconcile. The Kubernetes objects
+follow that list. Voters are removed and learners are promoted one at a time, and only if a healthy quorum remains.
+A new member joins as a learner, with a new member ID and a new data directory.
 """
 
 from collections.abc import Iterable, Sequence
@@ -29,12 +28,12 @@ from etcd_operator.core.etcd.model import hex_id
 from etcd_operator.core.etcd.options import MANY_LEARNERS, minor_number
 from etcd_operator.core.kube import names as n
 
-#: How far a learner's applied index may be behind the leader's last entry: etcd's own measure, 90% of the index, is no
-#: bound on a log that is long.
+#: How far a member's applied index may lag behind the leader's index. etcd accepts a learner at 90% of the index,
+#: which can be far behind on a long log.
 IN_SYNC = 1000
-#: What etcd's last words can mean of a member that is to join: it read an older file, or none.
+#: Problems that suggest that a joining member read an outdated configuration file, or none.
 STALE_FILE = {"DataMissing", "DataCorrupt", "MemberListRefused", "MemberRemoved", "InvalidOption"}
-#: How long its pod may go on failing so before another takes its place: a joiner without a name service says the same.
+#: How long such a pod may fail before it is recreated. A joining member without DNS reports the same errors.
 STALE_AFTER = timedelta(seconds=10)
 
 
@@ -43,21 +42,21 @@ def wanted_members(state: ClusterState) -> tuple[str, ...]:
 
 
 def missing_members(state: ClusterState) -> tuple[str, ...]:
-    """Members that are wanted and that etcd's list does not have."""
+    """Return the desired members that are not in etcd's member list."""
     listed = {member.name for member in state.membership.members if member.listed}
     return tuple(name for name in wanted_members(state) if name not in listed)
 
 
 def surplus_members(state: ClusterState) -> tuple[MemberState, ...]:
-    """Members in etcd's list that are not wanted any more."""
+    """Return the members in etcd's member list that are no longer desired."""
     wanted = wanted_members(state)
     return tuple(member for member in state.membership.members if member.listed and member.name not in wanted)
 
 
 def told_through(state: ClusterState) -> MemberState | None:
-    """The member to tell etcd a change through; `None` unless a quorum confirmed the list of this look.
+    """Return the member to send changes to, or `None` unless a quorum confirmed the member list in this reconcile.
 
-    Also `None` for the moment after etcd refused a change, so that all else goes on meanwhile.
+    The result is also `None` shortly after etcd rejected a change, so that other rules can run.
     """
     members = state.membership
     if not state.desired.bootstrapped or not members.confirmed or members.list is None or state.observed.refusal:
@@ -66,7 +65,7 @@ def told_through(state: ClusterState) -> MemberState | None:
 
 
 def replace_member_without_data(state: ClusterState) -> Plan | None:
-    """Remove a member whose data is proved gone; the next look adds it anew."""
+    """Remove a member whose data is proven lost. The next reconcile adds its replacement."""
     for member in sorted(state.membership.members, key=lambda member: member.healthy):
         reason = _data_gone(state, member)
         if not reason or member.name not in wanted_members(state) or (member.healthy and _is_incomplete(state)):
@@ -77,30 +76,30 @@ def replace_member_without_data(state: ClusterState) -> Plan | None:
 
 
 def kept_data(state: ClusterState, member: MemberState) -> str:
-    """Where the old data of a member that is replaced stays, if it is anywhere, for the event about it."""
+    """Return an event suffix that says where a replaced member's data is retained, or "" if it is not."""
     claim = state.observed.objects.claims.get(state.desired.names.claim(member.name))
-    gone = member.problem is not None and member.problem.reason == "DataMissing"
-    if claim is None or gone or is_terminating(claim) or claim.get("status", {}).get("phase") != "Bound":
+    data_missing = member.problem is not None and member.problem.reason == "DataMissing"
+    if claim is None or data_missing or is_terminating(claim) or claim.get("status", {}).get("phase") != "Bound":
         return ""
     if is_small(claim, state.observed.cluster.spec):
-        return ""  # the volume may have to go for a larger one
-    keep = state.observed.cluster.spec.healing.keep_old_data
+        return ""  # The volume may be replaced with a larger one.
+    retention_period = state.observed.cluster.spec.healing.keep_old_data
     directory, name = state.desired.member_record(member.name).directory_id, claim["metadata"]["name"]
-    return f"; its old directory {directory} stays on {name} (spec.healing.keepOldData: {keep})"
+    return f"; its old directory {directory} stays on {name} (spec.healing.keepOldData: {retention_period})"
 
 
 def _is_incomplete(state: ClusterState) -> bool:
-    """Whether a member is being replaced already: then one that still serves is not given up as well.
+    """Whether a member is already being added or replaced. If so, a member that still serves must not be removed.
 
-    Members that wait for a restart to be over are none that come: that may wait for this one.
+    Additions that wait for a rolling restart do not count, because the restart may be waiting for this replacement.
     """
     return bool((missing_members(state) and not restart_goes_first(state)) or state.membership.learners)
 
 
 def _data_gone(state: ClusterState, member: MemberState) -> str:
-    """Why the member can never serve its data again; empty where that is not proved.
+    """Return why the member can never serve its data again, or "" if that is not proven.
 
-    The fuse's words prove it only of a member whose file it is: a joiner that finds no name service says the same.
+    The bootstrap guard error is proof only if the member has the guard. A joining member without DNS reports it too.
     """
     if member.listed is None or (not member.listed.started and _is_joining(state, member)):
         return ""
@@ -113,26 +112,29 @@ def _data_gone(state: ClusterState, member: MemberState) -> str:
 
 
 def removal(state: ClusterState, member: MemberState, surplus: Sequence[MemberState], reason: str) -> Plan | None:
-    """Remove a member, the lead first moved off it; `None` where the voters that remain would be no healthy quorum."""
-    members, through = state.membership, told_through(state)
-    if through is None or member.listed is None:
+    """Remove a member, or first transfer its leadership to a voter that is not in `surplus`.
+
+    Returns `None` if that is not possible now, for example because no healthy quorum would remain.
+    """
+    members, via_member = state.membership, told_through(state)
+    if via_member is None or member.listed is None:
         return None
     if member.role == "Voter" and not members.survives_without(member):
         return None
     if member is members.leader and member.role == "Voter":
         return move_leader(state, member, (*surplus, member), f"{member.name} is to be removed: {reason}")
-    if member is through:
-        return None  # who leads is not known just now
-    step = RemoveMember(member=member.name, member_id=member.listed.id, through=through.name, reason=reason)
+    if member is via_member:
+        return None  # The leader is currently unknown.
+    step = RemoveMember(member=member.name, member_id=member.listed.id, through=via_member.name, reason=reason)
     return Plan(steps=(step,))
 
 
-def move_leader(state: ClusterState, leader: MemberState, without: Iterable[MemberState], reason: str) -> Plan | None:
-    """Move the lead to the most advanced healthy voter that is none of `without`."""
+def move_leader(state: ClusterState, leader: MemberState, excluded: Iterable[MemberState], reason: str) -> Plan | None:
+    """Transfer leadership to the most advanced healthy voter not in `excluded`. Returns `None` if not possible now."""
     if state.observed.refusal:
         return None
-    staying = [member for member in state.membership.healthy if member not in tuple(without)]
-    best = max(staying, key=_progress, default=None)
+    candidates = [member for member in state.membership.healthy if member not in tuple(excluded)]
+    best = max(candidates, key=_progress, default=None)
     if best is None or best.listed is None:
         return None
     step = MoveLeader(member=best.name, member_id=best.listed.id, through=leader.name, reason=reason)
@@ -145,17 +147,17 @@ def _progress(member: MemberState) -> tuple[int, int]:
 
 
 def add_missing_members(state: ClusterState) -> Plan | None:
-    """Add the next member that is wanted, as a learner, once the one before has started; see also `ahead`.
+    """Add the next missing member as a learner, once the previous one has started.
 
-    Before it starts, a joiner looks up the names of all members in etcd's list, and waits for each that is not known
-    yet, as that of one without a pod. Then it asks each for its version, and one that listens but waits for others
-    itself lets it wait for 7 s, in 3.7 twice (ReqTimeout; getMembersVersions, getDowngradeEnabledFromRemotePeers in
-    server/etcdserver/cluster_util.go): two that were added together took 14 to 23 s to join, one after the other 6 s
-    each (seen). Not while too many voters are ill for etcd, which then refuses, nor while somebody could tell the
-    joiner who was a member before.
+    A joining member waits until the names of all listed members resolve, which requires their pods. It then asks each
+    for its version. A peer that is itself still waiting delays it by 7 s, twice on 3.7 (ReqTimeout; getMembersVersions
+    and getDowngradeEnabledFromRemotePeers in server/etcdserver/cluster_util.go). In experiments, two members took 14 to
+    23 s to join together, and 6 s each in sequence. See also `state.desired.next_member`.
+
+    The rule waits while too few voters are healthy for etcd to accept it, or any member may have a stale member list.
     """
-    missing, through = missing_members(state), told_through(state)
-    if through is None or not missing or too_few_to_add(state) or _promotion_goes_first(state):
+    missing, via_member = missing_members(state), told_through(state)
+    if via_member is None or not missing or too_few_to_add(state) or _promotion_goes_first(state):
         return None
     if any(_is_joining(state, member) and not member.cannot_start for member in state.membership.members):
         return None
@@ -165,8 +167,8 @@ def add_missing_members(state: ClusterState) -> Plan | None:
         return None
     name = missing[0]
     reason = f"{name} is to be one of {state.observed.cluster.spec.members} members"
-    added = AddMember(member=name, peer_url=state.desired.peer_url(name), through=through.name, reason=reason)
-    return Plan(steps=(added, *_pod_on_a_volume_that_goes(state, name)))
+    step = AddMember(member=name, peer_url=state.desired.peer_url(name), through=via_member.name, reason=reason)
+    return Plan(steps=(step, *_pod_on_a_volume_that_goes(state, name)))
 
 
 def _promotion_goes_first(state: ClusterState) -> bool:
@@ -182,16 +184,16 @@ def _promotion_goes_first(state: ClusterState) -> bool:
 
 
 def _pod_on_a_volume_that_goes(state: ClusterState, name: str) -> tuple[Step, ...]:
-    """The end of the pod that keeps a deleted volume alive, before the new member's file is written."""
+    """Delete the pod that holds a terminating claim, before the new member's configuration file is written."""
     claim = state.observed.objects.claims.get(state.desired.names.claim(name))
     return end_of_pod(state, name) if is_terminating(claim) else ()
 
 
 def end_of_pod(state: ClusterState, name: str) -> tuple[Step, ...]:
-    """The end of the pod of a member that etcd removed, where its volume goes.
+    """Return the step that deletes the pod of a removed member whose volume is being deleted.
 
-    Its container is started again and again, with the newest file: the new member would begin on that volume and go
-    with it (seen).
+    The container keeps restarting with the latest configuration file. The new member would otherwise start on the old
+    volume and lose its data with it (observed).
     """
     pod = state.observed.objects.pods.get(name)
     if pod is None or is_terminating(pod):
@@ -200,60 +202,64 @@ def end_of_pod(state: ClusterState, name: str) -> tuple[Step, ...]:
 
 
 def _strangers(state: ClusterState) -> list[str]:
-    """Members in etcd's list that are no pods of this cluster; who joins would have to name them."""
-    known = {member.listed.id for member in state.membership.members if member.listed}
+    """Return the listed members that are not pods of this cluster. A joining member's file would have to list them."""
+    known_ids = {member.listed.id for member in state.membership.members if member.listed}
     listed = state.membership.list.members if state.membership.list else ()
-    return [member.name or hex_id(member.id) for member in listed if member.id not in known]
+    return [member.name or hex_id(member.id) for member in listed if member.id not in known_ids]
 
 
 def behind(state: ClusterState) -> list[str]:
-    """Members that may not know yet that others were removed.
+    """Return the members whose member list may still contain removed members.
 
-    A joiner takes its member ID from the first member that answers it, by its peer URL (GetClusterFromRemotePeers and
-    ValidateClusterAndAssignIDs, server/etcdserver): from one that missed a removal, the ID of the member that had the
-    same name before (seen). It would come back as that member without its data, and hang, as nobody else speaks to it.
+    A joining member looks up its ID by peer URL on the first peer that responds (GetClusterFromRemotePeers and
+    ValidateClusterAndAssignIDs, server/etcdserver). A peer that missed a removal returns the predecessor's ID
+    (observed). The new member would start under that ID without data and hang, because the other peers ignore it.
     """
-    now = {member.id for member in state.membership.list.members} if state.membership.list else set()
+    current_ids = {member.id for member in state.membership.list.members} if state.membership.list else set()
     return [
         member.name
         for member in state.membership.members
-        if member.listed and member.listed.started and not _knows(state, member, now)
+        if member.listed and member.listed.started and not _knows(state, member, current_ids)
     ]
 
 
-def _knows(state: ClusterState, member: MemberState, now: set[int]) -> bool:
-    """Whether a member's own list is the newest, or it runs nowhere; a learner, which tells none, has it in sync."""
+def _knows(state: ClusterState, member: MemberState, current_ids: set[int]) -> bool:
+    """Whether the member has the current list or is not running. Learners serve no list, so they must be caught up."""
     if member.role == "Learner":
         return is_caught_up(state, member)
     if member.pod is None or not is_running(member.pod):
         return True
     answer = member.answer
-    return answer is not None and answer.members is not None and {each.id for each in answer.members.members} == now
+    return (
+        answer is not None
+        and answer.members is not None
+        and {entry.id for entry in answer.members.members} == current_ids
+    )
 
 
 def restart_goes_first(state: ClusterState) -> bool:
-    """Whether growing waits for a restart in order that is under way, an upgrade above all.
+    """Whether scaling up must wait for a rolling restart in progress, such as an upgrade.
 
-    Replacing a member does not: it leaves an even number of voters, or has added its learner already.
+    A replacement does not wait. It is recognized by an even number of voters or by an existing learner.
     """
     members = state.membership
     return _is_restart_under_way(state) and members.voter_count % 2 == 1 and not members.learners
 
 
 def _waits_for_restart(state: ClusterState) -> bool:
-    """Whether nobody is added before a restart is over but in the place of one that was removed meanwhile.
+    """Whether adding a member must wait for a rolling restart.
 
-    That leaves an even number in etcd's list, which no spec asks for.
+    A replacement is exempt. It is recognized by an even number of listed members, which no spec allows.
     """
     listed = state.membership.list.members if state.membership.list else ()
     return _is_restart_under_way(state) and len(listed) % 2 == 1
 
 
 def _is_restart_under_way(state: ClusterState) -> bool:
-    """Until all are back: who joins before that runs what was before."""
+    """Whether a rolling restart is unfinished. A member that joined now would run the previous revision."""
     desired, pods = state.desired, state.observed.objects.pods
     if irreplaceable(state):
-        return False  # the restart waits for others to join
+        return False  # The restart is waiting for other members to join.
     return desired.target_revision not in ("", desired.revision) or any(
         desired.revision_of(member) != desired.revision or desired.member_record(member).replaces(pods.get(member))
         for member in desired.members
@@ -265,7 +271,7 @@ def _is_joining(state: ClusterState, member: MemberState) -> bool:
 
 
 def restart_pods_of_older_members(state: ClusterState) -> Plan | None:
-    """Take away pods that run, or failed, as the member that had this name before; the next ones read the new file."""
+    """Delete the pods of joining members that started with a stale configuration. New pods read the current file."""
     steps = tuple(
         Delete.of("Pod", member.pod, reason)
         for member in state.membership.members
@@ -278,76 +284,83 @@ def restart_pods_of_older_members(state: ClusterState) -> Plan | None:
 
 
 def _why_older(state: ClusterState, member: MemberState, pod: n.Manifest) -> str:
-    if annotations(pod).get(n.FILES_REFRESHED):  # it had a fuse: a member that joins has none yet
+    if annotations(pod).get(n.FILES_REFRESHED):  # The pod had a bootstrap guard, which a joining member does not.
         return "it belongs to the member that was removed"
     if backs_off_without_file(pod):
         return "it started before its member was added"
     if not state.membership.confirmed:
-        return ""  # nobody can join, whatever its file says
+        return ""  # Without a quorum, joining fails with any configuration.
     age = state.observed.at - datetime.fromisoformat(pod["metadata"]["creationTimestamp"])
     stale = member.cannot_start and member.problem is not None and member.problem.reason in STALE_FILE
     return "it belongs to the member that was removed" if stale and age > STALE_AFTER else ""
 
 
 def promote_learners(state: ClusterState) -> Plan | None:
-    """Make a voter of a learner that has caught up, once its own file is the fuse: then its votes cannot be lost."""
-    through = told_through(state)
+    """Promote a learner that has caught up and has its bootstrap guard.
+
+    Without the guard, a voter that loses its disk could rejoin with no record of its votes.
+    """
+    via_member = told_through(state)
     for member in state.membership.learners:
-        pod, fuse = member.pod, state.desired.refreshed(member.name)
-        if through is None or member.listed is None or member.name not in wanted_members(state):
+        pod, guard = member.pod, state.desired.refreshed(member.name)
+        if via_member is None or member.listed is None or member.name not in wanted_members(state):
             continue
-        if pod is None or not fuse or annotations(pod).get(n.FILES_REFRESHED) != fuse or is_terminating(pod):
+        if pod is None or not guard or annotations(pod).get(n.FILES_REFRESHED) != guard or is_terminating(pod):
             continue
         if is_caught_up(state, member) and state.membership.survives_with(member):
             step = PromoteMember(
-                member=member.name, member_id=member.listed.id, through=through.name, reason="it has caught up"
+                member=member.name, member_id=member.listed.id, through=via_member.name, reason="it has caught up"
             )
             return Plan(steps=(step,))
     return None
 
 
 def is_caught_up(state: ClusterState, member: MemberState) -> bool:
-    """Whether a member has applied nearly all that the leader has; unknown counts as not."""
+    """Whether the member is within MAX_LAG_ENTRIES of the leader. False if either index is unknown."""
     leader = state.membership.leader
-    ahead = leader.answer.status if leader and leader.answer else None
-    own = member.answer.status if member.answer else None
-    return ahead is not None and own is not None and ahead.raft_index - own.raft_applied_index <= IN_SYNC
+    leader_report = leader.answer.status if leader and leader.answer else None
+    report = member.answer.status if member.answer else None
+    return (
+        leader_report is not None
+        and report is not None
+        and leader_report.raft_index - report.raft_applied_index <= IN_SYNC
+    )
 
 
 def wait_for_membership(state: ClusterState) -> Plan | None:
-    told = change_of_membership(state)
-    return Plan(waiting=told) if told else None
+    message = change_of_membership(state)
+    return Plan(waiting=message) if message else None
 
 
 def change_of_membership(state: ClusterState) -> str:
-    """What changes about the members just now, in a sentence; empty when nothing does."""
+    """Describe the membership change in progress, or return "" if there is none."""
     if not state.desired.bootstrapped or state.membership.list is None:
         return ""
     size = state.observed.cluster.spec.members
     surplus, wanted, voters = surplus_members(state), wanted_members(state), state.membership.voter_count
-    told = [_told(state, learner) for learner in state.membership.learners if learner.name in wanted]
-    told += [f"{name} is to be added" for name in missing_members(state)]
-    parts = [f"Adding members, {voters} of {size} vote: {'; '.join(told)}"] if told else []
+    additions = [_told(state, learner) for learner in state.membership.learners if learner.name in wanted]
+    additions += [f"{name} is to be added" for name in missing_members(state)]
+    parts = [f"Adding members, {voters} of {size} vote: {'; '.join(additions)}"] if additions else []
     if surplus:
         parts.append(f"Scaling down to {size}: removing {', '.join(member.name for member in surplus)}")
     if missing_members(state) and too_few_to_add(state):
         parts.append("waiting until more voters are well")
     elif missing_members(state) and _waits_for_restart(state):
-        goes_on = "" if state.desired.target_revision else ", which goes on when the spec is corrected"
-        parts.append(f"waiting until the members have restarted{goes_on}")
-    elif missing_members(state) and (strangers := _strangers(state)):
-        parts.append(f"waiting until {', '.join(strangers)}, which somebody else added to etcd, is removed from it")
-    elif missing_members(state) and (late := behind(state)):
-        parts.append(f"waiting for {', '.join(late)}, which may not know who is a member now")
+        suffix = "" if state.desired.target_revision else ", which goes on when the spec is corrected"
+        parts.append(f"waiting until the members have restarted{suffix}")
+    elif missing_members(state) and (unmanaged := _strangers(state)):
+        parts.append(f"waiting until {', '.join(unmanaged)}, which somebody else added to etcd, is removed from it")
+    elif missing_members(state) and (stale_members := behind(state)):
+        parts.append(f"waiting for {', '.join(stale_members)}, which may not know who is a member now")
     if parts and state.observed.refusal:
         parts.append(state.observed.refusal)
     return "; ".join(parts)
 
 
 def too_few_to_add(state: ClusterState) -> bool:
-    """Whether so few voters are well that etcd adds nobody, not even a learner.
+    """Whether too few voters are healthy for etcd to add a member, even a learner.
 
-    isConnectedToQuorumAfterAddingNewMemberSince, server/etcdserver/util.go: three may not lack one, five may.
+    etcd requires 3 of 3 or 4 of 5 (isConnectedToQuorumAfterAddingNewMemberSince, server/etcdserver/util.go).
     """
     voters = state.membership.voter_count
     return voters > 1 and len(state.membership.healthy) < (voters + 1) // 2 + 1
@@ -355,14 +368,16 @@ def too_few_to_add(state: ClusterState) -> bool:
 
 def _told(state: ClusterState, learner: MemberState) -> str:
     if not learner.healthy:
-        told = learner.problem.message if learner.problem else learner.why
-        return told if told.startswith(learner.name) else f"{learner.name}: {told}"
+        message = learner.problem.message if learner.problem else learner.why
+        return message if message.startswith(learner.name) else f"{learner.name}: {message}"
     leader = state.membership.leader
-    ahead = leader.answer.status if leader and leader.answer else None
-    own = learner.answer.status if learner.answer else None
-    if ahead is None or own is None:
+    leader_report = leader.answer.status if leader and leader.answer else None
+    report = learner.answer.status if learner.answer else None
+    if leader_report is None or report is None:
         return f"learner {learner.name} joins"
     if is_caught_up(state, learner):
         return f"learner {learner.name} is in sync"
-    # In tens, so that the status is not written for every entry.
-    return f"learner {learner.name} is {own.raft_applied_index * 10 // max(ahead.raft_index, 1) * 10}% in sync"
+    # Round down to a multiple of 10%, so that the status is not written for every entry.
+    return (
+        f"learner {learner.name} is {report.raft_applied_index * 10 // max(leader_report.raft_index, 1) * 10}% in sync"
+    )

@@ -1,12 +1,10 @@
-"""Data that is kept in memory: whose is gone, and what that means.
+"""Detects member data that is lost, or that will be lost when a pod terminates.
 
-Pure. A tmpfs lives as long as its pod: containers that are started again find it as it was, another pod of the same
-name finds it empty. So the pod that has a member's data is recorded (`Seat.pod`), and once that pod is gone, or goes,
-the member can never serve again, whatever runs under its name.
+In-memory data is on a tmpfs, which survives container restarts but not the pod. The member record therefore stores the
+pod's UID. Once that pod is terminating or gone, the member can never serve again.
 
-Volume claims that somebody deleted: Kubernetes keeps them, with all data, until the pods that use them end.
-
-Pure. So no such pod is ever ended before others have its data; where they cannot have it, a person is told what to do.
+A deleted claim keeps its data until the pod that uses it terminates. The operator does not delete such a pod until
+other members have the data. If that is impossible, the status tells the user what to do.
 """
 
 from etcd_operator.api import Quantity
@@ -15,18 +13,17 @@ from etcd_operator.controllers.cluster.state.members import MemberState, Quorum
 from etcd_operator.controllers.cluster.state.records.cluster import annotations, is_terminating
 from etcd_operator.core.kube.names import FILES_REFRESHED
 
-#: Phases of a pod that runs nothing any more.
 ENDED = {"Failed", "Succeeded"}
-#: What etcd's last words prove, of a member that has had its fuse: that its directory is empty, or of no use.
+#: For a member with a bootstrap guard, these problems prove that its data directory is empty or unusable.
 DATA_GONE = {"DataMissing", "DataCorrupt"}
 
 
 def gone_with_its_pod(state: ClusterState, member: MemberState) -> str:
-    """Why the member's data is gone, or goes for sure; empty where it may be there."""
-    holder, pod = state.desired.member_record(member.name).pod, member.pod
-    if not state.desired.in_memory or not holder:
+    """Return why the member's in-memory data is lost or certain to be lost, or "" if it may still exist."""
+    pod_uid, pod = state.desired.member_record(member.name).pod, member.pod
+    if not state.desired.in_memory or not pod_uid:
         return ""
-    if pod is None or pod["metadata"]["uid"] != holder:
+    if pod is None or pod["metadata"]["uid"] != pod_uid:
         return "its data was in the memory of a pod that is gone"
     if is_terminating(pod):
         return "its data is in the memory of a pod that goes"
@@ -34,40 +31,44 @@ def gone_with_its_pod(state: ClusterState, member: MemberState) -> str:
 
 
 def fuse_tripped(state: ClusterState, member: MemberState) -> str:
-    """What etcd said when it refused to start on an empty directory, or on one of no use; empty where it did not.
+    """Return etcd's error if it refused to start on an empty or unusable data directory, otherwise "".
 
-    It proves so only of a member whose pod has had the fuse since it started, and that does not try once more.
+    The error is proof only if the pod has had the bootstrap guard since it started, and is not making another attempt.
     """
     refreshed = state.desired.refreshed(member.name)
-    fused = bool(refreshed) and annotations(member.pod).get(FILES_REFRESHED) == refreshed
-    proved = fused and member.cannot_start and not member.healthy
-    if proved and member.problem and member.problem.reason in DATA_GONE:
+    has_guard = bool(refreshed) and annotations(member.pod).get(FILES_REFRESHED) == refreshed
+    conclusive = has_guard and member.cannot_start and not member.healthy
+    if conclusive and member.problem and member.problem.reason in DATA_GONE:
         return member.problem.message.partition(": ")[2]
     return ""
 
 
 def members_without_data(state: ClusterState) -> tuple[MemberState, ...]:
-    """Voters whose data was in memory and is gone."""
+    """Return the voters that lost their in-memory data."""
     if not state.desired.in_memory:
         return ()
-    return tuple(m for m in state.membership.voters if gone_with_its_pod(state, m) or fuse_tripped(state, m))
+    return tuple(
+        voter for voter in state.membership.voters if gone_with_its_pod(state, voter) or fuse_tripped(state, voter)
+    )
 
 
 def data_lost(state: ClusterState) -> str:
-    """What is lost when too few members still have their data ever to be a quorum again; empty while enough do."""
-    members, gone = state.membership, members_without_data(state)
-    left = [member.name for member in members.voters if member not in gone]
-    if not gone or members.voter_count - len(gone) >= members.needed:
+    """Describe the loss if too few members have their in-memory data to form a quorum again, otherwise return ""."""
+    members, lost_members = state.membership, members_without_data(state)
+    survivors = [member.name for member in members.voters if member not in lost_members]
+    if not lost_members or members.voter_count - len(lost_members) >= members.needed:
         return ""
-    told = f"the data was in memory, and that of {', '.join(member.name for member in gone)} went with their pods"
-    again = "nothing is founded anew by itself: delete the EtcdCluster and apply it again to begin with an empty etcd"
-    if left:
-        return f"{told}; what is left is in {', '.join(left)} alone: save it before that pod goes; {again}"
-    return f"{told}: all of it is lost; {again}"
+    message = (
+        f"the data was in memory, and that of {', '.join(member.name for member in lost_members)} went with their pods"
+    )
+    advice = "nothing is founded anew by itself: delete the EtcdCluster and apply it again to begin with an empty etcd"
+    if survivors:
+        return f"{message}; what is left is in {', '.join(survivors)} alone: save it before that pod goes; {advice}"
+    return f"{message}: all of it is lost; {advice}"
 
 
 def memory_limit_problem(state: ClusterState) -> str:
-    """That etcd may use less memory than its data may take; empty where it may not."""
+    """Return a warning if the memory limit does not exceed the in-memory storage size, otherwise ""."""
     spec = state.desired.spec
     limit = spec.resources.get("limits", {}).get("memory")
     if not state.desired.in_memory or limit is None or Quantity(limit) > spec.storage.size:
@@ -83,13 +84,13 @@ def _phase(member: MemberState) -> str:
 
 
 def deleted_claim(state: ClusterState, member: MemberState) -> str:
-    """The name of the claim that goes when the member's pod ends; empty where none does."""
+    """Return the name of the terminating claim that the member's pod holds, or "" if there is none."""
     name = state.desired.names.claim(member.name)
     return name if member.pod is not None and is_terminating(state.observed.objects.claims.get(name)) else ""
 
 
 def irreplaceable(state: ClusterState) -> tuple[MemberState, ...]:
-    """Members whose volumes go with their pods, and that the others cannot do without yet."""
+    """Return the members that have a terminating claim and are still required for quorum."""
     members = state.membership
     return tuple(
         member for member in members.members if deleted_claim(state, member) and not members.survives_without(member)
@@ -97,7 +98,7 @@ def irreplaceable(state: ClusterState) -> tuple[MemberState, ...]:
 
 
 def data_at_risk(state: ClusterState) -> str:
-    """Whose data goes with the next end of a pod, and how to save it; empty where the others have it."""
+    """Describe the data that is lost when a pod terminates, and how to save it. Returns "" if others have the data."""
     if not state.desired.bootstrapped:
         return ""
     return "; ".join(

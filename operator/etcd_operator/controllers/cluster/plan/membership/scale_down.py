@@ -1,6 +1,6 @@
-"""Removing members that are not wanted any more, one after the other, and what is left of them in the same round.
+"""Removes surplus members one at a time, and shrinks the StatefulSet in the same reconcile.
 
-Pure. See `membership_rules` for what every removal is judged by.
+`changes` defines the safety conditions for every removal.
 """
 
 from collections.abc import Set
@@ -21,13 +21,15 @@ from etcd_operator.controllers.cluster.state.cluster import ClusterState
 
 
 def remove_members_scaled_away(state: ClusterState) -> Plan | None:
-    """Remove who is not wanted any more: learners first, then voters that are ill, then the others, the leader last.
+    """Remove surplus members in this order: learners, unhealthy voters, healthy followers, the leader.
 
-    Voters stay until members that are being replaced have joined, unless those cannot start.
+    Healthy voters stay until pending replacements have joined, unless the replacements cannot start.
     """
     surplus, leader = surplus_members(state), state.membership.leader
     wanted = wanted_members(state)
-    joining = [each for each in state.membership.learners if each.name in wanted and not each.cannot_start]
+    joining = [
+        candidate for candidate in state.membership.learners if candidate.name in wanted and not candidate.cannot_start
+    ]
     if joining or missing_members(state):
         surplus = tuple(member for member in surplus if member.role == "Learner" or not member.healthy)
     order = sorted(
@@ -43,29 +45,31 @@ def remove_members_scaled_away(state: ClusterState) -> Plan | None:
     plans = [(member, plan) for member in order if (plan := removal(state, member, surplus, reason))]
     if not plans or not _removes(plans[0][1]):
         return plans[0][1] if plans else None
-    # A member that hangs just after the look counts as connected for etcd for 5 s more, and the next removal passes
-    # (ConnReadTimeout, server/etcdserver/api/rafthttp/peer.go): three that were healthy are a quorum without it.
+    # If a member hangs right after the observation, etcd counts it as connected for 5 s and accepts the next removal
+    # (ConnReadTimeout, server/etcdserver/api/rafthttp/peer.go). A batch leaves three voters, which tolerate that.
     members = state.membership
-    most = members.voter_count - 3 if len(members.healthy) == members.voter_count else 1
-    leaving = list(takewhile(lambda each: _removes(each[1]), plans))[: max(most, 1)]
-    first, *others = (plan.steps for _, plan in leaving)
-    return Plan(steps=first, then=(*others, _without(state, {member.name for member, _ in leaving})))
+    max_removals = members.voter_count - 3 if len(members.healthy) == members.voter_count else 1
+    removals = list(takewhile(lambda candidate: _removes(candidate[1]), plans))[: max(max_removals, 1)]
+    first, *others = (plan.steps for _, plan in removals)
+    return Plan(steps=first, then=(*others, _without(state, {member.name for member, _ in removals})))
 
 
 def _removes(plan: Plan) -> bool:
     return any(isinstance(step, RemoveMember) for step in plan.steps)
 
 
-def _without(state: ClusterState, leaving: Set[str]) -> tuple[Step, ...]:
-    """ConfigMap and StatefulSet without those members; nothing where the StatefulSet would not just have fewer pods.
+def _without(state: ClusterState, removed_names: Set[str]) -> tuple[Step, ...]:
+    """Drop the members from the ConfigMap and the StatefulSet. Returns no steps unless the StatefulSet only shrinks.
 
-    The next look would ask for the same, but a round later: long enough for etcd, which ends once it is no member any
-    more, to be started again for nothing.
+    The next reconcile would do the same. However, etcd exits on removal, and by then the kubelet would restart it.
     """
     desired, objects = state.desired, state.observed.objects
-    staying = tuple(name for name in desired.members if name not in leaving)
+    remaining_names = tuple(name for name in desired.members if name not in removed_names)
     smaller = replace(
-        desired, members=staying, member_records={name: desired.member_record(name) for name in staying}, upcoming=""
+        desired,
+        members=remaining_names,
+        member_records={name: desired.member_record(name) for name in remaining_names},
+        upcoming="",
     )
     wanted = stateful_set(smaller)
     if not only_shrinks(objects.stateful_sets.get(desired.names.stateful_set), wanted):

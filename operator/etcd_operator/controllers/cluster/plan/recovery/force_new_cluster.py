@@ -1,17 +1,15 @@
-"""Rebuilding the etcd from one member's data, after the quorum was lost for good and a person asked for it.
+"""Recovers a permanently lost quorum from one member's data, at the user's request.
 
-Pure. Five states, each written on ConfigMap and StatefulSet before anything is done that belongs to it:
+A request counts only if it was made after the status reported the loss. Each of the five states is recorded on the
+ConfigMap and the StatefulSet before its work begins:
 
-Stopping: the StatefulSet runs nobody any more. Until every pod that could be an old member is gone from the API server,
-nothing is changed: old voters could still form the old quorum, under the same cluster ID. Where several members are
-left, their logs are compared then. All this can be taken back.
-Forcing: the roster has the one member, the other volumes are marked as removed members', and a pod beside the
-StatefulSet makes the member the only one. That pod is ready when it answers a linearizable read all alone.
-Bumping, Switched: the data is copied with a higher revision, see `recovery_bump`.
-Rebuilt: the StatefulSet runs again: the one member with its fuse, and the others as new
-members in new directories, as in any growth.
-
-Nothing here is done unless the status named the loss first and the request came after that.
+- Stopping: The StatefulSet scales to zero. No data changes until all old pods are gone from the API server, because old
+  voters could still form a quorum under the same cluster ID. If several members survived, their logs are then
+  compared. The recovery can still be canceled.
+- Forcing: Only the source member stays in the member records, and the other volumes are marked as removed. A separate
+  pod makes it the only etcd member. The pod is ready when it serves a linearizable read alone.
+- Bumping, Switched: The data is copied with a higher revision. See `bump`.
+- Rebuilt: The source member starts with its bootstrap guard. The others join in new directories, as in a scale-up.
 """
 
 from dataclasses import replace
@@ -59,14 +57,14 @@ from etcd_operator.core.kube.views import is_ready
 
 
 def recover(state: ClusterState) -> Plan | None:
-    """The next step of a rebuild that was asked for or is under way; no other rule speaks meanwhile."""
+    """Return the next step of a requested or active quorum recovery. No later rule runs during a recovery."""
     recovery = state.desired.recovery
     if recovery is None or not recovery.active:
         return _take_away_pods(state) or _begin(state)
     if recovery.state == "Switched":
         return _take_away_pods(state) or complete_switch(state, recovery)
-    if (again := _begin_from_another(state, recovery)) is not None:
-        return again
+    if (plan := _begin_from_another(state, recovery)) is not None:
+        return plan
     if recovery.state == "Stopping":
         return _stop(state, recovery)
     if recovery.state == "Bumping":
@@ -75,142 +73,146 @@ def recover(state: ClusterState) -> Plan | None:
 
 
 def refusal(state: ClusterState) -> str:
-    """Why what spec.recovery asks for is not done; empty when it is done, or nothing is asked for."""
-    asked, loss, recovery = (
+    """Return why the request in spec.recovery is rejected, or "" if it is accepted or there is none."""
+    source, loss, recovery = (
         state.observed.cluster.spec.recovery.force_from,
         standing_loss(state),
         state.desired.recovery,
     )
-    if not asked or loss is None or not state.desired.bootstrapped:
+    if not source or loss is None or not state.desired.bootstrapped:
         return ""
     if recovery is not None and recovery.active:
-        return "" if _is_done(state, recovery) else _no_other(state, recovery, asked)
+        return "" if _is_done(state, recovery) else _no_other(state, recovery, source)
     if state.membership.quorum is Quorum.HEALTHY:
         return ""
-    if asked == loss.ignored_force_from:
+    if source == loss.ignored_force_from:
         return (
-            f"{FIELD} was {asked} before this loss was named, and does not count for it: take it out and set it again "
+            f"{FIELD} was {source} before this loss was named, and does not count for it: take it out and set it again "
             "if this loss is for good as well"
         )
     if state.membership.quorum is Quorum.UNKNOWN:
         return "it is not known whether the quorum is lost: some members are silent and may serve clients"
-    return NO_IMAGE if not state.observed.agent_image else objection(state, asked)
+    return NO_IMAGE if not state.observed.agent_image else objection(state, source)
 
 
 def idle_wish(state: ClusterState) -> str:
-    """That a wish for a rebuild stands in the spec and does nothing, to end a sentence; empty where none does."""
-    asked, recovery = state.observed.cluster.spec.recovery.force_from, state.desired.recovery
-    if not asked or state.membership.quorum is not Quorum.HEALTHY or (recovery is not None and recovery.active):
+    """Return a message suffix if forceFrom is set but ignored because the quorum is healthy, otherwise ""."""
+    source, recovery = state.observed.cluster.spec.recovery.force_from, state.desired.recovery
+    if not source or state.membership.quorum is not Quorum.HEALTHY or (recovery is not None and recovery.active):
         return ""
-    return f"; {FIELD}: {asked} does nothing while there is a quorum, and will not count for a later loss: take it out"
+    return f"; {FIELD}: {source} does nothing while there is a quorum, and will not count for a later loss: take it out"
 
 
 def _begin(state: ClusterState) -> Plan | None:
-    """Write down that the etcd is to be rebuilt, for which loss and from whom; from here on the request is used up."""
-    asked, loss = state.observed.cluster.spec.recovery.force_from, standing_loss(state)
-    if not asked or loss is None or state.membership.quorum is not Quorum.LOST or refusal(state):
+    """Record the recovery with its quorum loss and source member. This consumes the request."""
+    source, loss = state.observed.cluster.spec.recovery.force_from, standing_loss(state)
+    if not source or loss is None or state.membership.quorum is not Quorum.LOST or refusal(state):
         return None
-    report, left = report_of(state, asked), tuple(member.name for member in survivors(state))
+    report, survivor_names = report_of(state, source), tuple(member.name for member in survivors(state))
     recovery = Recovery(
         loss=timestamp(loss.since),
-        member=asked,
+        member=source,
         state="Stopping",
         revision=report.revision if report else 0,
-        rivals=left if set(left) > {asked} else (),
+        rivals=survivor_names if set(survivor_names) > {source} else (),
     )
-    lost = cost(state, asked)
-    reason = f"rebuilding the etcd from {asked} alone, as {FIELD} asks: {lost}; all members are stopped first"
+    impact = cost(state, source)
+    reason = f"rebuilding the etcd from {source} alone, as {FIELD} asks: {impact}; all members are stopped first"
     return record(replace(state.desired, recovery=recovery), reason)
 
 
 def _begin_from_another(state: ClusterState, recovery: Recovery) -> Plan | None:
-    """Start over from another member, when the user names one and accepts what is lost: nobody can be asked now."""
-    asked = state.observed.cluster.spec.recovery.force_from
-    if not asked or _is_done(state, recovery) or _no_other(state, recovery, asked):
+    """Start over if the user names another member. This requires acceptDataLoss, as no member can be queried now."""
+    source = state.observed.cluster.spec.recovery.force_from
+    if not source or _is_done(state, recovery) or _no_other(state, recovery, source):
         return None
     alone = recovery.alone or recovery.state != "Stopping"
-    other = replace(recovery, member=asked, state="Stopping", revision=0, alone=alone, rivals=(), asked="")
-    reason = f"rebuilding the etcd from {asked} instead of {recovery.member}, as {FIELD} asks now: {cost(state, asked)}"
-    return record(replace(state.desired, recovery=other), reason)
+    new_recovery = replace(recovery, member=source, state="Stopping", revision=0, alone=alone, rivals=(), asked="")
+    reason = (
+        f"rebuilding the etcd from {source} instead of {recovery.member}, as {FIELD} asks now: {cost(state, source)}"
+    )
+    return record(replace(state.desired, recovery=new_recovery), reason)
 
 
 def _is_done(state: ClusterState, recovery: Recovery) -> bool:
-    """Whether a rebuild under way is what the spec asks for: from the member that it names, or from a better one."""
-    wish = state.observed.cluster.spec.recovery
-    return wish.force_from == recovery.member or (wish.force_from == recovery.asked and not wish.accept_data_loss)
+    """Whether the active recovery uses the member in the spec, or one that replaced it for having a longer log."""
+    request = state.observed.cluster.spec.recovery
+    return request.force_from == recovery.member or (
+        request.force_from == recovery.asked and not request.accept_data_loss
+    )
 
 
-def _no_other(state: ClusterState, recovery: Recovery, asked: str) -> str:
-    """Why a rebuild that has begun does not go on from another member."""
-    claim = state.observed.objects.claims.get(state.desired.names.claim(asked))
+def _no_other(state: ClusterState, recovery: Recovery, source: str) -> str:
+    """Return why an active recovery cannot switch to the requested member, or "" if it can."""
+    claim = state.observed.objects.claims.get(state.desired.names.claim(source))
     if claim is None or is_terminating(claim) or annotations(claim).get(n.CLUSTER_ID) != state.desired.cluster_id:
-        return f"the rebuild from {recovery.member} goes on: {asked} has no volume with this etcd's data"
+        return f"the rebuild from {recovery.member} goes on: {source} has no volume with this etcd's data"
     if not state.observed.cluster.spec.recovery.accept_data_loss:
         return (
-            f"the rebuild from {recovery.member} goes on: how far the data of {asked} goes cannot be asked any more; "
+            f"the rebuild from {recovery.member} goes on: how far the data of {source} goes cannot be asked any more; "
             "set spec.recovery.acceptDataLoss to true to rebuild from it all the same"
         )
     return ""
 
 
 def _stop(state: ClusterState, recovery: Recovery) -> Plan:
-    """Stop all members, unless a quorum is back or the request was taken back; go on when every old pod is gone."""
+    """Stop all members and wait until their pods are gone. Cancel if quorum returns or the request is withdrawn."""
     desired = state.desired
     if is_called_off(state) and state.observed.cluster.status.quorum_lost is not None:
-        return Plan(waiting=f"{_stage(recovery)}: a quorum answers again")  # the status is written after each look
+        return Plan(waiting=f"{_stage(recovery)}: a quorum answers again")  # Every reconcile updates the status.
     withdrawn = "" if state.observed.cluster.spec.recovery.force_from else f"{FIELD} was taken out"
-    back = "a quorum answers again" if is_called_off(state) else withdrawn
-    if back and not recovery.alone:
-        return record(replace(desired, recovery=None), f"the etcd is not rebuilt: {back}")
+    cancel_reason = "a quorum answers again" if is_called_off(state) else withdrawn
+    if cancel_reason and not recovery.alone:
+        return record(replace(desired, recovery=None), f"the etcd is not rebuilt: {cancel_reason}")
     if steps := correct_stateful_set(state, f"the members are stopped, to rebuild the etcd from {recovery.member}"):
         return Plan(steps=steps)
     comparing = is_comparing(state, recovery)
-    standing = [pod for pod in standing_pods(state) if not (comparing and reads_log(pod, recovery))]
-    if awaited := still_there(state, standing):
-        return Plan(steps=_deletions(state, standing), waiting=f"{_stage(recovery)}: {awaited}")
+    remaining_pods = [pod for pod in standing_pods(state) if not (comparing and reads_log(pod, recovery))]
+    if wait_reason := still_there(state, remaining_pods):
+        return Plan(steps=_deletions(state, remaining_pods), waiting=f"{_stage(recovery)}: {wait_reason}")
     if comparing:
         return compare_logs(state, recovery)
-    seat = desired.member_records.get(recovery.member) or _seat_on_volume(state, recovery.member)
-    alone = replace(
+    member_record = desired.member_records.get(recovery.member) or _seat_on_volume(state, recovery.member)
+    single_member_cluster = replace(
         desired,
         members=(recovery.member,),
-        member_records={recovery.member: replace(seat, joining=False)},
+        member_records={recovery.member: replace(member_record, joining=False)},
         recovery=replace(recovery, state="Forcing"),
     )
-    return record(alone, f"no old member runs any more: {recovery.member} becomes the only one")
+    return record(single_member_cluster, f"no old member runs any more: {recovery.member} becomes the only one")
 
 
 def _force(state: ClusterState, recovery: Recovery) -> Plan:
-    """Mark the other volumes, then make the member the only one; when it is, write that down."""
+    """Mark the other volumes as removed, make the source the only member, then start the revision bump."""
     desired, names = state.desired, state.desired.names
     files = correct_config_map(state, "the file that makes a member the only one")
     if steps := (*files, *correct_stateful_set(state, "the members stay stopped")):
         return Plan(steps=steps)
-    mine = names.recovery_pod(recovery.member)
-    if standing := [pod for pod in standing_pods(state) if not _is_of(pod, mine, recovery)]:
-        return Plan(steps=_deletions(state, standing), waiting=f"{_stage(recovery)}: {going(standing[0])}")
+    pod_name = names.recovery_pod(recovery.member)
+    if remaining_pods := [pod for pod in standing_pods(state) if not _is_of(pod, pod_name, recovery)]:
+        return Plan(steps=_deletions(state, remaining_pods), waiting=f"{_stage(recovery)}: {going(remaining_pods[0])}")
     if steps := _marks(state, recovery):
         return Plan(steps=steps)
-    pod = state.observed.objects.other_pods.get(mine)
+    pod = state.observed.objects.other_pods.get(pod_name)
     if pod is None and not state.observed.agent_image:
         return Plan(waiting=f"{_stage(recovery)}: {NO_IMAGE}")
     if pod is None:
         manifest = with_hash(recovery_pod(desired, recovery, state.observed.agent_image))
-        reason = f"pod {mine} makes {recovery.member} the only member: {loses(recovery)}"
+        reason = f"pod {pod_name} makes {recovery.member} the only member: {loses(recovery)}"
         return Plan(steps=(Apply(manifest=manifest, absent=True, reason=reason),))
     if is_terminating(pod) or pod.get("status", {}).get("phase") in ("Failed", "Succeeded"):
         return Plan(steps=_deletions(state, [pod]), waiting=f"{_stage(recovery)}: {going(pod)}")
     if not is_ready(pod):
-        return Plan(waiting=f"{_stage(recovery)}: {_trouble(state, pod) or f'{mine} starts'}")
+        return Plan(waiting=f"{_stage(recovery)}: {_trouble(state, pod) or f'{pod_name} starts'}")
     return begin_bump(state, recovery)
 
 
 def _take_away_pods(state: ClusterState) -> Plan | None:
-    """Let the pods of a rebuild that is over go, before any member runs from the same volume."""
-    over = [pod for pod in state.observed.objects.other_pods.values() if n.RECOVERY in annotations(pod)]
-    if not over:
+    """Delete the pods of a finished recovery before a member starts on the same volume."""
+    pods = [pod for pod in state.observed.objects.other_pods.values() if n.RECOVERY in annotations(pod)]
+    if not pods:
         return None
-    return Plan(steps=_deletions(state, over), waiting=f"Starting the members after the rebuild: {going(over[0])}")
+    return Plan(steps=_deletions(state, pods), waiting=f"Starting the members after the rebuild: {going(pods[0])}")
 
 
 def _is_of(pod: n.Manifest, name: str, recovery: Recovery) -> bool:
@@ -218,7 +220,7 @@ def _is_of(pod: n.Manifest, name: str, recovery: Recovery) -> bool:
 
 
 def _deletions(state: ClusterState, pods: list[n.Manifest]) -> tuple[Step, ...]:
-    """Take away pods of a rebuild; members' own are left to their StatefulSet."""
+    """Delete the recovery pods among `pods`. The StatefulSet controller deletes member pods."""
     return tuple(
         Delete.of("Pod", pod, "the rebuild does not need it any more")
         for pod in pods
@@ -227,37 +229,37 @@ def _deletions(state: ClusterState, pods: list[n.Manifest]) -> tuple[Step, ...]:
 
 
 def _marks(state: ClusterState, recovery: Recovery) -> tuple[Step, ...]:
-    """Record on the volumes who is a member now, so that no adoption ever starts the old ones again."""
+    """Record the new membership on the claims, so that adoption never starts the old members."""
     steps = []
     for name, claim in state.observed.objects.claims.items():
         member = state.desired.names.member_of_claim(name)
         if member is None or is_terminating(claim):
             continue
-        found = annotations(claim)
+        claim_annotations = annotations(claim)
         wanted = {n.MEMBER_STATE: MEMBER, n.MEMBERS: recovery.member}
-        wanted |= put_aside(found, found.get(n.INCARNATION, ""), state.observed.at)
+        wanted |= put_aside(claim_annotations, claim_annotations.get(n.INCARNATION, ""), state.observed.at)
         if member != recovery.member:
             record = volume_record(claim, member)
             if record is None or record.cluster_id != state.desired.cluster_id:
                 continue
-            wanted = {n.MEMBER_STATE: MEMBER_REMOVED, **put_aside(found, "", state.observed.at)}
-        if any(found.get(key) != value for key, value in wanted.items()):
+            wanted = {n.MEMBER_STATE: MEMBER_REMOVED, **put_aside(claim_annotations, "", state.observed.at)}
+        if any(claim_annotations.get(key) != value for key, value in wanted.items()):
             reason = f"{recovery.member} is to be the only member; what is on this volume is kept aside"
             steps.append(Annotate.of("PersistentVolumeClaim", claim, reason, annotations=wanted))
     return tuple(steps)
 
 
 def _seat_on_volume(state: ClusterState, member: str) -> MemberRecord:
-    """Where a member's data is that the roster has no more, because another one was to be the only one before."""
-    found = annotations(state.observed.objects.claims.get(state.desired.names.claim(member)))
-    incarnation = found.get(n.INCARNATION) or state.desired.bootstrap_id
-    return MemberRecord(directory_id=incarnation, member_id=found.get(n.MEMBER_ID, ""))
+    """Read a member record from its claim. An earlier attempt with another source dropped it from the ConfigMap."""
+    claim_annotations = annotations(state.observed.objects.claims.get(state.desired.names.claim(member)))
+    directory_id = claim_annotations.get(n.INCARNATION) or state.desired.bootstrap_id
+    return MemberRecord(directory_id=directory_id, member_id=claim_annotations.get(n.MEMBER_ID, ""))
 
 
 def _trouble(state: ClusterState, pod: n.Manifest) -> str:
     problem = pod_trouble(pod, state.observed.complaints, state.observed.at)
-    other = f"another member can be named in {FIELD}, with {ACCEPT}: true"
-    return f"{problem.message}; {other}" if problem else ""
+    advice = f"another member can be named in {FIELD}, with {ACCEPT}: true"
+    return f"{problem.message}; {advice}" if problem else ""
 
 
 def _stage(recovery: Recovery) -> str:

@@ -1,10 +1,9 @@
-"""A quorum that is lost for good: which loss it is, from whom the etcd may be rebuilt, and what that would cost.
+"""Tracks a quorum loss, validates the source member for a recovery, and estimates the data loss.
 
-Pure; it decides nothing by itself. A rebuild keeps all that the member has in its log. How far that goes nobody can
-ask: etcd's Status, which is answered without a quorum, tells what the member knows to be committed, and the log goes
-on behind that, by what was under way when the quorum was lost. So the member with the highest index is the one to name:
-it has all that any member that answers knows to be committed. Of five or seven members several may be left; their logs
-are compared when they have stopped (`recovery_logs`). What follows is done by `recovery_rules`.
+A recovery keeps the source member's whole log. etcd's Status works without a quorum, but reports only the commit index.
+The log can also contain entries that were in flight when quorum was lost. The recommended source is the member with the
+highest index, because it has every entry that any responding member knows to be committed. With five or seven members,
+several may survive. `source_selection` compares their logs after they stop, and `force_new_cluster` runs the recovery.
 """
 
 from datetime import datetime, timedelta
@@ -22,14 +21,14 @@ NO_IMAGE = (
     "the operator's own image is not known, and without a program of it etcd would drop the writes that the member had "
     "last; set AGENT_IMAGE on the operator"
 )
-#: How long the member that an etcd was rebuilt from may take to start before the quorum is told as lost once more.
+#: How long the source member may take to start after a recovery before the status reports a new quorum loss.
 COMES_UP = timedelta(seconds=60)
 
 
 def standing_loss(state: ClusterState) -> QuorumLost | None:
-    """The loss that the status names already; `None` once a rebuild has answered it."""
-    told = state.observed.cluster.status.quorum_lost
-    return None if told is None or _is_answered(state, told) else told
+    """Return the quorum loss in the status, or `None` if there is none or a recovery has resolved it."""
+    reported_loss = state.observed.cluster.status.quorum_lost
+    return None if reported_loss is None or _is_answered(state, reported_loss) else reported_loss
 
 
 def _is_answered(state: ClusterState, loss: QuorumLost) -> bool:
@@ -38,11 +37,11 @@ def _is_answered(state: ClusterState, loss: QuorumLost) -> bool:
 
 
 def is_rebuilding(state: ClusterState) -> bool:
-    """Whether a rebuild is under way, up to the moment when its member serves, or should have by now."""
-    recovery, told = state.desired.recovery, state.observed.cluster.status.quorum_lost
+    """Whether a quorum recovery is in progress. It lasts until the source member serves or its start times out."""
+    recovery, reported_loss = state.desired.recovery, state.observed.cluster.status.quorum_lost
     if recovery is None or recovery.active:
         return recovery is not None
-    if told is None or not _is_answered(state, told) or state.membership.quorum is Quorum.HEALTHY:
+    if reported_loss is None or not _is_answered(state, reported_loss) or state.membership.quorum is Quorum.HEALTHY:
         return False
     pod = state.observed.objects.pods.get(recovery.member)
     if pod is None or is_terminating(pod):
@@ -51,9 +50,9 @@ def is_rebuilding(state: ClusterState) -> bool:
 
 
 def is_called_off(state: ClusterState) -> bool:
-    """Whether a quorum answers, or has, since the members are being stopped for a rebuild: that loss is over.
+    """Whether a quorum has responded since the members began to stop, which cancels the recovery.
 
-    The status tells it first, as it names the loss no more. Else the request would count again once they have stopped.
+    The loss must be cleared from the status first. Otherwise the request would apply again once the members stop.
     """
     recovery = state.desired.recovery
     if recovery is None or recovery.state != "Stopping" or recovery.alone:
@@ -62,29 +61,29 @@ def is_called_off(state: ClusterState) -> bool:
 
 
 def named_loss(state: ClusterState, *, lost: bool) -> QuorumLost | None:
-    """The loss that the status is to name; `lost`: the quorum is told as lost in this very look.
+    """Return the value of status.quorumLost. `lost` is whether this reconcile reports the quorum as lost.
 
-    It stands until a quorum answers. What is asked for when it is first named was not asked because of it.
+    The value stays until a quorum responds. A forceFrom that predates the loss is recorded as ignored.
     """
-    told, recovery = state.observed.cluster.status.quorum_lost, state.desired.recovery
-    asked = state.observed.cluster.spec.recovery.force_from
+    reported_loss, recovery = state.observed.cluster.status.quorum_lost, state.desired.recovery
+    requested_member = state.observed.cluster.spec.recovery.force_from
     if not state.desired.bootstrapped or is_called_off(state):
         return None
     if is_rebuilding(state) and recovery is not None:
-        return told or QuorumLost(since=datetime.fromisoformat(recovery.loss))
+        return reported_loss or QuorumLost(since=datetime.fromisoformat(recovery.loss))
     if state.membership.quorum is Quorum.HEALTHY:
         return None
-    if told is not None and not _is_answered(state, told):
-        ignored = told.ignored_force_from if told.ignored_force_from == asked else None
-        return told.model_copy(update={"ignored_force_from": ignored})
+    if reported_loss is not None and not _is_answered(state, reported_loss):
+        ignored = reported_loss.ignored_force_from if reported_loss.ignored_force_from == requested_member else None
+        return reported_loss.model_copy(update={"ignored_force_from": ignored})
     if not lost:
         return None
     down = tuple(member.name for member in state.membership.voters if member.down and _report(member) is None)
-    return QuorumLost(since=state.observed.at, members=down, ignored_force_from=asked)
+    return QuorumLost(since=state.observed.at, members=down, ignored_force_from=requested_member)
 
 
 def told_recovery(state: ClusterState) -> RecoveryStatus | None:
-    """The last rebuild, for the status."""
+    """Return the status of the latest quorum recovery, or `None` if there was none."""
     recovery = state.desired.recovery
     if recovery is None:
         return None
@@ -97,7 +96,7 @@ def told_recovery(state: ClusterState) -> RecoveryStatus | None:
 
 
 def way_out(state: ClusterState) -> str:
-    """What a person can do about a lost quorum, and what it would cost; empty where nobody answers who could help."""
+    """Return a message suffix with the user's options after a quorum loss and their cost, or "" if none is known."""
     voters = state.membership.voters
     if state.desired.in_memory:
         return ""
@@ -117,41 +116,44 @@ def way_out(state: ClusterState) -> str:
 
 
 def survivors(state: ClusterState) -> list[MemberState]:
-    """The voters that answer, and whose data stays when they stop."""
+    """Return the responding voters whose data persists after they stop."""
     return [member for member in _answering(state) if not without_data(state, member)]
 
 
 def cost(state: ClusterState, name: str, *, accepted: bool = False) -> str:
-    """What a rebuild from a member would lose, by what it says in this look.
+    """Describe the writes that a recovery from the member would lose, based on its current status.
 
-    accepted: that the others may have more, so that nobody compares their logs.
+    Args:
+        accepted: Assume that acceptDataLoss is set, so that the survivors' logs are not compared.
     """
     report = report_of(state, name)
     if report is None:
         return "how much of what was acknowledged is lost is not known"
     accepted = accepted or state.observed.cluster.spec.recovery.accept_data_loss
-    compared = [name] if accepted else [name, *(each.name for each in survivors(state) if each.name != name)]
+    compared = (
+        [name] if accepted else [name, *(survivor.name for survivor in survivors(state) if survivor.name != name)]
+    )
     others = [member.name for member in _answering(state) if member.name not in compared]
-    also = f", even if it reached {' or '.join(others)}" if others else ""
+    suffix = f", even if it reached {' or '.join(others)}" if others else ""
     reached = " or ".join(compared)
-    return f"what was acknowledged after revision {report.revision} and never reached {reached} is lost{also}"
+    return f"what was acknowledged after revision {report.revision} and never reached {reached} is lost{suffix}"
 
 
 def loses(recovery: Recovery) -> str:
-    """What a rebuild that is under way loses."""
+    """Describe the writes that an active recovery loses."""
     after = f"after revision {recovery.revision} " if recovery.revision else ""
     return f"writes acknowledged {after}that {recovery.member} has not got are lost"
 
 
 def objection(state: ClusterState, name: str) -> str:
-    """Why the etcd must not be rebuilt from that member; empty when it may."""
+    """Return why the member cannot be the source of a recovery, or "" if it can."""
     member = next((member for member in state.membership.members if member.name == name), None)
     if member is None:
         return f"{name} is no member; the members are {', '.join(state.desired.members)}"
     if state.desired.in_memory:
         return f"{name} has its data in memory, where nothing can be rebuilt from: it would go with the pod"
-    if gone := without_data(state, member):
-        return f"{name} has no data to rebuild from: {gone}"
+    if reason := without_data(state, member):
+        return f"{name} has no data to rebuild from: {reason}"
     if member.role == "Learner":
         return f"{name} is a learner, which etcd cannot make the only voter"
     if member.foreign:
@@ -162,20 +164,24 @@ def objection(state: ClusterState, name: str) -> str:
 
 
 def _costs_too_much(state: ClusterState, member: MemberState) -> str:
-    """Why another member may be the better one, or is."""
+    """Explain that another member has or may have newer data, or return "" if none does."""
     accept = f"or set {ACCEPT} to true"
-    own = _report(member)
-    if own is None:
-        why = member.problem.message if member.problem else f"{member.name}: {member.why}"
-        return f"how far the data of {member.name} goes is not known ({why}); wait until it answers, {accept}"
+    source_report = _report(member)
+    if source_report is None:
+        cause = member.problem.message if member.problem else f"{member.name}: {member.why}"
+        return f"how far the data of {member.name} goes is not known ({cause}); wait until it answers, {accept}"
     best = max(_answering(state), key=_index)
     report = _report(best)
     if report is not None and _index(best) > _index(member):
-        lost = f"revisions {own.revision + 1} to {report.revision}" if report.revision > own.revision else "its changes"
-        instead = f"set {FIELD} to {best.name}"
-        if gone := without_data(state, best):
-            instead = f"{gone}: save it with an EtcdBackup"
-        return f"{best.name} has newer data, {lost}; {instead}, {accept} and lose them"
+        lost = (
+            f"revisions {source_report.revision + 1} to {report.revision}"
+            if report.revision > source_report.revision
+            else "its changes"
+        )
+        advice = f"set {FIELD} to {best.name}"
+        if reason := without_data(state, best):
+            advice = f"{reason}: save it with an EtcdBackup"
+        return f"{best.name} has newer data, {lost}; {advice}, {accept} and lose them"
     for other in state.membership.voters:
         if _report(other) is None and not without_data(state, other):
             return (
@@ -187,7 +193,7 @@ def _costs_too_much(state: ClusterState, member: MemberState) -> str:
 
 
 def without_data(state: ClusterState, member: MemberState) -> str:
-    """Why a member is proved to have no data that could be served; empty where it may have some."""
+    """Return the proof that the member has no usable data, or "" if it may have some."""
     claim = state.observed.objects.claims.get(state.desired.names.claim(member.name))
     if claim is None:
         return "its volume is gone"
@@ -199,7 +205,7 @@ def without_data(state: ClusterState, member: MemberState) -> str:
 
 
 def report_of(state: ClusterState, name: str) -> MemberReport | None:
-    """What a member said of itself in this look."""
+    """Return the member's etcd status from this reconcile, or `None` if it did not respond."""
     return next((_report(member) for member in state.membership.members if member.name == name), None)
 
 

@@ -1,11 +1,11 @@
-"""Whose data an etcd is rebuilt from where several members are left: that of the one whose log goes furthest.
+"""Selects the survivor with the most up-to-date log as the source of a quorum recovery.
 
-Pure. What a member answers is what it knows to be committed, and its log goes on behind that: another one may have the
-last write that was acknowledged. So once all have stopped, a pod on each volume tells where the log ends, and they are
-compared as in an election, by the term of the last entry, then by its index. Among a majority that finds all that was
-acknowledged; among fewer nothing finds more, but where leaders changed without getting anything done a log of a later
-term may lack a write that another one has. Whoever accepts the loss of data has the member that was named, without a
-look.
+A member reports only its commit index, so another survivor's log may contain the last acknowledged write. After all
+members stop, a pod on each volume reports the last log entry. Logs are compared as in a Raft election: by term, then by
+index. Among a majority, the winner has every acknowledged write. Among fewer it is still the best choice, but after
+leader changes without progress, a log with a later term may lack a write that another log has.
+
+With acceptDataLoss, the recovery uses the requested member without a comparison.
 """
 
 from collections.abc import Mapping
@@ -25,51 +25,55 @@ from etcd_operator.controllers.cluster.state.records.cluster import annotations,
 from etcd_operator.core.kube import names as n
 from etcd_operator.core.kube.compare import with_hash
 
-#: How long a pod that could not read a log stays before another one tries.
+#: The minimum age of a failed pod before it is replaced.
 AGAIN = timedelta(seconds=30)
 
 
 def is_comparing(state: ClusterState, recovery: Recovery) -> bool:
-    """Whether it is still to be found out whose log goes furthest."""
+    """Whether the survivors' logs still have to be compared."""
     return bool(recovery.rivals) and not state.observed.cluster.spec.recovery.accept_data_loss
 
 
 def reads_log(pod: n.Manifest, recovery: Recovery) -> bool:
-    """Whether a pod is there for this comparison, and so in nobody's way."""
+    """Whether the pod belongs to this comparison, and so does not block the shutdown."""
     return annotations(pod).get(n.RECOVERY) == comparing(recovery)
 
 
 def compare_logs(state: ClusterState, recovery: Recovery) -> Plan:
-    """Have every log read, then write down from whom the etcd is rebuilt."""
-    desired, others = state.desired, state.observed.objects.other_pods
-    pods = {member: others.get(desired.names.recovery_pod(member)) for member in recovery.rivals}
-    ends = {member: last_entry(pod) or UNKNOWN for member, pod in pods.items() if pod is not None}
-    missing = {member: pod for member, pod in pods.items() if ends.get(member, UNKNOWN) == UNKNOWN}
+    """Read each candidate's log position, then record the source member."""
+    desired, helper_pods = state.desired, state.observed.objects.other_pods
+    pods = {member: helper_pods.get(desired.names.recovery_pod(member)) for member in recovery.rivals}
+    positions = {member: last_entry(pod) or UNKNOWN for member, pod in pods.items() if pod is not None}
+    missing = {member: pod for member, pod in pods.items() if positions.get(member, UNKNOWN) == UNKNOWN}
     if missing:
-        told = f"Rebuilding: looking up how far the logs of {', '.join(pods)} go"
-        return _look_up(state, recovery, missing, told)
-    best = max(ends, key=lambda member: (ends[member], member == recovery.member))
+        message = f"Rebuilding: looking up how far the logs of {', '.join(pods)} go"
+        return _look_up(state, recovery, missing, message)
+    best = max(positions, key=lambda member: (positions[member], member == recovery.member))
     if best == recovery.member:
-        found, reason = replace(recovery, rivals=()), f"the log of {best} has all that the others have"
+        selection, reason = replace(recovery, rivals=()), f"the log of {best} has all that the others have"
     else:
-        found = replace(recovery, rivals=(), member=best, asked=recovery.member)
+        selection = replace(recovery, rivals=(), member=best, asked=recovery.member)
         reason = f"the log of {best} goes further than that of {recovery.member}: the etcd is rebuilt from {best}"
-    return record(replace(desired, recovery=found), reason)
+    return record(replace(desired, recovery=selection), reason)
 
 
-def _look_up(state: ClusterState, recovery: Recovery, missing: Mapping[str, n.Manifest | None], told: str) -> Plan:
-    """Have the logs read that are not known yet, and tell what that waits for."""
+def _look_up(state: ClusterState, recovery: Recovery, missing: Mapping[str, n.Manifest | None], message: str) -> Plan:
+    """Run the pods that read the missing log positions, and report their problems."""
     if not state.observed.agent_image:
-        return Plan(waiting=f"{told}: {NO_IMAGE}")
+        return Plan(waiting=f"{message}: {NO_IMAGE}")
     steps = tuple(step for member, pod in missing.items() for step in _read(state, recovery, member, pod))
-    troubles = [why for member, pod in missing.items() if pod is not None and (why := _trouble(state, member, pod))]
-    if troubles:
-        told += f": {'; '.join(troubles)}; with {ACCEPT}: true the etcd is rebuilt from {recovery.member} all the same"
-    return Plan(steps=steps, waiting=told)
+    problems = [
+        problem for member, pod in missing.items() if pod is not None and (problem := _trouble(state, member, pod))
+    ]
+    if problems:
+        message += (
+            f": {'; '.join(problems)}; with {ACCEPT}: true the etcd is rebuilt from {recovery.member} all the same"
+        )
+    return Plan(steps=steps, waiting=message)
 
 
 def _read(state: ClusterState, recovery: Recovery, member: str, pod: n.Manifest | None) -> tuple[Step, ...]:
-    """The pod that reads a log, and another one where that failed: it may have been evicted, or its disk busy."""
+    """Create the pod that reads a log, or delete a failed one to retry. It may have hit an eviction or a busy disk."""
     if pod is None:
         manifest = with_hash(log_pod(state.desired, recovery, member, state.observed.agent_image))
         return (Apply(manifest=manifest, absent=True, reason=f"how far the log of {member} goes is looked up"),)
@@ -81,9 +85,9 @@ def _read(state: ClusterState, recovery: Recovery, member: str, pod: n.Manifest 
 def _trouble(state: ClusterState, member: str, pod: n.Manifest) -> str:
     if is_terminating(pod):
         return going(pod)
-    if why := unread(pod):
-        return f"the log of {member} cannot be read ({why})"
-    why, _ = held_up(state, member, pod)
-    if not why and age(pod, state.observed.at) > STARTS_WITHIN:  # of a node that has died it is known only later
-        why = f"{pod['metadata']['name']} does not answer; see whether node {pod['spec'].get('nodeName')} is well"
-    return f"{member}: {why}" if why else ""
+    if problem := unread(pod):
+        return f"the log of {member} cannot be read ({problem})"
+    problem, _ = held_up(state, member, pod)
+    if not problem and age(pod, state.observed.at) > STARTS_WITHIN:  # A node failure is detected only later.
+        problem = f"{pod['metadata']['name']} does not answer; see whether node {pod['spec'].get('nodeName')} is well"
+    return f"{member}: {problem}" if problem else ""

@@ -1,7 +1,4 @@
-"""Switching the members of an etcd to restored data, and proving that they have it; see `restore_rules`.
-
-Pure.
-"""
+"""Switches the members to the restored data and verifies it. `staging` describes the states of a restore."""
 
 from dataclasses import replace
 from datetime import datetime, timedelta
@@ -30,14 +27,14 @@ from etcd_operator.controllers.cluster.state.records.cluster import (
 from etcd_operator.core.backup.restore_history import REPLACED_SUFFIX
 from etcd_operator.core.kube import names as n
 
-#: How long nobody may serve because a node does not tell that its pods have ended.
+#: How long the cluster may stay down while an unreachable node does not confirm that its pods have terminated.
 STANDS_STILL = timedelta(seconds=60)
-#: etcd lets one transaction write so many keys, unless it is told otherwise (max-txn-ops).
+#: etcd's default limit on the number of keys that one transaction writes (max-txn-ops).
 KEYS_PER_REVISION = 128
 
 
 def switch_data(state: ClusterState) -> Plan | None:
-    """Stop all members, switch them, and make all records say so; no other rule speaks meanwhile."""
+    """Stop all members, switch them to the staged data, and update all records. No later rule runs meanwhile."""
     desired = state.desired
     if desired.restored is not None and desired.restored.state == "Switched":
         return _agree(state, desired.restored)
@@ -47,35 +44,41 @@ def switch_data(state: ClusterState) -> Plan | None:
 
 
 def _stop(state: ClusterState, restore: Restore) -> Plan:
-    """Wait until nobody runs who could; until then the request can be withdrawn."""
+    """Stop the members, and switch once all pods are gone. Until then, the request can be withdrawn."""
     desired, request = state.desired, standing(state)
     if request is None or wish_of(request) != restore.wish:
         return record(replace(desired, restore=None), "the restore is withdrawn: the members start again as they were")
     claims = [state.observed.objects.claims.get(desired.names.claim(member)) for member in restore.members]
-    present = tuple(each["metadata"]["uid"] for each in claims if each is not None and not is_terminating(each))
-    if present != restore.filled:
-        again = replace(restore, state="Filling", incarnation=state.observed.fresh_incarnation, filled=(), kept=())
-        return record(replace(desired, restore=again), "a volume was replaced after it was filled: it is filled anew")
+    claim_uids = tuple(claim["metadata"]["uid"] for claim in claims if claim is not None and not is_terminating(claim))
+    if claim_uids != restore.filled:
+        retry = replace(restore, state="Filling", incarnation=state.observed.fresh_incarnation, filled=(), kept=())
+        return record(replace(desired, restore=retry), "a volume was replaced after it was filled: it is filled anew")
     if any(n.FILLS in annotations(pod) and not is_terminating(pod) for pod in standing_pods(state)):
         return Plan()  # The deletion of a staging pod was rejected. Stopped members would wait for it indefinitely.
     if steps := correct_stateful_set(state, "the members stop, to start again with the restored data"):
         return Plan(steps=steps)
-    if awaited := still_there(state, standing_pods(state)):
-        away, since = unreachable(state), datetime.fromisoformat(restore.since)
-        if away and state.observed.at - since >= STANDS_STILL:
-            back = replace(restore, state="Filling", since=timestamp(state.observed.at), filled=(), kept=())
-            return record(replace(desired, restore=back), f"the members start again as they were: {away}")
-        return Plan(waiting=f"Restoring: stopping all members: {awaited}")
+    if wait_reason := still_there(state, standing_pods(state)):
+        node_problem, since = unreachable(state), datetime.fromisoformat(restore.since)
+        if node_problem and state.observed.at - since >= STANDS_STILL:
+            postponed_restore = replace(
+                restore, state="Filling", since=timestamp(state.observed.at), filled=(), kept=()
+            )
+            return record(
+                replace(desired, restore=postponed_restore), f"the members start again as they were: {node_problem}"
+            )
+        return Plan(waiting=f"Restoring: stopping all members: {wait_reason}")
     return record(_switched(state, restore), "nobody runs any more: the members are those of the restored etcd now")
 
 
 def _switched(state: ClusterState, restore: Restore) -> DesiredCluster:
-    """The restored etcd, whose cluster and member IDs etcdutl made from names, addresses and token."""
+    """Return the restored cluster. etcdutl derived its cluster and member IDs from the names, addresses and token."""
     desired, now = state.desired, timestamp(state.observed.at)
     new = replace(desired, bootstrap_id=restore.incarnation, members=restore.members, upcoming="")
-    runs = _run_by_all(desired)
-    seats = {
-        member: MemberRecord(directory_id=restore.incarnation, member_id=new.founding_member_id(member), revision=runs)
+    spec_revision = _run_by_all(desired)
+    member_records = {
+        member: MemberRecord(
+            directory_id=restore.incarnation, member_id=new.founding_member_id(member), revision=spec_revision
+        )
         for member in restore.members
     }
     restored = Restored(
@@ -84,7 +87,7 @@ def _switched(state: ClusterState, restore: Restore) -> DesiredCluster:
         since=now,
         rollback=restore.rollback,
         former=desired.cluster_id,
-        version=desired.as_of(runs).spec.version,
+        version=desired.as_of(spec_revision).spec.version,
         revision_before=restore.highest,
         kept=restore.kept,
         revision=restore.revision + restore.raised,
@@ -94,7 +97,7 @@ def _switched(state: ClusterState, restore: Restore) -> DesiredCluster:
     )
     return replace(
         new,
-        member_records=seats,
+        member_records=member_records,
         cluster_id=new.founding_id,
         recorded_at=now,
         log_version="",
@@ -119,13 +122,13 @@ def _new_history_entries(state: ClusterState, restore: Restore) -> set[str]:
 
 
 def _run_by_all(desired: DesiredCluster) -> str:
-    """The revision that all members run or were about to, empty for the applied one.
+    """Return the spec revision that all members run or were about to run. "" means the applied revision.
 
-    At the end of an upgrade that is the newer one: etcd may have raised its cluster version, and what is kept can be
-    read by no older one from then on.
+    At the end of an upgrade, this is the new revision. etcd may have raised its cluster version, and then an older
+    version cannot read the retained data.
     """
-    begun = {desired.member_record(member).revision for member in desired.members}
-    return begun.pop() if len(begun) == 1 else ""
+    revisions = {desired.member_record(member).revision for member in desired.members}
+    return revisions.pop() if len(revisions) == 1 else ""
 
 
 def _agree(state: ClusterState, restored: Restored) -> Plan:
@@ -137,13 +140,13 @@ def _agree(state: ClusterState, restored: Restored) -> Plan:
 
 
 def confirm_restore(state: ClusterState) -> Plan | None:
-    """Call a restore done once all members have the same keys, as many as the backup had."""
-    made = checking(state)
-    return made if made and made.steps else None
+    """Complete the restore once all members have the same keys and the key count matches the backup."""
+    plan = checking(state)
+    return plan if plan and plan.steps else None
 
 
 def checking(state: ClusterState) -> Plan | None:
-    """How far the proof is that the restored etcd has what it should."""
+    """Verify the restored data. Returns `None` unless the restore is in state Starting and all members are healthy."""
     desired, members, restored = state.desired, state.membership, state.desired.restored
     if restored is None or restored.state != "Starting" or members.quorum is not Quorum.HEALTHY:
         return None
@@ -151,46 +154,51 @@ def checking(state: ClusterState) -> Plan | None:
         return None
     if problem := _differs(state):
         return Plan(waiting=f"Restoring: {problem}")
-    found, now = state.observed.restored_keys, timestamp(state.observed.at)
+    key_report, now = state.observed.restored_keys, timestamp(state.observed.at)
     if (
-        found is not None
-        and found.count is not None
+        key_report is not None
+        and key_report.count is not None
         and restored.keys is not None
-        and _is_of_the_start(found, restored)
-        and _is_another_number(found.count, restored.keys, revisions=restored.latest - restored.revision)
+        and _is_of_the_start(key_report, restored)
+        and _is_another_number(key_report.count, restored.keys, revisions=restored.latest - restored.revision)
     ):
-        problem = f"the restored etcd has {found.count} keys, and the backup {restored.keys}"
+        problem = f"the restored etcd has {key_report.count} keys, and the backup {restored.keys}"
         return record(replace(desired, restored=replace(restored, state="Failed", since=now, problem=problem)), problem)
     done = replace(restored, state="Done", since=now)
     return record(replace(desired, restored=done), "all members have the restored data")
 
 
-def _is_another_number(count: int, counted: int, *, revisions: int) -> bool:
-    """Whether a snapshot cannot have so many keys that began up to so many revisions after they were counted.
+def _is_another_number(count: int, expected_count: int, *, revisions: int) -> bool:
+    """Whether `count` is implausible for a snapshot taken up to `revisions` after `expected_count` keys were counted.
 
-    Any number can go within one revision: a range that is deleted, or all that a lease had (Revoke in
-    server/lease/lessor.go), as the events of a kube-apiserver do each minute.
+    One revision can delete any number of keys, through a range deletion or a lease revocation (Revoke in
+    server/lease/lessor.go). kube-apiserver's events expire that way every minute.
     """
     slack = KEYS_PER_REVISION * revisions
-    return count > counted + slack or (count < counted - slack and (not revisions or not count))
+    return count > expected_count + slack or (count < expected_count - slack and (not revisions or not count))
 
 
-def _is_of_the_start(found: RestoredKeys, restored: Restored) -> bool:
-    """Whether keys were counted at the revision that the restore marked as compacted, and not after a later compaction.
+def _is_of_the_start(key_report: RestoredKeys, restored: Restored) -> bool:
+    """Whether the keys were counted at the revision that the restore marked as compacted.
 
-    By then clients have written, and how many keys there are says nothing of the backup.
+    After a later compaction, the count includes client writes and says nothing about the backup.
     """
-    return all(each.compact_revision <= max(restored.revision, restored.latest) for each in found.hashes.values())
+    return all(
+        key_hash.compact_revision <= max(restored.revision, restored.latest) for key_hash in key_report.hashes.values()
+    )
 
 
 def _differs(state: ClusterState) -> str:
-    """Why it is not proved that all members have the same; what differs is asked again, as compactions come between."""
-    found = state.observed.restored_keys
-    if found is None:
+    """Return why the members' key hashes are not confirmed equal, or "" if they are.
+
+    A mismatch is retried, because a compaction can occur between the requests.
+    """
+    key_report = state.observed.restored_keys
+    if key_report is None:
         return "the members' keys are compared"
     voters = {member.name for member in state.membership.voters}
-    if missing := sorted(voters - found.hashes.keys()):
+    if missing := sorted(voters - key_report.hashes.keys()):
         return f"{', '.join(missing)} did not tell the hash of all keys yet"
-    if len({(each.hash, each.compact_revision) for each in found.hashes.values()}) > 1:
+    if len({(key_hash.hash, key_hash.compact_revision) for key_hash in key_report.hashes.values()}) > 1:
         return "the members' keys differ; they are compared again"
     return ""

@@ -1,6 +1,6 @@
-"""The relay of a restore whose backup lies on a volume: when it is made, when it goes, and what holds it up.
+"""Manages the relay pod, which serves a backup from its volume to the staging pods.
 
-Pure. It only reads, so it may go at any moment, without a word from its kubelet: who was reading from it tries again.
+The relay only reads, so it can be force-deleted at any time. Its clients retry.
 """
 
 from datetime import datetime, timedelta
@@ -19,12 +19,12 @@ from etcd_operator.core.kube import names as n
 from etcd_operator.core.kube.compare import with_hash
 from etcd_operator.core.kube.views import is_ready
 
-#: How long its node may be away. Kubernetes would never evict it where members, whose tolerations it has, are to stay.
+#: How long the relay's node may be unreachable. The relay has the members' tolerations, so it may never be evicted.
 SILENT = timedelta(seconds=60)
 
 
 def access_to(state: ClusterState, location: BackupLocation) -> StoreAccess | None:
-    """How pods on the members' nodes reach a backup; `None` while it is on a volume and no relay is ready."""
+    """Return how staging pods reach the backup, or `None` if it is on a volume and the relay is not ready."""
     if location.store.volume is None:
         return store_access(location.store, location.name)
     pod = relay_of(state)
@@ -34,7 +34,7 @@ def access_to(state: ClusterState, location: BackupLocation) -> StoreAccess | No
 
 
 def make_relay(state: ClusterState, restore: Restore, location: BackupLocation) -> tuple[Step, ...]:
-    """The step that makes it, unless it is on its way."""
+    """Return the step that creates the relay pod, unless it exists."""
     if relay_of(state) is not None:
         return ()
     pod = relay_pod(state.desired, location, image=state.observed.agent_image, incarnation=restore.incarnation)
@@ -43,7 +43,7 @@ def make_relay(state: ClusterState, restore: Restore, location: BackupLocation) 
 
 
 def take_away_relay(state: ClusterState) -> tuple[Step, ...]:
-    """The step that ends it, where it is of no more use."""
+    """Return the step that deletes the relay pod if it is unusable or no longer needed."""
     pod = relay_of(state)
     reason = _why_it_goes(state, pod) if pod else ""
     if pod is None or not reason or pod["metadata"].get("deletionGracePeriodSeconds") == 0:
@@ -52,11 +52,14 @@ def take_away_relay(state: ClusterState) -> tuple[Step, ...]:
 
 
 def _why_it_goes(state: ClusterState, pod: n.Manifest) -> str:
-    """Also between two tries: the volume is free for backups meanwhile, and the next relay has fresh certificates."""
+    """Return why the relay must be deleted, or "" to keep it.
+
+    It is also deleted between attempts. That frees the volume for backups, and the next relay gets fresh certificates.
+    """
     restore = state.desired.restore
     if restore is None or restore.state != "Filling" or annotations(pod).get(n.RELAYS) != restore.incarnation:
         return "its backup is not read any more"
-    ended = pod.get("status", {}).get("phase") in ("Failed", "Succeeded")  # evicted, or its node was shut down
+    ended = pod.get("status", {}).get("phase") in ("Failed", "Succeeded")  # After an eviction or a node shutdown.
     if is_terminating(pod) or (ended and state.observed.at >= retries_at(pod, restore)):
         return "it was ended, and another one takes its place"
     if _fell_silent(pod, state.observed.at):
@@ -66,21 +69,21 @@ def _why_it_goes(state: ClusterState, pod: n.Manifest) -> str:
 
 
 def _fell_silent(pod: n.Manifest, now: datetime) -> bool:
-    """It has no readiness probe: once started, only the loss of its node makes it unready."""
-    since, started = ready_changed(pod), any(each.get("started") for each in statuses(pod))
+    """Detect a lost node. The relay has no readiness probe, so nothing else makes it unready after it has started."""
+    since, started = ready_changed(pod), any(container.get("started") for container in statuses(pod))
     return started and not is_ready(pod) and since is not None and now - since > SILENT
 
 
-def _is_to_read(state: ClusterState, fill: Fill) -> bool:
-    if fill.pod is None:
+def _is_to_read(state: ClusterState, volume: Fill) -> bool:
+    if volume.pod is None:
         return not state.observed.cluster.spec.paused
-    return not (fill.done or fill.facts or has_failed(fill.pod))
+    return not (volume.done or volume.facts or has_failed(volume.pod))
 
 
 def relay_trouble(state: ClusterState) -> str:
-    """Why the backup cannot be read from its volume, in words; empty where nothing is known against it."""
+    """Return why the relay cannot read the backup volume, or "" if no problem is known."""
     pod = relay_of(state)
     if pod is None or is_ready(pod):
         return ""
-    problem = held_up(state, "", pod)[0].rpartition("nodes are available: ")[2]  # so that the cause fits a column
+    problem = held_up(state, "", pod)[0].rpartition("nodes are available: ")[2]  # Fit a column.
     return problem and f"the backup's volume: {problem} (pod {pod['metadata']['name']})"

@@ -1,6 +1,6 @@
-"""Which restore is asked of an etcd, whether it can be done, and how far each volume is.
+"""Reads and validates the restore request, and evaluates the staging progress of each volume.
 
-Pure; it decides nothing by itself. What follows is done by `restore_rules`, and told by `restore_status`.
+`staging` and `cutover` act on the results, and `status.restore` reports them.
 """
 
 import hashlib
@@ -22,16 +22,16 @@ from etcd_operator.core.backup.restorable import version_problem
 from etcd_operator.core.backup.restore_history import ABANDONED_SUFFIX, MAX_HISTORY_ENTRIES, request_key
 from etcd_operator.core.kube import names as n
 
-#: How long a volume that could not be filled waits for the next try: half of the time for which it has been tried.
+#: Bounds on the delay before staging is retried. The delay is half of the time spent so far.
 RETRY_AT_LEAST, RETRY_AT_MOST = timedelta(seconds=5), timedelta(minutes=5)
 ABANDONED_MESSAGE = "this restore failed or was canceled earlier; to try again, use a different name"
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Facts:
-    """What the manifest of a backup says, as far as it matters here.
+    """The fields of a backup's manifest that a restore needs.
 
-    The snapshot's own revision is `revision`, `latest` or between them; `keys` were counted at the first.
+    The snapshot's revision is between `revision` and `latest`, inclusive. `keys` is the key count at `revision`.
     """
 
     revision: int
@@ -43,9 +43,12 @@ class Facts:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Fill:
-    """One volume that is to be filled; `trouble` is why it is not yet, in words, and `facts` what was fetched.
+    """The staging progress of one member's volume.
 
-    final: another try would meet the same.
+    Attributes:
+        problem: Why staging makes no progress, or "".
+        permanent: Whether a retry would fail in the same way.
+        backup: The downloaded backup, or `None` if the pod has not reported one.
     """
 
     member: str
@@ -58,7 +61,7 @@ class Fill:
 
 
 def asked(state: ClusterState) -> RestoreRequest | None:
-    """What is asked for now: of an etcd that is still to begin by its spec, of one that has begun by an annotation."""
+    """Return the restore request, if any. A new cluster has it in its spec, and an existing one in an annotation."""
     desired, observed = state.desired, state.observed
     if desired.awaits_backup:
         source = desired.spec.bootstrap.from_
@@ -69,13 +72,13 @@ def asked(state: ClusterState) -> RestoreRequest | None:
 
 
 def awaited(state: ClusterState) -> str:
-    """What an etcd that is to begin with a backup waits for while nothing can be asked for."""
+    """Describe why the backup in `spec.bootstrap.from` is not available yet."""
     missing = state.observed.no_backup
     return f"Waiting for a backup to begin with: {missing.message}" if missing else "Looking for the backup"
 
 
 def malformed(state: ClusterState) -> str:
-    """Why the annotation that asks for a restore cannot be read; empty where it can, or there is none."""
+    """Return why the restore annotation is invalid, or "" if it is valid or absent."""
     text = state.observed.cluster.metadata.annotations.get(n.RESTORE)
     if not text:
         return ""
@@ -83,23 +86,23 @@ def malformed(state: ClusterState) -> str:
         RestoreRequest.model_validate_json(text)
     except ValidationError as error:
         first = error.errors()[0]
-        where = ".".join(str(part) for part in first["loc"])
-        return f"the annotation {n.RESTORE} is no request for a restore: {where + ': ' if where else ''}{first['msg']}"
+        path = ".".join(str(part) for part in first["loc"])
+        return f"the annotation {n.RESTORE} is no request for a restore: {path + ': ' if path else ''}{first['msg']}"
     return ""
 
 
 def standing(state: ClusterState) -> RestoreRequest | None:
-    """The request that something is to be done about; `None` where there is none, or it was carried out."""
-    request, done = asked(state), state.desired.restore_history
+    """Return the request that still needs action, or `None` if there is none or it was completed."""
+    request, history = asked(state), state.desired.restore_history
     if request is None:
         return None
-    if request_key(request.id, rollback=request.rollback) in done:
+    if request_key(request.id, rollback=request.rollback) in history:
         return None
-    if request.rollback and request.id not in done:
-        return None  # nobody was ever switched to it: what is there is what was there before
+    if request.rollback and request.id not in history:
+        return None  # The cutover never happened, so there is nothing to roll back.
     restore = state.desired.restore
     if is_abandoned(state, request) and restore is not None and restore.state != "Failed":
-        return None  # An imported record must not resume. After its removal, `objection` rejects the request.
+        return None  # An imported record must not resume. After its removal, the request is rejected.
     return request
 
 
@@ -109,37 +112,38 @@ def is_abandoned(state: ClusterState, request: RestoreRequest) -> bool:
 
 
 def began_with(source: BackupSource) -> str:
-    """What is remembered among the requests that were carried out of the backup that an etcd began with."""
+    """Return the restore history entry for the backup that a cluster was bootstrapped from."""
     return f"{BOOTSTRAP}.{_digest(source)}"
 
 
 def passed_over(state: ClusterState) -> bool:
-    """Whether the backup of `spec.bootstrap.from` was not restored, as kept volumes had data.
+    """Whether the backup in `spec.bootstrap.from` was skipped because retained volumes had data.
 
-    Judged when they are found, and only told from then on: volumes that know of a restore are all replaced one day.
+    This is decided when the volumes are adopted, and read from the status afterward. The volumes that record a
+    restore may all be replaced eventually.
     """
-    desired, told = state.desired, state.observed.cluster.status
+    desired, status = state.desired, state.observed.cluster.status
     source = desired.spec.bootstrap.from_
     if source is None or not desired.bootstrapped or desired.restored is not None:
         return False
     if state.observed.cluster.metadata.annotations.get(n.MADE_BY) in desired.restore_history:
         return False  # The same EtcdRestore initialized these volumes. Its schedule may have a newer backup by now.
-    stands = told.restore is not None and (told.restore.id, told.restore.state) == (BOOTSTRAP, "Failed")
-    return (stands or told.bootstrap is None) and began_with(source) not in desired.restore_history
+    already_reported = status.restore is not None and (status.restore.id, status.restore.state) == (BOOTSTRAP, "Failed")
+    return (already_reported or status.bootstrap is None) and began_with(source) not in desired.restore_history
 
 
 def wish_of(request: RestoreRequest) -> str:
-    """A digest of what is asked for: another one begins anew."""
+    """Return the hash of a request. The restore starts over when the hash changes."""
     return _digest(request)
 
 
-def _digest(said: RestoreRequest | BackupSource) -> str:
-    told = said.model_dump(by_alias=True, exclude_none=True, mode="json")
-    return hashlib.sha256(json.dumps(told, sort_keys=True).encode()).hexdigest()[:10]
+def _digest(model: RestoreRequest | BackupSource) -> str:
+    fields = model.model_dump(by_alias=True, exclude_none=True, mode="json")
+    return hashlib.sha256(json.dumps(fields, sort_keys=True).encode()).hexdigest()[:10]
 
 
 def objection(state: ClusterState, request: RestoreRequest) -> str:
-    """Why a request cannot be carried out as things are; empty where it can."""
+    """Return why the request cannot be executed now, or "" if it can."""
     desired = state.desired
     if desired.in_memory:
         return (
@@ -171,12 +175,12 @@ def _no_way_back(state: ClusterState, request: RestoreRequest) -> str:
 
 
 def fills_mark(restore: Restore, claim: n.Manifest) -> str:
-    """What a pod carries that fills this very volume for this restore."""
+    """Return the annotation value that ties a staging pod to this restore attempt and this claim."""
     return f"{restore.incarnation}/{claim['metadata']['uid']}"
 
 
 def fill_of(state: ClusterState, restore: Restore, member: str) -> Fill:
-    """How far the volume of a member is."""
+    """Return the staging progress of a member's volume."""
     names, objects = state.desired.names, state.observed.objects
     claim, pod = objects.claims.get(names.claim(member)), objects.other_pods.get(names.filling_pod(member))
     if claim is None or is_terminating(claim) or claim.get("status", {}).get("phase") != "Bound":
@@ -187,51 +191,53 @@ def fill_of(state: ClusterState, restore: Restore, member: str) -> Fill:
         return Fill(member=member, claim=claim, pod=None, done=False)
     if _is_filled(pod):
         return Fill(member=member, claim=claim, pod=pod, done=True, facts=_facts(pod))
-    problem, final = held_up(state, member, pod, reading_trouble(pod) if restore.rollback else None)
-    return Fill(member=member, claim=claim, pod=pod, done=False, trouble=problem, final=final, facts=_facts(pod))
+    problem, permanent = held_up(state, member, pod, reading_trouble(pod) if restore.rollback else None)
+    return Fill(member=member, claim=claim, pod=pod, done=False, trouble=problem, final=permanent, facts=_facts(pod))
 
 
 def _is_filled(pod: n.Manifest) -> bool:
-    """Whether its last program has ended well; the pod itself is said to have succeeded a second or more later."""
-    ended = any(each["name"] == FINISH and end(each).get("exitCode") == 0 for each in statuses(pod))
-    return ended or pod.get("status", {}).get("phase") == "Succeeded"
+    """Whether the last container has succeeded. The pod's phase follows a second or more later."""
+    succeeded = any(container["name"] == FINISH and end(container).get("exitCode") == 0 for container in statuses(pod))
+    return succeeded or pod.get("status", {}).get("phase") == "Succeeded"
 
 
 def unreachable(state: ClusterState) -> str:
-    """Whose pod could not be proved gone if all members stopped now; empty where there is none.
+    """Describe an unreachable node that has a member's pod, or return "" if there is none.
 
-    They would stand still until its node is back, or until a person says that it is off for good.
+    The pod's termination could not be confirmed. The cluster would stay down until the node returns or is deleted.
     """
-    for member, place in state.observed.places.items():
+    for member, placement in state.observed.places.items():
         pod = state.observed.objects.pods.get(member)
-        if pod is not None and place.node is Nodes.NOT_READY:
+        if pod is not None and placement.node is Nodes.NOT_READY:
             node = pod["spec"].get("nodeName")
-            told = f"the members do not stop while node {node} of {member} does not answer"
-            return f"{told}; if it is off for good, delete the Node"
+            message = f"the members do not stop while node {node} of {member} does not answer"
+            return f"{message}; if it is off for good, delete the Node"
     return ""
 
 
 def retries_at(pod: n.Manifest, restore: Restore) -> datetime:
-    """When a volume that could not be filled is tried again."""
-    ended = [at for each in statuses(pod) if (at := end(each).get("finishedAt"))]
-    last = max(map(datetime.fromisoformat, ended), default=datetime.fromisoformat(pod["metadata"]["creationTimestamp"]))
+    """Return when a failed staging or relay pod may be replaced."""
+    finish_times = [at for container in statuses(pod) if (at := end(container).get("finishedAt"))]
+    last = max(
+        map(datetime.fromisoformat, finish_times), default=datetime.fromisoformat(pod["metadata"]["creationTimestamp"])
+    )
     return last + min(max((last - datetime.fromisoformat(restore.since)) / 2, RETRY_AT_LEAST), RETRY_AT_MOST)
 
 
 def _facts(pod: n.Manifest) -> Facts | None:
-    """What the program that fetched the backup said of it when it ended well."""
+    """Parse the result of the download container. Returns `None` unless it succeeded with a valid message."""
     for status in pod.get("status", {}).get("initContainerStatuses") or []:
-        ended = status.get("state", {}).get("terminated") or {}
-        if status["name"] != FETCH or ended.get("exitCode") != 0:
+        terminated = status.get("state", {}).get("terminated") or {}
+        if status["name"] != FETCH or terminated.get("exitCode") != 0:
             continue
         try:
-            told = json.loads(ended.get("message") or "")["done"]
+            fields = json.loads(terminated.get("message") or "")["done"]
             return Facts(
-                revision=int(told["revision"]),
-                latest=int(told["latest_revision"]),
-                keys=int(told["keys"]),
-                version=str(told["etcd_version"]),
-                sha256=str(told["snapshot_sha256"]),
+                revision=int(fields["revision"]),
+                latest=int(fields["latest_revision"]),
+                keys=int(fields["keys"]),
+                version=str(fields["etcd_version"]),
+                sha256=str(fields["snapshot_sha256"]),
             )
         except (ValueError, KeyError, TypeError, AttributeError):
             return None

@@ -1,8 +1,8 @@
-"""What an etcd had before its last restore: where that is, and whether it can still be read.
+"""Locates the pre-restore data for a rollback, and determines whether it is readable.
 
-Pure. Each member's data is kept, and a rollback takes that of one: of the most advanced that can be read. Who that is,
-the ends of their logs tell: members stop one after the other, and those that are left may go on acknowledging writes.
-That another one's is taken is told, as it may lack the last writes: only where the data itself is to blame.
+Every member's data is retained, and a rollback uses the readable copy with the most up-to-date log. The logs can differ
+because members stop one after another while the rest still acknowledge writes. The rollback uses another copy only if
+the data itself is damaged. The status reports this, because that copy may lack the last writes.
 """
 
 from collections.abc import Mapping
@@ -15,50 +15,52 @@ from etcd_operator.controllers.cluster.state.records.cluster import annotations,
 from etcd_operator.core.etcd.failures import PANIC, judge
 from etcd_operator.core.kube import names as n
 
-#: The containers of a rollback's pod in which etcd's programs read the data: one serves it, one makes a new etcd of it.
+#: The rollback pod's containers that read the old data. One serves it, and the other creates a new cluster from it.
 SERVES, READS = "before", "restore"
-#: What etcd's last words prove of the data, and what they may come from as well: a disk that fails for a moment.
+#: etcd failures that prove damaged data, and failures that a transient disk error can also cause.
 DAMAGED, DOUBTFUL = {"corrupt", "lost_entries", "fuse"}, {"storage", "stopped", "unknown"}
-#: So often a container is started again before what keeps it from running counts as lasting.
+#: After this many container restarts, a failure counts as persistent.
 RESTARTS = 5
 
 
 def sources_of_rollback(state: ClusterState) -> dict[str, str]:
-    """The directories with the data of before the last restore, by member, but for those that cannot be read."""
+    """Return the pre-restore data directories by member name, excluding those that are missing or unreadable."""
     restored, claims, names = state.desired.restored, state.observed.objects.claims, state.desired.names
-    spoiled = state.desired.restore.spoiled if state.desired.restore else ()
-    found = {}
-    for kept in restored.kept if restored else ():
-        member, _, directory = kept.partition("/")
-        claim, place = claims.get(names.claim(member)), state.observed.places.get(member)
-        gone = claim is None or is_terminating(claim) or (place is not None and place.home is Nodes.GONE)
-        if not gone and kept not in spoiled and directory in old_data(annotations(claim)):
-            found[member] = directory
-    return found
+    unreadable = state.desired.restore.spoiled if state.desired.restore else ()
+    sources = {}
+    for entry in restored.kept if restored else ():
+        member, _, directory = entry.partition("/")
+        claim, placement = claims.get(names.claim(member)), state.observed.places.get(member)
+        volume_lost = claim is None or is_terminating(claim) or (placement is not None and placement.home is Nodes.GONE)
+        if not volume_lost and entry not in unreadable and directory in old_data(annotations(claim)):
+            sources[member] = directory
+    return sources
 
 
-def by_last_entry(kept: tuple[str, ...], ends: Mapping[str, End]) -> tuple[str, ...]:
-    """What is kept, the most advanced first."""
-    return tuple(sorted(kept, key=lambda each: ends.get(each.partition("/")[0], UNKNOWN), reverse=True))
+def by_last_entry(entries: tuple[str, ...], positions: Mapping[str, End]) -> tuple[str, ...]:
+    """Sort "<member>/<directory>" entries by log position, most advanced first."""
+    return tuple(sorted(entries, key=lambda entry: positions.get(entry.partition("/")[0], UNKNOWN), reverse=True))
 
 
 def reading_trouble(pod: n.Manifest) -> tuple[str, bool] | None:
-    """What keeps etcd's programs from reading the data of before, and whether the data is to blame."""
-    found = {each["name"]: each for each in pod.get("status", {}).get("initContainerStatuses") or []}
-    serving, reading = found.get(SERVES, {}), found.get(READS, {})
-    if ended := (serving.get("lastState") or {}).get("terminated"):  # it is to run until the pod ends
-        failure = judge(str(ended.get("message") or ""), ended.get("exitCode"))
-        lasts = serving.get("restartCount", 0) >= RESTARTS
-        return failure.sentence, failure.kind in DAMAGED or (lasts and failure.kind in DOUBTFUL)
-    ended = (reading.get("state") or {}).get("terminated") or {}
-    if ended.get("exitCode"):
-        failure = judge(str(ended.get("message") or ""), ended["exitCode"])
-        if failure.kind in DAMAGED or ended["exitCode"] == PANIC:
+    """Return why etcd cannot read the old data and whether the data is damaged, or `None` if no failure is known."""
+    containers = {
+        container["name"]: container for container in pod.get("status", {}).get("initContainerStatuses") or []
+    }
+    server, reader = containers.get(SERVES, {}), containers.get(READS, {})
+    if terminated := (server.get("lastState") or {}).get("terminated"):  # This container should never exit early.
+        failure = judge(str(terminated.get("message") or ""), terminated.get("exitCode"))
+        persistent = server.get("restartCount", 0) >= RESTARTS
+        return failure.sentence, failure.kind in DAMAGED or (persistent and failure.kind in DOUBTFUL)
+    terminated = (reader.get("state") or {}).get("terminated") or {}
+    if terminated.get("exitCode"):
+        failure = judge(str(terminated.get("message") or ""), terminated["exitCode"])
+        if failure.kind in DAMAGED or terminated["exitCode"] == PANIC:
             return failure.sentence, True
     return None
 
 
 def goes_on_failing(pod: n.Manifest) -> bool:
-    """Whether a container was started again so often that another pod may do better, made as the spec has it now."""
+    """Whether a container has restarted so often that a new pod from the current spec may do better."""
     statuses = pod.get("status", {}).get("initContainerStatuses") or []
-    return any(each.get("restartCount", 0) >= RESTARTS for each in statuses)
+    return any(container.get("restartCount", 0) >= RESTARTS for container in statuses)

@@ -1,17 +1,17 @@
-"""Bringing a backup's data into an etcd, or back what was there before the last restore.
+"""Stages the data for a restore or a rollback on the members' volumes.
 
-Pure. Each state is written on ConfigMap and StatefulSet before anything is done that belongs to it (`Restore`,
-`Restored`):
+Each state of a restore is recorded on the ConfigMap and the StatefulSet before its work begins:
 
-Filling: pods beside the members make a directory with the restored data on every volume. The members serve on, every
-other rule goes first, and a volume that is replaced meanwhile is filled anew.
-Stopping: all volumes are filled, and all members stop. Up to here nothing is changed, and all can be withdrawn.
-Switched: one write of the ConfigMap made the members those of the restored etcd, whose IDs follow from its token. Then
-volumes and status are made to say the same.
-Starting: the members start, and are healed, as any others. Done: they proved to have what they should.
+- Filling: Staging pods write the restored data to a new directory on each volume. The members keep serving, and other
+  rules take priority. A volume that is replaced meanwhile is staged again.
+- Stopping: All volumes are staged, and the members stop. The live data is unchanged, and the request can be withdrawn.
+- Switched: One ConfigMap write has switched the members to the restored cluster, whose IDs derive from its token. The
+  claims and the status are then updated to match.
+- Starting: The members start, and normal healing applies.
+- Done: The restored data is verified.
 
-No data is switched back to: a rollback is a restore of what was kept, with a revision above all that clients have seen.
-It looks for the member whose log reached furthest, fills the volume of that one, and the others join it.
+A rollback never reactivates an old directory. It restores the retained data at a revision above any that clients have
+seen. It stages only the volume of the member with the most up-to-date log, and the other members join that one.
 """
 
 from dataclasses import replace
@@ -59,30 +59,30 @@ from etcd_operator.core.kube.compare import with_hash
 
 
 def take_away_fillers(state: ClusterState) -> Plan | None:
-    """Let pods go that have nothing to fill any more, or not where they are: they must hold up nobody else."""
+    """Delete staging and relay pods that are obsolete, failed or on the wrong node, so that they block nothing."""
     steps = [*take_away_relay(state)]
     for pod in state.observed.objects.other_pods.values():
         if n.FILLS not in annotations(pod):
             continue
-        reason, at_once = _why_it_goes(state, pod)
-        if reason and (at_once or not is_terminating(pod)):
-            steps.append(Delete.of("Pod", pod, reason, grace=0 if at_once else None))
+        reason, force = _why_it_goes(state, pod)
+        if reason and (force or not is_terminating(pod)):
+            steps.append(Delete.of("Pod", pod, reason, grace=0 if force else None))
     return Plan(steps=tuple(steps)) if steps else None
 
 
 def _why_it_goes(state: ClusterState, pod: n.Manifest) -> tuple[str, bool]:
-    """Why a pod that fills a volume goes, and whether nobody can be asked whether it has ended."""
+    """Return why a staging pod must be deleted ("" to keep it), and whether to force the deletion."""
     desired, restore = state.desired, state.desired.restore
     if restore is None or restore.state != "Filling" or (desired.recovery is not None and desired.recovery.active):
         return "no volume is to be filled any more", False
-    member = next((each for each in restore.members if desired.names.filling_pod(each) == pod["metadata"]["name"]), "")
-    claim, place = state.observed.objects.claims.get(desired.names.claim(member)), state.observed.places.get(member)
-    away = place is not None and place.node in AWAY
+    member = next((name for name in restore.members if desired.names.filling_pod(name) == pod["metadata"]["name"]), "")
+    claim, placement = state.observed.objects.claims.get(desired.names.claim(member)), state.observed.places.get(member)
+    node_unavailable = placement is not None and placement.node in AWAY
     if claim is None or is_terminating(claim) or annotations(pod).get(n.FILLS) != fills_mark(restore, claim):
-        return "the volume that it fills is not the one that counts", is_terminating(claim) or away
+        return "the volume that it fills is not the one that counts", is_terminating(claim) or node_unavailable
     node = _node_of(state, member)
     if node and pod["spec"].get("nodeName", node) != node:
-        return f"{member} runs on another node now", away
+        return f"{member} runs on another node now", node_unavailable
     failed = (has_failed(pod) or goes_on_failing(pod)) and not fill_of(state, restore, member).final
     if failed and state.observed.at >= retries_at(pod, restore):
         return "the volume could not be filled, and is tried again", False
@@ -90,19 +90,19 @@ def _why_it_goes(state: ClusterState, pod: n.Manifest) -> tuple[str, bool]:
 
 
 def _node_of(state: ClusterState, member: str) -> str:
-    """Where a member's volume is mounted now; empty where it is nowhere."""
+    """Return the node that has the member's volume mounted, or "" if there is none."""
     pod = state.observed.objects.pods.get(member)
     return "" if pod is None or is_terminating(pod) else str(pod["spec"].get("nodeName") or "")
 
 
 def fill_from_backup(state: ClusterState) -> Plan | None:
-    """Begin what is asked for, go on with it, or leave it when it is withdrawn."""
-    made = _filling(state)
-    return made if made and made.steps else None
+    """Start or continue the requested restore, or cancel one that was withdrawn."""
+    plan = _filling(state)
+    return plan if plan and plan.steps else None
 
 
 def wait_for_restore(state: ClusterState) -> Plan | None:
-    """Tell what a restore waits for; last, as nothing else is to wait for a store that does not answer."""
+    """Report what a restore is waiting for. This rule runs late, so that an unreachable store blocks no other work."""
     return _filling(state) or checking(state)
 
 
@@ -124,28 +124,28 @@ def _filling(state: ClusterState) -> Plan | None:
 
 
 def _try_again(state: ClusterState, restore: Restore) -> Plan:
-    """An etcd that is to begin with a backup has nothing else to do, and its store may have been corrected."""
+    """Retry a failed bootstrap from a backup. The cluster has no alternative, and the store may have been fixed."""
     if restore.misfit or state.observed.at - datetime.fromisoformat(restore.since) < RETRY_AT_MOST:
         return Plan(waiting=restore.problem)
-    again = replace(restore, state="Filling", since=timestamp(state.observed.at), problem="")
-    return record(replace(state.desired, restore=again), f"the backup is tried again, after: {restore.problem}")
+    retry = replace(restore, state="Filling", since=timestamp(state.observed.at), problem="")
+    return record(replace(state.desired, restore=retry), f"the backup is tried again, after: {restore.problem}")
 
 
 def _begin(state: ClusterState, request: RestoreRequest) -> Plan | None:
-    """Write down who is to be filled with what; another request that was under way ends with that."""
-    desired, refused = state.desired, objection(state, request)
-    if refused:
+    """Record a new restore and the members to stage. This replaces any restore in progress."""
+    desired, problem = state.desired, objection(state, request)
+    if problem:
         if desired.restore is not None:
             return record(
-                replace(desired, restore=None), f"the restore before is withdrawn, and the new one: {refused}"
+                replace(desired, restore=None), f"the restore before is withdrawn, and the new one: {problem}"
             )
-        return Plan(waiting=refused) if desired.awaits_backup else None
+        return Plan(waiting=problem) if desired.awaits_backup else None
     members = _can_be_filled(state, request)
     if not members or not state.observed.agent_image:
         missing = "the operator's own image is not known" if members else "no volume is there that could be filled"
         return Plan(waiting=f"Restoring: {missing}")
     revision = desired.restored.revision_before if desired.restored and request.rollback else request.revision or 0
-    begun = Restore(
+    restore = Restore(
         id=request.id,
         wish=wish_of(request),
         state="Filling",
@@ -157,15 +157,19 @@ def _begin(state: ClusterState, request: RestoreRequest) -> Plan | None:
         assumed_revision=revision,
     )
     if request.rollback and desired.restore and desired.restore.spoiled:
-        begun = replace(begun, spoiled=desired.restore.spoiled, problem=desired.restore.problem)
-    listed = ", ".join(members)
-    reason = f"comparing what {listed} had" if request.rollback else f"filling the volumes of {listed} with a backup"
-    return record(replace(desired, restore=begun), reason)
+        restore = replace(restore, spoiled=desired.restore.spoiled, problem=desired.restore.problem)
+    member_names = ", ".join(members)
+    reason = (
+        f"comparing what {member_names} had"
+        if request.rollback
+        else f"filling the volumes of {member_names} with a backup"
+    )
+    return record(replace(desired, restore=restore), reason)
 
 
-def _correct_bump(state: ClusterState, restore: Restore, fills: list[Fill]) -> Plan | None:
+def _correct_bump(state: ClusterState, restore: Restore, volumes: list[Fill]) -> Plan | None:
     """Stage the data again if the revision bump turns out to be too large or too small."""
-    revision = max((fill.facts.revision for fill in fills if fill.facts), default=restore.assumed_revision)
+    revision = max((volume.facts.revision for volume in volumes if volume.facts), default=restore.assumed_revision)
     uses_default = state.observed.cluster.spec.recovery.revision_bump is None
     gap = revision + restore.raised - highest_revision(state)
     bump = bump_for(state, revision)
@@ -186,8 +190,8 @@ def _correct_bump(state: ClusterState, restore: Restore, fills: list[Fill]) -> P
 
 
 def _can_be_filled(state: ClusterState, request: RestoreRequest) -> tuple[str, ...]:
-    """Who can be a member of the restored etcd from its start; whoever else is wanted joins it then."""
-    desired, places = state.desired, state.observed.places
+    """Return the members that can be initial members of the restored cluster. The others join it later."""
+    desired, placements = state.desired, state.observed.places
     if request.rollback:
         return tuple(sources_of_rollback(state))
     if not desired.bootstrapped:
@@ -197,139 +201,146 @@ def _can_be_filled(state: ClusterState, request: RestoreRequest) -> tuple[str, .
         for member in desired.members
         if member in wanted_members(state)
         and not desired.member_record(member).joining
-        and not (member in places and places[member].home is Nodes.GONE)
+        and not (member in placements and placements[member].home is Nodes.GONE)
     )
 
 
 def _find_source(state: ClusterState, restore: Restore, request: RestoreRequest) -> Plan:
-    """Have the end of each log told: the furthest of a majority has every write that was acknowledged."""
+    """Compare the retained logs. The most advanced log among a majority contains every acknowledged write."""
     desired, restored = state.desired, state.desired.restored
-    kept = restored.kept if restored else ()
-    fills = [fill_of(state, restore, member) for member in restore.members]
-    ends = {fill.member: end for fill in fills if fill.pod and (end := last_entry(fill.pod))}
-    known = sum(end > UNKNOWN for end in ends.values())
-    if known <= len(kept) // 2 and len(ends) < len(fills):
-        return Plan(steps=_fillers(state, restore, request, fills), waiting=told_filling(state, restore, fills))
-    if known <= len(kept) // 2:
-        missing = f"only {known} of {len(kept)} members' logs could be compared"
+    directories = restored.kept if restored else ()
+    volumes = [fill_of(state, restore, member) for member in restore.members]
+    positions = {volume.member: position for volume in volumes if volume.pod and (position := last_entry(volume.pod))}
+    readable_count = sum(position > UNKNOWN for position in positions.values())
+    if readable_count <= len(directories) // 2 and len(positions) < len(volumes):
+        return Plan(steps=_fillers(state, restore, request, volumes), waiting=told_filling(state, restore, volumes))
+    if readable_count <= len(directories) // 2:
+        missing = f"only {readable_count} of {len(directories)} members' logs could be compared"
         restore = replace(restore, problem="; ".join(filter(None, (restore.problem, missing))))
-    ordered = replace(desired, restored=replace(restored, kept=by_last_entry(kept, ends)) if restored else None)
+    ordered = replace(
+        desired, restored=replace(restored, kept=by_last_entry(directories, positions)) if restored else None
+    )
     member, source = next(iter(sources_of_rollback(replace(state, desired=ordered)).items()))
-    found = replace(restore, members=(member,), source=source, incarnation=state.observed.fresh_incarnation)
-    return record(replace(ordered, restore=found), f"{member} had the latest data: its volume is filled with that")
+    selection = replace(restore, members=(member,), source=source, incarnation=state.observed.fresh_incarnation)
+    return record(replace(ordered, restore=selection), f"{member} had the latest data: its volume is filled with that")
 
 
 def _fill(state: ClusterState, restore: Restore, request: RestoreRequest) -> Plan:
-    """Reserve the directory on each volume, then have it made there; go on when all are filled from the same backup."""
-    fills = [fill_of(state, restore, member) for member in restore.members]
-    misfit = _misfit(state, request, fills)
-    if not misfit and (correction := _correct_bump(state, restore, fills)):
+    """Reserve and stage the directory on each volume. Start the cutover once all volumes have the same backup."""
+    volumes = [fill_of(state, restore, member) for member in restore.members]
+    incompatibility = _misfit(state, request, volumes)
+    if not incompatibility and (correction := _correct_bump(state, restore, volumes)):
         return correction
-    if problem := next((fill.trouble for fill in fills if fill.final), "") or misfit:
+    if problem := next((volume.trouble for volume in volumes if volume.final), "") or incompatibility:
         if restore.rollback:
             return _from_another(state, restore, problem)
         now = timestamp(state.observed.at)
-        failed = replace(restore, state="Failed", since=now, problem=problem, misfit=bool(misfit))
+        failed = replace(restore, state="Failed", since=now, problem=problem, misfit=bool(incompatibility))
         return record(replace(state.desired, restore=failed), f"the restore cannot be done: {problem}")
     reserved = tuple(
-        Annotate.of("PersistentVolumeClaim", fill.claim, f"{fill.member} is filled from a backup", annotations=noted)
-        for fill in fills
-        if fill.claim and (noted := reserve(annotations(fill.claim), restore.incarnation))
+        Annotate.of(
+            "PersistentVolumeClaim", volume.claim, f"{volume.member} is filled from a backup", annotations=reservation
+        )
+        for volume in volumes
+        if volume.claim and (reservation := reserve(annotations(volume.claim), restore.incarnation))
     )
-    if steps := reserved or _fillers(state, restore, request, fills):
-        return Plan(steps=steps, waiting=told_filling(state, restore, fills))
-    if unreachable(state) or not all(fill.done for fill in fills):
-        return Plan(waiting=told_filling(state, restore, fills))
-    return _filled(state, restore, fills)
+    if steps := reserved or _fillers(state, restore, request, volumes):
+        return Plan(steps=steps, waiting=told_filling(state, restore, volumes))
+    if unreachable(state) or not all(volume.done for volume in volumes):
+        return Plan(waiting=told_filling(state, restore, volumes))
+    return _filled(state, restore, volumes)
 
 
 def _from_another(state: ClusterState, restore: Restore, problem: str) -> Plan:
-    """Go back to what another member had, as the data of this one cannot be read; end where nobody's can."""
+    """Use the next member's data because the current source is unreadable. Fail the rollback if none is left."""
     member, desired = restore.members[0], state.desired
-    told = "; ".join(filter(None, (restore.problem, f"{member}: {problem}")))
-    without = replace(restore, spoiled=(*restore.spoiled, f"{member}/{restore.source}"), problem=told)
-    left = sources_of_rollback(replace(state, desired=replace(desired, restore=without)))
-    if not left:
-        problem = f"what the etcd had before cannot be read on any volume any more ({told})"
-        failed = replace(without, state="Failed", problem=problem)
+    message = "; ".join(filter(None, (restore.problem, f"{member}: {problem}")))
+    updated_restore = replace(restore, spoiled=(*restore.spoiled, f"{member}/{restore.source}"), problem=message)
+    sources = sources_of_rollback(replace(state, desired=replace(desired, restore=updated_restore)))
+    if not sources:
+        problem = f"what the etcd had before cannot be read on any volume any more ({message})"
+        failed = replace(updated_restore, state="Failed", problem=problem)
         return record(replace(desired, restore=failed), f"the rollback cannot be done: {problem}")
-    other, source = next(iter(left.items()))
-    again = replace(without, members=(other,), source=source, incarnation=state.observed.fresh_incarnation)
+    other, source = next(iter(sources.items()))
+    retry = replace(updated_restore, members=(other,), source=source, incarnation=state.observed.fresh_incarnation)
     reason = f"the data of before is taken from {other}, as that of {member} cannot be read: {problem}"
-    return record(replace(desired, restore=again), reason)
+    return record(replace(desired, restore=retry), reason)
 
 
-def _fillers(state: ClusterState, restore: Restore, request: RestoreRequest, fills: list[Fill]) -> tuple[Step, ...]:
-    """The pods that are missing; none while one deletes old data, which may be what a rollback reads."""
+def _fillers(state: ClusterState, restore: Restore, request: RestoreRequest, volumes: list[Fill]) -> tuple[Step, ...]:
+    """Create the missing staging pods. Wait while a cleanup pod exists, as it may delete data that a rollback reads."""
     desired, pods = state.desired, state.observed.objects.other_pods
     if any(n.CLEANS in annotations(pod) for pod in pods.values()):
         return ()
     steps = []
-    for fill in fills:
-        if fill.claim is None or fill.pod is not None or desired.names.filling_pod(fill.member) in pods:
+    for volume in volumes:
+        if volume.claim is None or volume.pod is not None or desired.names.filling_pod(volume.member) in pods:
             continue
-        mark, node = fills_mark(restore, fill.claim), _node_of(state, fill.member)
-        place = Place(member=fill.member, node=node, image=state.observed.agent_image, mark=mark)
-        reason = f"a directory with the restored data is made on the volume of {fill.member}"
+        mark, node = fills_mark(restore, volume.claim), _node_of(state, volume.member)
+        placement = Place(member=volume.member, node=node, image=state.observed.agent_image, mark=mark)
+        reason = f"a directory with the restored data is made on the volume of {volume.member}"
         if restore.rollback and not restore.source:
-            manifest = looking_pod(desired, sources_of_rollback(state)[fill.member], place)
-            reason = f"the log of before is read on the volume of {fill.member}"
+            manifest = looking_pod(desired, sources_of_rollback(state)[volume.member], placement)
+            reason = f"the log of before is read on the volume of {volume.member}"
         elif restore.rollback and desired.restored:
-            manifest = rollback_pod(desired, restore, desired.restored.version or desired.spec.version, place)
+            manifest = rollback_pod(desired, restore, desired.restored.version or desired.spec.version, placement)
         elif request.location is None:
             continue
         elif access := access_to(state, request.location):
-            manifest = filling_pod(desired, restore, access, place)
+            manifest = filling_pod(desired, restore, access, placement)
         else:
             return make_relay(state, restore, request.location)
         steps.append(Apply(manifest=with_hash(manifest), absent=True, reason=reason))
     return tuple(steps)
 
 
-def _misfit(state: ClusterState, request: RestoreRequest, fills: list[Fill]) -> str:
-    """Why the backup that was fetched is not one for this etcd; empty where it is, or is not known yet."""
-    for facts in filter(None, (fill.facts for fill in fills)):
-        if problem := version_problem(facts.version, state.desired.spec.version):
+def _misfit(state: ClusterState, request: RestoreRequest, volumes: list[Fill]) -> str:
+    """Return why the downloaded backup does not match the cluster or the request, or "" if no mismatch is known."""
+    for backup in filter(None, (volume.facts for volume in volumes)):
+        if problem := version_problem(backup.version, state.desired.spec.version):
             return problem
-        if request.sha256 and facts.sha256 != request.sha256:
+        if request.sha256 and backup.sha256 != request.sha256:
             return "another snapshot lies under that name now than the one that was asked for"
     return ""
 
 
-def told_filling(state: ClusterState, restore: Restore, fills: list[Fill]) -> str:
-    """How far the volumes are, and what else is waited for."""
-    done = sum(fill.done for fill in fills)
-    alike: dict[str, list[str]] = {}
-    for fill in fills:
-        if fill.trouble:
-            alike.setdefault(fill.trouble, []).append(fill.member)
-    troubles = "".join(f"; {', '.join(members)}: {problem}" for problem, members in alike.items())
-    what = "Rolling back" if restore.rollback else "Restoring"
-    how_far = f"{done} of {len(fills)} volumes filled"
+def told_filling(state: ClusterState, restore: Restore, volumes: list[Fill]) -> str:
+    """Describe the staging progress and anything that blocks it."""
+    done = sum(volume.done for volume in volumes)
+    members_by_problem: dict[str, list[str]] = {}
+    for volume in volumes:
+        if volume.trouble:
+            members_by_problem.setdefault(volume.trouble, []).append(volume.member)
+    problems = "".join(f"; {', '.join(members)}: {problem}" for problem, members in members_by_problem.items())
+    operation = "Rolling back" if restore.rollback else "Restoring"
+    progress = f"{done} of {len(volumes)} volumes filled"
     if restore.rollback and not restore.source:
-        how_far = "looking for the member that had the latest data"
-    away = "".join(f"; {told}" for told in (relay_trouble(state), unreachable(state)) if told)
-    doubt = f"; not all data of before can be read ({restore.problem})" if restore.problem else ""
-    return f"{what}: {how_far}{troubles}{away}{doubt}"
+        progress = "looking for the member that had the latest data"
+    blockers = "".join(f"; {message}" for message in (relay_trouble(state), unreachable(state)) if message)
+    warning = f"; not all data of before can be read ({restore.problem})" if restore.problem else ""
+    return f"{operation}: {progress}{problems}{blockers}{warning}"
 
 
-def _filled(state: ClusterState, restore: Restore, fills: list[Fill]) -> Plan:
-    """All have the same: from here on the members stop."""
-    facts: set[Facts] = {fill.facts for fill in fills if fill.facts}
-    if len(facts) > 1:
-        again = replace(restore, incarnation=state.observed.fresh_incarnation)
-        return record(replace(state.desired, restore=again), "the backup was replaced while it was fetched")
-    desired, told, before = state.desired, next(iter(facts), None), state.desired.restored
+def _filled(state: ClusterState, restore: Restore, volumes: list[Fill]) -> Plan:
+    """Enter the Stopping state, or stage again if the volumes received different backups."""
+    backups: set[Facts] = {volume.facts for volume in volumes if volume.facts}
+    if len(backups) > 1:
+        retry = replace(restore, incarnation=state.observed.fresh_incarnation)
+        return record(replace(state.desired, restore=retry), "the backup was replaced while it was fetched")
+    desired, backup, previous = state.desired, next(iter(backups), None), state.desired.restored
     stopping = replace(
         restore,
         state="Stopping",
         since=timestamp(state.observed.at),
-        filled=tuple(fill.claim["metadata"]["uid"] for fill in fills if fill.claim),
-        kept=tuple(f"{each.name}/{desired.member_record(each.name).directory_id}" for each in state.membership.members),
+        filled=tuple(volume.claim["metadata"]["uid"] for volume in volumes if volume.claim),
+        kept=tuple(
+            f"{old_member.name}/{desired.member_record(old_member.name).directory_id}"
+            for old_member in state.membership.members
+        ),
         highest=highest_revision(state),
-        revision=told.revision if told else (before.revision_before if before else 0),
-        latest=told.latest if told else 0,
-        keys=told.keys if told else None,
+        revision=backup.revision if backup else (previous.revision_before if previous else 0),
+        latest=backup.latest if backup else 0,
+        keys=backup.keys if backup else None,
     )
     stop = record(replace(desired, restore=stopping), "all volumes are filled: the members stop")
     checks = (check for member in state.membership.healthy for check in pod_checks(state, member))

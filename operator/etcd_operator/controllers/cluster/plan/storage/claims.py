@@ -1,6 +1,6 @@
-"""What the members' volumes tell of the data on them, and whether they go with the EtcdCluster.
+"""Records on each claim whose data it holds, and applies `spec.storage.deletionPolicy`.
 
-Pure. Volumes outlive everything else that there is of an etcd, so the last record of it is theirs.
+Claims outlive all other objects of a cluster, so their annotations are the record of last resort.
 """
 
 from collections.abc import Mapping
@@ -30,45 +30,57 @@ from etcd_operator.core.kube.compare import is_satisfied
 
 
 def record_volumes(state: ClusterState) -> Plan | None:
-    """Write on each volume whose data it holds, once the member on it has answered as one of this etcd cluster."""
+    """Record each member's identity on its claim, once it has responded as a member of this etcd cluster."""
     desired = state.desired
     if not desired.bootstrapped or not state.membership.confirmed:
         return None
-    steps = [step for each in state.membership.members if (step := _volume_record(state, desired, each, {n.MEMBERS}))]
+    steps = [
+        step for member in state.membership.members if (step := _volume_record(state, desired, member, {n.MEMBERS}))
+    ]
     return Plan(steps=tuple(steps)) if steps else None
 
 
 def record_members_on_volumes(state: ClusterState) -> Plan | None:
-    """Write on each volume who the members are now, once a change of them is complete: adoption starts just those."""
+    """Record the member list on each claim after a membership change. Adoption starts exactly these members."""
     desired = state.desired
     joining = any(desired.member_record(member).joining for member in desired.members)
     if not desired.bootstrapped or not state.membership.confirmed or joining:
         return None
-    steps = [step for each in state.membership.members if (step := _volume_record(state, desired, each, set()))]
+    steps = [
+        step
+        for member_state in state.membership.members
+        if (step := _volume_record(state, desired, member_state, set()))
+    ]
     return Plan(steps=tuple(steps)) if steps else None
 
 
-def _volume_record(state: ClusterState, desired: DesiredCluster, member: MemberState, later: set[str]) -> Step | None:
-    """The step that records the member on its volume; a difference in `later` alone is none."""
+def _volume_record(
+    state: ClusterState, desired: DesiredCluster, member: MemberState, deferred_keys: set[str]
+) -> Step | None:
+    """Return the step that records the member on its claim, if needed. Changes to `deferred_keys` do not trigger it."""
     claim = state.observed.objects.claims.get(desired.names.claim(member.name))
     if claim is None or is_terminating(claim) or not member.healthy or not member.answer or not member.answer.status:
         return None
     wanted = volume_annotations(desired, member.name, hex_id(member.answer.status.member_id))
     labels = n.object_labels(desired.names.name)
-    found, metadata = annotations(claim), claim["metadata"]
-    if has_data_of_other_cluster(claim, desired.cluster_id) or unreadable_keys(found, VOLUME_RECORDS):
+    claim_annotations, metadata = annotations(claim), claim["metadata"]
+    if has_data_of_other_cluster(claim, desired.cluster_id) or unreadable_keys(claim_annotations, VOLUME_RECORDS):
         return None
-    right = all(found.get(key) == value for key, value in wanted.items() if key not in later or key not in found)
-    if right and is_satisfied(labels, metadata.get("labels")):
+    up_to_date = all(
+        claim_annotations.get(key) == value
+        for key, value in wanted.items()
+        if key not in deferred_keys or key not in claim_annotations
+    )
+    if up_to_date and is_satisfied(labels, metadata.get("labels")):
         return None
     reason = f"member {member.name} serves from this volume"
-    if not cannot_grow(state, claim):  # one that is replaced by a larger one keeps nothing
-        wanted |= put_aside(found, wanted[n.INCARNATION], state.observed.at)
+    if not cannot_grow(state, claim):  # A volume that must be replaced with a larger one retains no old data.
+        wanted |= put_aside(claim_annotations, wanted[n.INCARNATION], state.observed.at)
     return Annotate.of("PersistentVolumeClaim", claim, reason, annotations=wanted, labels=labels)
 
 
 def volume_annotations(desired: DesiredCluster, member: str, member_id: str) -> dict[str, str]:
-    """What a claim tells of the member whose data is on its volume."""
+    """Return the claim annotations that identify a member's data."""
     return {
         n.ORIGIN: desired.names.origin,
         n.CLUSTER_ID: desired.cluster_id,
@@ -77,16 +89,16 @@ def volume_annotations(desired: DesiredCluster, member: str, member_id: str) -> 
         n.INCARNATION: desired.member_record(member).directory_id,
         n.MEMBERS: ",".join(desired.members),
         n.ETCD_VERSION: desired.spec.version,
-        # Whose the authorities are is no matter of the data: they are rotated.
+        # The origin of the CAs is not recorded, because a rotation can change it.
         n.TLS_MODES: f"{'Managed' if desired.peer_tls else 'Off'}/{'Managed' if desired.client_tls else 'Off'}",
         **({n.RESTORES: format_history(desired.restore_history)} if desired.restore_history else {}),
     }
 
 
 def retire_volumes_of_removed_members(state: ClusterState) -> Plan | None:
-    """The volumes of members that were scaled away go, or stay and say so, as spec.storage.deletionPolicy asks.
+    """After a scale-down, delete the surplus claims or mark them as removed, according to spec.storage.deletionPolicy.
 
-    Only once etcd's own list has no such member; what holds the data of another etcd cluster is never touched.
+    The member must be gone from etcd's member list. Claims with another etcd cluster's data are never changed.
     """
     if told_through(state) is None or missing_members(state):
         return None
@@ -103,40 +115,46 @@ def retire_volumes_of_removed_members(state: ClusterState) -> Plan | None:
 
 
 def _retirement(state: ClusterState, member: str, claim: n.Manifest) -> Step | None:
-    record, found = volume_records(state.observed).get(member), annotations(claim)
-    ours = record is not None and record.cluster_id == state.desired.cluster_id
-    deletes, kept = state.desired.spec.storage.deletion_policy == "Delete", keeps_old_data(state, member)
-    if deletes and state.membership.alarmed:
-        return None  # what the member had may be the data that is right
-    if deletes and not kept:
-        # One that names an etcd has served, also where a rebuild has marked it as a removed member's.
-        never_served = not found.get(n.CLUSTER_ID) and state.desired.uid in owner_uids(claim)
-        if not (ours or never_served or _has_had_its_time(state, found)):
+    record, claim_annotations = volume_records(state.observed).get(member), annotations(claim)
+    same_cluster = record is not None and record.cluster_id == state.desired.cluster_id
+    should_delete, dirs = state.desired.spec.storage.deletion_policy == "Delete", keeps_old_data(state, member)
+    if should_delete and state.membership.alarmed:
+        return None  # The removed member may have the only correct data.
+    if should_delete and not dirs:
+        # A claim with a cluster ID has served, even if a quorum recovery marked it as removed.
+        never_served = not claim_annotations.get(n.CLUSTER_ID) and state.desired.uid in owner_uids(claim)
+        if not (same_cluster or never_served or _has_had_its_time(state, claim_annotations)):
             return None
         reason = f"member {member} was removed, and spec.storage.deletionPolicy is Delete"
         return Delete.of("PersistentVolumeClaim", claim, reason)
-    if not ours:
+    if not same_cluster:
         return None
-    marked = {n.MEMBER_STATE: MEMBER_REMOVED}
-    if not deletes:
+    updates = {n.MEMBER_STATE: MEMBER_REMOVED}
+    if not should_delete:
         reason = f"member {member} was removed; its volume is kept"
-        return Annotate.of("PersistentVolumeClaim", claim, reason, annotations=marked)
-    # What the member had last goes with the volume; what was there before was promised to stay.
-    marked |= reserve(found, found[n.INCARNATION])
+        return Annotate.of("PersistentVolumeClaim", claim, reason, annotations=updates)
+    # The member's last directory may be deleted with the volume. Older directories keep their retention period.
+    updates |= reserve(claim_annotations, claim_annotations[n.INCARNATION])
     reason = (
-        f"member {member} was removed; its volume stays as long as {', '.join(kept)} does: spec.healing.keepOldData"
+        f"member {member} was removed; its volume stays as long as {', '.join(dirs)} does: spec.healing.keepOldData"
     )
-    return Annotate.of("PersistentVolumeClaim", claim, reason, annotations=marked)
+    return Annotate.of("PersistentVolumeClaim", claim, reason, annotations=updates)
 
 
-def _has_had_its_time(state: ClusterState, found: Mapping[str, str]) -> bool:
-    """Whether a removed member's volume stayed for nothing but old data; one that was to be retained did not."""
-    known = found.get(n.CLUSTER_ID) == state.desired.cluster_id and found.get(n.MEMBER_STATE) == MEMBER_REMOVED
-    return known and found.get(n.INCARNATION) in old_data(found)
+def _has_had_its_time(state: ClusterState, claim_annotations: Mapping[str, str]) -> bool:
+    """Whether a removed member's claim was kept only for its old data, and not because of the Retain policy."""
+    is_removed = (
+        claim_annotations.get(n.CLUSTER_ID) == state.desired.cluster_id
+        and claim_annotations.get(n.MEMBER_STATE) == MEMBER_REMOVED
+    )
+    return is_removed and claim_annotations.get(n.INCARNATION) in old_data(claim_annotations)
 
 
 def release_volumes(state: ClusterState) -> Plan | None:
-    """With `deletionPolicy: Retain` volumes stay. Before all else, also while paused: a delete may come at any time."""
+    """With `deletionPolicy: Retain`, remove the EtcdCluster's owner reference from the claims.
+
+    This rule runs first, even while paused, because the EtcdCluster can be deleted at any time.
+    """
     if state.desired.spec.storage.deletion_policy == "Delete":
         return None
     uid = state.desired.uid
@@ -149,23 +167,23 @@ def release_volumes(state: ClusterState) -> Plan | None:
 
 
 def own_volumes(state: ClusterState) -> Plan | None:
-    """With `deletionPolicy: Delete` the members' volumes go with the EtcdCluster; never one with another's data."""
+    """With `deletionPolicy: Delete`, make the EtcdCluster own its claims, except those with another cluster's data."""
     desired = state.desired
     if desired.spec.storage.deletion_policy != "Delete":
         return None
-    ours = owner_reference(desired.names, desired.uid) | {"controller": False}
+    cluster_owner = owner_reference(desired.names, desired.uid) | {"controller": False}
     steps = []
     for member in dict.fromkeys((*desired.with_upcoming, *_with_new_claims(state))):
         claim = state.observed.objects.claims.get(desired.names.claim(member))
         if claim is None or is_terminating(claim) or desired.uid in owner_uids(claim):
             continue
         if not has_data_of_other_cluster(claim, desired.cluster_id):
-            steps.append(_owners(state, claim, [*_owners_of(claim), ours]))
+            steps.append(_owners(state, claim, [*_owners_of(claim), cluster_owner]))
     return Plan(steps=tuple(steps)) if steps else None
 
 
 def _with_new_claims(state: ClusterState) -> list[str]:
-    """Those for whom the StatefulSet that stands has made a claim, also where they are not to be there any more."""
+    """Return the members whose claims the live StatefulSet created, including members that are no longer desired."""
     live = state.observed.objects.stateful_sets.get(state.desired.names.stateful_set)
     if live is None or not state.desired.bootstrapped:
         return []

@@ -28,8 +28,8 @@ def record_new_cluster_id(state: ClusterState, operation: str) -> Plan | None:
     files = correct_config_map(state, "it has the files of the restored etcd")
     if steps := (*files, *correct_stateful_set(state, "it is to run the restored etcd")):
         return Plan(steps=steps)
-    if awaited := still_there(state, standing_pods(state)):
-        return Plan(waiting=f"{operation}: {awaited}")
+    if wait_reason := still_there(state, standing_pods(state)):
+        return Plan(waiting=f"{operation}: {wait_reason}")
     if steps := _marks(state, also_new=True):
         return Plan(steps=steps)
     reported = state.observed.cluster.status.bootstrap
@@ -39,7 +39,7 @@ def record_new_cluster_id(state: ClusterState, operation: str) -> Plan | None:
 
 
 def mark_volumes(state: ClusterState) -> Plan | None:
-    """Finish what a restore left half marked, where ConfigMap and StatefulSet were lost in the middle of it."""
+    """Finish updating the claims if the ConfigMap and the StatefulSet were lost in the middle of a cutover."""
     if state.desired.is_switched:
         return None  # `record_new_cluster_id` updates the StatefulSet before the volumes.
     steps = _marks(state, also_new=False) if replaced_ids(state.observed) else ()
@@ -47,42 +47,46 @@ def mark_volumes(state: ClusterState) -> Plan | None:
 
 
 def is_marked(state: ClusterState) -> bool:
-    """Whether every volume that was filled tells it."""
+    """Whether every staged volume records the new cluster ID."""
     return not _marks(state, also_new=True)
 
 
 def _marks(state: ClusterState, *, also_new: bool) -> tuple[Step, ...]:
-    """Record on each volume whose data counts now; what was there before is kept aside.
+    """Record the new cluster ID and data directory on each claim, and retain the previous directory as old data.
 
-    also_new: claims without any record are those that were filled, and none that was made since.
+    Args:
+        include_unrecorded: Treat claims without a record as staged. Valid only if no claim was created since staging.
     """
     desired, replaced = state.desired, replaced_ids(state.observed)
     steps = []
     for name, claim in state.observed.objects.claims.items():
-        member, found = desired.names.member_of_claim(name), annotations(claim)
-        before = found.get(n.CLUSTER_ID, "")
-        if member is None or is_terminating(claim) or not (before in replaced or (also_new and not before)):
+        member, claim_annotations = desired.names.member_of_claim(name), annotations(claim)
+        previous_id = claim_annotations.get(n.CLUSTER_ID, "")
+        if member is None or is_terminating(claim) or not (previous_id in replaced or (also_new and not previous_id)):
             continue
-        former = {n.FORMER_ID: before} if before else {}
+        former = {n.FORMER_ID: previous_id} if previous_id else {}
         if member in desired.members and desired.member_record(member).directory_id == desired.bootstrap_id:
             wanted = volume_annotations(desired, member, desired.member_record(member).member_id)
-            wanted |= put_aside(_with_attempt(desired, member, found), desired.bootstrap_id, state.observed.at) | former
-        elif before:
+            wanted |= (
+                put_aside(_with_attempt(desired, member, claim_annotations), desired.bootstrap_id, state.observed.at)
+                | former
+            )
+        elif previous_id:
             removed = {n.CLUSTER_ID: desired.cluster_id, n.MEMBER_STATE: MEMBER_REMOVED}
-            wanted = removed | put_aside(found, "", state.observed.at) | former
+            wanted = removed | put_aside(claim_annotations, "", state.observed.at) | former
         else:
             continue
         reason = f"it is a volume of etcd cluster {desired.cluster_id} now; what was on it is kept aside"
         steps.append(Annotate.of("PersistentVolumeClaim", claim, reason, annotations=wanted))
     # Members come first. If only a removed member's volume had the new cluster ID, no volume could be adopted.
-    of_members = [step for step in steps if desired.names.member_of_claim(step.name) in desired.members]
-    return tuple(of_members or steps)
+    member_steps = [step for step in steps if desired.names.member_of_claim(step.name) in desired.members]
+    return tuple(member_steps or steps)
 
 
-def _with_attempt(desired: DesiredCluster, member: str, found: dict[str, str]) -> dict[str, str]:
-    """The annotations with the directory in which a member refused to start before its volume was filled."""
+def _with_attempt(desired: DesiredCluster, member: str, claim_annotations: dict[str, str]) -> dict[str, str]:
+    """Return the annotations, adding as old data the directory in which the member refused to start before staging."""
     restored = desired.restored
     if restored is None or restored.former:
-        return found
-    refused = next((kept.partition("/")[2] for kept in restored.kept if kept.startswith(f"{member}/")), "")
-    return {**found, **reserve(found, refused)} if refused else found
+        return claim_annotations
+    directory = next((entry.partition("/")[2] for entry in restored.kept if entry.startswith(f"{member}/")), "")
+    return {**claim_annotations, **reserve(claim_annotations, directory)} if directory else claim_annotations

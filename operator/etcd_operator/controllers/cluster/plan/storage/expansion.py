@@ -1,9 +1,9 @@
-"""Larger volumes: `spec.storage.size` grew, and the claims, their template and their volumes follow.
+"""Expands the claims and the claim template after `spec.storage.size` increases.
 
-Pure. Every claim is asked to grow; whether its StorageClass can, the API server says, so that no right to read classes
-is needed. Where it can, the volume grows under its member. Where it cannot, members are replaced one by one, each on a
-new volume: a member is removed from etcd first, while all others are well, and only then its old volume goes. Nothing
-is written down on the way: what is to be done shows in the sizes of claims and template.
+The operator requests the new size on every claim. The API server's response shows whether the StorageClass supports
+expansion, so the operator needs no permission to read StorageClasses. If it does, the volumes expand online. Otherwise
+the members are replaced one at a time: a member is removed from etcd while all others are healthy, and then its claim
+is deleted. No progress is recorded, because the sizes of the claims and the template show what remains.
 """
 
 from datetime import timedelta
@@ -38,19 +38,19 @@ from etcd_operator.controllers.cluster.state.records.cluster import (
 from etcd_operator.core.etcd.model import hex_id
 from etcd_operator.core.kube.names import Manifest
 
-#: What the API server says of a claim whose StorageClass does not allow it to grow, or that has none
-#: (plugin/pkg/admission/storage/persistentvolume/resize). All its other refusals may pass, such as that of a quota.
+#: Part of the API server's error for a claim that has no StorageClass, or one that does not allow expansion
+#: (plugin/pkg/admission/storage/persistentvolume/resize). Other rejections, such as by a quota, may be temporary.
 CANNOT_EXPAND = "must support resize"
-#: How long a refusal is believed: quotas and StorageClasses are changed now and then.
+#: How long a rejection stays valid. Quotas and StorageClasses can change.
 ASK_AGAIN = timedelta(minutes=5)
-#: Conditions of a claim that tell why its volume does not grow.
+#: Claim conditions that report a failed expansion.
 RESIZE_ERRORS = {"ControllerResizeError", "NodeResizeError"}
-#: What a claim's status says of storage that will never be had.
+#: Values in a claim's allocatedResourceStatuses that mean that the expansion can never succeed.
 INFEASIBLE = {"ControllerResizeInfeasible", "NodeResizeInfeasible"}
 
 
 def grow_volumes(state: ClusterState) -> Plan | None:
-    """Ask for the larger size on every claim that asks for less, unless the API server has just refused."""
+    """Request the new size on every undersized claim, unless the API server recently rejected it."""
     if _waits_for_spec(state):
         return None
     steps = tuple(
@@ -62,15 +62,15 @@ def grow_volumes(state: ClusterState) -> Plan | None:
 
 
 def renew_stateful_set_for_larger_volumes(state: ClusterState) -> Plan | None:
-    """Take the StatefulSet away, but not its pods, when its claim template asks for too little: it is immutable.
+    """Delete the StatefulSet and orphan its pods if its immutable claim template is too small.
 
-    The next look makes it anew. All that it records stands on the ConfigMap and the volumes as well.
+    The next reconcile recreates it. The ConfigMap and the claims have copies of all its records.
     """
     live = state.observed.objects.stateful_sets.get(state.desired.names.stateful_set)
     if live is None or not _is_template_small(state) or _waits_for_spec(state) or _waits_for_others(state):
         return None
-    if any(refusal and not _is_final(refusal) for refusal in _refusals(state).values()):
-        return None  # a quota, say: a template that asks for more than it allows would only make matters worse
+    if any(rejection and not _is_final(rejection) for rejection in _refusals(state).values()):
+        return None  # If a quota rejects the size, a larger template would also block new claims.
     reason = f"new volumes are to have {_size(state)}, and its template cannot be changed; its pods go on running"
     plan = Plan(steps=(Delete.of("StatefulSet", live, reason, propagation="Orphan"),))
     replacement = stateful_set(state.desired)
@@ -79,7 +79,7 @@ def renew_stateful_set_for_larger_volumes(state: ClusterState) -> Plan | None:
 
 
 def replace_member_on_small_volume(state: ClusterState) -> Plan | None:
-    """Remove the next member whose volume cannot grow; it comes back on a larger one."""
+    """Remove the next member whose volume cannot expand. Its replacement gets a larger volume."""
     if _waits_for_spec(state) or _waits_for_others(state) or _is_template_small(state) or _is_only_member(state):
         return None
     member = _next_to_replace(state)
@@ -91,10 +91,10 @@ def replace_member_on_small_volume(state: ClusterState) -> Plan | None:
 
 
 def renew_volumes_of_missing_members(state: ClusterState) -> Plan | None:
-    """Before a member is added anew: its volume grows, or goes where it cannot, once etcd has removed the member.
+    """Before a removed member is added again, expand its claim, or delete the claim if it cannot expand.
 
-    It goes only while every voter is well and has all that the member had, and its pod with it: a container that is
-    started once more would find the new member's file, and start it on the volume that goes (seen).
+    The claim is deleted only while all voters are healthy and caught up. The pod is deleted too, because a restarted
+    container would read the new configuration and start the new member on the old volume (observed).
     """
     if not state.membership.confirmed or _waits_for_spec(state):
         return None
@@ -103,44 +103,44 @@ def renew_volumes_of_missing_members(state: ClusterState) -> Plan | None:
         claim = small.get(member)
         if claim is None or not _is_bound(claim):
             continue
-        refusal = _refusal(state, claim)
-        if refusal is None:
+        rejection = _refusal(state, claim)
+        if rejection is None:
             steps.append(_growth(state, claim))
-        elif _is_final(refusal) and not _is_template_small(state) and _is_dispensable(state, member):
+        elif _is_final(rejection) and not _is_template_small(state) and _is_dispensable(state, member):
             steps += _deletion(state, member, claim)
     return Plan(steps=tuple(steps)) if steps else None
 
 
 def wait_for_growth(state: ClusterState) -> Plan | None:
-    told = growth_under_way(state)
-    return Plan(waiting=told) if told else None
+    message = growth_under_way(state)
+    return Plan(waiting=message) if message else None
 
 
 def growth_under_way(state: ClusterState) -> str:
-    """How far the growth of the volumes is, in a sentence; empty when none is asked for."""
+    """Describe the progress of the volume expansion, or return "" if there is none."""
     if not state.desired.bootstrapped:
         return ""
-    claims, small, growing = _claims(state), _small_claims(state), _growing_claims(state)
-    if not small and not growing and not _is_template_small(state):
+    claims, small, expanding_claims = _claims(state), _small_claims(state), _growing_claims(state)
+    if not small and not expanding_claims and not _is_template_small(state):
         return ""
     members = wanted_members(state)
-    done = sum(member in claims and member not in small and member not in growing for member in members)
-    told = f"Growing volumes to {_size(state)}: {done} of {len(members)} done"
+    done = sum(member in claims and member not in small and member not in expanding_claims for member in members)
+    message = f"Growing volumes to {_size(state)}: {done} of {len(members)} done"
     if change := change_of_membership(state):
-        return f"{told}; {in_lower(change)}"
-    if growing:
-        return f"{told}; {'; '.join(map(_resize_progress, growing.values()))}"
+        return f"{message}; {in_lower(change)}"
+    if expanding_claims:
+        return f"{message}; {'; '.join(map(_resize_progress, expanding_claims.values()))}"
     if restart := restart_under_way(state):
-        return f"{told}; {in_lower(restart)}"
+        return f"{message}; {in_lower(restart)}"
     member = _next_to_replace(state)
     if member is None:
-        return told
+        return message
     reason = _why_waits(state, member)
-    return f"{told}; {member.name} waits: {reason}" if reason else f"{told}; {member.name} is to be replaced"
+    return f"{message}; {member.name} waits: {reason}" if reason else f"{message}; {member.name} is to be replaced"
 
 
 def growth_problem(state: ClusterState) -> str:
-    """Why the volumes do not grow before somebody does something about it; empty while they do."""
+    """Return why the volume expansion needs the user's action, or "" if it does not."""
     if not state.desired.bootstrapped:
         return ""
     if stuck := _stuck_on_full_volume(state):
@@ -151,30 +151,33 @@ def growth_problem(state: ClusterState) -> str:
         if failure := _resize_failure(claim):
             return failure
     for member, claim in _small_claims(state).items():
-        refusal = _refusal(state, claim)
-        if refusal and not _is_final(refusal):
-            return f"PersistentVolumeClaim {claim['metadata']['name']} cannot grow: {refusal.message}"
-        if refusal and _is_only_member(state):
+        rejection = _refusal(state, claim)
+        if rejection and not _is_final(rejection):
+            return f"PersistentVolumeClaim {claim['metadata']['name']} cannot grow: {rejection.message}"
+        if rejection and _is_only_member(state):
             return (
                 f"PersistentVolumeClaim {claim['metadata']['name']} cannot grow to {_size(state)}: its StorageClass "
                 "cannot expand volumes, and the only member cannot be replaced; set spec.members to 3, and back to 1 "
                 "when all volumes have grown, or allow volume expansion in the StorageClass where its driver can"
             )
-        if refusal and (kept := keeps_old_data(state, member)):
-            keep = state.observed.cluster.spec.healing.keep_old_data
+        if rejection and (directories := keeps_old_data(state, member)):
+            retention_period = state.observed.cluster.spec.healing.keep_old_data
             return (
                 f"PersistentVolumeClaim {claim['metadata']['name']} cannot grow to {_size(state)}, and is not "
                 "replaced while data of a former member is kept on it "
-                f"({', '.join(kept)}): spec.healing.keepOldData is {keep}"
+                f"({', '.join(directories)}): spec.healing.keepOldData is {retention_period}"
             )
     return ""
 
 
 def _stuck_on_full_volume(state: ClusterState) -> str:
-    """What to do about a full volume that cannot grow and may hold what nobody has seen; empty where there is none."""
-    for member, refusal in _refusals(state).items():
-        full = next((each for each in state.membership.members if each.name == member and each.is_full), None)
-        if full is None or full.listed is None or refusal is None or not _is_final(refusal):
+    """Describe a full volume that cannot expand and may hold unknown data, or return "" if there is none."""
+    for member, rejection in _refusals(state).items():
+        full = next(
+            (candidate for candidate in state.membership.members if candidate.name == member and candidate.is_full),
+            None,
+        )
+        if full is None or full.listed is None or rejection is None or not _is_final(rejection):
             continue
         if not _is_known(state, member, hex_id(full.listed.id)) and not keeps_old_data(state, member):
             claim = state.desired.names.claim(member)
@@ -190,13 +193,13 @@ def _size(state: ClusterState) -> str:
 
 
 def _claims(state: ClusterState) -> dict[str, Manifest]:
-    """The claims of all members that are wanted, but those that are going, by member."""
-    found = {
+    """Return the desired members' claims by member name, except those terminating or with another cluster's data."""
+    claims = {
         member: state.observed.objects.claims.get(state.desired.names.claim(member)) for member in wanted_members(state)
     }
     return {
         member: claim
-        for member, claim in found.items()
+        for member, claim in claims.items()
         if claim is not None
         and not is_terminating(claim)
         and not has_data_of_other_cluster(claim, state.desired.cluster_id)
@@ -204,21 +207,21 @@ def _claims(state: ClusterState) -> dict[str, Manifest]:
 
 
 def _small_claims(state: ClusterState) -> dict[str, Manifest]:
-    """The claims that ask for less than the user does."""
-    wanted = state.observed.cluster.spec
+    """Return the claims that request less than `spec.storage.size`."""
+    spec = state.observed.cluster.spec
     if not state.desired.bootstrapped:
         return {}
-    return {member: claim for member, claim in _claims(state).items() if is_small(claim, wanted)}
+    return {member: claim for member, claim in _claims(state).items() if is_small(claim, spec)}
 
 
 def _growing_claims(state: ClusterState) -> dict[str, Manifest]:
-    """The claims that ask for enough and do not have it yet."""
-    wanted = state.observed.cluster.spec.storage.size
+    """Return the claims that request enough storage but do not have that capacity yet."""
+    desired_size = state.observed.cluster.spec.storage.size
     return {
         member: claim
         for member, claim in _claims(state).items()
-        if _is_bound(claim) and (asked := requested(claim)) is not None and asked >= wanted
-        if (given := granted(claim)) is not None and given < wanted
+        if _is_bound(claim) and (requested_size := requested(claim)) is not None and requested_size >= desired_size
+        if (capacity := granted(claim)) is not None and capacity < desired_size
     }
 
 
@@ -228,8 +231,12 @@ def _is_bound(claim: Manifest) -> bool:
 
 def _is_template_small(state: ClusterState) -> bool:
     live = state.observed.objects.stateful_sets.get(state.desired.names.stateful_set)
-    made = size_of_new_volumes(live)
-    return state.desired.bootstrapped and made is not None and made < state.observed.cluster.spec.storage.size
+    template_size = size_of_new_volumes(live)
+    return (
+        state.desired.bootstrapped
+        and template_size is not None
+        and template_size < state.observed.cluster.spec.storage.size
+    )
 
 
 def _growth(state: ClusterState, claim: Manifest) -> GrowVolume:
@@ -243,47 +250,47 @@ def _deletion(state: ClusterState, member: str, claim: Manifest) -> list[Step]:
 
 
 def _is_dispensable(state: ClusterState, member: str) -> bool:
-    """Whether a volume holds nothing but what all voters have: a member's that etcd removed, by its own confirmed list.
+    """Whether the volume holds only the data of a member that etcd has removed, and all voters have that data.
 
-    What another etcd cluster is recorded on, or nothing, or a member that was scaled away, is not known to be that.
+    This is not known for a volume that has no record, or the record of another cluster or of a scaled-down member.
     """
     members = state.membership
     if members.list is None or members.alarmed or not _is_known(state, member):
         return False
-    everyone = len(members.list.members) == len(members.members) and not members.learners
-    return everyone and not _why_others_lack_data(state, members.members)
+    all_are_voters = len(members.list.members) == len(members.members) and not members.learners
+    return all_are_voters and not _why_others_lack_data(state, members.members)
 
 
-def _is_known(state: ClusterState, member: str, own: str = "") -> bool:
-    """Whether a volume is known to hold the data of one member alone, which etcd has removed or whose ID is `own`."""
-    record, list_ = volume_records(state.observed).get(member), state.membership.list
+def _is_known(state: ClusterState, member: str, member_id: str = "") -> bool:
+    """Whether the volume is known to hold only one member's data, and that member is removed or has `member_id`."""
+    record, member_list = volume_records(state.observed).get(member), state.membership.list
     if record is None or record.cluster_id != state.desired.cluster_id or keeps_old_data(state, member):
         return False
-    listed = {hex_id(each.id) for each in list_.members} if list_ else {record.member_id}
-    return record.member_id not in listed - {own}
+    listed = {hex_id(candidate.id) for candidate in member_list.members} if member_list else {record.member_id}
+    return record.member_id not in listed - {member_id}
 
 
 def _refusal(state: ClusterState, claim: Manifest) -> ResizeRefusal | None:
-    """What the API server answered to just this wish, not long ago."""
-    refusal = state.observed.resizes.get(claim["metadata"]["uid"])
-    if refusal is None or refusal.size != _size(state) or state.observed.at - refusal.at > ASK_AGAIN:
+    """Return the API server's recent rejection of the desired size for this claim, if any."""
+    rejection = state.observed.resizes.get(claim["metadata"]["uid"])
+    if rejection is None or rejection.size != _size(state) or state.observed.at - rejection.at > ASK_AGAIN:
         return None
-    return refusal
+    return rejection
 
 
 def _refusals(state: ClusterState) -> dict[str, ResizeRefusal | None]:
     return {member: _refusal(state, claim) for member, claim in _small_claims(state).items()}
 
 
-def _is_final(refusal: ResizeRefusal) -> bool:
-    """Whether this volume cannot grow at all, however long one waits."""
-    return CANNOT_EXPAND in refusal.message
+def _is_final(rejection: ResizeRefusal) -> bool:
+    """Whether the rejection means that the volume does not support expansion."""
+    return CANNOT_EXPAND in rejection.message
 
 
 def cannot_grow(state: ClusterState, claim: Manifest) -> bool:
-    """Whether a volume is too small and will stay so: a larger one takes its place."""
-    refusal = _refusal(state, claim) if is_small(claim, state.observed.cluster.spec) else None
-    return refusal is not None and _is_final(refusal)
+    """Whether the volume is too small and cannot expand, so that it must be replaced."""
+    rejection = _refusal(state, claim) if is_small(claim, state.observed.cluster.spec) else None
+    return rejection is not None and _is_final(rejection)
 
 
 def _is_only_member(state: ClusterState) -> bool:
@@ -295,7 +302,7 @@ def _waits_for_spec(state: ClusterState) -> bool:
 
 
 def _waits_for_others(state: ClusterState) -> bool:
-    """Whether members change or restart already; one that cannot run on its small volume may be what that waits for."""
+    """Whether a membership change or restart must finish first, unless a full volume may be what blocks it."""
     small = _small_claims(state)
     if any(member.is_full and member.name in small for member in state.membership.members):
         joining = [learner for learner in state.membership.learners if not learner.is_full]
@@ -304,19 +311,19 @@ def _waits_for_others(state: ClusterState) -> bool:
 
 
 def _why_waits(state: ClusterState, member: MemberState) -> str:
-    """Why the member is not replaced yet; empty when it may be.
+    """Return why the member cannot be replaced yet, or "" if it can.
 
-    One whose volume is full serves nobody; but what it had goes with the volume, which would be in the way for good
-    once etcd has removed the member.
+    A member with a full volume serves no clients, but the others must still have all of its data. Otherwise its volume
+    could not be deleted after the removal, and would block the replacement indefinitely.
     """
     if not member.is_full:
         return blocked_by(state, member)
-    others = tuple(each for each in state.membership.members if each is not member)
+    others = tuple(candidate for candidate in state.membership.members if candidate is not member)
     return blocked_by(state, member) or _why_others_lack_data(state, others)
 
 
 def _why_others_lack_data(state: ClusterState, members: tuple[MemberState, ...]) -> str:
-    """Who of those that can run at all may not have all data; empty where all have, which takes a quorum of them."""
+    """Return why a member may lack data, ignoring full ones. Returns "" if all are caught up and a quorum responds."""
     for member in members:
         if member.is_full:
             continue
@@ -328,27 +335,31 @@ def _why_others_lack_data(state: ClusterState, members: tuple[MemberState, ...])
 
 
 def _next_to_replace(state: ClusterState) -> MemberState | None:
-    """Who goes next: a member that cannot run as its volume is full, then followers, the leader last.
+    """Return the next member to replace: first those with a full volume, then followers, then the leader.
 
-    One that cannot run for another reason keeps its volume, as that would cost its data and cure nothing.
+    A member that is down for another reason keeps its volume. Replacing it would lose its data and fix nothing.
     """
-    refused = {member for member, refusal in _refusals(state).items() if refusal and _is_final(refusal)}
-    waiting = [
+    unexpandable = {member for member, rejection in _refusals(state).items() if rejection and _is_final(rejection)}
+    candidates = [
         member
         for member in state.membership.members
-        if member.name in refused and member.listed and (member.healthy or member.is_full)
+        if member.name in unexpandable and member.listed and (member.healthy or member.is_full)
         if _is_known(state, member.name, hex_id(member.listed.id))
     ]
     leader = state.membership.leader
     return min(
-        waiting,
-        key=lambda each: (each.healthy, each is leader, state.desired.names.ordinal(each.name) or 0),
+        candidates,
+        key=lambda candidate: (
+            candidate.healthy,
+            candidate is leader,
+            state.desired.names.ordinal(candidate.name) or 0,
+        ),
         default=None,
     )
 
 
 def _resize_failure(claim: Manifest) -> str:
-    """Why Kubernetes cannot give what the claim asks for, in its own words; empty while it may well."""
+    """Return the expansion failure that Kubernetes reports on the claim, or "" if there is none."""
     status, name = claim.get("status") or {}, claim["metadata"]["name"]
     for condition in status.get("conditions") or []:
         if condition["type"] in RESIZE_ERRORS and condition["status"] == "True":
@@ -359,11 +370,13 @@ def _resize_failure(claim: Manifest) -> str:
 
 
 def _resize_progress(claim: Manifest) -> str:
-    told = [c for c in (claim.get("status") or {}).get("conditions") or [] if c["status"] == "True"]
-    message = next((c.get("message") or c["type"] for c in reversed(told)), "waiting for its StorageClass's driver")
+    conditions = [c for c in (claim.get("status") or {}).get("conditions") or [] if c["status"] == "True"]
+    message = next(
+        (c.get("message") or c["type"] for c in reversed(conditions)), "waiting for its StorageClass's driver"
+    )
     return f"{claim['metadata']['name']}: {message}"
 
 
 def in_lower(sentence: str) -> str:
-    """A sentence as it stands behind another one."""
+    """Lowercase the first letter, so that the sentence can continue another message."""
     return sentence[:1].lower() + sentence[1:]

@@ -1,10 +1,10 @@
-"""Replacing an authority by another one under running members and clients.
+"""Rotates a CA while members and clients keep running.
 
-Pure. etcd reads the authorities that it trusts only when it starts, but its certificate at every handshake. So a
-rotation is two restarts in order with new certificates between them, and each of its phases is one write of the
-authority's Secret (`authority`); what follows from that (bundles, certificates, restarts) is other rules' work. The
-next phase begins when the members themselves have shown in handshakes that the one before has arrived: they accept
-the new authority, or show a certificate of it. Clients cannot be asked; they are given time.
+etcd loads its trusted CAs only at startup, but loads its certificate at every handshake. A rotation therefore consists
+of two rolling restarts, with new certificates issued between them. Each phase is one write to the CA's Secret (see
+`state.ca`). Other rules then update the bundles, issue certificates and restart members. The next phase begins when TLS
+handshakes show that all members accept the new CA, or present a certificate from it. Clients cannot be probed, so they
+get a grace period.
 """
 
 from datetime import datetime, timedelta
@@ -32,7 +32,7 @@ from etcd_operator.core.kube import names as n
 from etcd_operator.core.kube.views import is_ready, secret_data
 from etcd_operator.core.pki import PKIError, inspect, signed_by
 
-#: In which order authorities are rotated that are both due.
+#: The order of rotation when both CAs are due.
 ORDER: tuple[Side, ...] = ("client", "peer")
 PHASES = {
     Phase.TRUST: "all members trust the new one: certificates are issued by it from now on",
@@ -42,21 +42,25 @@ PHASES = {
 
 
 def rotate_authorities(state: ClusterState) -> Plan | None:
-    """The next phase of the rotation that is under way, or the first one of one that is due."""
+    """Advance the active CA rotation to its next phase, or start a rotation that is due."""
     observed, desired = state.observed, state.desired
     if not desired.bootstrapped:
         return None
-    rotating = state.rotating
-    if rotating is None:
+    rotating_ca = state.rotating
+    if rotating_ca is None:
         return _begin(state)
-    if waits_for(state, rotating):
+    if waits_for(state, rotating_ca):
         return None
-    name = authority_name(desired, rotating.side)
-    found = annotations(observed.objects.secrets.get(name))
-    rotation = {key: found[key] for key in (rotate_annotation(rotating.side), n.PROVIDED_BY) if key in found}
+    name = authority_name(desired, rotating_ca.side)
+    secret_annotations = annotations(observed.objects.secrets.get(name))
+    rotation = {
+        key: secret_annotations[key]
+        for key in (rotate_annotation(rotating_ca.side), n.PROVIDED_BY)
+        if key in secret_annotations
+    }
     issued_at = observed.at.isoformat(timespec="seconds")
-    manifest = secret(desired, name, rotating.advanced().data, issued_at=issued_at, rotation=rotation)
-    reason = f"the {rotating.side} authority is rotated: {PHASES[rotating.phase]}"
+    manifest = secret(desired, name, rotating_ca.advanced().data, issued_at=issued_at, rotation=rotation)
+    reason = f"the {rotating_ca.side} authority is rotated: {PHASES[rotating_ca.phase]}"
     return Plan(steps=(Apply(manifest=manifest, absent=False, reason=reason),))
 
 
@@ -68,8 +72,8 @@ def _begin(state: ClusterState) -> Plan | None:
         reason = due(state, side)
         if current is None or not reason:
             continue
-        if own := provided(state.observed, side):
-            return Plan(steps=(issuance.provided_step(state.observed, state.desired, current.beside(own)),))
+        if user_ca := provided(state.observed, side):
+            return Plan(steps=(issuance.provided_step(state.observed, state.desired, current.beside(user_ca)),))
         step = IssueAuthority(
             blueprint=state.desired,
             side=side,
@@ -82,27 +86,31 @@ def _begin(state: ClusterState) -> Plan | None:
 
 
 def due(state: ClusterState, side: Side) -> str:
-    """Why the authority of that side is to be replaced; empty when it is not."""
+    """Return why the side's CA must be rotated, or "" if no rotation is due."""
     current = authority(state.observed, state.desired, side)
     if current is None or side not in wanted_authorities(state.desired) or not state.desired.bootstrapped:
         return ""
     live = state.observed.objects.secrets.get(authority_name(state.desired, side))
     if source := secret_of(state.observed, side):
-        own = provided(state.observed, side)
-        return f"Secret {source} has another one" if own and own.cert_pem != current.signer.cert_pem else ""
+        user_ca = provided(state.observed, side)
+        return f"Secret {source} has another one" if user_ca and user_ca.cert_pem != current.signer.cert_pem else ""
     if former := annotations(live).get(n.PROVIDED_BY):
         return f"the one of Secret {former} is no longer asked for"
     if _asked(state, side):
         return "a rotation was asked for"
-    info, wanted = inspect(current.signer.cert_pem), state.desired.spec.tls.authority_renew_before
-    before = min(timedelta(seconds=wanted.total_seconds()), (info.not_after - info.not_before) / 2)
-    return f"it expires at {info.not_after:%Y-%m-%d %H:%M} UTC" if state.observed.at >= info.not_after - before else ""
+    info, renew_before = inspect(current.signer.cert_pem), state.desired.spec.tls.authority_renew_before
+    renewal_window = min(timedelta(seconds=renew_before.total_seconds()), (info.not_after - info.not_before) / 2)
+    return (
+        f"it expires at {info.not_after:%Y-%m-%d %H:%M} UTC"
+        if state.observed.at >= info.not_after - renewal_window
+        else ""
+    )
 
 
 def _asked(state: ClusterState, side: Side) -> str:
-    """The request for a rotation that has not been begun; empty for none."""
-    asked = issuance.rotation_asked_for(state.observed, side)
-    return asked if asked != _begun(state, side) else ""
+    """Return the value of the rotation request that has not been started, or "" if there is none."""
+    request = issuance.rotation_asked_for(state.observed, side)
+    return request if request != _begun(state, side) else ""
 
 
 def _begun(state: ClusterState, side: Side) -> str:
@@ -111,11 +119,11 @@ def _begun(state: ClusterState, side: Side) -> str:
 
 
 def unsettled(state: ClusterState) -> str:
-    """What has to come to its end before a rotation goes on; empty when nothing does."""
-    if told := change_of_membership(state):
-        return told
-    if waiting := members_to_restart(state):
-        return f"{waiting[0].name} is to restart"
+    """Return why the cluster is not stable enough for a rotation to proceed, or "" if it is."""
+    if message := change_of_membership(state):
+        return message
+    if pending_members := members_to_restart(state):
+        return f"{pending_members[0].name} is to restart"
     if state.desired.target_revision not in ("", state.desired.revision):
         return "the members restart for a change of the spec"
     if not state.membership.confirmed:
@@ -128,98 +136,98 @@ def unsettled(state: ClusterState) -> str:
     return ""
 
 
-def waits_for(state: ClusterState, rotating: HeldAuthority) -> str:
-    """What the next phase waits for; empty when it may begin."""
-    if told := unsettled(state):
-        return told
-    if rotating.phase is Phase.DROP:
+def waits_for(state: ClusterState, rotating_ca: HeldAuthority) -> str:
+    """Return what the next phase is waiting for, or "" if it may begin."""
+    if message := unsettled(state):
+        return message
+    if rotating_ca.phase is Phase.DROP:
         return ""
-    if not _is_issued(state, rotating):
+    if not _is_issued(state, rotating_ca):
         return "the Secrets are being written"
-    arrived = [member for member in state.membership.members if _has_arrived(state, rotating, member)]
+    updated_members = [member for member in state.membership.members if _has_arrived(state, rotating_ca, member)]
     members = state.membership.members
-    if len(arrived) < len(members):
-        what = "trust it" if rotating.phase is Phase.TRUST else "show a certificate of it"
-        late = ", ".join(member.name for member in members if member not in arrived)
-        return f"{len(arrived)} of {len(members)} members {what}, not yet {late}"
-    if rotating.side == "client" and state.observed.api_servers_behind:
-        what = "restart to trust it" if rotating.phase is Phase.TRUST else "take up a certificate of it"
-        return f"API servers {what}: ApiServerBinding {', '.join(state.observed.api_servers_behind)}"
-    until = _clients_have_until(state, rotating.side)
-    if until and state.observed.at < until:
-        secret_name = state.desired.names.client_access
-        return (
-            f"clients have until {until:%H:%M:%S} UTC to take up Secret {secret_name} (spec.tls.client.rotationGrace)"
-        )
+    if len(updated_members) < len(members):
+        action = "trust it" if rotating_ca.phase is Phase.TRUST else "show a certificate of it"
+        pending_names = ", ".join(member.name for member in members if member not in updated_members)
+        return f"{len(updated_members)} of {len(members)} members {action}, not yet {pending_names}"
+    if rotating_ca.side == "client" and state.observed.api_servers_behind:
+        action = "restart to trust it" if rotating_ca.phase is Phase.TRUST else "take up a certificate of it"
+        return f"API servers {action}: ApiServerBinding {', '.join(state.observed.api_servers_behind)}"
+    deadline = _clients_have_until(state, rotating_ca.side)
+    if deadline and state.observed.at < deadline:
+        name = state.desired.names.client_access
+        return f"clients have until {deadline:%H:%M:%S} UTC to take up Secret {name} (spec.tls.client.rotationGrace)"
     return ""
 
 
-def _is_issued(state: ClusterState, rotating: HeldAuthority) -> bool:
-    """Whether all Secrets of that side tell of the authorities of this phase, and hold certificates that it signed."""
-    for live in _leaf_secrets(state, rotating.side):
+def _is_issued(state: ClusterState, rotating_ca: HeldAuthority) -> bool:
+    """Whether all Secrets of the side have this phase's CA bundle and a certificate from its signing CA."""
+    for live in _leaf_secrets(state, rotating_ca.side):
         data = secret_data(live)
-        if data.get("ca.crt") != rotating.trusted or not _signed(data.get("tls.crt", b""), rotating.signer.cert_pem):
+        if data.get("ca.crt") != rotating_ca.trusted or not _signed(
+            data.get("tls.crt", b""), rotating_ca.signer.cert_pem
+        ):
             return False
     return True
 
 
 def _leaf_secrets(state: ClusterState, side: Side) -> list[n.Manifest | None]:
     names, secrets = state.desired.names, state.observed.objects.secrets
-    wanted = [names.peer_certificate] if side == "peer" else [names.server_certificate, names.client_access]
+    secret_names = [names.peer_certificate] if side == "peer" else [names.server_certificate, names.client_access]
     clients = [] if side == "peer" else map(names.client_secret, client_names(state))
-    return [*(secrets.get(name) for name in wanted), *(secrets[name] for name in clients if name in secrets)]
+    return [*(secrets.get(name) for name in secret_names), *(secrets[name] for name in clients if name in secrets)]
 
 
-def _has_arrived(state: ClusterState, rotating: HeldAuthority, member: MemberState) -> bool:
-    """Whether the member took the newest authority's word for the operator, and shows what it should in this phase."""
-    observed = _handshake(state, rotating.side, member)
-    if observed is None or not observed.accepted:
+def _has_arrived(state: ClusterState, rotating_ca: HeldAuthority, member: MemberState) -> bool:
+    """Whether the member accepts a certificate from the newest CA, and presents one that is valid for this phase."""
+    handshake = _handshake(state, rotating_ca.side, member)
+    if handshake is None or not handshake.accepted:
         return False
-    by = rotating.trusted if rotating.phase is Phase.TRUST else rotating.signer.cert_pem
-    return _signed(observed.certificate, by)
+    ca_bundle = rotating_ca.trusted if rotating_ca.phase is Phase.TRUST else rotating_ca.signer.cert_pem
+    return _signed(handshake.certificate, ca_bundle)
 
 
 def _handshake(state: ClusterState, side: Side, member: MemberState) -> Handshake | None:
     return state.observed.handshakes.get((side, member.name))
 
 
-def _signed(certificate: bytes, authorities: bytes) -> bool:
+def _signed(certificate: bytes, ca_bundle: bytes) -> bool:
     try:
-        return signed_by(certificate, authorities)
+        return signed_by(certificate, ca_bundle)
     except PKIError:
         return False
 
 
 def _clients_have_until(state: ClusterState, side: Side) -> datetime | None:
-    """Until when clients may still read the Secret as it was; `None` where no client knows of that authority."""
+    """Return when the clients' grace period ends, or `None` for the peer CA, which clients do not use."""
     if side == "peer":
         return None
-    written = [_issued_at(state, each) for each in _leaf_secrets(state, side)[1:]]
+    issue_times = [_issued_at(state, live) for live in _leaf_secrets(state, side)[1:]]
     grace = state.desired.spec.tls.client.rotation_grace
-    return max(written) + timedelta(seconds=grace.total_seconds())
+    return max(issue_times) + timedelta(seconds=grace.total_seconds())
 
 
 def _issued_at(state: ClusterState, secret: n.Manifest | None) -> datetime:
-    """When it was written; now, where somebody spoiled the note of it: nobody is to lose the time to take it up."""
+    """Return when the Secret was issued. An invalid annotation counts as now, so that no grace period is cut short."""
     try:
-        written = datetime.fromisoformat(annotations(secret or {}).get(n.ISSUED_AT, ""))
+        issued_at = datetime.fromisoformat(annotations(secret or {}).get(n.ISSUED_AT, ""))
     except ValueError:
         return state.observed.at
-    return written if written.tzinfo else state.observed.at
+    return issued_at if issued_at.tzinfo else state.observed.at
 
 
 def rotation_under_way(state: ClusterState) -> str:
-    """How far a rotation is, or what keeps one from beginning, in a sentence; empty when none is due."""
+    """Describe the progress of a rotation or what delays its start. Returns "" if none is active or due."""
     if not state.desired.bootstrapped:
         return ""
-    if rotating := state.rotating:
-        doing = {
+    if rotating_ca := state.rotating:
+        activity = {
             Phase.TRUST: "a new one is to be trusted",
             Phase.REISSUE: "certificates are issued by the new one",
             Phase.DROP: "the old one is dropped",
-        }[rotating.phase]
-        waits = waits_for(state, rotating)
-        return f"Rotating the {rotating.side} authority: {doing}" + (f"; {waits}" if waits else "")
+        }[rotating_ca.phase]
+        detail = waits_for(state, rotating_ca)
+        return f"Rotating the {rotating_ca.side} authority: {activity}" + (f"; {detail}" if detail else "")
     for side in ORDER:
         if reason := due(state, side):
             return f"The {side} authority is to be rotated, as {reason}; it waits: {unsettled(state) or 'its turn'}"
@@ -227,54 +235,54 @@ def rotation_under_way(state: ClusterState) -> str:
 
 
 def wait_for_rotation(state: ClusterState) -> Plan | None:
-    told = rotation_under_way(state)
-    return Plan(waiting=told) if told else None
+    message = rotation_under_way(state)
+    return Plan(waiting=message) if message else None
 
 
 def expiry(state: ClusterState) -> str:
-    """What expires soon although it should long have been replaced, and what happens then; empty for nothing.
+    """Return a warning about a CA or certificate whose renewal is overdue, or "" if there is none.
 
-    Soon: less than half of the time is left that there was for replacing it.
+    A renewal is overdue when less than half of the renewal window remains.
     """
     observed, desired = state.observed, state.desired
     if not desired.bootstrapped:
         return ""
     tls = desired.spec.tls
-    told = []
+    warnings = []
     for side in wanted_authorities(desired):
-        own = authority(observed, desired, side)
-        told += (
+        ca = authority(observed, desired, side)
+        warnings += (
             [
                 _late(
-                    own.signer.cert_pem,
+                    ca.signer.cert_pem,
                     observed.at,
                     tls.authority_renew_before.total_seconds(),
                     f"the {side} authority",
                 )
             ]
-            if own
+            if ca
             else []
         )
         for live in _leaf_secrets(state, side):
             certificate = secret_data(live).get("tls.crt", b"")
             name = (live or {}).get("metadata", {}).get("name", "")
-            told.append(
+            warnings.append(
                 _late(certificate, observed.at, tls.renew_before.total_seconds(), f"the certificate in Secret {name}")
             )
-    late = next(filter(None, told), "")
-    if not late:
+    warning = next(filter(None, warnings), "")
+    if not warning:
         return ""
-    waits = rotation_under_way(state)
-    return f"{late}; then members and clients refuse each other" + (f". {waits}" if waits else "")
+    detail = rotation_under_way(state)
+    return f"{warning}; then members and clients refuse each other" + (f". {detail}" if detail else "")
 
 
-def _late(certificate: bytes, now: datetime, renew_before: float, what: str) -> str:
+def _late(certificate: bytes, now: datetime, renew_before_seconds: float, subject: str) -> str:
     try:
         info = inspect(certificate)
     except PKIError:
         return ""
-    before = min(timedelta(seconds=renew_before), (info.not_after - info.not_before) / 2)
-    if now < info.not_after - before / 2:
+    renewal_window = min(timedelta(seconds=renew_before_seconds), (info.not_after - info.not_before) / 2)
+    if now < info.not_after - renewal_window / 2:
         return ""
-    did = "expired" if now >= info.not_after else "expires"
-    return f"{what} {did} at {info.not_after:%Y-%m-%d %H:%M} UTC"
+    verb = "expired" if now >= info.not_after else "expires"
+    return f"{subject} {verb} at {info.not_after:%Y-%m-%d %H:%M} UTC"

@@ -1,9 +1,8 @@
-"""Which certificates are due, and why.
+"""Determines which CAs and certificates must be issued.
 
-Pure. An authority is made once and replaced only by a rotation (`rotation_rules`): a lost key is first restored from
-what was remembered, and a key that is truly lost leaves the certificates in place that it signed, as members that trust
-the old authority would refuse those of a new one. One that has expired has nothing left to protect: nobody takes its
-word any more, so that another one takes its place at once, and members restart together to trust it.
+A CA is created once and replaced only by a rotation (see `ca_rotation`). A lost key is restored from the operator's
+cached copy. Without that copy, the existing certificates stay in place, because members would reject those of a new CA.
+An expired CA is the exception. Nothing accepts it, so it is replaced immediately and all members restart together.
 """
 
 from collections.abc import Mapping
@@ -40,15 +39,15 @@ from etcd_operator.core.kube.names import ISSUED_AT, PROVIDED_BY, ROTATE_CLIENT,
 from etcd_operator.core.kube.views import secret_data
 from etcd_operator.core.pki import inspect, needs_renewal
 
-#: While clocks differ, a certificate is renewed by the one that is ahead only once so much of a new one's life would
-#: outlast it: a clock that is ahead for good would have one issued after the other.
+#: Under clock skew, renewal uses the later clock only if this fraction of a new certificate's lifetime would outlast
+#: the current certificate. Otherwise a clock that is always ahead would cause endless renewals.
 WORTH_IT = 0.9
 
 
 def due(observed: Observation, desired: DesiredCluster) -> tuple[Step, ...]:
-    """Steps for the authorities that are missing, else for the certificates that are missing, wrong or old."""
-    if authorities := _authorities_due(observed, desired):
-        return authorities
+    """Return the steps for missing CAs or, if there are none, for missing, invalid or expiring certificates."""
+    if steps := _authorities_due(observed, desired):
+        return steps
     return _leaves_due(observed, desired)
 
 
@@ -66,9 +65,9 @@ def has_usable_member_certificates(observed: Observation, desired: DesiredCluste
 
 
 def lost_authorities(observed: Observation, desired: DesiredCluster) -> tuple[str, ...]:
-    """Authorities that are gone, broken or replaced while certificates of the old one are in use.
+    """Return the names of CA Secrets that are missing, invalid or overwritten while their certificates are in use.
 
-    Only a rotation mends that: a new authority at once would cut off whoever trusts the old one.
+    Only a rotation fixes this. An immediate replacement would lock out everything that trusts the old CA.
     """
     return tuple(
         authority_name(desired, side)
@@ -87,81 +86,89 @@ def _authorities_due(observed: Observation, desired: DesiredCluster) -> tuple[St
             continue
         if is_ca_usable(observed, desired, side):
             continue
-        if remembered := _remembered(observed, desired, side):
-            steps.append(_restored(desired, authority_name(desired, side), remembered))
-        elif (own := provided(observed, side)) and is_in_bundle(own.cert_pem, trusted_bundle(observed, desired, side)):
-            steps.append(provided_step(observed, desired, HeldAuthority(side=side, signer=own)))
+        if cached_secret := _remembered(observed, desired, side):
+            steps.append(_restored(desired, authority_name(desired, side), cached_secret))
+        elif (user_ca := provided(observed, side)) and is_in_bundle(
+            user_ca.cert_pem, trusted_bundle(observed, desired, side)
+        ):
+            steps.append(provided_step(observed, desired, HeldAuthority(side=side, signer=user_ca)))
         elif not trusted_bundle(observed, desired, side) and not secret_of(observed, side):
-            asked, reason = rotation_asked_for(observed, side), f"the {side} authority is needed"
-            steps.append(IssueAuthority(blueprint=desired, side=side, rotation=asked, reason=reason))
+            rotation_request, reason = rotation_asked_for(observed, side), f"the {side} authority is needed"
+            steps.append(IssueAuthority(blueprint=desired, side=side, rotation=rotation_request, reason=reason))
     return tuple(steps)
 
 
 def _latest(observed: Observation) -> datetime:
-    """The time of now, by the clock that is ahead: by that of some member a certificate may have ended already."""
+    """Return the later of the operator's and the API server's time. A member's clock may be that far ahead."""
     return max(observed.at, observed.server_time or observed.at)
 
 
 def _replaced(observed: Observation, desired: DesiredCluster, expired: HeldAuthority) -> tuple[Step, ...]:
-    """Put in its place whom members are about to trust, else the user's, else a new one; nothing while the user's own
-    has expired as well."""
+    """Replace an expired CA with the next CA of an active rotation, the user's CA, or a new CA, in that order.
+
+    Returns no steps while the user's CA has also expired.
+    """
     side, now = expired.side, earliest_time(observed)
     name, reason = authority_name(desired, side), f"the {side} authority has expired: another one takes its place"
     if expired.next and not has_expired(expired.next.cert_pem, now):
         manifest = restated(desired, name, observed.objects.secrets[name], expired.replaced(expired.next).data)
         return (Apply(manifest=manifest, absent=False, reason=reason),)
-    if own := provided(observed, side):
-        return (provided_step(observed, desired, expired.replaced(own)),)
+    if user_ca := provided(observed, side):
+        return (provided_step(observed, desired, expired.replaced(user_ca)),)
     if secret_of(observed, side):
         return ()
-    asked = rotation_asked_for(observed, side)
-    return (IssueAuthority(blueprint=desired, side=side, instead_of=expired, rotation=asked, reason=reason),)
+    rotation_request = rotation_asked_for(observed, side)
+    return (IssueAuthority(blueprint=desired, side=side, instead_of=expired, rotation=rotation_request, reason=reason),)
 
 
-def provided_step(observed: Observation, desired: DesiredCluster, then: HeldAuthority) -> Apply:
-    """The step that makes the user's authority one of the cluster's, alone or beside the one that signs."""
-    name, source = authority_name(desired, then.side), secret_of(observed, then.side)
-    marks = {PROVIDED_BY: source}
-    if asked := rotation_asked_for(observed, then.side):
-        marks[rotate_annotation(then.side)] = asked
-    manifest = secret(desired, name, then.data, issued_at=timestamp(observed.at), rotation=marks)
+def provided_step(observed: Observation, desired: DesiredCluster, new_ca: HeldAuthority) -> Apply:
+    """Return the step that stores the user's CA in the cluster's CA Secret, alone or next to the signing CA."""
+    name, source = authority_name(desired, new_ca.side), secret_of(observed, new_ca.side)
+    rotation_annotations = {PROVIDED_BY: source}
+    if rotation_request := rotation_asked_for(observed, new_ca.side):
+        rotation_annotations[rotate_annotation(new_ca.side)] = rotation_request
+    manifest = secret(desired, name, new_ca.data, issued_at=timestamp(observed.at), rotation=rotation_annotations)
     absent = name not in observed.objects.secrets
-    return Apply(manifest=manifest, absent=absent, reason=f"the {then.side} authority is that of Secret {source}")
+    return Apply(manifest=manifest, absent=absent, reason=f"the {new_ca.side} authority is that of Secret {source}")
 
 
 def rotation_asked_for(observed: Observation, side: Side) -> str:
-    """The value of the user's annotation that asks for a rotation; empty for none."""
+    """Return the value of the annotation that requests a rotation, or "" if it is not set."""
     return observed.cluster.metadata.annotations.get(rotate_annotation(side), "")
 
 
 def _remembered(observed: Observation, desired: DesiredCluster, side: Side) -> Manifest | None:
-    """The authority from before it was deleted or changed, if it is the one that is trusted."""
-    remembered = observed.remembered.get(authority_name(desired, side))
-    if remembered is None or has_expired(secret_data(remembered)["tls.crt"], earliest_time(observed)):
+    """Return the cached copy of a deleted or changed CA Secret, if that CA is still valid and trusted."""
+    cached_secret = observed.remembered.get(authority_name(desired, side))
+    if cached_secret is None or has_expired(secret_data(cached_secret)["tls.crt"], earliest_time(observed)):
         return None
     return (
-        remembered
-        if is_in_bundle(secret_data(remembered)["tls.crt"], trusted_bundle(observed, desired, side))
+        cached_secret
+        if is_in_bundle(secret_data(cached_secret)["tls.crt"], trusted_bundle(observed, desired, side))
         else None
     )
 
 
-def _restored(desired: DesiredCluster, name: str, remembered: Manifest) -> Apply:
-    manifest = restated(desired, name, remembered)
+def _restored(desired: DesiredCluster, name: str, cached_secret: Manifest) -> Apply:
+    manifest = restated(desired, name, cached_secret)
     return Apply(
         manifest=manifest, absent=True, reason=f"Secret {name} was deleted or changed; its content was remembered"
     )
 
 
 def restated(desired: DesiredCluster, name: str, live: Manifest, data: Mapping[str, bytes] | None = None) -> Manifest:
-    """A Secret of the cluster as it should be, with the content that it has, or with other `data`."""
-    found = annotations(live)
-    rotation = {key: found[key] for key in (ROTATE_PEER, ROTATE_CLIENT, PROVIDED_BY) if key in found}
-    return secret(desired, name, data or secret_data(live), issued_at=found.get(ISSUED_AT, ""), rotation=rotation)
+    """Return the Secret with the desired metadata. It keeps its current content unless `data` is given."""
+    secret_annotations = annotations(live)
+    rotation = {
+        key: secret_annotations[key] for key in (ROTATE_PEER, ROTATE_CLIENT, PROVIDED_BY) if key in secret_annotations
+    }
+    return secret(
+        desired, name, data or secret_data(live), issued_at=secret_annotations.get(ISSUED_AT, ""), rotation=rotation
+    )
 
 
 def access_due(observed: Observation, desired: DesiredCluster) -> tuple[Step, ...]:
-    """The step for the Secret that applications mount: certificate and address, or the address alone without TLS."""
+    """Return the steps for the Secret that applications mount. It has the endpoints and, with TLS, a certificate."""
     extra = {"endpoints": client_endpoints(desired).encode()}
     if desired.client_tls:
         return leaf_due(observed, desired, client_leaf(desired), extra)
@@ -180,18 +187,20 @@ def _leaves_due(observed: Observation, desired: DesiredCluster) -> tuple[Step, .
 def leaf_due(
     observed: Observation, desired: DesiredCluster, request: LeafRequest, extra: dict[str, bytes]
 ) -> tuple[Step, ...]:
-    """The step for a certificate that is missing, wrong or old, or for what stands beside it in its Secret."""
+    """Return the step that issues a missing, invalid or expiring certificate, or corrects its Secret's other keys."""
     signer = authority(observed, desired, request.side)
     if signer is None:
         return ()
     live = observed.objects.secrets.get(request.secret)
-    beside = {"ca.crt": signer.trusted, **extra}
+    extra_data = {"ca.crt": signer.trusted, **extra}
     if reason := _why_due(observed, desired, request, live, signer):
-        return (IssueLeaf(blueprint=desired, request=request, authority=signer.signer, beside=beside, reason=reason),)
+        return (
+            IssueLeaf(blueprint=desired, request=request, authority=signer.signer, beside=extra_data, reason=reason),
+        )
     data = secret_data(live)
-    if all(data.get(key) == value for key, value in beside.items()):
+    if all(data.get(key) == value for key, value in extra_data.items()):
         return ()
-    manifest = secret(desired, request.secret, {**data, **beside}, issued_at=timestamp(observed.at))
+    manifest = secret(desired, request.secret, {**data, **extra_data}, issued_at=timestamp(observed.at))
     reason = f"Secret {request.secret} does not hold what it should"
     if signer.phase is Phase.TRUST:
         reason = f"Secret {request.secret} is to tell of the new {request.side} authority too"
@@ -203,7 +212,7 @@ def leaf_due(
 def _why_due(
     observed: Observation, desired: DesiredCluster, request: LeafRequest, live: Manifest | None, signer: HeldAuthority
 ) -> str:
-    """Why the certificate is to be issued; empty when the one in the Secret serves."""
+    """Return why the certificate must be issued, or "" if the existing one is still good."""
     if live is None:
         return f"Secret {request.secret} is needed"
     data = secret_data(live)
@@ -224,7 +233,7 @@ def _why_due(
 
 
 def secret_steps(observed: Observation, desired: DesiredCluster) -> tuple[Step, ...]:
-    """Corrections of labels, owners and types of Secrets whose content is right."""
+    """Return the steps that correct the labels, owners and types of Secrets without changing their content."""
     names = [authority_name(desired, side) for side in wanted_authorities(desired)]
     names += [request.secret for side in wanted_authorities(desired) for request in member_leaf_requests(desired, side)]
     names += [desired.names.client_access] if desired.client_tls else []

@@ -1,6 +1,6 @@
-"""Getting certificates, and the authorities to trust, to the members.
+"""Makes the members load new certificates and CA bundles.
 
-Pure. etcd reads its certificate at every handshake, but its authorities only when it starts.
+etcd loads its certificate at every handshake, but loads its trusted CAs only at startup.
 """
 
 from collections.abc import Iterable
@@ -20,7 +20,7 @@ from etcd_operator.core.kube import names as n
 from etcd_operator.core.kube.compare import digest
 from etcd_operator.core.kube.views import is_ready
 
-#: After which a kubelet has heard of a Secret that was changed, also where it is short of CPU.
+#: The time in which a kubelet notices a changed Secret, even if it is short of CPU.
 HEARD_WITHIN = timedelta(seconds=10)
 
 
@@ -39,84 +39,82 @@ def renew_client_certificate(state: ClusterState) -> Plan | None:
 
 
 def refresh_certificates(state: ClusterState) -> Plan | None:
-    """Make the kubelet take what changed of the certificates to pods at once: by itself it takes up to 90 s.
+    """Annotate the pods, so that the kubelet mounts changed certificates immediately instead of within 90 s.
 
-    And once more a little later: a kubelet that is short of CPU may not have heard of the new Secrets the first time,
-    and where the old ones were damaged, no new client gets in until it has (seen for 90 s). Judged by the times at
-    which Secret and pod were made: a clock that is off costs that delay, or a write.
+    The annotation changes again a little later, because a busy kubelet may not have had the new Secrets the first time.
+    If the old ones were damaged, no new client can connect until then (observed for 90 s). The rule compares the
+    timestamps of Secret and pod, so clock skew can cause that delay or an extra write.
     """
     desired, secrets = state.desired, state.observed.objects.secrets
     mounted = [secrets.get(name) for name in (desired.names.peer_certificate, desired.names.server_certificate)]
-    issued = max((annotations(each).get(n.ISSUED_AT, "") for each in mounted), key=_moment)
-    wanted = ".".join(digest(each["data"])[:8] for each in mounted if each is not None)
-    wanted += ".again" if state.observed.at - _moment(issued) > HEARD_WITHIN else ""
+    issued_at = max((annotations(secret).get(n.ISSUED_AT, "") for secret in mounted), key=_moment)
+    fingerprint = ".".join(digest(secret["data"])[:8] for secret in mounted if secret is not None)
+    fingerprint += ".again" if state.observed.at - _moment(issued_at) > HEARD_WITHIN else ""
     steps = tuple(
         Annotate.of(
             "Pod",
             member.pod,
             "its certificates, or the authorities that it is to trust, are other ones now",
-            annotations={n.CERTIFICATES_REFRESHED: wanted},
+            annotations={n.CERTIFICATES_REFRESHED: fingerprint},
         )
         for member in state.membership.members
         if desired.bootstrapped
         and member.pod is not None
         and not is_terminating(member.pod)
-        and _moment(member.pod["metadata"]["creationTimestamp"]) < _moment(issued)
-        and annotations(member.pod).get(n.CERTIFICATES_REFRESHED) != wanted
+        and _moment(member.pod["metadata"]["creationTimestamp"]) < _moment(issued_at)
+        and annotations(member.pod).get(n.CERTIFICATES_REFRESHED) != fingerprint
     )
     return Plan(steps=steps) if steps else None
 
 
-def _moment(written: str) -> datetime:
-    """A time that an object tells; long ago where it tells none."""
+def _moment(text: str) -> datetime:
+    """Parse a timestamp. A missing or invalid one yields the earliest possible time."""
     try:
-        return datetime.fromisoformat(written)
+        return datetime.fromisoformat(text)
     except ValueError:
         return datetime.min.replace(tzinfo=UTC)
 
 
 def restart_members_of_a_lost_authority(state: ClusterState) -> Plan | None:
-    """Restart all members at once when an authority was lost, or expired, and another one is there: they trust only the
-    old one.
+    """Restart all members at once if they trust only a lost or expired CA that has been replaced.
 
-    etcd reads its authorities only when it starts. Members that trust different peer authorities do not hear each
-    other, and members that trust another client authority let nobody in: there is no service to protect, and one by
-    one would only be slower. Only on etcd's own word: a quorum that is lost, or members that all refuse the
-    operator's certificate; silence proves nothing. Or where the old one is known to have expired: connections that
-    stand since before may carry a quorum still, but whoever loses one is out. Before the record there is nothing to
-    protect at all.
+    Members with different peer CAs cannot communicate, and members with the wrong client CA reject all clients. There
+    is no availability to protect, so a rolling restart would only be slower.
+
+    After bootstrap, the rule requires proof, and a timeout is not proof. Either quorum is lost, all members reject the
+    operator's certificate, or the old CA has expired. After expiry, existing connections may still hold a quorum, but
+    no member can reconnect.
     """
     desired, members = state.desired, state.membership
     if desired.bootstrapped and desired.in_memory:
-        return None  # all data would go with the pods
-    proved = members.quorum is Quorum.LOST or len(_refusing(state)) == len(members.members)
-    if desired.bootstrapped and not proved and not _trusts_an_expired_one(state):
+        return None  # Deleting the pods would lose all data.
+    outage_confirmed = members.quorum is Quorum.LOST or len(_refusing(state)) == len(members.members)
+    if desired.bootstrapped and not outage_confirmed and not _trusts_an_expired_one(state):
         return None
     steps = _restarts_for_trust(state, members.members)
     return _checked_restarts(state, steps) if steps else None
 
 
 def _trusts_an_expired_one(state: ClusterState) -> bool:
-    """Whether a member trusts nobody else of a side than an authority that expired, and that was replaced."""
+    """Whether, for peers or for clients, any member trusts only an expired CA that has been replaced."""
     pods = [member.pod for member in state.membership.members if member.pod and not is_terminating(member.pod)]
     for side in wanted_authorities(state.desired):
-        own = authority(state.observed, state.desired, side)
-        if own is None or not has_expired(own.dropped, state.observed.at):
+        ca = authority(state.observed, state.desired, side)
+        if ca is None or not has_expired(ca.dropped, state.observed.at):
             continue
-        if any(trusts_only(pod, side, own.dropped) for pod in pods):
+        if any(trusts_only(pod, side, ca.dropped) for pod in pods):
             return True
     return False
 
 
 def restart_next_member_that_refuses_the_operator(state: ClusterState) -> Plan | None:
-    """Restart one member that still trusts a client authority that is gone, where others trust the new one already.
+    """Restart one member that still trusts a lost client CA while other members already trust the new one.
 
-    Only while the kubelet finds every other member ready, which is a linearizable read: its quorum does without one.
+    All other pods must be ready. The readiness probe is a linearizable read, so this shows that quorum will hold.
     """
     if state.desired.in_memory:
-        return (
-            None  # its data would go with the pod, and whoever refuses the operator cannot be asked for another member
-        )
+        # The data would be lost with the pod, and a member that rejects the operator cannot add a replacement.
+        return None
     members = state.membership.members
     steps = _restarts_for_trust(state, _refusing(state))[:1]
     others = [member.pod for member in members if [member.name] != [step.name for step in steps]]
@@ -132,13 +130,13 @@ def _checked_restarts(state: ClusterState, steps: tuple[Delete, ...]) -> Plan:
 
 
 def _refusing(state: ClusterState) -> list[MemberState]:
-    """The members that do not accept the operator's certificate, by their own word."""
+    """Return the members that reject the operator's certificate with a TLS error."""
     members = state.membership.members
-    return [each for each in members if each.answer and each.answer.error and each.answer.error.kind == "tls"]
+    return [member for member in members if member.answer and member.answer.error and member.answer.error.kind == "tls"]
 
 
 def _restarts_for_trust(state: ClusterState, members: Iterable[MemberState]) -> tuple[Delete, ...]:
-    """The restarts of those that trust an authority that is gone, but for one whose data would go with its pod."""
+    """Delete the pods that trust a CA that no longer exists, except those with a terminating claim."""
     return tuple(
         Delete.of("Pod", member.pod, "it trusts a certificate authority that no longer exists")
         for member in members

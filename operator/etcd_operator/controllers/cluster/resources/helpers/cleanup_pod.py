@@ -1,6 +1,6 @@
-"""The pod that deletes data kept aside from a member's volume, while the member runs.
+"""Builds the pod that deletes old data directories from the volume of a running member.
 
-Pure. etcd's image has no shell, so it runs the operator's own. What it does is told by `etcd_operator.agent.datadir.clean`.
+The etcd image has no shell, so the pod runs `agent.datadir.clean` from the operator's image.
 """
 
 from collections.abc import Sequence
@@ -13,12 +13,12 @@ CONTAINER = "clean"
 
 
 def cleaning_pod(
-    desired: DesiredCluster, member: str, incarnations: Sequence[str], *, node: str, image: str
+    desired: DesiredCluster, member: str, directory_ids: Sequence[str], *, node: str, image: str
 ) -> Manifest:
-    """Delete the directories of these incarnations from the member's volume, on the node that it is mounted on."""
-    command = ["datadir.clean", desired.names.data_root, *incarnations]
+    """Build the pod that deletes these directories. `node` is where the member's volume is mounted."""
+    command = ["datadir.clean", desired.names.data_root, *directory_ids]
     container = operators_program(desired, CONTAINER, image, command, {"cpu": "1", "memory": "128Mi"})
     name = desired.names.cleaning_pod(member)
-    told = {CLEANS: ",".join(incarnations)}
-    pod = volume_pod(desired, member, name=name, purpose="cleaning", annotations=told, node=node)
+    annotations = {CLEANS: ",".join(directory_ids)}
+    pod = volume_pod(desired, member, name=name, purpose="cleaning", annotations=annotations, node=node)
     return {**pod, "spec": {**pod["spec"], "restartPolicy": "OnFailure", "containers": [container]}}

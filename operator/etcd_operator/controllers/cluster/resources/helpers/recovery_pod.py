@@ -1,11 +1,6 @@
-"""The pod that makes one member the only one of its etcd, after the quorum was lost for good.
+"""Builds the pods of a quorum recovery.
 
-Pure. It stands beside the StatefulSet, which runs nobody meanwhile, and mounts the member's own volume; no Service
-and no disruption budget selects it. Its etcd reads a file of its own (`config_map.RECOVERY_FILE`); that it is ready is
-a linearizable read, which one member answers only when there is no other voter. Before that etcd starts, a program of
-the operator has all of the member's log count as committed, as etcd would drop the rest (`agent.commit`).
-
-Where several members are left, other pods tell before that whose log goes furthest.
+They mount a member's volume while the StatefulSet has no replicas. No Service or disruption budget selects them.
 """
 
 from dataclasses import replace
@@ -21,20 +16,22 @@ from etcd_operator.core.kube.names import CONFIG_LOOKUP_PATH, RECOVERY, Manifest
 
 
 def recovery_pod(desired: DesiredCluster, recovery: Recovery, image: str) -> Manifest:
-    """The member's own pod, overlay included, but for its name, its command, its volume, and containers beside etcd.
+    """Build the pod that makes the member the only one of its cluster. `image` is the agent image.
 
-    image: that of the operator's programs.
+    The pod is based on the member's template, including the overlay, without sidecars. An init container marks the
+    whole log as committed, because etcd would drop uncommitted entries. etcd then starts with `RECOVERY_FILE`.
+    Readiness proves success: a single member answers a linearizable read only if there is no other voter.
     """
     names, member = desired.names, recovery.member
-    as_the_member = replace(desired, template_revision=desired.revision_of(member))
-    spec = dict(stateful_set(as_the_member)["spec"]["template"]["spec"])
+    member_desired = replace(desired, template_revision=desired.revision_of(member))
+    spec = dict(stateful_set(member_desired)["spec"]["template"]["spec"])
     directory = names.data_directory(desired.member_record(member).directory_id)
     limits = {"cpu": "1", "memory": "128Mi"}
-    spec["initContainers"] = [operators_program(as_the_member, "commit", image, ["datadir.commit", directory], limits)]
+    spec["initContainers"] = [operators_program(member_desired, "commit", image, ["datadir.commit", directory], limits)]
     etcd = next(container for container in spec["containers"] if container["name"] == "etcd")
-    ready = merge(etcd["readinessProbe"], {"httpGet": {"path": READABLE}})
+    probe = merge(etcd["readinessProbe"], {"httpGet": {"path": READABLE}})
     command = ["/usr/local/bin/etcd", f"--config-file={CONFIG_LOOKUP_PATH}/{RECOVERY_FILE}"]
-    etcd = {**etcd, "command": command, "readinessProbe": ready}
+    etcd = {**etcd, "command": command, "readinessProbe": probe}
     volume = {"name": "data", "persistentVolumeClaim": {"claimName": names.claim(member)}}
     metadata = owned_metadata(desired, names.recovery_pod(member), {RECOVERY: recovery.loss})
     return {
@@ -60,20 +57,20 @@ def bump_pod(desired: DesiredCluster, recovery: Recovery, image: str) -> Manifes
         raised=recovery.bump,
     )
     version = desired.as_of(spec_revision).spec.version
-    place = Place(member=member, node="", image=image, mark="")
-    pod = rollback_pod(replace(desired, template_revision=spec_revision), copy, version, place)
+    target = Place(member=member, node="", image=image, mark="")
+    pod = rollback_pod(replace(desired, template_revision=spec_revision), copy, version, target)
     metadata = owned_metadata(desired, desired.names.recovery_pod(member), {RECOVERY: recovery.directory})
     return {**pod, "metadata": {**metadata, "labels": helper_labels(desired.names.name, "recovery")}}
 
 
 def log_pod(desired: DesiredCluster, recovery: Recovery, member: str, image: str) -> Manifest:
-    """Tell where the log of a member ends that does not run."""
-    name, mark = desired.names.recovery_pod(member), {RECOVERY: comparing(recovery)}
-    pod = volume_pod(desired, member, name=name, purpose="recovery", annotations=mark, node="")
+    """Build the pod that reports a stopped member's last log entry, to find the most advanced member."""
+    name, annotations = desired.names.recovery_pod(member), {RECOVERY: comparing(recovery)}
+    pod = volume_pod(desired, member, name=name, purpose="recovery", annotations=annotations, node="")
     reader = log_reader(desired, image, desired.member_record(member).directory_id)
     return {**pod, "spec": {**pod["spec"], "restartPolicy": "Never", "containers": [reader]}}
 
 
 def comparing(recovery: Recovery) -> str:
-    """The mark of the pods that read logs for a rebuild."""
+    """Return the annotation value that identifies the log reader pods of this recovery."""
     return f"comparing {recovery.loss}"

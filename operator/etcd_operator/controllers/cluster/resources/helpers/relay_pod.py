@@ -1,6 +1,6 @@
-"""The pod that mounts the volume on which a backup lies, and passes it on to the pods that fill the members' volumes.
+"""Builds the relay pod, which mounts a backup's volume and serves the backup to the staging pods.
 
-Pure. The scheduler finds it a node that can mount the volume; what it does is told by `etcd_operator.agent.restore.relay`.
+The scheduler selects a node that can mount the volume. The pod runs `agent.restore.relay`.
 """
 
 import json
@@ -17,10 +17,10 @@ _CERTIFICATE_PATH = "/tls/peer"
 
 
 def relay_pod(desired: DesiredCluster, location: BackupLocation, *, image: str, incarnation: str) -> Manifest:
-    """As the user, and on the nodes, that backups are written as and on."""
+    """Build the relay pod, with the same user and node placement as the pods that write backups."""
     store = store_access(location.store, location.name)
     relay = _access(desired, address="$(POD_IP)", token="$(POD_UID)")
-    own = [
+    pod_env = [
         {"name": name, "valueFrom": {"fieldRef": {"fieldPath": path}}}
         for name, path in (("POD_IP", "status.podIP"), ("POD_UID", "metadata.uid"))
     ]
@@ -29,7 +29,7 @@ def relay_pod(desired: DesiredCluster, location: BackupLocation, *, image: str, 
         "image": image,
         "imagePullPolicy": "IfNotPresent",
         "command": ["python3", "-m", "etcd_operator.agent.restore.relay"],
-        "env": [*own, *store.env, *relay.env],
+        "env": [*pod_env, *store.env, *relay.env],
         "ports": [{"name": "relay", "containerPort": RELAY_PORT}],
         "startupProbe": {"tcpSocket": {"port": "relay"}, "periodSeconds": 1, "failureThreshold": 300},
         "resources": {"requests": {"cpu": "10m", "memory": "64Mi"}, "limits": {"cpu": "2", "memory": "256Mi"}},
@@ -55,18 +55,18 @@ def relay_pod(desired: DesiredCluster, location: BackupLocation, *, image: str, 
 
 
 def relay_access(desired: DesiredCluster, relay: Manifest, backup: str) -> StoreAccess:
-    """How a pod reads the backup of that name from a relay that runs."""
+    """Return the environment and volumes that a pod needs to download `backup` from a running relay."""
     name = {"name": NAME_VARIABLE, "value": backup}
     return _access(desired, name, address=relay["status"]["podIP"], token=relay["metadata"]["uid"])
 
 
 def _access(desired: DesiredCluster, *env: Manifest, address: str, token: str) -> StoreAccess:
-    """The backup crosses the network as the snapshots do that members send each other: under their TLS."""
-    names, told = desired.names, {"address": address, "token": token}
+    """Configure either end of a relay connection. It uses peer TLS if enabled, as snapshots between members do."""
+    names, config = desired.names, {"address": address, "token": token}
     mounts: list[Manifest] = []
     volumes: list[Manifest] = []
     if desired.peer_tls:
-        told |= {"certificate": _CERTIFICATE_PATH, "host": names.host(desired.members[0])}
+        config |= {"certificate": _CERTIFICATE_PATH, "host": names.host(desired.members[0])}
         mounts, volumes = secret_files("peer", _CERTIFICATE_PATH, names.peer_certificate)
-    relay = {"name": RELAY_VARIABLE, "value": json.dumps(told, sort_keys=True)}
+    relay = {"name": RELAY_VARIABLE, "value": json.dumps(config, sort_keys=True)}
     return StoreAccess(env=(relay, *env), mounts=tuple(mounts), volumes=tuple(volumes))

@@ -1,10 +1,10 @@
-"""The pod that makes a directory with a backup's data on a member's volume, while the member serves from another one.
+"""Builds the pods that stage restored data in a new directory on a member's volume, while the member keeps serving.
 
-Pure. Its containers run one after the other: one brings the snapshot to the volume, etcd's own `etcdutl` makes a data
-directory of it for this very member of the restored etcd, and one gives that its name when it is whole. A rollback
-takes the snapshot from an etcd that runs alone on the data of before, as what was written last may be in its log only;
-whose data that is, pods find out that look at the log on each volume.
-What the operator's own programs do is told by `etcd_operator.agent.restore.stage`.
+The containers run in order: one downloads the snapshot, `etcdutl` restores it for this member, and the last one renames
+the complete directory. See `agent.restore.stage`.
+
+A rollback takes its snapshot from a standalone etcd on the pre-restore data, because the last writes may exist only in
+the log. Before that, log reader pods determine which member's data to use.
 """
 
 from dataclasses import dataclass, replace
@@ -23,19 +23,24 @@ from etcd_operator.core.backup.store_access import StoreAccess
 from etcd_operator.core.helper.pod import loopback_tls
 from etcd_operator.core.kube.names import FILLS, Manifest
 
-#: The container that fetches the backup, and tells the facts of its manifest when it ends.
+#: Downloads the backup and reports the values of its manifest on exit.
 FETCH = "fetch"
-#: The container that ends last, once the directory is whole.
+#: Exits last, when the directory is complete.
 FINISH = "finish"
-#: Where the etcd of a rollback listens, within its pod alone, but for its health.
+#: Listeners of the standalone etcd. Only the health port is reachable from outside the pod.
 _CLIENTS, _PEERS, _HEALTH_PORT = "https://127.0.0.1:2379", "http://127.0.0.1:2380", 2381
-#: Of the operator's own programs.
 _LIMITS = {"cpu": "2", "memory": "256Mi"}
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Place:
-    """Where a volume is filled: `node` is empty for the scheduler to find one; `image` is that of the programs."""
+    """Where and how a staging pod runs.
+
+    Attributes:
+        node: The node name, or "" to let the scheduler choose.
+        image: The agent image.
+        marker: The annotation value that identifies the pod's task.
+    """
 
     member: str
     node: str
@@ -43,13 +48,13 @@ class Place:
     mark: str
 
 
-def filling_pod(desired: DesiredCluster, restore: Restore, access: StoreAccess, place: Place) -> Manifest:
-    """Fill the volume of a member from a backup."""
+def filling_pod(desired: DesiredCluster, restore: Restore, access: StoreAccess, target: Place) -> Manifest:
+    """Build the pod that stages a backup on a member's volume."""
     fetch = _program(
-        desired, place, FETCH, "fetch", restore.incarnation, f"--max-revision={restore.max_source_revision}"
+        desired, target, FETCH, "fetch", restore.incarnation, f"--max-revision={restore.max_source_revision}"
     )
     fetch = {**fetch, "env": list(access.env), "volumeMounts": [*fetch["volumeMounts"], *access.mounts]}
-    pod = _filling(desired, restore, place, [fetch])
+    pod = _filling(desired, restore, target, [fetch])
     spec = {**pod["spec"], "volumes": [*pod["spec"]["volumes"], *access.volumes]}
     if access.service_account:
         spec["serviceAccountName"] = access.service_account
@@ -57,14 +62,14 @@ def filling_pod(desired: DesiredCluster, restore: Restore, access: StoreAccess, 
     return {**pod, "metadata": metadata, "spec": spec}
 
 
-def looking_pod(desired: DesiredCluster, source: str, place: Place) -> Manifest:
-    """Tell where the log ends that a member had in that directory."""
-    return _pod(desired, place, [], log_reader(desired, place.image, source))
+def looking_pod(desired: DesiredCluster, source: str, target: Place) -> Manifest:
+    """Build the pod that reports the last log entry in the directory `source`."""
+    return _pod(desired, target, [], log_reader(desired, target.image, source))
 
 
-def rollback_pod(desired: DesiredCluster, restore: Restore, version: str, place: Place) -> Manifest:
-    """Fill the volume of a member from the data of before, which etcd of that version served."""
-    before = replace(desired, spec=desired.spec.model_copy(update={"version": version}), template_revision="")
+def rollback_pod(desired: DesiredCluster, restore: Restore, version: str, target: Place) -> Manifest:
+    """Build the pod that stages the pre-restore data. `version` is the etcd version that served that data."""
+    previous = replace(desired, spec=desired.spec.model_copy(update={"version": version}), template_revision="")
     tls = f"{_folder(desired, restore.incarnation)}/tls"
     save = [
         "/usr/local/bin/etcdctl",
@@ -76,38 +81,38 @@ def rollback_pod(desired: DesiredCluster, restore: Restore, version: str, place:
         "save",
         _snapshot(desired, restore.incarnation),
     ]
-    first = [
-        _program(desired, place, "prepare", "prepare", restore.incarnation, f"--source={restore.source}"),
-        _alone(before, restore.source, tls),
-        _etcd_program(before, "save", save),
+    init_containers = [
+        _program(desired, target, "prepare", "prepare", restore.incarnation, f"--source={restore.source}"),
+        _alone(previous, restore.source, tls),
+        _etcd_program(previous, "save", save),
     ]
-    return _filling(desired, restore, place, first)
+    return _filling(desired, restore, target, init_containers)
 
 
-def _filling(desired: DesiredCluster, restore: Restore, place: Place, first: list[Manifest]) -> Manifest:
-    """Bring a snapshot first, then make the directory of it."""
-    restoring = _etcd_program(desired, "restore", _restoring(desired, restore, place.member))
-    last = _program(desired, place, FINISH, "finish", restore.incarnation)
-    return _pod(desired, place, [*first, restoring], last)
+def _filling(desired: DesiredCluster, restore: Restore, target: Place, init_containers: list[Manifest]) -> Manifest:
+    """Build a pod that restores the snapshot that `init_containers` produce."""
+    restore_container = _etcd_program(desired, "restore", _restoring(desired, restore, target.member))
+    main_container = _program(desired, target, FINISH, "finish", restore.incarnation)
+    return _pod(desired, target, [*init_containers, restore_container], main_container)
 
 
-def _pod(desired: DesiredCluster, place: Place, first: list[Manifest], last: Manifest) -> Manifest:
-    name, told = desired.names.filling_pod(place.member), {FILLS: place.mark}
-    pod = volume_pod(desired, place.member, name=name, purpose="restore", annotations=told, node=place.node)
+def _pod(desired: DesiredCluster, target: Place, init_containers: list[Manifest], main_container: Manifest) -> Manifest:
+    name, annotations = desired.names.filling_pod(target.member), {FILLS: target.mark}
+    pod = volume_pod(desired, target.member, name=name, purpose="restore", annotations=annotations, node=target.node)
     spec = {
         **pod["spec"],
-        # What failed is tried anew from the start, by another pod.
+        # After a failure, a new pod repeats all steps.
         "restartPolicy": "Never",
-        "initContainers": first,
-        "containers": [last],
+        "initContainers": init_containers,
+        "containers": [main_container],
     }
     return {**pod, "spec": spec}
 
 
 def _restoring(desired: DesiredCluster, restore: Restore, member: str) -> list[str]:
-    """`mark-compacted`: whoever watches from an older revision is told so, and reads all anew."""
+    """Build the etcdutl command. `--mark-compacted` forces clients that watch an older revision to list again."""
     restored = replace(desired, bootstrap_id=restore.incarnation)
-    listed = ",".join(f"{each}={restored.peer_url(each)}" for each in sorted(restore.members))
+    initial_cluster = ",".join(f"{name}={restored.peer_url(name)}" for name in sorted(restore.members))
     return [
         "/usr/local/bin/etcdutl",
         "snapshot",
@@ -115,7 +120,7 @@ def _restoring(desired: DesiredCluster, restore: Restore, member: str) -> list[s
         _snapshot(desired, restore.incarnation),
         f"--data-dir={_folder(desired, restore.incarnation)}/data",
         f"--name={member}",
-        f"--initial-cluster={listed}",
+        f"--initial-cluster={initial_cluster}",
         f"--initial-cluster-token={restored.token}",
         f"--initial-advertise-peer-urls={restored.peer_url(member)}",
         f"--bump-revision={restore.raised}",
@@ -123,24 +128,24 @@ def _restoring(desired: DesiredCluster, restore: Restore, member: str) -> list[s
     ]
 
 
-def _folder(desired: DesiredCluster, incarnation: str) -> str:
-    """Where all is made, as `agent.fill` has it too."""
-    return f"{desired.names.data_directory(incarnation)}.filling"
+def _folder(desired: DesiredCluster, directory_id: str) -> str:
+    """Return the temporary directory. It must match the one in `agent.restore.stage`."""
+    return f"{desired.names.data_directory(directory_id)}.filling"
 
 
-def _snapshot(desired: DesiredCluster, incarnation: str) -> str:
-    return f"{_folder(desired, incarnation)}/snapshot.db"
+def _snapshot(desired: DesiredCluster, directory_id: str) -> str:
+    return f"{_folder(desired, directory_id)}/snapshot.db"
 
 
-def _program(desired: DesiredCluster, place: Place, name: str, *words: str) -> Manifest:
-    """One of the operator's own programs, on the volume."""
-    first, *rest = words
-    command = ["restore.stage", first, desired.names.data_root, *rest]
-    return operators_program(desired, name, place.image, command, _LIMITS)
+def _program(desired: DesiredCluster, target: Place, name: str, *arguments: str) -> Manifest:
+    """Build a container that runs a subcommand of `agent.restore.stage`."""
+    subcommand, *rest = arguments
+    command = ["restore.stage", subcommand, desired.names.data_root, *rest]
+    return operators_program(desired, name, target.image, command, _LIMITS)
 
 
 def _etcd_program(desired: DesiredCluster, name: str, command: list[str]) -> Manifest:
-    """A program of etcd's image; it may use what the member may, and asks for little: the node has the member too."""
+    """Build a container from the etcd image, with the member's limits. Small requests let it fit on the same node."""
     etcd = etcd_container(desired)
     limits = {"limits": etcd["resources"]["limits"]} if etcd["resources"].get("limits") else {}
     return {
@@ -156,9 +161,9 @@ def _etcd_program(desired: DesiredCluster, name: str, command: list[str]) -> Man
 
 
 def _alone(desired: DesiredCluster, directory: str, tls: str) -> Manifest:
-    """An etcd on the data of before, as its only member: it ends with the pod, and its directory stays a whole one.
+    """Build a sidecar that runs a single-member etcd on `directory`, which remains a valid data directory.
 
-    On an empty directory it exits, as any fuse.
+    It has the bootstrap guard, so it exits if the directory is empty.
     """
     command = [
         "/usr/local/bin/etcd",

@@ -1,6 +1,6 @@
-"""Pods that work on a member's volume beside the member: as the same user, on the node that it is mounted on.
+"""Common parts of the helper pods that work on a member's volume, as the member's user and on its node.
 
-Pure. No Service and no disruption budget selects them.
+No Service or disruption budget selects these pods.
 """
 
 from collections.abc import Mapping, Sequence
@@ -9,9 +9,8 @@ from etcd_operator.controllers.cluster.resources.desired import DesiredCluster, 
 from etcd_operator.controllers.cluster.resources.stateful_set import stateful_set
 from etcd_operator.core.kube.names import Manifest, helper_labels
 
-#: The container that tells where a member's log ends.
 LOOK = "look"
-#: What of a member's pod decides whether a pod may run on its node and write to its volume.
+#: The fields of a member's pod that let a helper run on the same node and write to the volume.
 _AS_THE_MEMBER = (
     "imagePullSecrets",
     "priorityClassName",
@@ -25,34 +24,34 @@ _AS_THE_MEMBER = (
 def volume_pod(
     desired: DesiredCluster, member: str, *, name: str, purpose: str, annotations: Mapping[str, str], node: str
 ) -> Manifest:
-    """A pod without containers yet, with the member's volume as `data`; without `node` the scheduler finds one."""
-    of_member = stateful_set(desired)["spec"]["template"]["spec"]
+    """Build a pod without containers, with the member's claim as `data`. If `node` is "", the scheduler chooses."""
+    member_spec = stateful_set(desired)["spec"]["template"]["spec"]
     metadata = owned_metadata(desired, name, annotations)
     return {
         "apiVersion": "v1",
         "kind": "Pod",
         "metadata": {**metadata, "labels": helper_labels(desired.names.name, purpose)},
         "spec": {
-            **{key: of_member[key] for key in _AS_THE_MEMBER if key in of_member},
+            **{key: member_spec[key] for key in _AS_THE_MEMBER if key in member_spec},
             "automountServiceAccountToken": False,
             "enableServiceLinks": False,
             "terminationGracePeriodSeconds": 1,
-            **({"nodeName": node} if node else _where(of_member)),
+            **({"nodeName": node} if node else _where(member_spec)),
             "volumes": [{"name": "data", "persistentVolumeClaim": {"claimName": desired.names.claim(member)}}],
         },
     }
 
 
-def _where(of_member: Manifest) -> Manifest:
-    """The nodes that the user has for members."""
-    found = {"nodeSelector": of_member.get("nodeSelector")}
-    if among := (of_member.get("affinity") or {}).get("nodeAffinity"):
-        found["affinity"] = {"nodeAffinity": among}
-    return {key: value for key, value in found.items() if value}
+def _where(member_spec: Manifest) -> Manifest:
+    """Return the node selector and node affinity of a member's pod spec."""
+    constraints = {"nodeSelector": member_spec.get("nodeSelector")}
+    if node_affinity := (member_spec.get("affinity") or {}).get("nodeAffinity"):
+        constraints["affinity"] = {"nodeAffinity": node_affinity}
+    return {key: value for key, value in constraints.items() if value}
 
 
 def etcd_container(desired: DesiredCluster) -> Manifest:
-    """The member's own container, what the user laid over it included."""
+    """Return the etcd container of the member template, including the user's overlay."""
     containers: Sequence[Manifest] = stateful_set(desired)["spec"]["template"]["spec"]["containers"]
     return next(container for container in containers if container["name"] == "etcd")
 
@@ -60,7 +59,7 @@ def etcd_container(desired: DesiredCluster) -> Manifest:
 def operators_program(
     desired: DesiredCluster, name: str, image: str, command: Sequence[str], limits: Mapping[str, str]
 ) -> Manifest:
-    """A container that runs a module of `etcd_operator.agent`, with its arguments, on the member's volume."""
+    """Build a container on the member's volume. `command` is a module of `etcd_operator.agent` and its arguments."""
     module, *arguments = command
     return {
         "name": name,
@@ -75,12 +74,12 @@ def operators_program(
 
 
 def log_reader(desired: DesiredCluster, image: str, directory: str) -> Manifest:
-    """A container that tells where the log ends that a member has in that directory."""
+    """Build a container that reports the last log entry in a data directory."""
     command = ["datadir.last_entry", desired.names.data_directory(directory)]
     return operators_program(desired, LOOK, image, command, {"cpu": "2", "memory": "256Mi"})
 
 
 def data_mount(desired: DesiredCluster) -> Manifest:
-    """Where the member's own container has the volume."""
+    """Return the etcd container's mount of the data volume."""
     mounts: Sequence[Manifest] = etcd_container(desired)["volumeMounts"]
     return next(mount for mount in mounts if mount["name"] == "data")

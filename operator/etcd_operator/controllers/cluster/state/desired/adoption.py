@@ -1,7 +1,4 @@
-"""What an etcd ran with whose objects are gone: told by the volumes that were kept, or by the status alone.
-
-Pure.
-"""
+"""Reconstructs the applied spec from retained claims or the status, after the ConfigMap and StatefulSet were lost."""
 
 from collections import Counter
 from collections.abc import Mapping
@@ -14,14 +11,13 @@ from etcd_operator.core.kube.names import MOST_MEMBERS
 
 
 def adopted_spec(observed: Observation, records: Mapping[str, VolumeRecord]) -> EtcdClusterSpec:
-    """The user's spec, but the size, version and TLS modes that the kept volumes were last run with.
+    """Return the user's spec with the member count, version and TLS modes that the retained claims record.
 
-    Starting other data with another version, or other members, would be an upgrade or a scale without order; the TLS
-    modes are part of the members' addresses.
+    Another version or member count would be an uncoordinated upgrade or resize. The TLS modes are part of the URLs.
     """
-    wanted, first = observed.cluster.spec, records[observed.names.sorted(records)[0]]
+    user_spec, first = observed.cluster.spec, records[observed.names.sorted(records)[0]]
     size = max(len(record.members) for record in records.values())
-    tls = wanted.tls
+    tls = user_spec.tls
     if first.tls_modes:
         peer, client = first.tls_modes
         modes = {
@@ -29,43 +25,45 @@ def adopted_spec(observed: Observation, records: Mapping[str, VolumeRecord]) -> 
             "client": tls.client.model_copy(update={"mode": client}),
         }
         tls = tls.model_copy(update=modes)
-    return wanted.model_copy(update={"members": size, "version": first.version or wanted.version, "tls": tls})
+    return user_spec.model_copy(update={"members": size, "version": first.version or user_spec.version, "tls": tls})
 
 
 def last_seen_spec(observed: Observation) -> EtcdClusterSpec:
-    """The user's spec, but the size and version that the status tells: nothing else survived the first minute."""
-    status, wanted = observed.cluster.status, observed.cluster.spec
-    told = status.bootstrap
+    """Return the user's spec with the member count and version from the status, when no other record exists."""
+    status, user_spec = observed.cluster.status, observed.cluster.spec
+    bootstrap = status.bootstrap
     size = (
-        len(status.members) or (_founders(observed, told.incarnation, told.cluster_id) if told else 0) or wanted.members
+        len(status.members)
+        or (_founders(observed, bootstrap.incarnation, bootstrap.cluster_id) if bootstrap else 0)
+        or user_spec.members
     )
-    return wanted.model_copy(update={"members": size, "version": status.version or wanted.version})
+    return user_spec.model_copy(update={"members": size, "version": status.version or user_spec.version})
 
 
 def founding_incarnation(
     observed: Observation, spec: EtcdClusterSpec, records: Mapping[str, VolumeRecord], cluster_id: str
 ) -> str:
-    """The incarnation that founded this etcd, which members that were never replaced still have for their directory."""
-    counted = Counter(records[member].directory_id for member in observed.names.sorted(records))
-    for incarnation, _ in counted.most_common():
-        if _founders(observed, incarnation, cluster_id, tls_as_in=spec):
-            return incarnation
-    return counted.most_common(1)[0][0]
+    """Find the bootstrap ID, which is still the directory ID of every member that was never replaced."""
+    counts = Counter(records[member].directory_id for member in observed.names.sorted(records))
+    for bootstrap_id, _ in counts.most_common():
+        if _founders(observed, bootstrap_id, cluster_id, tls_as_in=spec):
+            return bootstrap_id
+    return counts.most_common(1)[0][0]
 
 
 def _founders(
-    observed: Observation, incarnation: str, cluster_id: str, *, tls_as_in: EtcdClusterSpec | None = None
+    observed: Observation, bootstrap_id: str, cluster_id: str, *, tls_as_in: EtcdClusterSpec | None = None
 ) -> int:
-    """How many members founded the etcd of that cluster ID with that incarnation; 0 where none fits."""
+    """Return the number of initial members for which `bootstrap_id` yields `cluster_id`, or 0 if there is none."""
     for size in range(1, MOST_MEMBERS + 1):
-        founded = DesiredCluster(
+        candidate = DesiredCluster(
             names=observed.names,
             uid=observed.cluster.metadata.uid,
             spec=tls_as_in or observed.cluster.spec,
             applied_spec="",
             members=observed.names.members(size),
-            bootstrap_id=incarnation,
+            bootstrap_id=bootstrap_id,
         )
-        if founded.founding_id == cluster_id:
+        if candidate.founding_id == cluster_id:
             return size
     return 0

@@ -1,6 +1,6 @@
-"""The cluster as it is to stand now: what its members run, and what they are to be restarted for.
+"""Computes the `DesiredCluster`: the spec that the members run, and the target of a rolling restart.
 
-Pure. Judged from what was founded and what volumes record; what the user wrote since takes its turn.
+The stored records are the starting point. Later edits of the user's spec become the target.
 """
 
 from dataclasses import replace
@@ -47,20 +47,20 @@ from etcd_operator.core.kube.views import is_ready, secret_data
 
 
 def blueprint(seen: Observation, proven: Proof) -> DesiredCluster:
-    """The cluster as it is to stand now, from what was founded, or from the user's spec where nothing was."""
-    found = foundation(seen)
+    """Compute the desired state from the stored records, or from the user's spec for a new cluster."""
+    cluster_record = foundation(seen)
     records = {name: record for name, record in volume_records(seen).items() if record.cluster_id == proven.cluster_id}
-    if found is not None:
-        spec, incarnation = found.spec, found.bootstrap_id
+    if cluster_record is not None:
+        spec, bootstrap_id = cluster_record.spec, cluster_record.bootstrap_id
     elif proven.cluster_id and records:
         spec = adopted_spec(seen, records)
-        incarnation = founding_incarnation(seen, spec, records, proven.cluster_id)
-    elif (told := seen.cluster.status.bootstrap) and told.cluster_id == proven.cluster_id:
-        spec, incarnation = last_seen_spec(seen), told.incarnation
+        bootstrap_id = founding_incarnation(seen, spec, records, proven.cluster_id)
+    elif (bootstrap := seen.cluster.status.bootstrap) and bootstrap.cluster_id == proven.cluster_id:
+        spec, bootstrap_id = last_seen_spec(seen), bootstrap.incarnation
     else:
-        spec, incarnation = seen.cluster.spec, seen.fresh_incarnation
-    restart = found.restart if found else _restart(seen)
-    revision = (found.revision if found else "") or revision_of(settled_json(spec), restart)
+        spec, bootstrap_id = seen.cluster.spec, seen.fresh_incarnation
+    restart = cluster_record.restart if cluster_record else _restart(seen)
+    revision = (cluster_record.revision if cluster_record else "") or revision_of(settled_json(spec), restart)
     base = DesiredCluster(
         names=seen.names,
         uid=seen.cluster.metadata.uid,
@@ -69,12 +69,12 @@ def blueprint(seen: Observation, proven: Proof) -> DesiredCluster:
         revision=revision,
         template_revision=revision,
         target_revision=revision,
-        revisions=found.revisions if found else {},
+        revisions=cluster_record.revisions if cluster_record else {},
         restart=restart,
-        log_version=found.log_version if found else log_version_of_adopted(proven, spec.version),
-        log_index=found.log_index if found else 0,
+        log_version=cluster_record.log_version if cluster_record else log_version_of_adopted(proven, spec.version),
+        log_index=cluster_record.log_index if cluster_record else 0,
         members=seen.names.members(spec.members),
-        bootstrap_id=incarnation,
+        bootstrap_id=bootstrap_id,
         cluster_id=proven.cluster_id,
         recorded_at=proven.recorded_at,
         recovery=recorded_recovery(seen) if proven.cluster_id else None,
@@ -89,57 +89,57 @@ def blueprint(seen: Observation, proven: Proof) -> DesiredCluster:
     )
     if not proven.cluster_id:
         return base
-    taken = seats(seen, base, records)
-    plan = _on_the_way(seen, replace(base, members=seen.names.sorted(taken), member_records=taken))
-    return replace(plan, template_revision=_template_revision(seen, plan))
+    member_records = seats(seen, base, records)
+    desired = _on_the_way(seen, replace(base, members=seen.names.sorted(member_records), member_records=member_records))
+    return replace(desired, template_revision=_template_revision(seen, desired))
 
 
 def _on_the_way(observed: Observation, desired: DesiredCluster) -> DesiredCluster:
-    """The blueprint with the spec that the members are to be restarted for; with it as the applied one when all were.
+    """Set the target revision, and make it the applied revision once all members run it.
 
-    A spec that cannot work, or cannot follow the one that runs, is nobody's target, and neither is the one before: all
-    stays as it is until the spec is corrected. An upgrade that cannot be withdrawn any more is finished before that.
+    An invalid spec or unsupported version change clears the target, so no member changes until the spec is corrected.
+    An upgrade that can no longer be reverted is completed first.
     """
-    wanted, restart = target_spec(observed.cluster.spec, desired.spec), _restart(observed) or desired.restart
-    if no_way_back(observed, desired, wanted):
-        wanted = newest_begun(desired)
+    next_spec, restart = target_spec(observed.cluster.spec, desired.spec), _restart(observed) or desired.restart
+    if no_way_back(observed, desired, next_spec):
+        next_spec = newest_begun(desired)
     index, desired = desired.log_index, replace(desired, log_index=0)
-    if settled_json(wanted) == settled_json(desired.spec) and restart == desired.restart:
+    if settled_json(next_spec) == settled_json(desired.spec) and restart == desired.restart:
         return desired
-    target = revision_of(settled_json(wanted), restart)
+    target = revision_of(settled_json(next_spec), restart)
     reverted = recorded_reverted_rollout(observed)
     if reverted is not None and reverted.revision == target:
         return replace(desired, target_revision="", reverted=reverted)
-    accepted = any(desired.revision_of(member) == target for member in desired.members)
-    if problems(wanted) or (not accepted and upgrade_problem(observed, desired.spec, wanted)):
+    is_in_progress = any(desired.revision_of(member) == target for member in desired.members)
+    if problems(next_spec) or (not is_in_progress and upgrade_problem(observed, desired.spec, next_spec)):
         return replace(desired, target_revision="")
-    log_version, prepares = log_version_after(desired, wanted.version), must_restart_first(desired, wanted)
-    if prepares:
-        target = revision_of(settled_json(with_snapshots(desired.spec)), f"{restart}, before {wanted.version}")
-        begun = any(desired.revision_of(member) == target for member in desired.members)
-        if not begun and not has_raised_versions(observed, desired):
+    log_version, needs_snapshots = log_version_after(desired, next_spec.version), must_restart_first(desired, next_spec)
+    if needs_snapshots:
+        target = revision_of(settled_json(with_snapshots(desired.spec)), f"{restart}, before {next_spec.version}")
+        has_started = any(desired.revision_of(member) == target for member in desired.members)
+        if not has_started and not has_raised_versions(observed, desired):
             return desired
-        wanted, restart, log_version = with_snapshots(desired.spec), desired.restart, ""
-    current = all(
+        next_spec, restart, log_version = with_snapshots(desired.spec), desired.restart, ""
+    all_updated = all(
         desired.revision_of(member) == target and _is_current(observed, desired, member) for member in desired.members
     )
-    if current and prepares and not has_saved_snapshots(observed, desired, index):
+    if all_updated and needs_snapshots and not has_saved_snapshots(observed, desired, index):
         desired = replace(desired, log_index=index or index_of_snapshots(observed, desired))
-    elif current:
-        done = replace(
+    elif all_updated:
+        updated_cluster = replace(
             desired,
-            spec=wanted,
-            applied_spec=settled_json(wanted),
+            spec=next_spec,
+            applied_spec=settled_json(next_spec),
             revision=target,
             target_revision=target,
             restart=restart,
             log_version=log_version,
         )
-        # Straight on to 3.7: nothing else, such as another member, comes between the two restarts.
-        return _on_the_way(observed, done) if desired.log_version and not log_version else done
+        # Continue directly to 3.7, so that no other operation, such as a scale-up, runs between the two restarts.
+        return _on_the_way(observed, updated_cluster) if desired.log_version and not log_version else updated_cluster
     if target in observed.refused_pods:
         return _never_begun(desired, target)
-    desired = replace(desired, revisions={**desired.revisions, target: wanted}, target_revision=target)
+    desired = replace(desired, revisions={**desired.revisions, target: next_spec}, target_revision=target)
     return _joining_as_wanted(observed, desired) if desired.in_memory else desired
 
 
@@ -149,43 +149,45 @@ def requested_revision(observed: Observation, desired: DesiredCluster) -> str:
     return revision_of(settled_json(spec), _restart(observed) or desired.restart)
 
 
-def _never_begun(desired: DesiredCluster, refused: str) -> DesiredCluster:
-    """The blueprint without a target; a member whose file was changed for the refused one gets its former file back."""
-    seats = {
-        name: replace(seat, revision="") if seat.revision == refused else seat
-        for name, seat in desired.member_records.items()
+def _never_begun(desired: DesiredCluster, rejected_revision: str) -> DesiredCluster:
+    """Clear the target, and return the members that were assigned the rejected revision to the applied spec."""
+    records = {
+        name: replace(record, revision="") if record.revision == rejected_revision else record
+        for name, record in desired.member_records.items()
     }
-    return replace(desired, member_records=seats, target_revision="")
+    return replace(desired, member_records=records, target_revision="")
 
 
 def _joining_as_wanted(observed: Observation, desired: DesiredCluster) -> DesiredCluster:
-    """The blueprint in which a member that joins anew runs what is wanted.
+    """Assign the target revision to joining members. With in-memory storage, a member restarts by being replaced.
 
-    In memory a restart is a replacement: the member that restarts is the one that joins. Not before the first that runs
-    it answers; where all others run it, nothing else may join, as etcd may have raised its cluster version.
+    After the first member gets the target, the next ones get it only once one of them responds. If all other members
+    run the target, a joining member must run it too, because etcd may have raised the cluster version.
     """
     target = desired.target_revision
-    new = {name: seat for name, seat in desired.member_records.items() if seat.joining and not seat.revision}
-    others = [member for member in desired.members if member not in new]
-    running = [member for member in others if desired.revision_of(member) == target]
-    proved = any((answer := observed.answers.get(member)) and answer.status for member in running)
-    if running and running != others and not proved:
+    new_records = {
+        name: record for name, record in desired.member_records.items() if record.joining and not record.revision
+    }
+    others = [member for member in desired.members if member not in new_records]
+    updated_members = [member for member in others if desired.revision_of(member) == target]
+    target_responds = any((answer := observed.answers.get(member)) and answer.status for member in updated_members)
+    if updated_members and updated_members != others and not target_responds:
         return desired
     return replace(
         desired,
         member_records={
             **desired.member_records,
-            **{name: replace(seat, revision=target) for name, seat in new.items()},
+            **{name: replace(record, revision=target) for name, record in new_records.items()},
         },
     )
 
 
 def _template_revision(observed: Observation, desired: DesiredCluster) -> str:
-    """What the next pod is made from: the revision of the member that lacks one, or the applied one.
+    """Choose the pod template's revision: that of the member that needs a new pod, otherwise the applied one.
 
-    So a pod that is made for any other reason while members restart is one that is known to work. Never that of a
-    change that was withdrawn: what the API server refused in it would be refused for ever. While nothing is to be
-    reached, every member keeps what it runs.
+    A pod that is recreated for another reason during a rollout therefore uses a spec that is known to work. A withdrawn
+    revision is never chosen, because the API server might reject it forever. Without a target, every member keeps its
+    revision.
     """
     pods = {member: observed.objects.pods.get(member) for member in desired.members}
     usable = (
@@ -203,14 +205,11 @@ def _template_revision(observed: Observation, desired: DesiredCluster) -> str:
 
 
 def is_outdated(desired: DesiredCluster, member: str, pod: Manifest) -> bool:
-    """Whether a pod was made from another spec than its member's file, or read that file before it was changed.
-
-    Or trusts other authorities than it should, while one is rotated.
-    """
-    made_from = annotations(pod).get(REVISION, desired.revision_of(member))  # something may strip it from every pod
+    """Whether the pod has the wrong revision, predates its configuration file, or must restart for a CA rotation."""
+    pod_revision = annotations(pod).get(REVISION, desired.revision_of(member))  # It may be stripped from every pod.
     return (
         desired.member_record(member).replaces(pod)
-        or made_from != desired.revision_of(member)
+        or pod_revision != desired.revision_of(member)
         or bool(sides_to_restart_for(desired, pod))
     )
 
@@ -225,12 +224,12 @@ def _restart(observed: Observation) -> str:
 
 
 def _authority_digest(observed: Observation, name: str) -> str:
-    """A digest of the authorities that pods mount beside their certificate."""
+    """Return the digest of the CA bundle in the certificate Secret `name`."""
     return trust_digest(secret_data(observed.objects.secrets.get(name)).get("ca.crt", b""))
 
 
 def refounded(observed: Observation) -> DesiredCluster:
-    """A new incarnation from the user's spec: the next try of a bootstrap that was given up."""
+    """Return the desired state for retrying an abandoned bootstrap, with the user's spec and a new bootstrap ID."""
     spec = observed.cluster.spec
     return DesiredCluster(
         names=observed.names,
@@ -247,32 +246,35 @@ def refounded(observed: Observation) -> DesiredCluster:
     )
 
 
-def _with_live_fields(observed: Observation, running: EtcdClusterSpec, *, founded: bool) -> EtcdClusterSpec:
-    """The running spec with what applies at once; of a founded cluster that is the number of members as well.
+def _with_live_fields(observed: Observation, running_spec: EtcdClusterSpec, *, founded: bool) -> EtcdClusterSpec:
+    """Update the running spec with the fields that need no restart. After bootstrap, they include `members`.
 
-    New volumes have the size that the StatefulSet stands for, which nobody can change: the user's when it is made anew.
+    The volume size comes from the immutable claim template. The user's size applies when the StatefulSet is recreated.
     """
-    wanted, now = observed.cluster.spec, observed.cluster.spec.tls
-    at_once: dict[str, Any] = {"extra_sans": now.client.extra_sans, "rotation_grace": now.client.rotation_grace}
-    client, peer = running.tls.client, running.tls.peer
-    if "Off" not in (client.mode, now.client.mode):
-        at_once |= {"mode": now.client.mode, "secret_ref": now.client.secret_ref}
-    if "Off" not in (peer.mode, now.peer.mode):
-        peer = peer.model_copy(update={"mode": now.peer.mode, "secret_ref": now.peer.secret_ref})
-    tls = running.tls.model_copy(
+    user_spec, user_tls = observed.cluster.spec, observed.cluster.spec.tls
+    client_updates: dict[str, Any] = {
+        "extra_sans": user_tls.client.extra_sans,
+        "rotation_grace": user_tls.client.rotation_grace,
+    }
+    client, peer = running_spec.tls.client, running_spec.tls.peer
+    if "Off" not in (client.mode, user_tls.client.mode):
+        client_updates |= {"mode": user_tls.client.mode, "secret_ref": user_tls.client.secret_ref}
+    if "Off" not in (peer.mode, user_tls.peer.mode):
+        peer = peer.model_copy(update={"mode": user_tls.peer.mode, "secret_ref": user_tls.peer.secret_ref})
+    tls = running_spec.tls.model_copy(
         update={
-            "client": client.model_copy(update=at_once),
+            "client": client.model_copy(update=client_updates),
             "peer": peer,
-            "certificate_duration": now.certificate_duration,
-            "renew_before": now.renew_before,
-            "authority_duration": now.authority_duration,
-            "authority_renew_before": now.authority_renew_before,
+            "certificate_duration": user_tls.certificate_duration,
+            "renew_before": user_tls.renew_before,
+            "authority_duration": user_tls.authority_duration,
+            "authority_renew_before": user_tls.authority_renew_before,
         }
     )
-    storage = running.storage.model_copy(update={"deletion_policy": wanted.storage.deletion_policy})
-    if founded and running.storage.medium == "Disk":
-        made = size_of_new_volumes(observed.objects.stateful_sets.get(observed.names.stateful_set))
-        storage = storage.model_copy(update={"size": made or wanted.storage.size})
-    members = wanted.members if founded else running.members
-    beside = {"proxy": wanted.proxy, "access": wanted.access, "bootstrap": wanted.bootstrap}
-    return running.model_copy(update={"tls": tls, "storage": storage, "members": members, **beside})
+    storage = running_spec.storage.model_copy(update={"deletion_policy": user_spec.storage.deletion_policy})
+    if founded and running_spec.storage.medium == "Disk":
+        template_size = size_of_new_volumes(observed.objects.stateful_sets.get(observed.names.stateful_set))
+        storage = storage.model_copy(update={"size": template_size or user_spec.storage.size})
+    members = user_spec.members if founded else running_spec.members
+    other_updates = {"proxy": user_spec.proxy, "access": user_spec.access, "bootstrap": user_spec.bootstrap}
+    return running_spec.model_copy(update={"tls": tls, "storage": storage, "members": members, **other_updates})

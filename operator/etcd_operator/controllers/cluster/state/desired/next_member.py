@@ -1,9 +1,8 @@
-"""The pod that is made ahead of etcd's list: that of the next member, while the one before it joins.
+"""Decides whether to create the next member's pod while the previous member is still joining.
 
-Pure. Members join one after the other, but a new volume takes half of the time that a member needs, and can be made
-meanwhile. Such a pod has no file, as no member of etcd has its name yet, so its etcd exits at once should it start too
-early: then the pod goes, and leaves the volume for which it was made. It is never made for a volume that anybody's data
-may be on.
+Members join one at a time, but provisioning a volume takes half of that time and can overlap. The early pod has no
+configuration file, so etcd exits if it starts too soon. The pod is then deleted and its claim remains. No early pod is
+created for a volume that may have data.
 """
 
 from dataclasses import replace
@@ -18,46 +17,50 @@ from etcd_operator.core.kube.names import CLUSTER_ID, Manifest
 
 
 def with_upcoming(observed: Observation, desired: DesiredCluster) -> DesiredCluster:
-    """The blueprint with the member whose pod is to be there before etcd knows of it, if there is one."""
-    wanted = observed.names.members(observed.cluster.spec.members)
+    """Set `next_member` if a pod should exist before its member is added to etcd."""
+    member_names = observed.names.members(observed.cluster.spec.members)
     if (
         not desired.bootstrapped
         or desired.in_memory
-        or desired.replicas >= len(wanted)
+        or desired.replicas >= len(member_names)
         or not _is_steady(observed, desired)
     ):
         return desired
-    name = wanted[desired.replicas]
+    name = member_names[desired.replicas]
     claim, pod = observed.objects.claims.get(observed.names.claim(name)), observed.objects.pods.get(name)
     if claim is not None and not _is_new(observed, claim):
         return desired
     if pod is not None:
         return desired if _has_exited(pod) else replace(desired, upcoming=name)
-    joins = any(desired.member_record(member).joining and _is_bound(observed, member) for member in desired.members)
-    return replace(desired, upcoming=name) if joins and not _is_bound(observed, name) else desired
+    has_joiner = any(
+        desired.member_record(member).joining and _is_bound(observed, member) for member in desired.members
+    )
+    return replace(desired, upcoming=name) if has_joiner and not _is_bound(observed, name) else desired
 
 
 def _is_steady(observed: Observation, desired: DesiredCluster) -> bool:
-    """Whether nothing else changes, and the next member need not wait for a vote of the one before."""
-    wanted = observed.cluster.spec
-    restarting = any(desired.revision_of(member) != desired.target_revision for member in desired.members)
-    growing = desired.spec.storage.size < wanted.storage.size
-    recovering = desired.recovery is not None and desired.recovery.active
-    return not (restarting or growing or recovering) and minor_number(desired.oldest_version) >= MANY_LEARNERS
+    """Whether no other change is in progress, and the etcd version allows more than one learner."""
+    user_spec = observed.cluster.spec
+    is_restarting = any(desired.revision_of(member) != desired.target_revision for member in desired.members)
+    is_expanding = desired.spec.storage.size < user_spec.storage.size
+    is_recovering = desired.recovery is not None and desired.recovery.active
+    return (
+        not (is_restarting or is_expanding or is_recovering) and minor_number(desired.oldest_version) >= MANY_LEARNERS
+    )
 
 
 def _is_new(observed: Observation, claim: Manifest) -> bool:
-    """Whether nothing is known to be on a volume, and it may stay."""
+    """Whether the claim records no data, is large enough and is not terminating."""
     return not (is_terminating(claim) or CLUSTER_ID in annotations(claim) or is_small(claim, observed.cluster.spec))
 
 
 def _is_bound(observed: Observation, member: str) -> bool:
-    """Whether its volume is there. That of a member that joins: it starts before the next one's can be there."""
+    """Whether the member's claim is bound. If so, a joining member starts before the next volume is ready."""
     claim = observed.objects.claims.get(observed.names.claim(member))
     return claim is not None and claim.get("status", {}).get("phase") == "Bound"
 
 
 def _has_exited(pod: Manifest) -> bool:
-    """Whether its etcd has ended once already."""
+    """Whether the etcd container has exited at least once."""
     container = etcd_container(pod)
     return "terminated" in container.get("state", {}) or "terminated" in container.get("lastState", {})

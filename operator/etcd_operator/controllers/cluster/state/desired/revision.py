@@ -1,8 +1,7 @@
-"""What of a spec running members hold on to, and where the user's differs from it.
+"""Defines the applied spec and its revision, and compares it with the user's spec.
 
-Pure. A change that needs an ordered restart or a change of membership must not reach the objects by itself: a
-pod that merely crashes would take it, half applied. So the spec that the members run, the settled one, is kept
-on the objects, and what the user wrote beyond it is pending, by name.
+A change that needs a rolling restart or a membership change must not reach the objects directly, because a pod that
+crashes would pick up a part of it. The objects therefore store the applied spec, and other edits are listed as pending.
 """
 
 import hashlib
@@ -15,9 +14,9 @@ from etcd_operator.controllers.cluster.resources.overlay import overlay_problems
 from etcd_operator.controllers.cluster.state.desired.upgrade import as_before_snapshots
 from etcd_operator.core.etcd.options import check_extra
 
-#: The parts of the spec that a running member holds on to; all others apply at once.
+#: The fields of the applied spec. All other fields take effect immediately.
 SETTLED_FIELDS = ("members", "version", "image", "storage", "resources", "options", "tls", "podTemplate")
-#: Within those, what applies at once all the same.
+#: The paths within those fields that also take effect immediately.
 LIVE_PATHS = (
     ("storage", "deletionPolicy"),
     ("tls", "client", "extraSANs"),
@@ -32,61 +31,61 @@ LIVE_PATHS = (
 
 
 def settled_json(spec: EtcdClusterSpec) -> str:
-    """The settled part of a spec, in one canonical line."""
+    """Serialize the fields of the applied spec as canonical JSON."""
     return json.dumps(_settled(spec), sort_keys=True, separators=(",", ":"))
 
 
-def revision_of(settled: str, restart: str) -> str:
-    """A short name for what of a settled spec a running member holds on to, and for the restart that was asked for.
+def revision_of(applied_json: str, restart: str) -> str:
+    """Return a short hash of an applied spec and the value of the restart annotation.
 
-    Neither the number of members nor the size of the volumes is part of it: those change without a restart. The size
-    of what is kept in memory is a part of the pods.
+    It excludes the member count and the volume size, which change without a restart. It includes the size of in-memory
+    storage, which is part of the pod spec.
     """
-    held = json.loads(settled)
-    held.pop("members", None)
-    storage = held.get("storage", {})
+    fields = json.loads(applied_json)
+    fields.pop("members", None)
+    storage = fields.get("storage", {})
     if storage.get("medium") != "Memory":
         storage.pop("size", None)
-    text = json.dumps([held, restart], sort_keys=True, separators=(",", ":"))
+    text = json.dumps([fields, restart], sort_keys=True, separators=(",", ":"))
     return hashlib.sha256(text.encode()).hexdigest()[:10]
 
 
 def problems(spec: EtcdClusterSpec) -> list[str]:
-    """What is wrong with the spec beyond what the API server can see, one sentence each."""
+    """Return one message for each error in the spec that the CRD's validation cannot detect."""
     overlay = spec.pod_template.model_dump(by_alias=True, exclude_none=True, mode="json")
     return [*check_extra(spec.version, spec.options.extra), *overlay_problems(overlay)]
 
 
-def pending(wanted: EtcdClusterSpec, running: EtcdClusterSpec) -> tuple[str, ...]:
-    """The fields in which the user's spec differs from what runs: `spec.version`, `spec.options.extra`.
+def pending(user_spec: EtcdClusterSpec, running: EtcdClusterSpec) -> tuple[str, ...]:
+    """Return the paths at which the user's spec differs from the running one, such as `spec.version`.
 
-    Of a founded cluster never `spec.members`: who the members are is etcd's to say, and membership follows the spec.
+    After bootstrap they never include `spec.members`, which takes effect through membership changes.
     """
     return tuple(
-        f"spec.{path}" for path in _differences(_settled(wanted), _settled(as_before_snapshots(running, wanted)))
+        f"spec.{path}" for path in _differences(_settled(user_spec), _settled(as_before_snapshots(running, user_spec)))
     )
 
 
-def target_spec(wanted: EtcdClusterSpec, running: EtcdClusterSpec) -> EtcdClusterSpec:
-    """The user's spec, but for what a restart does not bring about: the size of new volumes."""
-    if wanted.storage.medium == "Memory":
-        return wanted
-    storage = wanted.storage.model_copy(update={"size": running.storage.size})
-    return wanted.model_copy(update={"storage": storage})
+def target_spec(user_spec: EtcdClusterSpec, running: EtcdClusterSpec) -> EtcdClusterSpec:
+    """Return the user's spec with the running volume size, which a restart does not change."""
+    if user_spec.storage.medium == "Memory":
+        return user_spec
+    storage = user_spec.storage.model_copy(update={"size": running.storage.size})
+    return user_spec.model_copy(update={"storage": storage})
 
 
 def _settled(spec: EtcdClusterSpec) -> dict[str, Any]:
     full = spec.model_dump(by_alias=True, exclude_none=True, mode="json")
-    kept = {name: full[name] for name in SETTLED_FIELDS if name in full}
+    fields = {name: full[name] for name in SETTLED_FIELDS if name in full}
     for *parents, last in LIVE_PATHS:
-        place: Any = kept
+        section: Any = fields
         for parent in parents:
-            place = place.get(parent, {})
-        place.pop(last, None)
-    for side in ("peer", "client"):  # whose authority it is changes by a rotation
-        if kept.get("tls", {}).get(side, {}).get("mode") == "Provided":
-            kept["tls"][side]["mode"] = "Managed"
-    return kept
+            section = section.get(parent, {})
+        section.pop(last, None)
+    for side in ("peer", "client"):  # A CA rotation handles a change between Provided and Managed.
+        if fields.get("tls", {}).get(side, {}).get("mode") == "Provided":
+            fields["tls"][side]["mode"] = "Managed"
+    return fields
 
 
 def _differences(one: Any, other: Any, path: str = "") -> list[str]:

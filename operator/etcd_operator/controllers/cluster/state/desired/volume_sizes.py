@@ -1,31 +1,26 @@
-"""How large volumes are asked to be, and are.
-
-Pure.
-"""
+"""Reads the requested and actual sizes of claims. A size is `None` if it is not set."""
 
 from etcd_operator.api import EtcdClusterSpec, Quantity
 from etcd_operator.core.kube.names import Manifest
 
 
 def size_of_new_volumes(stateful_set: Manifest | None) -> Quantity | None:
-    """What a StatefulSet's claim template asks for; `None` where there is none."""
+    """Return the storage request of a StatefulSet's claim template."""
     templates = ((stateful_set or {}).get("spec") or {}).get("volumeClaimTemplates") or []
     return requested(templates[0]) if templates else None
 
 
-def is_small(claim: Manifest, wanted: EtcdClusterSpec) -> bool:
-    """Whether a claim asks for less than the user does."""
-    asked = requested(claim)
-    return asked is not None and asked < wanted.storage.size
+def is_small(claim: Manifest, spec: EtcdClusterSpec) -> bool:
+    """Whether the claim requests less than `spec.storage.size`."""
+    size = requested(claim)
+    return size is not None and size < spec.storage.size
 
 
 def requested(claim: Manifest) -> Quantity | None:
-    """How much a volume claim asks for."""
     return _quantity((((claim.get("spec") or {}).get("resources") or {}).get("requests") or {}).get("storage"))
 
 
 def granted(claim: Manifest) -> Quantity | None:
-    """How much a volume claim was given so far."""
     return _quantity(((claim.get("status") or {}).get("capacity") or {}).get("storage"))
 
 

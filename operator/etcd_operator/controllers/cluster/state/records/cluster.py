@@ -1,7 +1,7 @@
-"""What the objects themselves record: a cluster's foundation, the proof of its bootstrap, whose data a volume holds.
+"""Reads the cluster record, the volume records and the proof of bootstrap.
 
-Pure. The proof that bootstrap succeeded stands in the status, on the StatefulSet, on the ConfigMap and on every
-volume, so that losing any of them cannot cause a second bootstrap.
+The proof is the etcd cluster ID. It is stored in the status, on the StatefulSet, on the ConfigMap and on every claim,
+so that losing any of them cannot cause a second bootstrap (invariant 3).
 """
 
 from collections.abc import Iterable
@@ -42,13 +42,13 @@ from etcd_operator.core.kube.names import (
 
 #: The state of a volume whose member is in the member list, as far as the operator knows.
 MEMBER = "member"
-#: The state of a volume whose member was removed from etcd's list: its data is kept and is nobody's any more.
+#: The state of a volume whose member was removed from etcd. Its data is retained but not used.
 MEMBER_REMOVED = "removed"
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ClusterRecord:
-    """What was founded: the incarnation that bootstraps, and the spec that it runs."""
+    """The configuration stored on the ConfigMap and the StatefulSet. See `DesiredCluster` for the fields."""
 
     bootstrap_id: str
     spec: EtcdClusterSpec
@@ -63,7 +63,7 @@ class ClusterRecord:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class VolumeRecord:
-    """Whose data a volume holds; `members` are all members of that cluster when it was written."""
+    """Identifies the data on a volume. `members` lists all members at the time the record was written."""
 
     member: str
     cluster_id: str
@@ -79,19 +79,19 @@ def annotations(manifest: Manifest | None) -> dict[str, str]:
 
 
 def owner_uids(manifest: Manifest) -> list[str]:
-    """The EtcdClusters that own an object."""
+    """Return the UIDs of the EtcdClusters that own an object."""
     owners = manifest["metadata"].get("ownerReferences") or []
     return [owner["uid"] for owner in owners if owner.get("kind") == "EtcdCluster"]
 
 
 def is_leftover(observed: Observation, manifest: Manifest | None) -> bool:
-    """Whether an object belongs to an EtcdCluster of this name that was deleted: it goes, and proves nothing here."""
+    """Whether a deleted EtcdCluster of the same name owns the object. It awaits deletion and proves nothing."""
     owners = owner_uids(manifest) if manifest else []
     return bool(owners) and observed.cluster.metadata.uid not in owners
 
 
 def timestamp(moment: datetime | None) -> str:
-    """Whole seconds in UTC, as Kubernetes writes them; empty for none."""
+    """Format a UTC time in whole seconds, as Kubernetes does. Return "" for `None`."""
     return moment.strftime("%Y-%m-%dT%H:%M:%SZ") if moment else ""
 
 
@@ -100,27 +100,27 @@ def is_terminating(manifest: Manifest | None) -> bool:
 
 
 def foundation_on(manifest: Manifest | None) -> ClusterRecord | None:
-    """The foundation that a StatefulSet or ConfigMap records; `None` where it records none that can be read."""
-    found = annotations(manifest)
-    if not found.get(INCARNATION) or not found.get(APPLIED_SPEC):
+    """Read the record of a StatefulSet or ConfigMap. Return `None` if it is absent or unreadable."""
+    values = annotations(manifest)
+    if not values.get(INCARNATION) or not values.get(APPLIED_SPEC):
         return None
-    if unreadable_keys(found, CONFIGURATION_RECORDS):
+    if unreadable_keys(values, CONFIGURATION_RECORDS):
         return None
     return ClusterRecord(
-        bootstrap_id=found[INCARNATION],
-        spec=parse_spec(found[APPLIED_SPEC]),
-        cluster_id=found.get(CLUSTER_ID, ""),
-        recorded_at=found.get(RECORDED_AT, ""),
-        revision=found.get(REVISION, ""),
-        restart=found.get(RESTART, ""),
-        log_version=found.get(LOG_VERSION, ""),
-        log_index=int(found.get(LOG_INDEX) or 0),
-        revisions=parse_revisions(found.get(REVISIONS) or "{}"),
+        bootstrap_id=values[INCARNATION],
+        spec=parse_spec(values[APPLIED_SPEC]),
+        cluster_id=values.get(CLUSTER_ID, ""),
+        recorded_at=values.get(RECORDED_AT, ""),
+        revision=values.get(REVISION, ""),
+        restart=values.get(RESTART, ""),
+        log_version=values.get(LOG_VERSION, ""),
+        log_index=int(values.get(LOG_INDEX) or 0),
+        revisions=parse_revisions(values.get(REVISIONS) or "{}"),
     )
 
 
 def foundation_objects(observed: Observation) -> list[Manifest | None]:
-    """The objects of this EtcdCluster that record what was founded, the one that pods start from first."""
+    """Return the ConfigMap and then the StatefulSet. Each is `None` if it is missing, left over or superseded."""
     return [
         _own(observed, observed.objects.config_maps, observed.names.config_map),
         _own(observed, observed.objects.stateful_sets, observed.names.stateful_set),
@@ -128,24 +128,24 @@ def foundation_objects(observed: Observation) -> list[Manifest | None]:
 
 
 def foundation(observed: Observation) -> ClusterRecord | None:
-    """The foundation of this cluster: a recorded one first, then the ConfigMap's, which is written before the rest.
+    """Return the cluster record, if any. Prefer one with a cluster ID, then the ConfigMap's, which is written first.
 
-    Once the status has the proof, only the incarnation that it names counts: a ConfigMap that was sent before may
-    arrive after it.
+    Once the status records a bootstrap, a record without a cluster ID must match its bootstrap ID. An earlier ConfigMap
+    write can arrive after the status write.
     """
     config_map, stateful_set = map(foundation_on, foundation_objects(observed))
     for candidate in (config_map, stateful_set):
         if candidate and candidate.cluster_id:
             return candidate
-    proven = observed.cluster.status.bootstrap
+    bootstrap = observed.cluster.status.bootstrap
     for candidate in (config_map, stateful_set):
-        if candidate and (proven is None or candidate.bootstrap_id == proven.incarnation):
+        if candidate and (bootstrap is None or candidate.bootstrap_id == bootstrap.incarnation):
             return candidate
     return None
 
 
-def _own(observed: Observation, named: Named, name: str) -> Manifest | None:
-    manifest = named.get(name)
+def _own(observed: Observation, manifests: Named, name: str) -> Manifest | None:
+    manifest = manifests.get(name)
     return None if is_leftover(observed, manifest) or is_superseded(observed, manifest) else manifest
 
 
@@ -165,19 +165,19 @@ def has_data_of_other_cluster(claim: Manifest, cluster_id: str) -> bool:
 
 
 def volume_record(claim: Manifest, member: str) -> VolumeRecord | None:
-    found = annotations(claim)
-    if not found.get(CLUSTER_ID) or found.get(MEMBER_STATE) != MEMBER or not found.get(INCARNATION):
+    values = annotations(claim)
+    if not values.get(CLUSTER_ID) or values.get(MEMBER_STATE) != MEMBER or not values.get(INCARNATION):
         return None
-    if unreadable_keys(found, VOLUME_RECORDS):
+    if unreadable_keys(values, VOLUME_RECORDS):
         return None
     return VolumeRecord(
         member=member,
-        cluster_id=found[CLUSTER_ID],
-        member_id=found.get(MEMBER_ID, ""),
-        directory_id=found[INCARNATION],
-        members=tuple(filter(None, found.get(MEMBERS, "").split(","))) or (member,),
-        version=found.get(ETCD_VERSION, ""),
-        tls_modes=_tls_modes(found.get(TLS_MODES, "")),
+        cluster_id=values[CLUSTER_ID],
+        member_id=values.get(MEMBER_ID, ""),
+        directory_id=values[INCARNATION],
+        members=tuple(filter(None, values.get(MEMBERS, "").split(","))) or (member,),
+        version=values.get(ETCD_VERSION, ""),
+        tls_modes=_tls_modes(values.get(TLS_MODES, "")),
     )
 
 
@@ -187,7 +187,7 @@ def _tls_modes(recorded: str) -> tuple[str, str] | None:
 
 
 def volume_records(observed: Observation) -> dict[str, VolumeRecord]:
-    """What the volumes record, by member."""
+    """Return the claims' records by member, without claims that are left over or terminating."""
     records = {}
     for name, claim in observed.objects.claims.items():
         member = observed.names.member_of_claim(name)
@@ -215,7 +215,7 @@ def recorded_restore_history(observed: Observation, cluster_id: str) -> frozense
 
 
 def replaced_ids(observed: Observation) -> frozenset[str]:
-    """The cluster IDs that restores have put others in the place of: a record that still has one is only late."""
+    """Return the cluster IDs that restores have replaced. A record with such an ID is outdated, not a conflict."""
     on_claims = (annotations(claim).get(FORMER_ID, "") for claim in observed.objects.claims.values())
     replaced = set(on_claims) - {""}
     for manifest in (*foundation_objects(observed), *observed.objects.claims.values()):
@@ -225,10 +225,11 @@ def replaced_ids(observed: Observation) -> frozenset[str]:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Proof:
-    """That this cluster was bootstrapped, and as which; empty while it was not.
+    """The proof that a cluster was bootstrapped.
 
-    `disputes` are sentences that name records which contradict each other: then nothing is served until a
-    person has decided.
+    Attributes:
+        cluster_id: The etcd cluster ID, or "" if there is no proof.
+        conflicts: Messages about records that contradict each other. A person must resolve them.
     """
 
     cluster_id: str = ""
@@ -237,41 +238,46 @@ class Proof:
 
 
 def proof(observed: Observation) -> Proof:
-    """The proof of bootstrap from wherever it survived: the cluster's own objects first, then the volumes."""
+    """Find the proof in the status, the StatefulSet or the ConfigMap, or else on the claims."""
     status = observed.cluster.status.bootstrap if observed.cluster.status else None
-    found = foundation(observed)
-    own = {
+    cluster_record = foundation(observed)
+    object_ids = {
         "status.bootstrap": status.cluster_id if status else "",
         **{
             f"{kind} {name}": annotations(manifest).get(CLUSTER_ID, "")
-            for kind, named, name in (
+            for kind, manifests, name in (
                 ("StatefulSet", observed.objects.stateful_sets, observed.names.stateful_set),
                 ("ConfigMap", observed.objects.config_maps, observed.names.config_map),
             )
-            for manifest in [_own(observed, named, name)]
+            for manifest in [_own(observed, manifests, name)]
         },
     }
-    volumes = {
-        f"PersistentVolumeClaim {observed.names.claim(m)}": r.cluster_id for m, r in volume_records(observed).items()
+    volume_ids = {
+        f"PersistentVolumeClaim {observed.names.claim(member)}": record.cluster_id
+        for member, record in volume_records(observed).items()
     }
     replaced = replaced_ids(observed)
-    for records in (own, volumes):
-        told = {source: cluster_id for source, cluster_id in records.items() if cluster_id not in ("", *replaced)}
-        if told and records is volumes and observed.cluster.spec.storage.medium == "Memory":
-            return Proof(disputes=(_kept(told),))
-        if len(set(told.values())) > 1:
-            return Proof(disputes=(_dispute(told),))
-        if told:
-            at = (found.recorded_at if found else "") or (timestamp(status.recorded_at) if status else "")
-            return Proof(cluster_id=next(iter(told.values())), recorded_at=at)
-    if found is None and (left := _left_behind(observed)):
-        return Proof(disputes=(left,))
+    for records in (object_ids, volume_ids):
+        cluster_ids = {
+            source: cluster_id for source, cluster_id in records.items() if cluster_id not in ("", *replaced)
+        }
+        if cluster_ids and records is volume_ids and observed.cluster.spec.storage.medium == "Memory":
+            return Proof(disputes=(_kept(cluster_ids),))
+        if len(set(cluster_ids.values())) > 1:
+            return Proof(disputes=(_dispute(cluster_ids),))
+        if cluster_ids:
+            recorded_at = (cluster_record.recorded_at if cluster_record else "") or (
+                timestamp(status.recorded_at) if status else ""
+            )
+            return Proof(cluster_id=next(iter(cluster_ids.values())), recorded_at=recorded_at)
+    if cluster_record is None and (conflict := _left_behind(observed)):
+        return Proof(disputes=(conflict,))
     return Proof()
 
 
 def _left_behind(observed: Observation) -> str:
-    """What removed members of an etcd left on volumes, where no volume of its members is there; empty for nothing."""
-    left = {
+    """Describe the claims of removed members, or return "" if there are none. Used if no other record exists."""
+    ids = {
         name: annotations(claim)[CLUSTER_ID]
         for name, claim in observed.objects.claims.items()
         if observed.names.member_of_claim(name)
@@ -279,30 +285,30 @@ def _left_behind(observed: Observation) -> str:
         and annotations(claim).get(CLUSTER_ID)
         and not (is_terminating(claim) or is_leftover(observed, claim))
     }
-    if not left:
+    if not ids:
         return ""
     return (
-        f"PersistentVolumeClaims {', '.join(sorted(left))} hold what removed members of etcd cluster "
-        f"{', '.join(sorted(set(left.values())))} had, and no volume of its members is there; put the lost volumes "
+        f"PersistentVolumeClaims {', '.join(sorted(ids))} hold what removed members of etcd cluster "
+        f"{', '.join(sorted(set(ids.values())))} had, and no volume of its members is there; put the lost volumes "
         "back, or, to start with an empty etcd, delete these claims or give this EtcdCluster another name"
     )
 
 
-def _kept(told: dict[str, str]) -> str:
-    claims = ", ".join(f"{source} holds etcd cluster {cluster_id}" for source, cluster_id in told.items())
+def _kept(cluster_ids: dict[str, str]) -> str:
+    claims = ", ".join(f"{source} holds etcd cluster {cluster_id}" for source, cluster_id in cluster_ids.items())
     return (
         f"volumes of an EtcdCluster of this name were kept, and spec.storage.medium is Memory ({claims}); "
         "delete them, or give this EtcdCluster another name"
     )
 
 
-def _dispute(told: dict[str, str]) -> str:
-    claims = ", ".join(f"{source} says {cluster_id}" for source, cluster_id in told.items())
+def _dispute(cluster_ids: dict[str, str]) -> str:
+    claims = ", ".join(f"{source} says {cluster_id}" for source, cluster_id in cluster_ids.items())
     return f"records name different etcd clusters ({claims}); remove or rename what does not belong here"
 
 
 def recorded_members(names: Names, records: Iterable[VolumeRecord], cluster_id: str) -> set[str]:
-    """Every member that the volumes of this etcd cluster know of; a name that cannot be a member's does not count."""
+    """Return all members that this cluster's volume records list. Invalid member names are ignored."""
     recorded = {
         member for record in records if record.cluster_id == cluster_id for member in (record.member, *record.members)
     }

@@ -1,8 +1,7 @@
-"""Who the members are: etcd's own list where a quorum confirms it, else what the objects record.
+"""Determines the members: from etcd's member list if a quorum confirms it, otherwise from the stored records.
 
-Pure. The list is the truth and the objects follow it, so that a change of membership that was cut short at any point
-is simply seen again and finished. No entry of the list is ever served from a directory of another member: one that
-was added after the founding has its member ID for the directory's name.
+The member list is the source of truth, so the next reconcile detects and completes an interrupted membership change.
+A member that is added after bootstrap uses its ID as its directory name, so it never opens another member's data.
 """
 
 from collections.abc import Callable, Mapping
@@ -46,7 +45,7 @@ Record = TypeVar("Record")
 
 
 def member_list(observed: Observation, cluster_id: str) -> tuple[MemberList | None, bool]:
-    """etcd's member list and whether a quorum confirmed it; lists of other etcd clusters do not count."""
+    """Return etcd's member list and whether a quorum confirmed it. Lists from other etcd clusters are ignored."""
     answers = [answer for answer in observed.answers.values() if answer.members]
     for answer in sorted(answers, key=lambda answer: not answer.linearizable):
         assert answer.members
@@ -56,26 +55,26 @@ def member_list(observed: Observation, cluster_id: str) -> tuple[MemberList | No
 
 
 def recorded_seats(observed: Observation) -> Seats:
-    """The seats that the ConfigMap records, which is what pods start from; else the StatefulSet's copy of them."""
+    """Read the member records from the ConfigMap, from which pods start, or else from the StatefulSet."""
     for manifest in foundation_objects(observed):
-        if seats := seats_on(manifest):
-            return seats
+        if records := seats_on(manifest):
+            return records
     return {}
 
 
 def recorded_recovery(observed: Observation) -> Recovery | None:
-    """The last rebuild from one member's data, as the ConfigMap records it, else the StatefulSet."""
+    """Read the last quorum recovery from the ConfigMap, or from the StatefulSet if the ConfigMap is missing."""
     manifest = next((manifest for manifest in foundation_objects(observed) if manifest is not None), None)
     return _parsed(parse_recovery, annotations(manifest).get(RECOVERY, ""))
 
 
 def recorded_restore(observed: Observation) -> Restore | None:
-    """The restore that is prepared, as the objects record it."""
+    """Read the restore that has not reached its cutover."""
     return _parsed(parse_restore, _on_foundation(observed, RESTORE))
 
 
 def recorded_restored(observed: Observation) -> Restored | None:
-    """The last restore that the members were switched to, as the objects record it."""
+    """Read the last restore that reached its cutover."""
     return _parsed(parse_restored, _on_foundation(observed, RESTORED))
 
 
@@ -110,58 +109,58 @@ def recorded_reverted_rollout(observed: Observation) -> RevertedRollout | None:
 
 
 def _on_foundation(observed: Observation, key: str) -> str:
-    """An annotation of the object that counts for the foundation: the ConfigMap, unless somebody stripped it."""
+    """Read an annotation from the first object that has a cluster record. Return "" if it is absent."""
     manifest = next((manifest for manifest in foundation_objects(observed) if foundation_on(manifest)), None)
     return annotations(manifest).get(key, "")
 
 
 def seats_on(manifest: Manifest | None) -> Seats:
-    """The seats in an object's annotation; empty where there are none that can be read."""
+    """Read the member records of one object. Return {} if they are absent or unreadable."""
     return _parsed(parse_members, annotations(manifest).get(ROSTER, "")) or {}
 
 
 def seats(observed: Observation, base: DesiredCluster, volumes: Mapping[str, VolumeRecord]) -> Seats:
-    """Every member of a founded cluster. `base` tells its founders, `volumes` whose data is where."""
+    """Compute the member records of a bootstrapped cluster. `base` supplies the initial members."""
     recorded = recorded_seats(observed)
-    found = _seats(observed, base, volumes, recorded)
+    records = _seats(observed, base, volumes, recorded)
     if not base.in_memory:
-        return found
-    return {name: _with_pod(observed, base, name, seat, recorded.get(name)) for name, seat in found.items()}
+        return records
+    return {name: _with_pod(observed, base, name, record, recorded.get(name)) for name, record in records.items()}
 
 
 def _with_pod(
-    observed: Observation, base: DesiredCluster, name: str, seat: MemberRecord, recorded: MemberRecord | None
+    observed: Observation, base: DesiredCluster, name: str, record: MemberRecord, recorded: MemberRecord | None
 ) -> MemberRecord:
-    """The seat with the pod that has the member's data, once etcd answered there as just this member."""
+    """Record which pod has the member's in-memory data, once that pod responds with the member's identity."""
     pod, answer = observed.objects.pods.get(name), observed.answers.get(name)
     report = answer.status if answer else None
-    if pod and report and (hex_id(report.cluster_id), hex_id(report.member_id)) == (base.cluster_id, seat.member_id):
-        return replace(seat, pod=pod["metadata"]["uid"])
-    if recorded is not None and recorded.member_id == seat.member_id:
-        return replace(seat, pod=recorded.pod)
-    return seat
+    if pod and report and (hex_id(report.cluster_id), hex_id(report.member_id)) == (base.cluster_id, record.member_id):
+        return replace(record, pod=pod["metadata"]["uid"])
+    if recorded is not None and recorded.member_id == record.member_id:
+        return replace(record, pod=recorded.pod)
+    return record
 
 
 def _seats(observed: Observation, base: DesiredCluster, volumes: Mapping[str, VolumeRecord], recorded: Seats) -> Seats:
-    listed, confirmed = member_list(observed, base.cluster_id)
-    named = {name: member for member in (listed.members if listed else ()) if (name := _name(base, member))}
-    if named and confirmed:
+    etcd_list, confirmed = member_list(observed, base.cluster_id)
+    by_name = {name: member for member in (etcd_list.members if etcd_list else ()) if (name := _name(base, member))}
+    if by_name and confirmed:
         return {
             name: _restarting(_seat(name, member, base, recorded.get(name), volumes.get(name)), recorded.get(name))
-            for name, member in named.items()
+            for name, member in by_name.items()
         }
     if recorded:
         return {
-            name: _updated_from_volume(observed, seat, volumes.get(name), named.get(name))
-            for name, seat in recorded.items()
+            name: _updated_from_volume(observed, record, volumes.get(name), by_name.get(name))
+            for name, record in recorded.items()
         }
-    # The founders only where nothing else is known: one that was removed since must not start on its old data again.
-    members = {*named, *recorded_members(base.names, volumes.values(), base.cluster_id)} or {*base.members}
+    # The initial members are the last resort, because one that was removed must not start on its old data again.
+    members = {*by_name, *recorded_members(base.names, volumes.values(), base.cluster_id)} or {*base.members}
     return {name: _recorded_on(volumes.get(name)) or MemberRecord(directory_id=base.bootstrap_id) for name in members}
 
 
 def _updated_from_volume(
-    observed: Observation, seat: MemberRecord, volume: VolumeRecord | None, listed: Member | None
+    observed: Observation, record: MemberRecord, volume: VolumeRecord | None, list_entry: Member | None
 ) -> MemberRecord:
     """Return the member on the volume if it has replaced the recorded one, as after the import of an old export.
 
@@ -169,23 +168,23 @@ def _updated_from_volume(
     member is never joining. It therefore cannot start on an empty directory (invariant 2).
     """
     # Only a member that was added after bootstrap uses its ID as the name of its directory.
-    if volume is None or volume.member_id == seat.member_id or volume.directory_id != volume.member_id:
-        return seat
-    is_initial_member = seat.directory_id != seat.member_id
+    if volume is None or volume.member_id == record.member_id or volume.directory_id != volume.member_id:
+        return record
+    is_initial_member = record.directory_id != record.member_id
     claim = observed.objects.claims[observed.names.claim(volume.member)]
-    is_retired = seat.directory_id in parse_old_data(annotations(claim).get(OLD_DATA, ""))
+    is_retired = record.directory_id in parse_old_data(annotations(claim).get(OLD_DATA, ""))
     # A member list without a quorum can be outdated. It counts only if the recorded member has no data.
     pod = observed.objects.pods.get(volume.member)
     problem = pod_trouble(pod, observed.complaints, observed.at) if pod else None
-    has_no_data = not seat.joining and problem is not None and problem.reason == DATA_MISSING
-    is_volume_listed = listed is not None and hex_id(listed.id) == volume.member_id
+    has_no_data = not record.joining and problem is not None and problem.reason == DATA_MISSING
+    is_volume_listed = list_entry is not None and hex_id(list_entry.id) == volume.member_id
     if is_initial_member or is_retired or (has_no_data and is_volume_listed):
-        return replace(seat, directory_id=volume.directory_id, member_id=volume.member_id, joining=False)
-    return seat
+        return replace(record, directory_id=volume.directory_id, member_id=volume.member_id, joining=False)
+    return record
 
 
 def _name(base: DesiredCluster, member: Member) -> str:
-    """The name of a member of this StatefulSet, by its peer URL: one that was added has no other before it starts."""
+    """Return the member's pod name, or "" if it is not ours. An unstarted member has only a peer URL and no name."""
     host = member.peer_urls[0].rpartition("://")[2].partition(".")[0] if member.peer_urls else ""
     name = host if base.peer_url(host) in member.peer_urls else member.name
     return name if base.names.ordinal(name) is not None else ""
@@ -194,27 +193,29 @@ def _name(base: DesiredCluster, member: Member) -> str:
 def _seat(
     name: str, member: Member, base: DesiredCluster, recorded: MemberRecord | None, volume: VolumeRecord | None
 ) -> MemberRecord:
-    own = hex_id(member.id)
-    if not member.started and base.founding_member_id(name) == own:
-        return MemberRecord(directory_id=base.bootstrap_id, member_id=own)  # restored from a backup, and about to start
+    member_id = hex_id(member.id)
+    if not member.started and base.founding_member_id(name) == member_id:
+        return MemberRecord(
+            directory_id=base.bootstrap_id, member_id=member_id
+        )  # Restored from a backup, about to start.
     if not member.started:
-        return MemberRecord(directory_id=own, member_id=own, joining=True)
-    if volume is not None and volume.member_id == own:
-        return MemberRecord(directory_id=volume.directory_id, member_id=own)
-    if recorded is not None and recorded.member_id == own:
-        return MemberRecord(directory_id=recorded.directory_id, member_id=own)
-    if base.founding_member_id(name) == own:
-        return MemberRecord(directory_id=base.bootstrap_id, member_id=own)
+        return MemberRecord(directory_id=member_id, member_id=member_id, joining=True)
+    if volume is not None and volume.member_id == member_id:
+        return MemberRecord(directory_id=volume.directory_id, member_id=member_id)
+    if recorded is not None and recorded.member_id == member_id:
+        return MemberRecord(directory_id=recorded.directory_id, member_id=member_id)
+    if base.founding_member_id(name) == member_id:
+        return MemberRecord(directory_id=base.bootstrap_id, member_id=member_id)
     if recorded is not None and not recorded.member_id:
-        return MemberRecord(directory_id=recorded.directory_id, member_id=own)
-    return MemberRecord(directory_id=own, member_id=own)
+        return MemberRecord(directory_id=recorded.directory_id, member_id=member_id)
+    return MemberRecord(directory_id=member_id, member_id=member_id)
 
 
-def _restarting(seat: MemberRecord, recorded: MemberRecord | None) -> MemberRecord:
-    """The seat with what is recorded of its restart; a member that is new under its name has none behind it."""
-    if recorded is None or (recorded.member_id and recorded.member_id != seat.member_id):
-        return seat
-    return replace(seat, revision=recorded.revision, outdated_pod=recorded.outdated_pod)
+def _restarting(record: MemberRecord, recorded: MemberRecord | None) -> MemberRecord:
+    """Carry over the stored rollout progress, unless a new member has taken this name."""
+    if recorded is None or (recorded.member_id and recorded.member_id != record.member_id):
+        return record
+    return replace(record, revision=recorded.revision, outdated_pod=recorded.outdated_pod)
 
 
 def _recorded_on(volume: VolumeRecord | None) -> MemberRecord | None:
