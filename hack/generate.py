@@ -1,6 +1,6 @@
-"""Write the manifests that are generated from the models; with --check only tell which differ.
+"""Generate the CRDs from the API models. With --check, only report the files that differ.
 
-`crds/` holds one CustomResourceDefinition per kind. Nobody edits these files by hand.
+`crds/` contains one CustomResourceDefinition per kind. Do not edit these files by hand.
 """
 
 import argparse
@@ -19,7 +19,7 @@ HEADER = "# Generated from operator/etcd_operator/api by hack/generate; edit the
 
 
 class _Dumper(yaml.SafeDumper):
-    """Block style for text of several lines, no aliases, lists indented below their key."""
+    """Writes multiline strings in block style, indents lists, and uses no aliases."""
 
     def ignore_aliases(self, data: Any) -> bool:
         return True
@@ -36,21 +36,21 @@ _Dumper.add_representer(str, _text)
 
 
 def manifest_text(manifest: dict[str, Any]) -> str:
-    """The manifest as YAML in the order of its keys, under a line that tells where it comes from."""
+    """Return the manifest as YAML with the generated-file header, preserving key order."""
     return HEADER + yaml.dump(manifest, Dumper=_Dumper, sort_keys=False, width=110, allow_unicode=True)
 
 
 def outputs() -> dict[Path, str]:
-    """Every generated file, by its path from the root of the project, with what it must hold."""
+    """Return the content of each generated file, by its path relative to the repository root."""
     return {Path("crds") / f"{kind.info.plural}.yaml": manifest_text(crd(kind)) for kind in KINDS}
 
 
 def differing(root: Path) -> list[Path]:
-    """The generated files that are missing or differ, and files in crds/ that nothing generates."""
-    wanted = outputs()
-    stale = [path for path, text in wanted.items() if not (root / path).exists() or (root / path).read_text() != text]
-    strangers = [path.relative_to(root) for path in sorted((root / "crds").glob("*.yaml"))]
-    return stale + [path for path in strangers if path not in wanted]
+    """Return the generated files that are missing or differ, and any other files in crds/."""
+    expected = outputs()
+    stale = [path for path, text in expected.items() if not (root / path).exists() or (root / path).read_text() != text]
+    existing = [path.relative_to(root) for path in sorted((root / "crds").glob("*.yaml"))]
+    return stale + [path for path in existing if path not in expected]
 
 
 def main() -> int:

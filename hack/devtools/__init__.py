@@ -1,1 +1,1 @@
-"""What `hack/test`, `hack/demo` and `hack/bench` are made of; nothing here is part of the operator's image."""
+"""Implements `hack/test`, `hack/demo` and `hack/bench`. This package is not part of the operator image."""

@@ -1,4 +1,4 @@
-"""Where an EtcdCluster with TLS answers clients, as its pods come and go. For tests and benches."""
+"""Tracks the client endpoints of a TLS-enabled EtcdCluster for tests and benchmarks."""
 
 import base64
 import threading
@@ -11,9 +11,9 @@ from etcd_operator.core.kube.names import CLUSTER_LABEL
 
 @dataclass(kw_only=True, slots=True)
 class Endpoints:
-    """The members of an EtcdCluster by name, from `follow` to `stop`; those known last after it.
+    """An EtcdCluster's endpoints by pod name, kept up to date between `start` and `stop`.
 
-    application: the pods' `app.kubernetes.io/name`: `etcd` for members, `etcd-proxy` for the proxies before them.
+    `application` selects the pods by `app.kubernetes.io/name`: `etcd` for members, or `etcd-proxy` for proxies.
     """
 
     cluster: kube.Cluster
@@ -25,13 +25,13 @@ class Endpoints:
     _stop: threading.Event = field(default_factory=threading.Event)
 
     def follow(self) -> None:
-        """Begin to follow the pods, and the Secret. Raises AssertionError while clients have none."""
+        """Start watching the pods and the client Secret. Raises AssertionError if the Secret does not exist."""
         self._who = self._identity()
         threading.Thread(target=self._follow_pods, daemon=True, name="endpoints").start()
         threading.Thread(target=self._follow_secret, daemon=True, name="endpoints' Secret").start()
 
     def read(self) -> dict[str, Endpoint]:
-        """Those of this moment, without following. Raises AssertionError while clients have no Secret."""
+        """Read the endpoints once. Raises AssertionError if the client Secret does not exist."""
         self._who = self._identity()
         self._note(
             {pod["metadata"]["name"]: pod for pod in self.cluster.list("pods", self.namespace, labels=self._labels)}
@@ -39,15 +39,15 @@ class Endpoints:
         return self.now
 
     def stop(self) -> None:
-        """Follow no more."""
+        """Stop watching. The last known endpoints remain available."""
         self._stop.set()
 
     @property
     def now(self) -> dict[str, Endpoint]:
-        """Each member's address, with who to be and whom to trust by the Secret as it is."""
-        host, who = f"{self.name}.{self.namespace}.svc", self._who
+        """The last known endpoints, with the TLS identity from the client Secret."""
+        host, identity = f"{self.name}.{self.namespace}.svc", self._who
         return {
-            name: Endpoint(address=f"{address}:2379", server_name=host, tls=who)
+            name: Endpoint(address=f"{address}:2379", server_name=host, tls=identity)
             for name, address in self._addresses.items()
         }
 
@@ -68,7 +68,7 @@ class Endpoints:
         self._addresses = {name: address for name, address in addresses.items() if address}
 
     def _follow_secret(self) -> None:
-        """As a client that reads its Secret again when it changes."""
+        """Reload the TLS identity whenever the client Secret changes."""
         cluster = self.cluster.apart()
         fields = f"metadata.name={self.name}-client"
         while not self._stop.is_set():

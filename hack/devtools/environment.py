@@ -1,6 +1,6 @@
-"""Where the tests, the demo and the bench run: a local cluster with the operator installed as a user would.
+"""Sets up a local cluster with the operator for the tests, the demo and the benchmarks.
 
-The operator gets exactly what deploy/ gives it; only the image's name is replaced. Waiting is done on watches.
+The operator is installed from the manifests in deploy/. Only the image name is replaced.
 """
 
 import contextlib
@@ -19,20 +19,20 @@ from localcluster.cluster import Cluster as LocalCluster
 from localcluster.errors import ClusterError
 from localcluster.progress import Progress
 
-#: Where local clusters' API servers are (localcluster.addresses): reached directly, whatever proxy this machine has.
+#: The address range of local API servers (localcluster.addresses). Requests to it bypass any HTTP proxy.
 LOCAL_ADDRESSES = "198.18.0.0/15"
-#: Enough to spread three members.
+#: One node for each of three members.
 NODES = 3
-#: What can go wrong on the way, each with a message for the person at the terminal.
+#: Expected setup errors. Their messages are written for the user.
 FAILURES = (ClusterError, artifacts.BuildError, kube.KubectlError, kube.Timeout)
-#: Seconds that an operator may take from `kubectl apply` to all replicas ready.
+#: Time limit from `kubectl apply` until all operator replicas are ready.
 INSTALL_TIMEOUT = 120.0
 
 
 def local_cluster(name: str, nodes: int | None, progress: Progress, *, kubernetes: str | None = None) -> LocalCluster:
-    """The local cluster of that name, up and healthy, with kubectl on this process's PATH.
+    """Start or reuse the named local cluster, and add kubectl to this process's PATH.
 
-    `nodes`: None takes the cluster as large as it is, three nodes where there is none. Raises what `FAILURES` lists.
+    If `nodes` is None, an existing cluster keeps its size and a new one has three nodes. Raises `SETUP_ERRORS`.
     """
     folder = artifacts.ensure_kubectl(progress).parent
     if str(folder) not in os.environ["PATH"].split(os.pathsep):
@@ -45,7 +45,7 @@ def local_cluster(name: str, nodes: int | None, progress: Progress, *, kubernete
 
 
 def exists(name: str) -> bool:
-    """Whether there is a local cluster of that name, in whatever state."""
+    """Whether the named local cluster exists, in any state."""
     try:
         LocalCluster.find(name)
     except ClusterError:
@@ -54,18 +54,18 @@ def exists(name: str) -> bool:
 
 
 def begin_images(progress: Progress) -> None:
-    """Make what `load_images` brings in a thread, while programs are built and nodes start: it needs neither."""
+    """Build the images for `load_images` in a background thread, so that the cluster can start in parallel."""
 
-    def make() -> None:
-        with contextlib.suppress(artifacts.BuildError):  # `load_images` tries once more, and tells why not
+    def build() -> None:
+        with contextlib.suppress(artifacts.BuildError):  # `load_images` retries and reports the error.
             artifacts.ensure_operator_image(progress)
             artifacts.ensure_haproxy_image(progress)
 
-    threading.Thread(target=make, daemon=True).start()
+    threading.Thread(target=build, daemon=True).start()
 
 
 def load_images(local: LocalCluster, progress: Progress) -> str:
-    """Bring the operator, built from the checkout, and the proxy to all nodes; returns the operator's image."""
+    """Load the proxy image and the locally built operator image onto all nodes. Return the operator image name."""
     image, archive = artifacts.ensure_operator_image(progress)
     local.load(archive)
     local.load(artifacts.ensure_haproxy_image(progress))
@@ -73,18 +73,18 @@ def load_images(local: LocalCluster, progress: Progress) -> str:
 
 
 def install(cluster: kube.Cluster, image: str, *, flavour: str = "install.yaml", namespace: str = OPERATOR) -> None:
-    """Apply an install manifest with that image, into that namespace, and wait until every replica is ready."""
-    wanted = list(manifests.documents((DEPLOY / flavour).read_text()))
-    text = yaml.safe_dump_all(manifests.with_operator_image(wanted, image))
+    """Apply an install manifest with the given image and namespace, and wait until every replica is ready."""
+    documents = list(manifests.documents((DEPLOY / flavour).read_text()))
+    text = yaml.safe_dump_all(manifests.with_operator_image(documents, image))
     cluster.apply(text.replace(f"namespace: {OPERATOR}\n", f"namespace: {namespace}\n"))
     wait_for_operator(cluster, namespace=namespace)
     wait_until_listed(cluster)
 
 
 def wait_until_listed(cluster: kube.Cluster) -> None:
-    """Wait until kubectl finds the kinds: what it looks them up in is some seconds behind on a slow machine (seen).
+    """Poll until API discovery lists the operator's API group. Raises kube.Timeout.
 
-    Raises kube.Timeout. There is nothing to watch for it, so ask again.
+    kubectl depends on discovery, which cannot be watched and was observed to lag by seconds on a slow machine.
     """
     deadline = time.monotonic() + INSTALL_TIMEOUT
     while f'"{GROUP}"' not in cluster.request("GET", "/apis").text:
@@ -94,31 +94,31 @@ def wait_until_listed(cluster: kube.Cluster) -> None:
 
 
 def wait_for_operator(cluster: kube.Cluster, *, namespace: str = OPERATOR, timeout: float = INSTALL_TIMEOUT) -> None:
-    """Wait until the newest version of the operator runs with every replica ready and nothing older beside it."""
+    """Wait until every operator replica is updated and ready, and no old replica remains."""
     cluster.wait_for_one(
         rolled_out, "deployments", namespace, OPERATOR, timeout=timeout, what="the operator rolled out"
     )
 
 
 def rolled_out(deployment: kube.Manifest) -> bool:
-    """What `kubectl rollout status` waits for."""
-    status, wanted = deployment.get("status", {}), deployment["spec"]["replicas"]
-    seen = status.get("observedGeneration", 0) >= deployment["metadata"]["generation"]
+    """Whether the Deployment has reached the state that `kubectl rollout status` waits for."""
+    status, desired = deployment.get("status", {}), deployment["spec"]["replicas"]
+    is_current = status.get("observedGeneration", 0) >= deployment["metadata"]["generation"]
     counts = (status.get(key, 0) for key in ("replicas", "updatedReplicas", "availableReplicas"))
-    return seen and all(count == wanted for count in counts)
+    return is_current and all(count == desired for count in counts)
 
 
 def make_namespace(cluster: kube.Cluster, name: str, *, timeout: float = 120.0) -> None:
-    """A namespace that enforces restricted Pod Security, as production does; one that is going is waited for first."""
-    found = cluster.get("namespaces", None, name)
-    if found and "deletionTimestamp" in found["metadata"]:
+    """Create a namespace that enforces restricted Pod Security. If it is terminating, first wait for its deletion."""
+    existing = cluster.get("namespaces", None, name)
+    if existing and "deletionTimestamp" in existing["metadata"]:
         cluster.wait_until_gone("namespaces", None, name=name, timeout=timeout)
     labels = {"pod-security.kubernetes.io/enforce": "restricted"}
     cluster.apply({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name, "labels": labels}})
 
 
 def leader_pod(cluster: kube.Cluster, *, namespace: str = OPERATOR) -> str:
-    """The operator's pod that leads now, as its Lease says; empty where none does."""
+    """Return the name of the operator pod that holds the Lease, or "" if there is none."""
     lease = cluster.get("leases", namespace, OPERATOR)
     holder = str((lease or {}).get("spec", {}).get("holderIdentity") or "")
     pods = (
@@ -128,7 +128,7 @@ def leader_pod(cluster: kube.Cluster, *, namespace: str = OPERATOR) -> str:
 
 
 def operator_metrics(cluster: kube.Cluster, pod: str, *, namespace: str = OPERATOR) -> str:
-    """What an operator pod's /metrics says, through the API server, so that it works on any cluster."""
+    """Read an operator pod's /metrics through the API server proxy, which works on any cluster."""
     path = f"{kube.path_of('pods', namespace)}/{pod}:8080/proxy/metrics"
     response = cluster.request("GET", path)
     response.raise_for_status()
@@ -136,18 +136,18 @@ def operator_metrics(cluster: kube.Cluster, pod: str, *, namespace: str = OPERAT
 
 
 def is_available(etcd: kube.Manifest) -> bool:
-    """Whether an EtcdCluster has every member healthy and says so about its newest spec."""
-    status, wanted = etcd.get("status", {}), etcd["spec"]["members"]
+    """Whether an EtcdCluster is Available at its current generation and all members are healthy."""
+    status, desired = etcd.get("status", {}), etcd["spec"]["members"]
     healthy = sum(1 for member in status.get("members", []) if member.get("healthy"))
-    return kube.is_true(etcd, "Available") and status.get("readyMembers") == wanted == healthy
+    return kube.is_true(etcd, "Available") and status.get("readyMembers") == desired == healthy
 
 
 def etcdctl_pod(etcd: str) -> str:
-    """The manifest of docs/etcdctl.yaml for an EtcdCluster of that name."""
+    """Return docs/etcdctl.yaml, adapted to the named EtcdCluster."""
     text = (ROOT / "docs" / "etcdctl.yaml").read_text()
     return text.replace("sample-client", f"{etcd}-client").replace("name: etcdctl\nspec", f"name: {etcd}-etcdctl\nspec")
 
 
 def relative(path: Path) -> str:
-    """A path as one would type it in the checkout."""
+    """Return the path relative to the repository root, or unchanged if it is outside the repository."""
     return str(path.relative_to(ROOT)) if path.is_relative_to(ROOT) else str(path)

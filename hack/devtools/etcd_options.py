@@ -1,8 +1,7 @@
-"""Which keys etcd's configuration file has, version by version, read from etcd's own sources.
+"""Extracts the configuration file keys of each supported version from etcd's source code.
 
-etcd ignores keys of its configuration file that it does not know, so the operator has to know them. The file's keys
-are the JSON tags of `embed.Config` and the structs beside it; their Go types tell what a value must be. Run by
-`hack/generate-etcd-options`; nothing of it is needed at run time.
+etcd ignores unknown keys, so the operator must validate them. The keys are the JSON tags of `embed.Config` and related
+structs, and the Go types determine the value types. Only `hack/generate-etcd-options` runs this module.
 """
 
 import argparse
@@ -47,7 +46,7 @@ def main() -> int:
 
 
 def collect() -> dict[str, object]:
-    """Per minor version its keys with their types and its feature gates; and which gate took a key's place."""
+    """Return the keys and feature gates of each minor version, and the feature gates that replaced keys."""
     versions: dict[str, object] = {}
     gate_of_key: dict[str, str] = {}
     for version in VERSIONS:
@@ -64,24 +63,24 @@ def collect() -> dict[str, object]:
 
 
 def keys(config: str) -> dict[str, str]:
-    """The top-level keys of one version's embed/config.go, with what their values must be."""
-    found = {}
+    """Return the top-level keys and their value types from the text of embed/config.go."""
+    key_types = {}
     for struct in ("Config", "configJSON"):
         body = re.search(rf"^type {struct} struct \{{\n(.*?)^\}}", config, re.MULTILINE | re.DOTALL)
         if body is None:
             raise ValueError(f"embed/config.go has no struct {struct}")
         for kind, key in FIELD.findall(body[1]):
-            found[key] = TYPES.get(kind, "object")
-    found.pop("grpc-additional-server-options", None)  # a Go interface: for programs that embed etcd
-    return found
+            key_types[key] = TYPES.get(kind, "object")
+    key_types.pop("grpc-additional-server-options", None)  # A Go interface that only programs embedding etcd can set.
+    return key_types
 
 
 def module_source(version: str) -> Path:
-    """The folder of etcd's server module at that version, downloaded by `go` where it is missing."""
+    """Return the directory of etcd's server module at the version. `go` downloads it if necessary."""
     with tempfile.TemporaryDirectory() as empty:
         command = ["go", "mod", "download", "-json", f"go.etcd.io/etcd/server/v3@v{version}"]
-        done = subprocess.run(command, cwd=empty, capture_output=True, text=True, check=True)
-    return Path(json.loads(done.stdout)["Dir"])
+        result = subprocess.run(command, cwd=empty, capture_output=True, text=True, check=True)
+    return Path(json.loads(result.stdout)["Dir"])
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-"""Several watches as one stream, for whoever shows or times what happens across kinds."""
+"""Merges the watches of several resources into one stream."""
 
 import queue
 import threading
@@ -8,16 +8,16 @@ from pathlib import Path
 
 from devtools.kube import Cluster, Snapshot
 
-#: The newest snapshot of each collection that is followed, by its plural; one not seen yet is absent.
+#: The latest snapshot of each watched resource, by plural name. A resource is absent until it is first listed.
 Picture = dict[str, Snapshot]
 
 
 def follow(
     kubeconfig: Path, plurals: Sequence[str], namespace: str, *, labels: str = "", timeout: float
 ) -> Iterator[Picture]:
-    """The collections after every change to any of them, until `timeout` seconds have passed.
+    """Yield the snapshots of all resources whenever one changes, for `timeout` seconds.
 
-    Each watch has its own thread and its own connection. `labels` selects in all collections.
+    Each watch has its own thread and connection. The `labels` selector applies to all resources.
     """
     events: queue.Queue[tuple[str, Snapshot]] = queue.Queue()
     deadline = time.monotonic() + timeout
@@ -31,14 +31,14 @@ def follow(
 
     for plural in plurals:
         threading.Thread(target=watch, args=(plural,), daemon=True, name=f"watch {plural}").start()
-    picture: Picture = {}
+    snapshots: Picture = {}
     try:
-        while (left := deadline - time.monotonic()) > 0:
+        while (remaining := deadline - time.monotonic()) > 0:
             try:
-                plural, snapshot = events.get(timeout=left)
+                plural, snapshot = events.get(timeout=remaining)
             except queue.Empty:
                 return
-            picture[plural] = snapshot
-            yield dict(picture)
+            snapshots[plural] = snapshot
+            yield dict(snapshots)
     finally:
         stop.set()

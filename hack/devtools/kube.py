@@ -1,7 +1,7 @@
-"""A short synchronous client of Kubernetes for tests, the demo and the bench.
+"""A small synchronous Kubernetes client for the tests, the demo and the benchmarks. The operator does not use it.
 
-Reads, watches and waits go over HTTP through pykube, as their times are measured; what a user would type
-goes through `kubectl`, so that it is proved to work. The operator itself uses neither.
+Reads, watches and waits use pykube, because they are timed. Commands that a user would type run through `kubectl`,
+which verifies that they work.
 """
 
 import json
@@ -19,15 +19,14 @@ import yaml
 from devtools.project import ROOT
 
 Manifest = dict[str, Any]
-#: The objects of one collection as last seen, by name; by namespace/name where it spans namespaces.
+#: The last observed objects of a collection, by name. Across namespaces, the key is "namespace/name".
 Snapshot = dict[str, Manifest]
 
-#: Seconds for one ordinary request.
 REQUEST_TIMEOUT = 10.0
-#: Seconds without a byte after which a watch is begun anew.
+#: A watch that receives no data for this long is restarted.
 WATCH_SILENCE = 30.0
 
-#: Plural to API prefix, for the kinds that are needed here.
+#: API path prefixes by plural name. All other resources are in the core group.
 PREFIXES = {
     "etcdclusters": "/apis/externaletcd.io/v1alpha1",
     "etcdbackups": "/apis/externaletcd.io/v1alpha1",
@@ -45,15 +44,15 @@ PREFIXES = {
 
 
 class Timeout(AssertionError):  # noqa: N818 - an assertion, so that pytest reports it as a failure and not an error
-    """What was waited for did not happen in time."""
+    """A condition was not met in time."""
 
 
 class KubectlError(Exception):
-    """kubectl ended with a failure; the text is what it said."""
+    """kubectl failed. The message contains its output."""
 
 
 def path_of(plural: str, namespace: str | None, name: str | None = None) -> str:
-    """The API path of a collection, or of one object in it."""
+    """Return the API path of a collection, or of one object in it."""
     parts = [PREFIXES.get(plural, "/api/v1")]
     if namespace is not None:
         parts.append(f"namespaces/{quote(namespace)}")
@@ -64,9 +63,9 @@ def path_of(plural: str, namespace: str | None, name: str | None = None) -> str:
 
 
 class Cluster:
-    """One Kubernetes cluster, through its kubeconfig.
+    """A client for one Kubernetes cluster.
 
-    patience: by how much every time limit is stretched now (`devtools.timeouts`).
+    `timeout_factor` returns the current multiplier for all timeouts (see `devtools.timeouts`).
     """
 
     def __init__(self, kubeconfig: Path, *, patience: Callable[[], float] = lambda: 1.0) -> None:
@@ -75,22 +74,22 @@ class Cluster:
         self.http = pykube.HTTPClient(pykube.KubeConfig.from_file(str(kubeconfig)), timeout=REQUEST_TIMEOUT)
 
     def apart(self) -> "Cluster":
-        """The same cluster over connections of its own, for another thread."""
+        """Return a client with its own connections, for use in another thread."""
         return Cluster(self.kubeconfig, patience=self.patience)
 
     # --- kubectl
 
     def kubectl(self, *arguments: str, stdin: str | None = None, timeout: float = 120.0) -> str:
-        """Run kubectl; returns its output, raises KubectlError with its words when it fails."""
-        done = self.try_kubectl(*arguments, stdin=stdin, timeout=timeout)
-        if done.returncode:
-            raise KubectlError(f"kubectl {' '.join(arguments)}: {(done.stderr or done.stdout).strip()}")
-        return done.stdout
+        """Run kubectl and return its output. Raises KubectlError if it fails."""
+        result = self.try_kubectl(*arguments, stdin=stdin, timeout=timeout)
+        if result.returncode:
+            raise KubectlError(f"kubectl {' '.join(arguments)}: {(result.stderr or result.stdout).strip()}")
+        return result.stdout
 
     def try_kubectl(
         self, *arguments: str, stdin: str | None = None, timeout: float = 120.0
     ) -> subprocess.CompletedProcess[str]:
-        """Run kubectl in the checkout's root and say how it ended, for what is expected to be refused."""
+        """Run kubectl in the repository root and return the result, even if the command fails."""
         return subprocess.run(
             ["kubectl", "--kubeconfig", str(self.kubeconfig), *arguments],
             input=stdin,
@@ -102,8 +101,8 @@ class Cluster:
         )
 
     def apply(self, *manifests: Mapping[str, Any] | str, namespace: str | None = None) -> str:
-        """`kubectl apply` of objects or of manifest text."""
-        # As YAML throughout: kubectl reads a first document in JSON as a stream of JSON, which knows no separators.
+        """Run `kubectl apply` on objects or manifest text."""
+        # Always use YAML. If the first document is JSON, kubectl expects a JSON stream, which has no separators.
         text = "\n---\n".join(part if isinstance(part, str) else yaml.safe_dump(dict(part)) for part in manifests)
         scope = ["-n", namespace] if namespace else []
         return self.kubectl("apply", *scope, "-f", "-", stdin=text)
@@ -111,29 +110,29 @@ class Cluster:
     # --- requests
 
     def request(self, method: str, path: str, **options: Any) -> requests.Response:
-        """One request to the API server; the caller judges the answer."""
+        """Send a request to the API server. The caller checks the response status."""
         options.setdefault("timeout", REQUEST_TIMEOUT * self.patience())
         response: requests.Response = self.http.session.request(method, self.http.url + path, **options)
         return response
 
     def get(self, plural: str, namespace: str | None, name: str) -> Manifest | None:
-        """An object, or None where there is none of that name."""
+        """Return the object, or None if it does not exist."""
         response = self.request("GET", path_of(plural, namespace, name))
         if response.status_code == requests.codes.not_found:
             return None
         response.raise_for_status()
-        found: Manifest = response.json()
-        return found
+        manifest: Manifest = response.json()
+        return manifest
 
     def list(self, plural: str, namespace: str | None = None, *, labels: str = "") -> list[Manifest]:
-        """All objects of a collection that carry the labels."""
+        """Return the objects that match the label selector."""
         response = self.request("GET", path_of(plural, namespace), params={"labelSelector": labels})
         response.raise_for_status()
         items: list[Manifest] = response.json()["items"]
         return items
 
     def delete(self, plural: str, namespace: str | None, name: str, **options: Any) -> None:
-        """Ask for an object's deletion; one that is gone already is fine. `options` are DeleteOptions."""
+        """Request the deletion of an object, if it exists. `options` are DeleteOptions."""
         response = self.request("DELETE", path_of(plural, namespace, name), json=options or None)
         if response.status_code != requests.codes.not_found:
             response.raise_for_status()
@@ -143,46 +142,46 @@ class Cluster:
     def snapshots(
         self, plural: str, namespace: str | None = None, *, labels: str = "", fields: str = "", timeout: float
     ) -> Iterator[Snapshot]:
-        """The collection now, then again after each change, until `timeout` stretched seconds have passed.
+        """Yield the collection now and after each change, for `timeout` seconds times the timeout factor.
 
-        How far they are stretched is looked at when they are over. Lists anew where the watch ends, breaks or is too
-        old, so nothing is missed while an API server restarts.
+        The factor is evaluated again at the deadline. If the watch ends, fails or expires, the collection is listed
+        again, so the stream survives an API server restart.
         """
-        began = time.monotonic()
+        started_at = time.monotonic()
         path = path_of(plural, namespace)
         query = {key: value for key, value in (("labelSelector", labels), ("fieldSelector", fields)) if value}
-        while (left := began + timeout * self.patience() - time.monotonic()) > 0:
-            deadline = time.monotonic() + left
+        while (remaining := started_at + timeout * self.patience() - time.monotonic()) > 0:
+            deadline = time.monotonic() + remaining
             try:
                 response = self.request("GET", f"{path}?{urlencode(query)}")
                 response.raise_for_status()
                 listing = response.json()
-                seen = {_key(item, namespace): item for item in listing["items"]}
-                yield dict(seen)
-                follow = query | {
+                snapshot = {_key(item, namespace): item for item in listing["items"]}
+                yield dict(snapshot)
+                watch_query = query | {
                     "watch": "true",
                     "resourceVersion": listing["metadata"]["resourceVersion"],
-                    "timeoutSeconds": str(max(1, int(left) + 1)),
+                    "timeoutSeconds": str(max(1, int(remaining) + 1)),
                 }
-                yield from self._follow(f"{path}?{urlencode(follow)}", namespace, seen, deadline)
+                yield from self._follow(f"{path}?{urlencode(watch_query)}", namespace, snapshot, deadline)
             except requests.RequestException:
-                # Refused or reset while the API server restarts: nothing to await but its return.
+                # The API server may be restarting. Retry until it is back.
                 time.sleep(min(0.2, max(0.0, deadline - time.monotonic())))
 
-    def _follow(self, url: str, namespace: str | None, seen: Snapshot, deadline: float) -> Iterator[Snapshot]:
-        """One watch, applied to `seen`; returns when it ends, the deadline passed, or a relist is due."""
-        silence = max(0.1, min(WATCH_SILENCE, deadline - time.monotonic()))
-        with self.request("GET", url, stream=True, timeout=(REQUEST_TIMEOUT, silence)) as response:
+    def _follow(self, url: str, namespace: str | None, snapshot: Snapshot, deadline: float) -> Iterator[Snapshot]:
+        """Apply watch events to `snapshot` until the watch ends, the deadline passes, or a relist is required."""
+        idle_timeout = max(0.1, min(WATCH_SILENCE, deadline - time.monotonic()))
+        with self.request("GET", url, stream=True, timeout=(REQUEST_TIMEOUT, idle_timeout)) as response:
             for line in response.iter_lines():
                 event = json.loads(line)
                 if event["type"] == "ERROR":
                     return
                 name = _key(event["object"], namespace)
                 if event["type"] == "DELETED":
-                    seen.pop(name, None)
+                    snapshot.pop(name, None)
                 else:
-                    seen[name] = event["object"]
-                yield dict(seen)
+                    snapshot[name] = event["object"]
+                yield dict(snapshot)
                 if time.monotonic() > deadline:
                     return
 
@@ -197,8 +196,7 @@ class Cluster:
         timeout: float = 60.0,
         what: str = "",
     ) -> Snapshot:
-        """The first snapshot of a collection for which the condition holds. Raises Timeout after `timeout` seconds,
-        stretched by the cluster's patience."""
+        """Return the first snapshot that meets the condition. Raises Timeout after `timeout` seconds (scaled)."""
         last: Snapshot = {}
         for last in self.snapshots(plural, namespace, labels=labels, fields=fields, timeout=timeout):
             if condition(last):
@@ -216,23 +214,23 @@ class Cluster:
         timeout: float = 60.0,
         what: str = "",
     ) -> Manifest:
-        """One object once it exists and the condition holds. Raises Timeout after `timeout` seconds."""
+        """Return the object once it exists and meets the condition. Raises Timeout after `timeout` seconds."""
 
-        def holds(seen: Snapshot) -> bool:
-            return name in seen and condition(seen[name])
+        def is_met(snapshot: Snapshot) -> bool:
+            return name in snapshot and condition(snapshot[name])
 
-        found = self.wait_for(
-            holds, plural, namespace, fields=f"metadata.name={name}", timeout=timeout, what=what or f"{plural}/{name}"
+        result = self.wait_for(
+            is_met, plural, namespace, fields=f"metadata.name={name}", timeout=timeout, what=what or f"{plural}/{name}"
         )
-        return found[name]
+        return result[name]
 
     def wait_until_gone(
         self, plural: str, namespace: str | None, *, name: str = "", labels: str = "", timeout: float = 60.0
     ) -> None:
-        """Wait until a collection, or the one object of it that is named, is empty."""
+        """Wait until no object matches the name and labels."""
         fields = f"metadata.name={name}" if name else ""
         self.wait_for(
-            lambda seen: not seen,
+            lambda snapshot: not snapshot,
             plural,
             namespace,
             labels=labels,
@@ -243,7 +241,7 @@ class Cluster:
 
 
 def _key(item: Manifest, namespace: str | None) -> str:
-    """What an object is known by in a snapshot of a namespace, or (None) of the whole cluster."""
+    """Return an object's key in a snapshot. `namespace` is None for a cluster-wide snapshot."""
     metadata = item["metadata"]
     return (
         metadata["name"] if namespace or "namespace" not in metadata else f"{metadata['namespace']}/{metadata['name']}"
@@ -251,24 +249,24 @@ def _key(item: Manifest, namespace: str | None) -> str:
 
 
 def condition_of(manifest: Mapping[str, Any], type_: str) -> Manifest:
-    """A status condition by its type; {} where it is not told."""
+    """Return the status condition of the given type, or {} if it is absent."""
     conditions: Sequence[Manifest] = manifest.get("status", {}).get("conditions", [])
     return next((condition for condition in conditions if condition["type"] == type_), {})
 
 
 def is_true(manifest: Mapping[str, Any], type_: str) -> bool:
-    """Whether a condition is told as True about the newest spec."""
+    """Whether a condition is True for the current generation."""
     condition = condition_of(manifest, type_)
-    newest = manifest["metadata"].get("generation")
-    return condition.get("status") == "True" and condition.get("observedGeneration", newest) == newest
+    generation = manifest["metadata"].get("generation")
+    return condition.get("status") == "True" and condition.get("observedGeneration", generation) == generation
 
 
 def is_ready_pod(pod: Mapping[str, Any]) -> bool:
-    """Whether a pod is ready and not on its way out."""
+    """Whether a pod is ready and not terminating."""
     return "deletionTimestamp" not in pod["metadata"] and condition_of(pod, "Ready").get("status") == "True"
 
 
-def describe(seen: Snapshot) -> str:
-    """The statuses of a snapshot, short enough for an error message."""
-    statuses = {name: item.get("status", {}) for name, item in seen.items()}
+def describe(snapshot: Snapshot) -> str:
+    """Return the statuses in a snapshot, truncated for an error message."""
+    statuses = {name: item.get("status", {}) for name, item in snapshot.items()}
     return json.dumps(statuses, default=str)[:2000]

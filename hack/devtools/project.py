@@ -1,13 +1,13 @@
-"""Where the project's files are."""
+"""Paths and names of the project."""
 
 from pathlib import Path
 
-#: The checkout that this file is part of.
+#: The repository root.
 ROOT = Path(__file__).resolve().parents[2]
 
 CRDS = ROOT / "crds"
 DEPLOY = ROOT / "deploy"
 SAMPLES = DEPLOY / "samples"
 
-#: The namespace, and the name of everything in it, of a stock install.
+#: The namespace of a default install, and the name of the objects in it.
 OPERATOR = "external-etcd-operator"

@@ -78,7 +78,7 @@ class Options:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Tally:
-    """How many checks had which end."""
+    """The number of checks with each result."""
 
     passed: int = 0
     failed: int = 0
@@ -96,29 +96,29 @@ class Tally:
 
 
 def read_junit(path: Path) -> Tally:
-    """What a pytest run counted, from its JUnit XML; a setup that broke counts as failed.
+    """Read the counts from pytest's JUnit XML report. A setup error counts as a failure.
 
-    A run that ended before it wrote the file (a broken conftest, an interrupt) is one failure.
+    A missing report, for example after a broken conftest or an interrupt, counts as one failure.
     """
     if not path.exists() or not path.stat().st_size:
         return Tally(failed=1)
     tally = Tally()
     for suite in ElementTree.parse(path).getroot().iter("testsuite"):
         count = {key: int(suite.get(key, "0")) for key in ("tests", "failures", "errors", "skipped")}
-        bad = count["failures"] + count["errors"]
-        good = max(count["tests"] - bad - count["skipped"], 0)
-        tally += Tally(passed=good, failed=bad, skipped=count["skipped"])
+        failed = count["failures"] + count["errors"]
+        passed = max(count["tests"] - failed - count["skipped"], 0)
+        tally += Tally(passed=passed, failed=failed, skipped=count["skipped"])
     return tally
 
 
 def run(argv: Sequence[str]) -> int:
-    """Run a program from the checkout's root with this Python's environment; returns its exit code."""
+    """Run a program in the repository root with the current environment, and return its exit code."""
     sys.stdout.flush()
     return subprocess.run(argv, cwd=ROOT, check=False).returncode
 
 
 def run_checks(*commands: Sequence[str]) -> Tally:
-    """Run commands that pass or fail as a whole, all of them, as their findings are fixed together."""
+    """Run each command as one check. Continue after a failure, so that all findings can be fixed together."""
     tally = Tally()
     for command in commands:
         print("$", " ".join(command), flush=True)

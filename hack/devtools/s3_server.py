@@ -1,4 +1,4 @@
-"""A real S3 server for tests and benches of backups: with TLS, and objects as plain files that a test can damage."""
+"""An S3 server with TLS for backup tests and benchmarks. Objects are plain files, so a test can corrupt them."""
 
 import signal
 import socket
@@ -14,14 +14,14 @@ from etcd_operator.core.pki import Authority, issue, new_authority
 from localcluster.build.artifacts import ensure_s3_server
 from localcluster.progress import Progress
 
-#: The bucket that tests use unless they are about buckets.
+#: The default bucket for tests.
 BUCKET = "etcd"
 ACCESS, SECRET = "backups", "nobody-guesses-this"
 
 
 @dataclass(slots=True)
 class S3Server:
-    """A server on one address of this machine; buckets are folders below `data`."""
+    """An S3 server process on a local address. Buckets are directories under `data`."""
 
     folder: Path
     address: str = "127.0.0.1"
@@ -39,17 +39,17 @@ class S3Server:
 
     @property
     def keys(self) -> dict[str, str]:
-        """What a Secret for it holds."""
+        """The credentials, as the data of a Secret."""
         return {"AWS_ACCESS_KEY_ID": ACCESS, "AWS_SECRET_ACCESS_KEY": SECRET}
 
     def bucket(self, name: str) -> Path:
-        """Make a bucket; its folder."""
+        """Create the bucket if necessary, and return its directory."""
         folder = self.data / name
         folder.mkdir(parents=True, exist_ok=True)
         return folder
 
     def start(self) -> None:
-        """Start it, again on the same port, and wait until it listens."""
+        """Start the server and wait until it listens. A restart uses the same port."""
         self.data.mkdir(parents=True, exist_ok=True)
         if not self.port:
             with socket.create_server((self.address, 0)) as free:
@@ -71,7 +71,7 @@ class S3Server:
             time.sleep(0.05)
 
     def stop(self) -> None:
-        """End it; what it has stays."""
+        """Stop the server and keep its data."""
         if self._process is not None:
             self._process.kill()
             self._process.wait()
@@ -79,7 +79,7 @@ class S3Server:
 
     @contextmanager
     def hangs(self) -> Iterator[None]:
-        """Meanwhile connections are taken and nothing is answered."""
+        """Suspend the server within the context. Connections succeed but get no response."""
         assert self._process is not None
         self._process.send_signal(signal.SIGSTOP)
         try:

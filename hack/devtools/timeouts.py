@@ -1,7 +1,7 @@
-"""By how much a promise in seconds is stretched on a machine that has far more to do than to keep it.
+"""Scales test timeouts on an overloaded machine.
 
-Two signs: processes that want to run and cannot, and, in a virtual machine, time that its host gave to others.
-Only for tests, which judge what happens and not how fast; speeds are measured by hack/bench.
+The factor depends on the load average and, in a virtual machine, on CPU steal time. It applies only to tests, which
+check behavior. hack/bench measures speed.
 """
 
 import os
@@ -11,14 +11,13 @@ from collections import deque
 from pathlib import Path
 from typing import NamedTuple, Self
 
-#: Processes for each core that want to run while a few etcd clusters start together: no reason for patience yet.
+#: The load while a few etcd clusters start together. Only a higher load extends timeouts.
 USUAL_LOAD = 4.0
-#: Seconds that are looked back at most for the time that the host took.
+#: The period over which steal time is measured.
 WINDOW = 60.0
-#: From this patience on a machine is starved: an etcd elects another leader by itself, and controllers lose Leases. Any
-#: time that the host takes makes it more than 1.
+#: At this factor or above, etcd has spontaneous leader elections and controllers lose their Leases. A factor just
+#: above 1 is not significant, because any steal time causes it.
 STARVED = 2.0
-#: No promise is stretched further.
 MOST = 5.0
 
 
@@ -30,26 +29,26 @@ class Ticks(NamedTuple):
 
     @classmethod
     def parse(cls, line: str) -> Self:
-        """From the line `cpu  user nice system idle iowait irq softirq steal guest guest_nice`."""
+        """Parse the line `cpu  user nice system idle iowait irq softirq steal guest guest_nice`."""
         user, nice, system, _idle, _iowait, irq, softirq, steal, *_ = map(int, line.split()[1:])
         return cls(busy=user + nice + system + irq + softirq, stolen=steal)
 
     @classmethod
     def now(cls) -> Self:
-        """Those of this machine."""
+        """Read this machine's current counters."""
         with Path("/proc/stat").open() as file:
             return cls.parse(file.readline())
 
 
 def stretch(load: float, cores: int, before: Ticks, after: Ticks) -> float:
-    """At least 1, at most `MOST`. `load`: the load average of a minute."""
+    """Return a factor between 1 and MAX_TIMEOUT_FACTOR. `load` is the one-minute load average."""
     busy, stolen = after.busy - before.busy, after.stolen - before.stolen
-    slowed = (busy + stolen) / busy if busy > 0 else 1.0
-    return min(MOST, max(1.0, load / (USUAL_LOAD * cores)) * max(1.0, slowed))
+    slowdown = (busy + stolen) / busy if busy > 0 else 1.0
+    return min(MOST, max(1.0, load / (USUAL_LOAD * cores)) * max(1.0, slowdown))
 
 
 class Patience:
-    """`stretch` of this machine, looked at whenever it is called, by any thread."""
+    """A thread-safe callable that returns this machine's current timeout factor."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()

@@ -1,7 +1,7 @@
-"""Clients that write to every member at once, at a steady pace, whatever the answers are: open loop.
+"""An open-loop write load for tests and benchmarks: it writes to every member at a fixed rate.
 
-A member that hangs or is away slows down nobody, so the gap between acknowledged writes is what a client with all
-endpoints would see. Addresses follow the pods, as members come and go. For tests and benches; bounded by their `with`.
+An unresponsive member does not delay other writes, so the gap between acknowledged writes is what a client with all
+endpoints would see. The endpoints are updated as pods change.
 """
 
 import asyncio
@@ -16,19 +16,18 @@ from etcd_operator.clients.etcd.client import EtcdClient
 from etcd_operator.core.etcd.errors import EtcdError
 from etcd_operator.core.etcd.model import Endpoint
 
-#: Seconds until an answer is given up.
 DEADLINE = 1.0
-#: Seconds without an acknowledged write that make a machine's load worth a look.
+#: A longer gap between acknowledged writes triggers a sample of the machine's load.
 NOTABLE = 1.0
-#: Keys that are read back side by side.
+#: The number of keys that are read back concurrently.
 AT_ONCE = 100
 
 
 @dataclass(kw_only=True, slots=True)
 class Writers:
-    """One writer for each member of an EtcdCluster with TLS, or for each proxy, between `with` and its end.
+    """A context manager that writes to each member or proxy of a TLS-enabled EtcdCluster.
 
-    pace: seconds between two writes to one of them. application: which pods, as in `Endpoints`.
+    `interval_seconds` is the time between writes to one pod. `application` selects the pods, as in `Endpoints`.
     """
 
     cluster: kube.Cluster
@@ -38,13 +37,13 @@ class Writers:
     application: str = "etcd"
     #: The keys whose write was acknowledged.
     acknowledged: set[str] = field(default_factory=set)
-    #: Why others were not, and how often.
+    #: The number of failed writes, by error kind.
     refused: dict[str, int] = field(default_factory=dict)
-    #: Seconds; the longest time without any acknowledged write since it was last set to zero.
+    #: The longest time in seconds without any acknowledged write. Callers can reset it to zero.
     longest_gap: float = 0.0
-    #: Seconds; the longest that each of them left its writer without an answer that acknowledges.
+    #: The longest time in seconds between acknowledged writes, by pod.
     longest_gaps: dict[str, float] = field(default_factory=dict)
-    #: The cluster's patience at the end of such times, the most.
+    #: The highest timeout factor that was sampled after a long gap.
     patience: float = 1.0
     _last: float = 0.0
     _lasts: dict[str, float] = field(default_factory=dict)
@@ -69,19 +68,19 @@ class Writers:
         self._endpoints.stop()
 
     def lost(self) -> set[str]:
-        """Keys whose write was acknowledged and that are not there, read through one member."""
+        """Read the acknowledged keys through one member, and return those that are missing."""
         endpoint = next(iter(self._endpoints.now.values()))
 
-        async def missing() -> set[str]:
+        async def find_missing() -> set[str]:
             async with EtcdClient(idle=60) as client:
-                keys, found = sorted(self.acknowledged), set[str]()
+                keys, present = sorted(self.acknowledged), set[str]()
                 for start in range(0, len(keys), AT_ONCE):
-                    some = keys[start : start + AT_ONCE]
-                    values = await asyncio.gather(*(client.get(endpoint, key.encode()) for key in some))
-                    found |= {key for key, value in zip(some, values, strict=True) if value is not None}
-                return set(keys) - found
+                    batch = keys[start : start + AT_ONCE]
+                    values = await asyncio.gather(*(client.get(endpoint, key.encode()) for key in batch))
+                    present |= {key for key, value in zip(batch, values, strict=True) if value is not None}
+                return set(keys) - present
 
-        return asyncio.run(missing())
+        return asyncio.run(find_missing())
 
     async def _write(self) -> None:
         due, number = time.monotonic(), 0

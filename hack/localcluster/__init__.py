@@ -1,5 +1,4 @@
-"""A real Kubernetes on one Linux machine: what `hack/cluster` builds, starts, breaks and removes.
+"""Run multi-node Kubernetes clusters on one Linux host and inject faults. This package implements `hack/cluster`.
 
-`localcluster.build.artifacts` is the face of the building half (programs and images, cached outside the checkout).
-Nothing in here is imported by the operator.
+`localcluster.build.artifacts` provides the programs and images. The operator does not import this package.
 """

@@ -1,4 +1,4 @@
-"""`python -m localcluster`: what `hack/cluster` runs."""
+"""Entry point of `hack/cluster`."""
 
 from localcluster.cli import main
 

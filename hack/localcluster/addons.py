@@ -1,4 +1,4 @@
-"""What every cluster has beside kubeadm's own: DNS and storage. Pure, but for the manifests that it reads."""
+"""Manifests of the DNS and storage add-ons."""
 
 from __future__ import annotations
 
@@ -15,12 +15,12 @@ from localcluster.state import ClusterState
 
 MANIFESTS = Path(__file__).parent / "manifests"
 
-#: Seconds after which pods leave a node that is known to be gone, where there is another control plane to go to.
+#: How long add-on pods tolerate a failed node in a cluster with several control planes.
 GONE_FOR = 5
 
 
 def addons(cluster: ClusterState) -> str:
-    """Their manifests, as a YAML text."""
+    """Return the add-on manifests as YAML."""
     values = {
         "@API_ADDRESS@": api_address(cluster),
         "@DNS_SERVICE@": DNS_SERVICE,
@@ -29,20 +29,20 @@ def addons(cluster: ClusterState) -> str:
         "@HELPER@": versions.BUSYBOX_IMAGE,
     }
     text = "\n---\n".join((MANIFESTS / name).read_text() for name in ("coredns.yaml", "local-path.yaml"))
-    for mark, value in values.items():
-        text = text.replace(mark, value)
+    for placeholder, value in values.items():
+        text = text.replace(placeholder, value)
     return text if cluster.control_planes == 1 else yaml.safe_dump_all(_for_several_control_planes(text))
 
 
 def _for_several_control_planes(text: str) -> Iterator[dict[str, Any]]:
-    """The manifests, so that DNS and storage outlive any one control plane, which a test may stop."""
+    """Adjust the manifests so that DNS and storage survive the loss of any one control plane."""
     for document in yaml.safe_load_all(text):
         if document["kind"] == "Deployment":
             pod = document["spec"]["template"]["spec"]
-            away = {"operator": "Exists", "effect": "NoExecute", "tolerationSeconds": GONE_FOR}
+            toleration = {"operator": "Exists", "effect": "NoExecute", "tolerationSeconds": GONE_FOR}
             pod["tolerations"] = [
                 {"operator": "Exists", "effect": "NoSchedule"},
-                *({"key": f"node.kubernetes.io/{state}", **away} for state in ("not-ready", "unreachable")),
+                *({"key": f"node.kubernetes.io/{state}", **toleration} for state in ("not-ready", "unreachable")),
             ]
             if document["metadata"]["name"] == "coredns":
                 document["spec"] |= {"replicas": 2, "strategy": {"rollingUpdate": {"maxUnavailable": 1}}}

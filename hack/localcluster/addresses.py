@@ -1,11 +1,10 @@
-"""Which addresses clusters, nodes and pods have. Pure.
+"""IP addresses of nodes, pods and Services.
 
-All of them lie in 198.18.0.0/15, set aside for laboratories by RFC 2544, so that nothing here can be mistaken
-for an address of a real network. Cluster and node numbers say it all, so nothing needs to be remembered but the
-cluster's number.
+Node and pod addresses are in 198.18.0.0/15, which RFC 2544 reserves for tests, to avoid conflicts with real networks.
+They are derived from the cluster and node numbers, so only the cluster number needs to be stored.
 
-    198.18.240.0/20   nodes: one flat network, a /24 for each of 16 clusters; node 2 of cluster 0: 198.18.240.12,
-                      and 198.18.240.10 is the balancer before its API servers, where it has several
+    198.18.240.0/20   nodes: one flat network, with a /24 for each of 16 clusters. In cluster 0, node 2 is
+                      198.18.240.12, and the API server load balancer, if any, is 198.18.240.10.
     198.19.0.0/16     pods: a /20 for each cluster, a /24 for each node
     10.96.0.0/16      Services: the same in every cluster, never routed
 """
@@ -19,9 +18,9 @@ NODES = ipaddress.IPv4Network("198.18.240.0/20")
 PODS = ipaddress.IPv4Network("198.19.0.0/16")
 SERVICES = "10.96.0.0/16"
 DNS_SERVICE = "10.96.0.10"
-#: The bridge in the switch namespace: every node's default gateway, where packets for elsewhere end.
+#: The bridge in the switch namespace. It is the default gateway of every node and does not forward external traffic.
 SWITCH = NODES[1]
-#: The machine itself, as nodes see it.
+#: The host's address on the node network.
 HOST = NODES[254]
 
 MAX_CLUSTERS = 16
@@ -29,40 +28,42 @@ MAX_NODES = 15
 
 
 def node_address(cluster: int, node: int) -> str:
-    """The address of node `node` (from 1) of cluster number `cluster` (from 0)."""
+    """Return a node's address. Cluster numbers start at 0, and node numbers at 1."""
     _check(cluster, node)
     return str(NODES[cluster * 256 + 10 + node])
 
 
 def balancer_address(cluster: int) -> str:
-    """The address of the balancer before several control planes: that of a node 0."""
+    """Return the address of the API server load balancer, which takes the slot of node 0."""
     _check(cluster, 1)
     return str(NODES[cluster * 256 + 10])
 
 
 def node_pods(cluster: int, node: int) -> str:
-    """The range that pods on this node get their addresses from."""
+    """Return the node's pod CIDR."""
     _check(cluster, node)
     return f"{PODS[(cluster * 16 + node) * 256]}/24"
 
 
 def cluster_pods(cluster: int) -> str:
-    """The range of all pods of a cluster."""
+    """Return the cluster's pod CIDR."""
     return f"{PODS[cluster * 16 * 256]}/20"
 
 
 def hardware_address(address: str) -> str:
-    """The Ethernet address that goes with an IPv4 address.
+    """Derive a MAC address from an IPv4 address.
 
-    It stays the same when a node is started again, as a real machine's does: neighbours remember it for half a minute.
+    The address must be stable across node restarts, because neighbors cache it for 30 seconds.
     """
     return "02:65:" + ":".join(f"{byte:02x}" for byte in ipaddress.IPv4Address(address).packed)
 
 
 def clashing(networks: Iterable[str]) -> list[str]:
-    """Those of the machine's own networks (destinations of its routes) that overlap with ours."""
-    ours = (NODES, PODS)
-    return [text for text in networks if any(ipaddress.ip_network(text, strict=False).overlaps(our) for our in ours)]
+    """Return the `networks` that overlap with the node or pod range."""
+    reserved = (NODES, PODS)
+    return [
+        text for text in networks if any(ipaddress.ip_network(text, strict=False).overlaps(cidr) for cidr in reserved)
+    ]
 
 
 def _check(cluster: int, node: int) -> None:

@@ -1,8 +1,7 @@
-"""The balancer before the API servers of a cluster with several control planes, as kubeadm's guide asks for one.
+"""The API server load balancer that kubeadm requires for a cluster with several control planes.
 
-An HAProxy in a network namespace of its own, plugged into the switch as a node is. It asks each API server whether it
-is ready, and sends nobody to one that is not: a control plane that lost its power is taken out within two seconds.
-A cluster with a single control plane has none.
+HAProxy runs in its own network namespace and connects to the switch like a node. It routes only to ready API
+servers, and removes a stopped control plane within two seconds.
 """
 
 from __future__ import annotations
@@ -22,15 +21,15 @@ from localcluster.node import Node, nodes_of
 from localcluster.shell import run
 from localcluster.state import ClusterState
 
-#: Where API servers listen, and the balancer before them.
+#: The port of both the API servers and the load balancer.
 PORT = 6443
-#: Seconds for it to listen after it was started.
+#: How long HAProxy may take to start listening.
 START_TIMEOUT = 20.0
 
-# Checks: half a second to connect (which is one packet there and back, and TLS), so that one that is silent is out
-# after some two seconds; five for the answer of an API server that has much to do. Its etcd does not count: all share
-# it, and an etcd that elects a leader is no reason to cut every client off. /readyz may be read by anybody.
-# A client that is connected to a dead one would wait for minutes: it is disconnected when the server is taken out.
+# A health check has 500 ms to connect (one round trip and TLS), which detects an unresponsive server in about 2 s.
+# A busy server has 5 s to respond. /readyz needs no authentication. The check excludes etcd: all API servers share
+# it, so an etcd leader election would disconnect every client.
+# HAProxy closes the connections to a failed server. Otherwise its clients would wait for minutes.
 CONFIG = """\
 global
     log stdout format timed daemon notice
@@ -64,7 +63,7 @@ listen api-servers
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Balancer:
-    """The balancer of a cluster."""
+    """Names, address and paths of a cluster's load balancer."""
 
     cluster: ClusterState
 
@@ -82,7 +81,7 @@ class Balancer:
 
     @property
     def link(self) -> str:
-        """Name of its cable at the switch."""
+        """The name of the load balancer's link in the switch namespace."""
         return f"c{self.cluster.number}lb"
 
     @property
@@ -91,7 +90,7 @@ class Balancer:
 
     @property
     def root(self) -> Path:
-        """What its process sees as /."""
+        """The chroot directory of HAProxy."""
         return self.folder / "root"
 
     @property
@@ -104,18 +103,18 @@ class Balancer:
 
 
 def of(cluster: ClusterState) -> Balancer | None:
-    """The cluster's balancer; None for one with a single control plane."""
+    """Return the cluster's load balancer, or None if it has a single control plane."""
     return Balancer(cluster=cluster) if cluster.control_planes > 1 else None
 
 
 def api_address(cluster: ClusterState) -> str:
-    """Where the cluster's API is: at its balancer, or else at its only control plane."""
+    """Return the address of the load balancer, or of the only control plane."""
     balancer = of(cluster)
     return balancer.address if balancer else node_address(cluster.number, 1)
 
 
 def config(balancer: Balancer) -> str:
-    """What HAProxy is told."""
+    """Render haproxy.cfg."""
     return CONFIG.format(
         user=haproxy.USER,
         address=balancer.address,
@@ -124,19 +123,19 @@ def config(balancer: Balancer) -> str:
     )
 
 
-def ailments(balancer: Balancer, plugged: set[str]) -> list[str]:
-    """What is wrong with it, in words, given the cables that are `plugged` in."""
+def ailments(balancer: Balancer, links: set[str]) -> list[str]:
+    """Return one message per problem of the load balancer, given the switch links that are up."""
     if processes.running(balancer.record, balancer.name) is None:
         return [f"{balancer.name} does not run"]
-    if balancer.link not in plugged or balancer.netns not in network.namespaces():
+    if balancer.link not in links or balancer.netns not in network.namespaces():
         return [f"{balancer.name} is cut off"]
     return []
 
 
 def ensure(balancer: Balancer, files: Path) -> None:
-    """Start it, from what `artifacts.ensure_haproxy_root` gives, unless it runs and is plugged in. The switch is there.
+    """Start the load balancer unless it is running and connected. The switch must exist.
 
-    Raises ClusterError with its log when it does not come up.
+    `files` is the root file system of HAProxy. Raises ClusterError if HAProxy does not start.
     """
     if ailments(balancer, network.plugged_links()):
         stop(balancer)
@@ -144,11 +143,11 @@ def ensure(balancer: Balancer, files: Path) -> None:
 
 
 def stop(balancer: Balancer) -> None:
-    """End it and unplug it, as far as it is there."""
+    """Stop HAProxy and remove its link and network namespace, if they exist."""
     pid = processes.running(balancer.record, balancer.name)
     if pid is not None:
         processes.kill(pid, balancer.name)
-    processes.kill_rooted_in(balancer.root, balancer.name)  # of a start that was interrupted before it was recorded
+    processes.kill_rooted_in(balancer.root, balancer.name)  # An interrupted start leaves no process record.
     balancer.record.unlink(missing_ok=True)
     network.unplug(netns=balancer.netns, link=balancer.link, pods=None)
 
@@ -161,17 +160,17 @@ def _start(balancer: Balancer, files: Path) -> None:
     if balancer.root.exists():
         shutil.rmtree(balancer.root)
     balancer.folder.mkdir(parents=True, exist_ok=True)
-    run(["cp", "--archive", "--link", files, balancer.root])  # of its own, as it reads its configuration there
+    run(["cp", "--archive", "--link", files, balancer.root])  # Each balancer needs a root for its own configuration.
     (balancer.root / "haproxy.cfg").write_text(config(balancer))
     network.plug_in(netns=balancer.netns, link=balancer.link, address=balancer.address, pods=None)
-    inside = ["nsenter", f"--net={network.NETNS_FOLDER / balancer.netns}", "chroot", str(balancer.root)]
+    prefix = ["nsenter", f"--net={network.NETNS_FOLDER / balancer.netns}", "chroot", str(balancer.root)]
     with balancer.log.open("ab") as sink:
         process = subprocess.Popen(
-            [*inside, haproxy.PROGRAM, "-db", "-f", "/haproxy.cfg"],
+            [*prefix, haproxy.PROGRAM, "-db", "-f", "/haproxy.cfg"],
             stdin=subprocess.DEVNULL,
             stdout=sink,
             stderr=sink,
-            start_new_session=True,  # it outlives whoever called
+            start_new_session=True,  # HAProxy outlives the caller.
             cwd="/",
         )
     processes.write_record(balancer.record, process.pid)
@@ -179,7 +178,7 @@ def _start(balancer: Balancer, files: Path) -> None:
 
 
 def _wait_until_it_listens(balancer: Balancer, process: subprocess.Popen[bytes]) -> None:
-    """Ask until a connection is taken: HAProxy in the foreground has no other way to tell."""
+    """Poll the port, because HAProxy has no other readiness signal in the foreground."""
     deadline = time.monotonic() + START_TIMEOUT
     while time.monotonic() < deadline and process.poll() is None:
         try:

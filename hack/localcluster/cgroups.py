@@ -1,8 +1,7 @@
-"""One cgroup per node, in every hierarchy of cgroup v1 or in the one of v2.
+"""Manage one cgroup per node, in every cgroup v1 hierarchy or in the unified v2 hierarchy.
 
-Layout: `/external-etcd/NODE/system` holds the node's own programs; the kubelet puts pods beside it
-(`/external-etcd/NODE/kubepods`), its cgroupRoot being `/external-etcd/NODE`. Nothing outside `/external-etcd` is
-changed, but on v2 the root's `subtree_control`, without which no child has controllers.
+`/external-etcd/NODE` is the kubelet's cgroupRoot. Its child `system` holds the node's daemons, and `kubepods` holds
+the pods. On v2, this module also changes the root's `subtree_control`, because children otherwise have no controllers.
 """
 
 from __future__ import annotations
@@ -16,60 +15,60 @@ from pathlib import Path
 from localcluster.errors import ClusterError
 
 TOP = "external-etcd"
-#: Controllers that a kubelet wants on v2.
+#: Controllers that the kubelet requires on v2.
 V2_CONTROLLERS = ("cpu", "cpuset", "io", "memory", "pids", "hugetlb")
-#: Seconds for the processes of a node that was ended to leave their cgroups.
+#: How long the processes of a stopped node may take to leave their cgroups.
 EMPTY_TIMEOUT = 10.0
 
 
 def hierarchies(mountinfo: str) -> list[tuple[Path, str]]:
-    """Mount point and file system type ("cgroup" or "cgroup2") of each hierarchy, from /proc/self/mountinfo."""
-    found = []
+    """Parse /proc/self/mountinfo into the mount point and type ("cgroup" or "cgroup2") of each hierarchy."""
+    mounts = []
     for line in mountinfo.splitlines():
         before, _, after = line.partition(" - ")
         kind = after.split(" ", 1)[0]
         if kind in ("cgroup", "cgroup2"):
-            found.append((Path(before.split(" ")[4]), kind))
-    return found
+            mounts.append((Path(before.split(" ")[4]), kind))
+    return mounts
 
 
-def is_v2(found: list[tuple[Path, str]]) -> bool:
-    """Whether cgroup v2 alone is in use; the hybrid of both counts as v1, as runc counts it."""
-    return all(kind == "cgroup2" for _, kind in found)
+def is_v2(mounts: list[tuple[Path, str]]) -> bool:
+    """Return whether only cgroup v2 is in use. Hybrid mode counts as v1, as it does in runc."""
+    return all(kind == "cgroup2" for _, kind in mounts)
 
 
 def this_machine() -> list[tuple[Path, str]]:
-    """The hierarchies of this machine."""
-    found = hierarchies(Path("/proc/self/mountinfo").read_text())
-    if not found:
+    """Return the host's cgroup hierarchies. Raises ClusterError if none is mounted."""
+    mounts = hierarchies(Path("/proc/self/mountinfo").read_text())
+    if not mounts:
         raise ClusterError("no cgroup file system is mounted on this machine; nodes cannot run without")
-    return found
+    return mounts
 
 
 def create(node: str) -> list[Path]:
-    """Make the node's cgroups; returns each `cgroup.procs` that its programs belong into."""
-    found = this_machine()
-    if is_v2(found):
-        root = found[0][0]
+    """Create the node's cgroups, and return the `cgroup.procs` files that its daemons must join."""
+    mounts = this_machine()
+    if is_v2(mounts):
+        root = mounts[0][0]
         for folder in (root, root / TOP, root / TOP / node):
             folder.mkdir(exist_ok=True)
             _delegate(folder)
-        found = [(root, "cgroup2")]
-    members = []
-    for root, kind in found:
+        mounts = [(root, "cgroup2")]
+    procs_files = []
+    for root, kind in mounts:
         system = root / TOP / node / "system"
         for folder in (root / TOP, root / TOP / node, system):
             folder.mkdir(exist_ok=True)
             if kind == "cgroup":
                 _inherit_cpuset(folder)
-        members.append(system / "cgroup.procs")
-    return members
+        procs_files.append(system / "cgroup.procs")
+    return procs_files
 
 
 def remove(node: str) -> None:
-    """Remove the node's cgroups, and the top one when no other node is left.
+    """Remove the node's cgroups, and their parent if no other node uses it.
 
-    Raises ClusterError when processes are still in one of them after `EMPTY_TIMEOUT`.
+    Raises ClusterError if a cgroup still has processes after `EMPTY_TIMEOUT_SECONDS`.
     """
     deadline = time.monotonic() + EMPTY_TIMEOUT
     for root, _ in this_machine():
@@ -90,7 +89,7 @@ def _bottom_up(folder: Path) -> Iterator[Path]:
 
 
 def _remove_when_empty(folder: Path, deadline: float) -> None:
-    """Removal is refused until the last process has gone; v1 has no event for that, so ask again."""
+    """Retry the removal until the last process has exited. cgroup v1 has no event to wait for."""
     while True:
         try:
             folder.rmdir()
@@ -99,13 +98,13 @@ def _remove_when_empty(folder: Path, deadline: float) -> None:
             return
         except OSError as error:
             if time.monotonic() > deadline:
-                left = (folder / "cgroup.procs").read_text().split()
-                raise ClusterError(f"cgroup {folder} cannot be removed: {error.strerror}, processes {left}") from None
+                pids = (folder / "cgroup.procs").read_text().split()
+                raise ClusterError(f"cgroup {folder} cannot be removed: {error.strerror}, processes {pids}") from None
             time.sleep(0.02)
 
 
 def _inherit_cpuset(folder: Path) -> None:
-    """cpuset on v1 starts empty, and no process may enter until it names processors and memory nodes."""
+    """Copy the parent's CPUs and memory nodes. A new v1 cpuset has none and rejects all processes."""
     for name in ("cpuset.cpus", "cpuset.mems"):
         file = folder / name
         if file.exists() and not file.read_text().strip():
@@ -113,25 +112,25 @@ def _inherit_cpuset(folder: Path) -> None:
 
 
 def _delegate(folder: Path) -> None:
-    """Give the children of a v2 cgroup all controllers that it has.
+    """Enable the available `V2_CONTROLLERS` for the children of a v2 cgroup.
 
-    A cgroup that is not the machine's root must not hold processes itself then (inside a container's cgroup
-    namespace, for one): those are moved into a child.
+    Only the host's root cgroup can both delegate controllers and hold processes. In any other cgroup, such as the
+    root of a container's cgroup namespace, the processes are moved to a child.
     """
-    wanted = set((folder / "cgroup.controllers").read_text().split()) & set(V2_CONTROLLERS)
-    wanted -= set((folder / "cgroup.subtree_control").read_text().split())
-    if not wanted:
+    controllers = set((folder / "cgroup.controllers").read_text().split()) & set(V2_CONTROLLERS)
+    controllers -= set((folder / "cgroup.subtree_control").read_text().split())
+    if not controllers:
         return
-    order = " ".join(f"+{name}" for name in sorted(wanted))
+    request = " ".join(f"+{name}" for name in sorted(controllers))
     try:
-        (folder / "cgroup.subtree_control").write_text(order)
+        (folder / "cgroup.subtree_control").write_text(request)
     except OSError:
         _move_processes(folder, folder / "init")
-        (folder / "cgroup.subtree_control").write_text(order)
+        (folder / "cgroup.subtree_control").write_text(request)
 
 
 def _move_processes(source: Path, target: Path) -> None:
     target.mkdir(exist_ok=True)
     for pid in (source / "cgroup.procs").read_text().split():
-        with suppress(OSError):  # ended meanwhile, or a kernel thread, which stays
+        with suppress(OSError):  # The process has exited, or is a kernel thread and cannot move.
             (target / "cgroup.procs").write_text(pid)

@@ -1,4 +1,4 @@
-"""`hack/cluster`: the commands, and what they say. All work is done in `cluster`."""
+"""The command line of `hack/cluster`. The `cluster` module implements the operations."""
 
 from __future__ import annotations
 
@@ -59,17 +59,17 @@ def up(
         str | None, typer.Option(metavar="VERSION", help=f"Kubernetes version (new cluster: {versions.KUBERNETES}).")
     ] = None,
 ) -> None:
-    """Bring a cluster up, or repair it: makes what is missing, leaves what is healthy alone."""
+    """Create or repair a cluster. Healthy components are not changed."""
     started = time.monotonic()
     etcd = external_etcd.read(etcd_servers, etcd_certs)
     if problems := prerequisites.problems():
         raise ClusterError(" ".join(problems))
     if state.find(name) is None:
         typer.echo(host_changes.describe(name), err=True)
-    made = Cluster.up(name, nodes, Progress(), control_planes=control_planes, etcd=etcd, kubernetes=kubernetes)
-    names = ", ".join(node.name for node in made.nodes)
+    local_cluster = Cluster.up(name, nodes, Progress(), control_planes=control_planes, etcd=etcd, kubernetes=kubernetes)
+    names = ", ".join(node.name for node in local_cluster.nodes)
     typer.echo(f"Cluster {name} is up ({names}; {time.monotonic() - started:.1f} s). Next:")
-    typer.echo(f"  export KUBECONFIG={made.kubeconfig}")
+    typer.echo(f"  export KUBECONFIG={local_cluster.kubeconfig}")
     typer.echo("  kubectl get nodes")
 
 
@@ -78,23 +78,23 @@ def down(
     name: Name = "dev",
     all_clusters: Annotated[bool, typer.Option("--all", help="All clusters.")] = False,
 ) -> None:
-    """Remove a cluster with its data, and everything that it left on this machine."""
-    for each in [found.name for found in state.find_all()] if all_clusters else [name]:
-        existed = cluster.remove(each)
-        typer.echo(f"Cluster {each} is gone." if existed else f"There is no cluster {each}.")
+    """Remove a cluster, including its data, processes and network."""
+    for cluster_name in [record.name for record in state.find_all()] if all_clusters else [name]:
+        existed = cluster.remove(cluster_name)
+        typer.echo(f"Cluster {cluster_name} is gone." if existed else f"There is no cluster {cluster_name}.")
 
 
 @app.command("list")
 def list_clusters() -> None:
     """Show all clusters and their nodes."""
-    plugged = network.plugged_links()
+    links = network.plugged_links()
     rows = [("CLUSTER", "NODE", "ADDRESS", "STATE")]
-    for found in state.find_all():
-        if balanced := balancer.of(found):
-            wrong = balancer.ailments(balanced, plugged)
-            condition = wrong[0].removeprefix(f"{balanced.name} ") if wrong else "running"
-            rows.append((found.name, balanced.name, balanced.address, condition))
-        rows += [(found.name, node.name, node.address, _condition(node, plugged)) for node in machines.nodes_of(found)]
+    for record in state.find_all():
+        if lb := balancer.of(record):
+            problems = balancer.ailments(lb, links)
+            condition = problems[0].removeprefix(f"{lb.name} ") if problems else "running"
+            rows.append((record.name, lb.name, lb.address, condition))
+        rows += [(record.name, node.name, node.address, _condition(node, links)) for node in machines.nodes_of(record)]
     widths = [max(len(row[column]) for row in rows) for column in range(4)]
     for row in rows:
         typer.echo("  ".join(cell.ljust(width) for cell, width in zip(row, widths, strict=True)).rstrip())
@@ -106,8 +106,8 @@ def kubeconfig(
     content: Annotated[bool, typer.Option("--content", help="Print the file itself, not its path.")] = False,
 ) -> None:
     """Print the path of a cluster's kubeconfig: export KUBECONFIG=$(hack/cluster kubeconfig)."""
-    found = state.find(name)
-    path = found.folder / "kubeconfig" if found else None
+    record = state.find(name)
+    path = record.folder / "kubeconfig" if record else None
     if path is None or not path.exists():
         raise ClusterError(f"there is no cluster {name}, or it never came up (hack/cluster up --name {name})")
     typer.echo(path.read_text() if content else path)
@@ -120,23 +120,23 @@ def load(
     ],
     name: Name = "dev",
 ) -> None:
-    """Put an image on all nodes of a cluster."""
+    """Load an image onto all nodes of a cluster."""
     progress = Progress()
     if image == "operator":
-        called, archive = artifacts.ensure_operator_image(progress)
+        image_name, archive = artifacts.ensure_operator_image(progress)
     elif image.startswith("etcd:"):
         archive = artifacts.ensure_etcd_image(image.removeprefix("etcd:").removeprefix("v"), progress)
-        called = image
+        image_name = image
     elif image == "haproxy":
-        called, archive = versions.HAPROXY_IMAGE, artifacts.ensure_haproxy_image(progress)
+        image_name, archive = versions.HAPROXY_IMAGE, artifacts.ensure_haproxy_image(progress)
     else:
-        called, archive = image, Path(image)
+        image_name, archive = image, Path(image)
         if not archive.is_file():
             raise ClusterError(f"{image} is neither a docker-archive, nor `operator`, `haproxy` or `etcd:VERSION`")
-    found = Cluster.find(name)
-    with progress.step(f"Loading {called} into cluster {name}", estimate=4):
-        found.load(archive)
-    typer.echo(called)
+    local_cluster = Cluster.find(name)
+    with progress.step(f"Loading {image_name} into cluster {name}", estimate=4):
+        local_cluster.load(archive)
+    typer.echo(image_name)
 
 
 @app.command("exec", context_settings={**PASS_ON, "help_option_names": ["--help"]})
@@ -159,25 +159,25 @@ def kubectl(
 
 @app.command("stop-node")
 def stop_node(node: NodeName) -> None:
-    """Cut a node's power: everything in it dies at once, its disk stays."""
+    """Simulate a power failure: kill all processes of a node and keep its disk."""
     Cluster.of_node(node).stop_node(node)
 
 
 @app.command("start-node")
 def start_node(node: NodeName) -> None:
-    """Start a node that was stopped; as after a reboot."""
+    """Boot a stopped node."""
     Cluster.of_node(node).start_node(node)
 
 
 @app.command()
 def partition(node: NodeName) -> None:
-    """Pull a node's network cable: it runs on, and reaches nobody."""
+    """Disconnect a node from the network. The node keeps running."""
     Cluster.of_node(node).partition(node)
 
 
 @app.command()
 def heal(node: NodeName) -> None:
-    """Put a node's network cable back."""
+    """Reconnect a partitioned node."""
     Cluster.of_node(node).heal(node)
 
 
@@ -187,14 +187,14 @@ def logs(
     program: Annotated[str, typer.Argument(help="kubelet, containerd, kubeadm, init, or a container or pod.")],
     follow: Annotated[bool, typer.Option("--follow", "-f", help="Go on as it grows.")] = False,
 ) -> None:
-    """Print the log of a program on a node, also when the API server is gone."""
+    """Print the log of a program on a node. This works without the API server."""
     path = diagnose.log_of(Cluster.of_node(node).node(node), program)
     argv = ["tail", "-n", "+1", *(["-F"] if follow else []), str(path)]
     os.execvp(argv[0], argv)
 
 
 def main() -> None:
-    """Run a command; errors meant for a person are told as such, without a traceback."""
+    """Run a command, and print expected errors without a traceback."""
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, _interrupt)
     try:
@@ -210,16 +210,16 @@ def main() -> None:
 
 
 class Interrupted(BaseException):
-    """The person gave up. Not KeyboardInterrupt, which the command-line library would answer in its own words."""
+    """SIGINT or SIGTERM arrived. Typer would catch a KeyboardInterrupt and print its own message."""
 
 
 def _interrupt(_number: int, _frame: object) -> None:
     raise Interrupted
 
 
-def _condition(node: machines.Node, plugged: set[str]) -> str:
+def _condition(node: machines.Node, links: set[str]) -> str:
     if not node.is_member:
         return "not set up"
     if machines.running_pid(node) is None:
         return "stopped"
-    return "running" if node.link in plugged else "cut off"
+    return "running" if node.link in links else "cut off"

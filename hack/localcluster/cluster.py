@@ -1,7 +1,7 @@
-"""A local cluster as a whole: up, down, and what one does to its nodes in between.
+"""Create, repair and remove local clusters, and inject node faults.
 
-`Cluster.up` brings any state of affairs (nothing, a crash half way, the morning after a reboot) to a healthy cluster:
-it looks at what is there and does only what is missing. What is told to a person goes through `Progress`.
+`Cluster.up` inspects the host and performs only the missing steps, so it also recovers from an interrupted run or
+a host reboot.
 """
 
 from __future__ import annotations
@@ -41,18 +41,18 @@ from localcluster.progress import Progress
 from localcluster.shell import run, stop_all
 from localcluster.state import ClusterState
 
-#: Seconds for an API server that was there before to answer again.
+#: How long an existing API server may take to become ready again.
 API_TIMEOUT = 120.0
-#: Seconds for nodes, DNS and storage to be ready once the API server answers.
+#: How long nodes, DNS and storage may take to become ready once the API server is.
 READY_TIMEOUT = 120.0
 
-#: A name that every cluster has.
+#: A DNS name that exists in every cluster.
 PROBED_NAME = "kubernetes.default.svc.cluster.local"
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Cluster:
-    """A cluster that was brought up (whether it still runs is another matter: `ailments`)."""
+    """An existing local cluster. It may not be running: see `find_problems`."""
 
     state: ClusterState
 
@@ -67,36 +67,38 @@ class Cluster:
         etcd: ExternalEtcd | None = None,
         kubernetes: str | None = None,
     ) -> Cluster:
-        """Make the cluster healthy; a second when it is. `nodes`: at least as it has, None for as many as it has.
+        """Create or repair a cluster. This takes about a second if the cluster is healthy.
 
-        `control_planes` and `etcd`, the one outside that it is to use, are for a new cluster; None for as it is.
-        The same applies to `kubernetes`, a version such as "1.31".
-        Raises ClusterError, telling which log to read, or artifacts.BuildError.
+        `nodes` can only increase. `control_planes`, `etcd` and `kubernetes` (such as "1.31") are fixed at creation.
+        For each of these, None selects the current value, or the default for a new cluster.
+        Raises ClusterError or artifacts.BuildError.
         """
         progress = progress or Progress()
         state.check(name, nodes, control_planes)
         version = state.resolve_kubernetes(kubernetes) if kubernetes else None
         servers = etcd.servers if etcd else None
         with state.cluster_lock(name), _stopping_on_interrupt():
-            found = state.allocate(name, nodes, control_planes=control_planes, etcd_servers=servers, kubernetes=version)
+            record = state.allocate(
+                name, nodes, control_planes=control_planes, etcd_servers=servers, kubernetes=version
+            )
             if etcd:
-                external_etcd.keep(etcd, found)
-            cluster = cls(state=found)
+                external_etcd.keep(etcd, record)
+            cluster = cls(state=record)
             if cluster.ailments():
                 cluster._mend(progress)
             return cluster
 
     @classmethod
     def find(cls, name: str) -> Cluster:
-        """The cluster of that name. Raises ClusterError where there is none."""
-        found = state.find(name)
-        if found is None:
+        """Return the named cluster. Raises ClusterError if it does not exist."""
+        record = state.find(name)
+        if record is None:
             raise ClusterError(f"there is no cluster {name} (hack/cluster list)")
-        return cls(state=found)
+        return cls(state=record)
 
     @classmethod
     def of_node(cls, node: str) -> Cluster:
-        """The cluster that has the node of that name. Raises ClusterError where there is none."""
+        """Return the cluster of the named node. Raises ClusterError if there is none."""
         name, _, number = node.rpartition("-")
         if not name or not number.isdigit():
             raise ClusterError(f"{node} is no node: they are named CLUSTER-NUMBER, such as dev-1 (hack/cluster list)")
@@ -112,7 +114,7 @@ class Cluster:
 
     @property
     def witness(self) -> Node:
-        """The first control plane that runs: where to ask, and whom to blame; the first of all when none does."""
+        """The node for probes and diagnostics: the first running control plane, or the first one if none runs."""
         planes = self.nodes[: self.state.control_planes]
         return next((node for node in planes if machines.running_pid(node) is not None), planes[0])
 
@@ -128,55 +130,55 @@ class Cluster:
         return Kubectl(program=programs / "kubectl", kubeconfig=self.kubeconfig)
 
     def node(self, name: str) -> Node:
-        """The node of that name. Raises ClusterError where there is none."""
+        """Return the named node. Raises ClusterError if it does not exist."""
         for node in self.nodes:
             if node.name == name:
                 return node
         raise ClusterError(f"cluster {self.name} has no node {name}, only {', '.join(n.name for n in self.nodes)}")
 
     def ailments(self) -> list[str]:
-        """What is wrong with the cluster, in words; empty when it is healthy."""
-        plugged = network.plugged_links()
-        wrong = []
+        """Return one message per problem, or an empty list if the cluster is healthy."""
+        links = network.plugged_links()
+        problems = []
         for node in self.nodes:
             if not node.is_member:
-                wrong.append(f"node {node.name} is not set up")
+                problems.append(f"node {node.name} is not set up")
             elif machines.running_pid(node) is None:
-                wrong.append(f"node {node.name} is stopped")
-            elif node.link not in plugged:
-                wrong.append(f"node {node.name} is cut off")
-        if balanced := balancer.of(self.state):
-            wrong += balancer.ailments(balanced, plugged)
-        if wrong:
-            return wrong
+                problems.append(f"node {node.name} is stopped")
+            elif node.link not in links:
+                problems.append(f"node {node.name} is cut off")
+        if lb := balancer.of(self.state):
+            problems += balancer.ailments(lb, links)
+        if problems:
+            return problems
         try:
             items = self.kubectl.get("nodes,deployments,storageclasses", "-A", timeout=3)
         except ClusterError as error:
             return [f"the API server does not answer: {error}"]
-        wrong = health.ailments(items, {node.name for node in self.nodes})
-        return wrong or ([] if self._dns_answers(1) else ["the cluster's DNS Service does not answer"])
+        problems = health.ailments(items, {node.name for node in self.nodes})
+        return problems or ([] if self._dns_answers(1) else ["the cluster's DNS Service does not answer"])
 
     def load(self, archive: Path) -> None:
-        """Put the images of a docker-archive on all nodes; instant for those that have it.
+        """Load a docker-archive onto all nodes that do not have it yet.
 
-        Nodes that are stopped get it when they start.
+        Stopped nodes load it when they start.
         """
         imagestore.remember(archive, self.state)
         with _stopping_on_interrupt():
             self._load_remembered([node for node in self.nodes if machines.running_pid(node) is not None])
 
     def exec(self, node: str, argv: Sequence[str], *, timeout: float = 60) -> subprocess.CompletedProcess[str]:
-        """Run a command inside a node and return what it said and its exit code."""
+        """Run a command inside a node for at most `timeout` seconds. Return its output and exit code."""
         return run(machines.command(self.node(node), argv), timeout=timeout, check=False)
 
     def stop_node(self, name: str) -> None:
-        """Power off: everything in the node dies at once; its disk stays."""
+        """Simulate a power failure: kill all processes of the node and keep its disk."""
         node = self.node(name)
         with state.cluster_lock(self.name):
             machines.stop(node)
 
     def start_node(self, name: str) -> None:
-        """Power on: a node that was stopped comes back as from a reboot; returns when it is Ready."""
+        """Boot a stopped node and wait until it is Ready."""
         node = self.node(name)
         with state.cluster_lock(self.name), _stopping_on_interrupt():
             if machines.running_pid(node) is None:
@@ -190,27 +192,27 @@ class Cluster:
                 self._wait_ready([node], since)
 
     def partition(self, name: str) -> None:
-        """Pull the node's cable: it runs on, and reaches nobody."""
+        """Disconnect the node from the network. The node keeps running."""
         network.cut(self.node(name).link, off=True)
 
     def heal(self, name: str) -> None:
-        """Put the cable back."""
+        """Reconnect a partitioned node."""
         network.cut(self.node(name).link, off=False)
 
     def down(self) -> None:
-        """Remove the cluster and everything it left on this machine."""
+        """Remove the cluster, including its data, processes and network."""
         remove(self.name)
 
     def _mend(self, progress: Progress) -> None:
         programs = artifacts.ensure_node_programs(self.state.kubernetes, progress)
         archives = artifacts.ensure_node_images(self.state.kubernetes, progress)
-        pattern = imagestore.ensure_pattern(archives, programs, progress)
+        template = imagestore.ensure_pattern(archives, programs, progress)
         files = self._balancer_files(progress)
         since = _now()
         with progress.step(f"Starting {_count(self.nodes)} of cluster {self.name}", estimate=3):
             _prepare_machine()
             self._start_balancer(files)
-            started = self._start_all(programs, pattern)
+            started_nodes = self._start_all(programs, template)
             self._load_remembered(self.nodes)
         first, *others = self.nodes
         if first.is_member:
@@ -227,119 +229,122 @@ class Cluster:
         self._join_control_planes([node for node in others if node.is_control_plane], progress)
         with progress.step("Waiting until nodes, DNS and storage are ready", estimate=8):
             with ThreadPoolExecutor() as pool:
-                joining = pool.submit(self._join, [node for node in others if not node.is_control_plane])
+                join_future = pool.submit(self._join, [node for node in others if not node.is_control_plane])
                 self.kubectl.apply(addons(self.state))
-                joining.result()
+                join_future.result()
             self._wait_ready(self.nodes, since)
-            self._wait_for_addons({node.name for node in started}, since)
+            self._wait_for_addons({node.name for node in started_nodes}, since)
 
     def _balancer_files(self, progress: Progress) -> Path | None:
         return artifacts.ensure_haproxy_root(progress) if balancer.of(self.state) else None
 
     def _start_balancer(self, files: Path | None) -> None:
-        balanced = balancer.of(self.state)
-        if balanced and files:
-            balancer.ensure(balanced, files)
+        lb = balancer.of(self.state)
+        if lb and files:
+            balancer.ensure(lb, files)
 
-    def _start_all(self, programs: Path, pattern: Path) -> list[Node]:
-        """Start what does not run, and anew what was never set up (all, when the control plane is missing).
+    def _start_all(self, programs: Path, template: Path) -> list[Node]:
+        """Start the stopped nodes and return them. Nodes on which kubeadm did not finish are wiped first.
 
-        Where control planes have an etcd each, one that did not finish joining may be a member of it already, without
-        which it has no quorum: then all is made anew, too. It never was whole, as no control plane comes later.
-        Returns the nodes that were started.
+        All nodes are wiped if the first control plane is incomplete. With stacked etcd, this applies to any control
+        plane, because a partly joined one may already be required for quorum. Control planes are never added later,
+        so such a cluster was never fully created.
         """
-        alone = 1 if self.state.etcd_servers else self.state.control_planes
-        lost = not all(node.is_member for node in self.nodes[:alone])
-        started = []
+        required_count = 1 if self.state.etcd_servers else self.state.control_planes
+        wipe_all = not all(node.is_member for node in self.nodes[:required_count])
+        started_nodes = []
 
         def start(node: Node) -> None:
-            if lost or not node.is_member:
+            if wipe_all or not node.is_member:
                 machines.stop(node)
                 machines.wipe(node)
             if machines.running_pid(node) is None:
-                imagestore.give(pattern, node)
+                imagestore.give(template, node)
                 machines.start(node, programs)
-                started.append(node)
+                started_nodes.append(node)
             network.plug_in(netns=node.netns, link=node.link, address=node.address, pods=node.pods)
 
         _each(self.nodes, start)
-        return started
+        return started_nodes
 
     def _load_remembered(self, nodes: list[Node]) -> None:
         archives = imagestore.remembered(self.state)
         _each(nodes, lambda node: [imagestore.load(archive, node) for archive in archives])
 
-    def _join_control_planes(self, fresh: list[Node], progress: Progress) -> None:
-        """At once with an etcd outside, else one after the other: etcd takes one new member at a time."""
-        if fresh:
-            invitation = self._invite(fresh)
-            for nodes in [fresh] if self.state.etcd_servers else [[node] for node in fresh]:
+    def _join_control_planes(self, new_nodes: list[Node], progress: Progress) -> None:
+        """Join in parallel with external etcd. Stacked etcd accepts only one new member at a time."""
+        if new_nodes:
+            credentials = self._invite(new_nodes)
+            for nodes in [new_nodes] if self.state.etcd_servers else [[node] for node in new_nodes]:
                 names = " and ".join(node.name for node in nodes)
                 with progress.step(f"Setting up another control plane on {names}", estimate=18):
-                    _each(nodes, lambda node: kubeadm.join(node, invitation))
+                    _each(nodes, lambda node: kubeadm.join(node, credentials))
 
-    def _join(self, fresh: list[Node]) -> None:
-        if fresh:
-            invitation = self._invite(fresh)
-            _each(fresh, lambda node: kubeadm.join(node, invitation))
+    def _join(self, new_nodes: list[Node]) -> None:
+        if new_nodes:
+            credentials = self._invite(new_nodes)
+            _each(new_nodes, lambda node: kubeadm.join(node, credentials))
 
-    def _invite(self, fresh: list[Node]) -> kubeadm.Invitation:
-        """What nodes join with."""
-        return kubeadm.invite(self.nodes[0], control_planes=any(node.is_control_plane for node in fresh))
+    def _invite(self, new_nodes: list[Node]) -> kubeadm.Invitation:
+        return kubeadm.invite(self.nodes[0], control_planes=any(node.is_control_plane for node in new_nodes))
 
     def _wait_for_api_server(self) -> None:
-        """Wait until it answers; where nobody listens, a watch would end at once. Raises ClusterError."""
-        fine = self.kubectl.answers(API_TIMEOUT)
-        asked = self.witness
-        require(fine, "the API server does not answer", culprit(asked) or log_of(asked, "kubelet"))
+        """Poll until the API server is ready, or raise ClusterError. A watch would fail while it is not listening."""
+        ready = self.kubectl.answers(API_TIMEOUT)
+        node = self.witness
+        require(ready, "the API server does not answer", culprit(node) or log_of(node, "kubelet"))
 
     def _wait_ready(self, nodes: list[Node], since: datetime.datetime) -> None:
-        """Wait until kubelets that started after `since` have reported that they are ready."""
+        """Wait until each node's kubelet has reported Ready at or after `since`."""
         names = {node.name for node in nodes}
-        waited = self.kubectl.watch_until(
-            "nodes", done=lambda seen: health.all_ready(seen, names, since), seconds=READY_TIMEOUT
+        ready = self.kubectl.watch_until(
+            "nodes", done=lambda objects: health.all_ready(objects, names, since), seconds=READY_TIMEOUT
         )
-        slow = nodes[-1]
-        require(waited, f"not all of {', '.join(sorted(names))} become Ready", culprit(slow) or log_of(slow, "kubelet"))
+        last_node = nodes[-1]
+        require(
+            ready,
+            f"not all of {', '.join(sorted(names))} become Ready",
+            culprit(last_node) or log_of(last_node, "kubelet"),
+        )
 
-    def _wait_for_addons(self, started: set[str], since: datetime.datetime) -> None:
-        fine = self.kubectl.watch_until(
-            "pods", "-A", done=lambda seen: health.addons_run(seen, started, since), seconds=READY_TIMEOUT
+    def _wait_for_addons(self, started_nodes: set[str], since: datetime.datetime) -> None:
+        ready = self.kubectl.watch_until(
+            "pods", "-A", done=lambda objects: health.addons_run(objects, started_nodes, since), seconds=READY_TIMEOUT
         ) and self.kubectl.watch_until(
-            "deployments", "-A", done=lambda seen: health.available(seen, health.ADDONS), seconds=READY_TIMEOUT
+            "deployments", "-A", done=lambda objects: health.available(objects, health.ADDONS), seconds=READY_TIMEOUT
         )
-        require(fine, f"{' or '.join(health.ADDONS)} does not become available", culprit(self.witness))
+        require(ready, f"{' or '.join(health.ADDONS)} does not become available", culprit(self.witness))
         if not self._dns_answers(30):
             raise ClusterError("the cluster's DNS Service does not answer", log=self._log_of("coredns"))
 
     def _log_of(self, program: str) -> Path | None:
-        """The log of a program on the first control plane that has one."""
+        """Return the program's log from the first control plane that has one, or None."""
         for node in self.nodes[: self.state.control_planes]:
             with suppress(ClusterError):
                 return log_of(node, program)
         return None
 
     def _dns_answers(self, seconds: float) -> bool:
-        """Whether the DNS Service tells a name's address to a control plane's node."""
+        """Return whether a control plane node can resolve a name through the DNS Service within `seconds`."""
         probe = [sys.executable, "-I", "-S", dns_probe.__file__, DNS_SERVICE, PROBED_NAME, str(seconds)]
-        inside = ["nsenter", f"--net={network.NETNS_FOLDER / self.witness.netns}"]
-        return run([*inside, *probe], timeout=seconds + 10, check=False).returncode == 0
+        prefix = ["nsenter", f"--net={network.NETNS_FOLDER / self.witness.netns}"]
+        return run([*prefix, *probe], timeout=seconds + 10, check=False).returncode == 0
 
 
 def remove(name: str) -> bool:
-    """Take a cluster down, whatever shape it is in; False when there was none."""
-    found = state.find(name)
-    if found is None:
+    """Remove a cluster in any state. Return False if it does not exist."""
+    record = state.find(name)
+    if record is None:
         return False
     with state.cluster_lock(name):
-        nodes = machines.nodes_of(found)
+        nodes = machines.nodes_of(record)
         _each(nodes, machines.stop)
-        if balanced := balancer.of(found):
-            balancer.stop(balanced)
+        if lb := balancer.of(record):
+            balancer.stop(lb)
         for node in nodes:
             machines.wipe(node)
         with state.machine_lock():
-            machines.wipe_folder(found.folder)
+            machines.wipe_folder(record.folder)
             if not state.find_all():
                 network.remove_switch()
                 limits.restore_all(state.limits_record())
@@ -347,35 +352,35 @@ def remove(name: str) -> bool:
 
 
 def leftovers(name: str) -> list[str]:
-    """What is still on this machine of a cluster that was taken down; for tests, and to be sure."""
+    """List the host resources that a removed cluster has leaked."""
     prefix = f"{name}-"
-    left = [f"namespace {netns}" for netns in network.namespaces() if netns.startswith(f"external-etcd-{prefix}")]
-    left += [f"cgroup {node}" for node in (f"{prefix}{n}" for n in range(1, 16)) if cgroups.exists(node)]
+    leaks = [f"namespace {netns}" for netns in network.namespaces() if netns.startswith(f"external-etcd-{prefix}")]
+    leaks += [f"cgroup {node}" for node in (f"{prefix}{n}" for n in range(1, 16)) if cgroups.exists(node)]
     folder = state.clusters_dir() / name
-    left += [f"folder {folder}"] if folder.exists() else []
-    left += [f"process {pid}" for pid in processes.rooted_in(folder)]
+    leaks += [f"folder {folder}"] if folder.exists() else []
+    leaks += [f"process {pid}" for pid in processes.rooted_in(folder)]
     mounts = Path("/proc/self/mountinfo").read_text()
-    return left + ([f"mounts below {folder}"] if f"{folder}/" in mounts else [])
+    return leaks + ([f"mounts below {folder}"] if f"{folder}/" in mounts else [])
 
 
 def _prepare_machine() -> None:
-    """What nodes of all clusters share."""
+    """Set up the kernel limits and the switch, which all clusters share."""
     with state.machine_lock():
         limits.raise_all(state.limits_record())
         network.ensure_switch()
 
 
 def _each(nodes: Iterable[Node], action: Callable[[Node], object]) -> None:
-    """Do the same on several nodes at once; when one fails, the others still finish."""
-    listed = list(nodes)
-    with ThreadPoolExecutor(max_workers=max(1, len(listed))) as pool:
-        for result in [pool.submit(action, node) for node in listed]:
+    """Run `action` on all nodes in parallel. If it fails on one node, the others still finish."""
+    targets = list(nodes)
+    with ThreadPoolExecutor(max_workers=max(1, len(targets))) as pool:
+        for result in [pool.submit(action, node) for node in targets]:
             result.result()
 
 
 @contextmanager
 def _stopping_on_interrupt() -> Iterator[None]:
-    """End what threads wait for when the person gives up, so that they return and locks are released."""
+    """Terminate subprocesses on an interrupt or error, so that waiting threads return and release their locks."""
     try:
         yield
     except BaseException:

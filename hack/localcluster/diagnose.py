@@ -1,4 +1,4 @@
-"""Where a node's programs write, and which of them to blame when the node does not come up. Only reads files."""
+"""Find a node's log files, and the log that best explains a failed start."""
 
 from __future__ import annotations
 
@@ -8,32 +8,32 @@ from pathlib import Path
 from localcluster.errors import ClusterError
 from localcluster.node import Node
 
-#: Programs with a log file of their own; all others are containers.
+#: Programs that run directly on the node. All others run in containers.
 HOST_PROGRAMS = ("init", "containerd", "kubelet", "kubeadm")
-#: What a kubelet or a container writes when it gives up.
+#: Matches fatal errors in kubelet and container logs.
 _FATAL = re.compile(r'("?err"?=|^[EF]\d{4} |"level":"(fatal|panic)"|panic:|command failed)', re.MULTILINE)
 
 
 def log_of(node: Node, program: str) -> Path:
-    """The newest log file of a program or of a container or pod whose name starts with `program`."""
+    """Return the newest log for a program, container name or pod name prefix. Raises ClusterError if none matches."""
     if program in HOST_PROGRAMS:
         return node.logs / f"{program}.log"
-    found = [path for path in _container_logs(node) if program in (path.parent.name, _pod_name(path))]
-    found = found or [path for path in _container_logs(node) if _pod_name(path).startswith(program)]
-    if not found:
-        known = sorted({path.parent.name for path in _container_logs(node)})
-        raise ClusterError(f"no log of {program} on {node.name}; there are {', '.join([*HOST_PROGRAMS, *known])}")
-    return max(found, key=lambda path: path.stat().st_mtime)
+    matches = [path for path in _container_logs(node) if program in (path.parent.name, _pod_name(path))]
+    matches = matches or [path for path in _container_logs(node) if _pod_name(path).startswith(program)]
+    if not matches:
+        containers = sorted({path.parent.name for path in _container_logs(node)})
+        raise ClusterError(f"no log of {program} on {node.name}; there are {', '.join([*HOST_PROGRAMS, *containers])}")
+    return max(matches, key=lambda path: path.stat().st_mtime)
 
 
 def culprit(node: Node) -> Path | None:
-    """The log of the program that most likely kept the node from coming up; None when nothing stands out.
+    """Return the log of the program that most likely prevented the node from starting, or None.
 
-    From the bottom up: what a program stands on is to blame before the program itself.
+    Dependencies are checked first, for example containerd before the kubelet.
     """
-    ends = _text(node.logs / "init.log")
+    init_log = _text(node.logs / "init.log")
     for program in ("containerd", "kubelet"):
-        if re.search(rf"{program} ended with exit code (?!0\b)", ends):
+        if re.search(rf"{program} ended with exit code (?!0\b)", init_log):
             return node.logs / f"{program}.log"
     for program in ("etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler"):
         logs = [path for path in _container_logs(node) if path.parent.name == program]
@@ -47,7 +47,7 @@ def culprit(node: Node) -> Path | None:
 
 
 def _container_logs(node: Node) -> list[Path]:
-    """Files named NAMESPACE_POD_UID/CONTAINER/RESTARTS.log, as the kubelet keeps them."""
+    """Return the container logs, which the kubelet names NAMESPACE_POD_UID/CONTAINER/RESTARTS.log."""
     return list((node.folder / "var" / "log" / "pods").glob("*/*/*.log"))
 
 

@@ -1,7 +1,7 @@
-"""Ask a DNS server for a name's IPv4 address until it tells one: `dns_probe.py SERVER NAME SECONDS`.
+"""Query a DNS server until it resolves a name: `dns_probe.py SERVER NAME SECONDS`.
 
-A program of its own (standard library only): it runs inside a node's network. Exits with 0 and prints the address,
-or with 1 when there was none within SECONDS.
+This script runs in a node's network namespace and uses only the standard library. It prints the IPv4 address and
+exits with 0, or exits with 1 after SECONDS.
 """
 
 from __future__ import annotations
@@ -11,18 +11,18 @@ import struct
 import sys
 import time
 
-#: Seconds to wait for one answer; UDP may lose either packet, so the question is then asked again.
+#: How long to wait for a response before retrying. UDP can lose the query or the response.
 PATIENCE = 0.3
 
 
 def query(name: str) -> bytes:
-    """A DNS question for the A record of `name` (RFC 1035)."""
+    """Encode a query for the A record of `name` (RFC 1035)."""
     labels = b"".join(bytes([len(label)]) + label.encode() for label in name.rstrip(".").split("."))
     return struct.pack(">HHHHHH", 0x4554, 0x0100, 1, 0, 0, 0) + labels + b"\0" + struct.pack(">HH", 1, 1)
 
 
 def address_in(answer: bytes, question: bytes) -> str | None:
-    """The first address in an answer that repeats the question and holds one A record right after it."""
+    """Return the address from a response with a single A record, or None for an empty or failed response."""
     if len(answer) < len(question) + 16 or answer[:2] != question[:2]:
         return None
     answers = struct.unpack(">H", answer[6:8])[0]
@@ -30,22 +30,22 @@ def address_in(answer: bytes, question: bytes) -> str | None:
 
 
 def ask(server: str, name: str, seconds: float) -> str | None:
-    """The address of `name`, None when none came within `seconds`."""
+    """Return the address of `name`, or None if it does not resolve within `seconds`."""
     question = query(name)
     deadline = time.monotonic() + seconds
     while time.monotonic() < deadline:
-        with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as talk:
-            talk.settimeout(PATIENCE)
-            talk.connect((server, 53))
-            asked = time.monotonic()
+        with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sock:
+            sock.settimeout(PATIENCE)
+            sock.connect((server, 53))
+            sent_at = time.monotonic()
             try:
-                talk.send(question)
-                if address := address_in(talk.recv(512), question):
+                sock.send(question)
+                if address := address_in(sock.recv(512), question):
                     return address
             except OSError:
                 pass
-            # Refused at once while the Service has no pod yet: keep the pace.
-            time.sleep(max(0.0, asked + PATIENCE - time.monotonic()))
+            # Queries fail immediately while the Service has no endpoints, so limit the retry rate.
+            time.sleep(max(0.0, sent_at + PATIENCE - time.monotonic()))
     return None
 
 

@@ -1,4 +1,4 @@
-"""The one error that the local cluster's nodes raise for a person to read."""
+"""User-facing errors of the local cluster."""
 
 from __future__ import annotations
 
@@ -6,9 +6,9 @@ from pathlib import Path
 
 
 class ClusterError(Exception):
-    """Something went wrong that a person should read about; never a programming error.
+    """An operational failure to report to the user, as opposed to a programming error.
 
-    `log` is the file that tells why, where one program is to blame.
+    `log` is the log file of the program that failed, if known.
     """
 
     def __init__(self, message: str, *, log: Path | None = None) -> None:
@@ -16,14 +16,14 @@ class ClusterError(Exception):
         self.log = log
 
     def told(self, lines: int = 20) -> str:
-        """The message, and where a program is to blame: its log's path and last `lines` lines."""
+        """Return the message, followed by the path and last lines of the log if there is one."""
         if self.log is None:
             return str(self)
         return f"{self}\nThe log to read: {self.log}\n{last_lines(self.log, lines)}"
 
 
 def last_lines(path: Path, count: int) -> str:
-    """The last `count` lines of a text file, indented; a sentence instead where there are none."""
+    """Return the last `count` lines of a file, indented, or a placeholder if it is empty or unreadable."""
     try:
         text = path.read_text(errors="replace")
     except OSError as error:

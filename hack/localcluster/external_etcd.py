@@ -1,8 +1,7 @@
-"""An etcd outside of the cluster that its API servers use: kubeadm's external topology.
+"""Support for kubeadm's external etcd topology.
 
-Its addresses are recorded in `cluster.json`, its certificates in the cluster's folder, so that a later `up` can set the
-same cluster up again. Nothing here, nor `down`, ever talks to that etcd: what API servers wrote stays in it, and is
-there again when a cluster is set up on it anew.
+The endpoints are stored in `cluster.json` and the certificates in the cluster directory, so a later `up` can reuse
+them. Neither this module nor `down` connects to etcd. Its data remains, and a new cluster on the same etcd sees it.
 """
 
 from __future__ import annotations
@@ -18,7 +17,7 @@ from localcluster.kubectl import Kubectl
 from localcluster.node import Node
 from localcluster.state import ClusterState
 
-#: The keys of a Secret of type kubernetes.io/tls -> where kubeadm's guide puts the files, below /etc/kubernetes/pki.
+#: Keys of a kubernetes.io/tls Secret -> paths below /etc/kubernetes/pki, as in the kubeadm documentation.
 FILES = {
     "ca.crt": "etcd/ca.crt",
     "tls.crt": "apiserver-etcd-client.crt",
@@ -29,18 +28,18 @@ PKI = "/etc/kubernetes/pki"
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ExternalEtcd:
-    """What API servers need to use it."""
+    """Client configuration of the API servers for an external etcd."""
 
-    #: URLs of its members, or of a proxy before them.
+    #: Client URLs of the members or of a proxy.
     servers: tuple[str, ...]
     #: Contents of the files that `FILES` lists.
     certificates: dict[str, bytes]
 
 
 def read(servers: str | None, certs: Path | None) -> ExternalEtcd | None:
-    """What the command line says: URLs with commas between them, and a folder. None where it says neither.
+    """Parse `--etcd-servers` (comma-separated URLs) and read `--etcd-certs`. Return None if neither is set.
 
-    Raises ClusterError for one without the other, for what is no https URL, and for missing files.
+    Raises ClusterError if only one is set, a URL is not https://HOST:PORT, or a file is missing.
     """
     if servers is None and certs is None:
         return None
@@ -56,7 +55,7 @@ def read(servers: str | None, certs: Path | None) -> ExternalEtcd | None:
 
 
 def keep(etcd: ExternalEtcd, cluster: ClusterState) -> None:
-    """Keep the certificates with the cluster. Raises ClusterError where it has others already."""
+    """Save the certificates in the cluster directory. Raises ClusterError if it already has different ones."""
     if _kept(cluster) not in (None, etcd.certificates):
         raise ClusterError(
             f"cluster {cluster.name} has other certificates for its etcd: take it down first "
@@ -69,19 +68,19 @@ def keep(etcd: ExternalEtcd, cluster: ClusterState) -> None:
 
 
 def give(node: Node) -> None:
-    """Put the certificates on a control plane, where kubeadm looks for them; nothing where the etcd is its own.
+    """Copy the saved certificates to kubeadm's paths on a control plane. Do nothing with stacked etcd.
 
-    Raises ClusterError when they were lost.
+    Raises ClusterError if the saved certificates are missing.
     """
     if not node.cluster.etcd_servers:
         return
-    kept = _kept(node.cluster)
-    if kept is None:
+    certificates = _kept(node.cluster)
+    if certificates is None:
         raise ClusterError(
             f"the certificates for the etcd of cluster {node.cluster.name} are gone: "
             "say --etcd-servers and --etcd-certs once more"
         )
-    for name, content in kept.items():
+    for name, content in certificates.items():
         target = node.kubernetes / "pki" / FILES[name]
         target.parent.mkdir(parents=True, exist_ok=True)
         target.touch(mode=0o600)
@@ -89,10 +88,10 @@ def give(node: Node) -> None:
 
 
 def end_former_life(kubectl: Kubectl, nodes: Iterable[Node], since: datetime.datetime) -> None:
-    """Remove what cannot go on under new authorities, where the etcd held a cluster before `since`.
+    """Delete objects that cannot work with the new CAs, if etcd holds a cluster created before `since`.
 
-    Nodes of these names would be taken for ones that run, by kubeadm; their pods would start at once, and trust the
-    former API server. Whoever made those pods makes others.
+    kubeadm would mistake the old Node objects for running nodes. Their pods would start immediately and trust the
+    previous API server's CA. Controllers recreate the deleted pods.
     """
     (system,) = (item for item in kubectl.get("namespaces") if item["metadata"]["name"] == "kube-system")
     if datetime.datetime.fromisoformat(system["metadata"]["creationTimestamp"]) >= since.replace(microsecond=0):
@@ -113,15 +112,15 @@ def kubeadm_section(servers: tuple[str, ...]) -> dict[str, object]:
 def _check_url(url: str) -> None:
     try:
         parts = urlsplit(url)
-        fine = parts.scheme == "https" and bool(parts.hostname) and parts.port is not None
+        valid = parts.scheme == "https" and bool(parts.hostname) and parts.port is not None
     except ValueError:
-        fine = False
-    if not fine or parts.path or parts.query or parts.fragment or parts.username:
+        valid = False
+    if not valid or parts.path or parts.query or parts.fragment or parts.username:
         raise ClusterError(f"{url!r} is no address of an etcd: https://HOST:PORT is, several with commas between them")
 
 
 def _kept(cluster: ClusterState) -> dict[str, bytes] | None:
-    """The certificates that the cluster has, None unless all are there."""
+    """Return the saved certificates, or None if any is missing."""
     try:
         return {name: (_folder(cluster) / name).read_bytes() for name in FILES}
     except FileNotFoundError:

@@ -1,6 +1,6 @@
-"""HAProxy as a program on this machine: the root file system of its image, unpacked once.
+"""Unpack the HAProxy image, so that the host can run it with `chroot`.
 
-Run from there by `chroot`, it is the very HAProxy that pods run; no package is installed, so no service is started.
+The host then runs the same binary as the pods. Installing the package instead would start a system service.
 """
 
 from __future__ import annotations
@@ -15,14 +15,14 @@ from localcluster.build.cache import entry
 from localcluster.progress import Progress
 from localcluster.shell import run
 
-#: The program, within the root file system.
+#: The path of the binary in the image.
 PROGRAM = "/usr/sbin/haproxy"
-#: User and group that the image has for it.
+#: The UID and GID of the haproxy user in the image.
 USER = 99
 
 
 def ensure_root(progress: Progress) -> Path:
-    """The folder that holds the image's files; built when missing, not to be written into."""
+    """Return the image's root file system, building it if needed. Callers must not modify it."""
     archive = images.haproxy_image(progress)
 
     def unpack(folder: Path) -> None:

@@ -1,9 +1,8 @@
-"""Images on nodes: what every node starts with, and what is loaded later.
+"""Preload images on new nodes, and import images into running nodes.
 
-Unpacking the same images on every new node would cost most of the time that a start takes. They are unpacked once
-into a containerd folder that serves as the pattern, and a new node gets that folder as hard links: containerd never
-writes into unpacked layers and blobs, only into its databases, which are copied. As a welcome effect, all nodes share
-one page cache for the programs in them.
+Unpacking images on every new node would dominate the startup time. They are unpacked once into a template containerd
+directory, which each new node receives as hard links. This is safe because containerd modifies only its databases,
+which are copied. The nodes also share the page cache for the linked files.
 """
 
 from __future__ import annotations
@@ -26,10 +25,10 @@ from localcluster.progress import Progress
 from localcluster.shell import run
 from localcluster.state import ClusterState
 
-#: Seconds for one image to be unpacked, on a slow disk.
+#: Long enough to unpack one image on a slow disk.
 IMPORT_TIMEOUT = 300.0
 
-#: Seconds for containerd to answer.
+#: How long containerd may take to become ready.
 START_TIMEOUT = 60.0
 
 PATTERN_TOML = """\
@@ -45,84 +44,84 @@ disabled_plugins = ["io.containerd.nri.v1.nri", "io.containerd.internal.v1.opt",
 
 
 def fingerprint(archives: Iterable[Path]) -> str:
-    """Tells two sets of archives apart without reading them: by name, size and time of change."""
+    """Hash the paths, sizes and modification times of the archives, without reading them."""
     parts = sorted(f"{path} {path.stat().st_size} {path.stat().st_mtime_ns}" for path in archives)
     return hashlib.sha256("\n".join(parts).encode()).hexdigest()[:16]
 
 
 def ensure_pattern(archives: Sequence[Path], programs: Path, progress: Progress) -> Path:
-    """The containerd folder with all of `archives` unpacked; made when missing. Older ones are removed."""
-    patterns = artifacts.cache_dir() / "node-images"
-    patterns.mkdir(parents=True, exist_ok=True)
-    pattern = patterns / fingerprint([*archives, programs / "containerd"])
-    with (patterns / ".lock").open("w") as lock:
+    """Return a containerd directory with `archives` unpacked. Creating a template removes the older ones."""
+    templates = artifacts.cache_dir() / "node-images"
+    templates.mkdir(parents=True, exist_ok=True)
+    template = templates / fingerprint([*archives, programs / "containerd"])
+    with (templates / ".lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
-        if not pattern.exists():
+        if not template.exists():
             with progress.step("Unpacking the node images (once)", estimate=20) as step:
-                for old in patterns.glob("[!.]*"):
+                for old in templates.glob("[!.]*"):
                     shutil.rmtree(old)
-                new = pattern.with_suffix(".new")
-                with _containerd(new, programs) as address:
+                temporary = template.with_suffix(".new")
+                with _containerd(temporary, programs) as address:
                     for done, archive in enumerate(archives):
                         step.at(done, len(archives))
                         step.detail(archive.name)
                         import_image([str(programs / "ctr"), "--address", address], archive)
-                new.rename(pattern)
-    return pattern
+                temporary.rename(template)
+    return template
 
 
-def give(pattern: Path, node: Node) -> None:
-    """Put the images into the folder of a node that has none yet."""
+def give(template: Path, node: Node) -> None:
+    """Copy the template to the node, unless the node already has a containerd directory."""
     target = node.folder / "var" / "lib" / "containerd"
     if target.exists():
         return
     target.parent.mkdir(parents=True, exist_ok=True)
-    new = target.with_suffix(".new")
-    if new.exists():
-        shutil.rmtree(new)
-    run(["cp", "--archive", "--link", pattern, new], timeout=IMPORT_TIMEOUT)
-    for database in new.rglob("*.db"):
+    temporary = target.with_suffix(".new")
+    if temporary.exists():
+        shutil.rmtree(temporary)
+    run(["cp", "--archive", "--link", template, temporary], timeout=IMPORT_TIMEOUT)
+    for database in temporary.rglob("*.db"):
         copy = database.with_suffix(".copy")
         shutil.copy2(database, copy)
         copy.replace(database)
-    new.rename(target)
+    temporary.rename(target)
 
 
 def load(archive: Path, node: Node) -> bool:
-    """Import an archive into a running node; False when this very archive was loaded before."""
-    mark = fingerprint([archive])
-    loaded = node.folder / "loaded-images"
-    if loaded.exists() and mark in loaded.read_text().split():
+    """Import an archive into a running node. Return False if it was already imported."""
+    archive_id = fingerprint([archive])
+    record_path = node.folder / "loaded-images"
+    if record_path.exists() and archive_id in record_path.read_text().split():
         return False
     import_image(command(node, ["ctr"]), archive)
-    with loaded.open("a") as record:
-        record.write(mark + "\n")
+    with record_path.open("a") as record:
+        record.write(archive_id + "\n")
     return True
 
 
 def remember(archive: Path, cluster: ClusterState) -> None:
-    """Nodes that are stopped or do not exist yet get this archive as well, when they start."""
+    """Record an archive, so that stopped and future nodes import it when they start."""
     if archive.resolve() not in remembered(cluster):
         with (cluster.folder / "archives").open("a") as record:
             record.write(f"{archive.resolve()}\n")
 
 
 def remembered(cluster: ClusterState) -> list[Path]:
-    """Archives that were loaded into the cluster, as far as they still exist."""
+    """Return the recorded archives that still exist."""
     record = cluster.folder / "archives"
     paths = [Path(line) for line in record.read_text().splitlines()] if record.exists() else []
     return [path for path in paths if path.exists()]
 
 
 def import_image(ctr: Sequence[str], archive: Path) -> None:
-    """`ctr images import` of one archive, through a pipe: the node need not see the file."""
+    """Pipe an archive to `ctr images import`, because the file may not be visible inside the node."""
     with archive.open("rb") as content:
         run([*ctr, "-n", "k8s.io", "images", "import", "--local", "-"], stdin=content, timeout=IMPORT_TIMEOUT)
 
 
 @contextmanager
 def _containerd(root: Path, programs: Path) -> Iterator[str]:
-    """A containerd on its own, for unpacking; gives its address. It is stopped in an orderly way."""
+    """Run a temporary containerd for unpacking, yield its address, and stop it gracefully."""
     root.mkdir()
     log = root.with_name(".containerd.log")
     with tempfile.TemporaryDirectory(prefix="external-etcd-", dir="/tmp") as state:

@@ -1,7 +1,6 @@
-"""kubeadm on the nodes: what it is told, and running it.
+"""Configure and run kubeadm on the nodes.
 
-Real kubeadm makes a real cluster; where its defaults aim at machines that run for years, these aim at a cluster that
-is up in seconds and notices a dead node soon. Why each differs is said beside it.
+The configuration departs from kubeadm's defaults to start a cluster in seconds and detect node failures quickly.
 """
 
 from __future__ import annotations
@@ -26,19 +25,19 @@ from localcluster.node_init import NODE
 from localcluster.shell import run
 from localcluster.state import ClusterState
 
-#: Seconds for kubeadm to finish.
+#: How long `kubeadm init` or `kubeadm join` may take.
 TIMEOUT = 240.0
-#: Only kubeadm and the shims that start the kubelet: with a systemctl in reach it would insist on systemd.
+#: Excludes the host's programs. If kubeadm found systemctl, it would use systemd instead of the OpenRC shims.
 KUBEADM_PATH = f"{NODE}/programs:{NODE}/shims"
-# Kubeadm's first call is also its wait for an API server that the kubelet only now starts (kubeadm's
-# EnsureAdminClusterRoleBinding): 1 m by default, too little for a slow or busy machine.
-_TIMEOUTS = {"kubernetesAPICall": f"{TIMEOUT - 30:.0f}s"}  # ends before us, to tell what it waited for
+# kubeadm's first API call (EnsureAdminClusterRoleBinding) also waits for the API server to start. The default of one
+# minute is too short on a busy host. This timeout expires before ours, so that kubeadm can log the cause.
+_TIMEOUTS = {"kubernetesAPICall": f"{TIMEOUT - 30:.0f}s"}
 
 
 def init_config(node: Node, certificate_key: str = "") -> str:
-    """What `kubeadm init` is told.
+    """Render the configuration for `kubeadm init`.
 
-    `certificate_key`: 64 hex digits that the certificates are encrypted with, on their way to other control planes.
+    `certificate_key` (64 hex digits, or "" for none) encrypts the certificates uploaded for other control planes.
     """
     init: dict[str, Any] = {
         "apiVersion": "kubeadm.k8s.io/v1beta4",
@@ -47,7 +46,7 @@ def init_config(node: Node, certificate_key: str = "") -> str:
         "nodeRegistration": _registration(node),
         "patches": {"directory": "/etc/kubernetes/patches"},
         "timeouts": _TIMEOUTS,
-        # kubelet-finalize restarts the kubelet for a certificate that rotates; this one is good for a year.
+        # kubelet-finalize restarts the kubelet to enable certificate rotation. The initial certificate lasts a year.
         "skipPhases": ["preflight", "addon/coredns", "kubelet-finalize"],
     }
     if certificate_key:
@@ -56,35 +55,35 @@ def init_config(node: Node, certificate_key: str = "") -> str:
         "apiVersion": "kubeproxy.config.k8s.io/v1alpha1",
         "kind": "KubeProxyConfiguration",
         "mode": "nftables",
-        # The limit belongs to the whole machine. The timeouts cannot be set, and kube-proxy ends over it (seen), where
-        # nothing has made the kernel load nf_conntrack yet; its own rules do.
+        # The limit is host-wide. kube-proxy exits if it tries to set the timeouts before the kernel has loaded
+        # nf_conntrack (observed in an experiment). Its own rules load the module later.
         "conntrack": {"maxPerCore": 0, "tcpEstablishedTimeout": "0s", "tcpCloseWaitTimeout": "0s"},
     }
     return yaml.safe_dump_all([init, _cluster_config(node.cluster), _kubelet_config(), proxy])
 
 
 def _cluster_config(state: ClusterState) -> dict[str, Any]:
-    # A single control plane has nobody to elect, and after a restart nobody's lease to wait for.
-    alone = {"leader-elect": "false"} if state.control_planes == 1 else {}
+    # A single control plane needs no leader election, which would make it wait for the old lease after a restart.
+    election_args = {"leader-elect": "false"} if state.control_planes == 1 else {}
     planes = [node_address(state.number, number) for number in range(1, state.control_planes + 1)]
-    balanced = balancer.of(state)
+    lb = balancer.of(state)
     cluster: dict[str, Any] = {
         "apiVersion": "kubeadm.k8s.io/v1beta4",
         "kind": "ClusterConfiguration",
         "clusterName": state.name,
         "kubernetesVersion": f"v{state.kubernetes}",
-        "encryptionAlgorithm": "ECDSA-P256",  # made in no time; RSA keys take seconds
+        "encryptionAlgorithm": "ECDSA-P256",  # Generating RSA keys takes seconds.
         "dns": {"imageTag": versions.COREDNS_TAG},
         "networking": {"podSubnet": cluster_pods(state.number), "serviceSubnet": SERVICES},
         "etcd": _etcd(state),
-        "apiServer": {"certSANs": [*planes, *([balanced.address] if balanced else []), "localhost", "127.0.0.1"]},
+        "apiServer": {"certSANs": [*planes, *([lb.address] if lb else []), "localhost", "127.0.0.1"]},
         "controllerManager": {
             "extraArgs": _arguments(
                 {
-                    **alone,
-                    "node-monitor-grace-period": "16s",  # 50 s by default: a stopped node is noticed soon
+                    **election_args,
+                    "node-monitor-grace-period": "16s",  # Detects stopped nodes sooner than the default of 50 s.
                     "node-monitor-period": "2s",
-                    "allocate-node-cidrs": "false",  # ours follow from the node's number
+                    "allocate-node-cidrs": "false",  # Pod CIDRs are derived from the node number.
                     # At 20 requests a second it takes 10 s to start its controllers and create the first pods.
                     "kube-api-qps": "300",
                     "kube-api-burst": "600",
@@ -92,10 +91,10 @@ def _cluster_config(state: ClusterState) -> dict[str, Any]:
                 }
             )
         },
-        "scheduler": {"extraArgs": _arguments(alone)},
+        "scheduler": {"extraArgs": _arguments(election_args)},
     }
-    if balanced:
-        cluster["controlPlaneEndpoint"] = f"{balanced.address}:{balancer.PORT}"
+    if lb:
+        cluster["controlPlaneEndpoint"] = f"{lb.address}:{balancer.PORT}"
     return cluster
 
 
@@ -105,7 +104,7 @@ def _etcd(state: ClusterState) -> dict[str, Any]:
     return {
         "local": {
             "imageTag": versions.kubeadm_etcd_tag(versions.CONTROL_PLANE_ETCD[state.kubernetes]),
-            # Nothing in this cluster needs to outlive a power cut of the machine; bootstrapping is twice as fast.
+            # Halves the bootstrap time. The data does not need to survive a power failure of the host.
             "extraArgs": _arguments({"unsafe-no-fsync": "true"}),
         }
     }
@@ -113,22 +112,22 @@ def _etcd(state: ClusterState) -> dict[str, Any]:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Invitation:
-    """With what another node joins."""
+    """The endpoint and credentials for `kubeadm join`."""
 
-    #: Where the API is, as HOST:PORT.
+    #: The API server, as HOST:PORT.
     endpoint: str
     token: str
     ca_hash: str
-    #: For control planes: what the certificates in the cluster are encrypted with.
+    #: Decrypts the uploaded certificates. It is "" if only workers join.
     certificate_key: str = ""
 
 
-def join_config(node: Node, invitation: Invitation) -> str:
-    """What `kubeadm join` is told."""
+def join_config(node: Node, credentials: Invitation) -> str:
+    """Render the configuration for `kubeadm join`."""
     discovery = {
-        "apiServerEndpoint": invitation.endpoint,
-        "token": invitation.token,
-        "caCertHashes": [invitation.ca_hash],
+        "apiServerEndpoint": credentials.endpoint,
+        "token": credentials.token,
+        "caCertHashes": [credentials.ca_hash],
     }
     join = {
         "apiVersion": "kubeadm.k8s.io/v1beta4",
@@ -139,13 +138,13 @@ def join_config(node: Node, invitation: Invitation) -> str:
         "skipPhases": ["preflight"],
     }
     if node.is_control_plane:
-        join["controlPlane"] = {"localAPIEndpoint": _api_endpoint(node), "certificateKey": invitation.certificate_key}
+        join["controlPlane"] = {"localAPIEndpoint": _api_endpoint(node), "certificateKey": credentials.certificate_key}
         join["timeouts"] = _TIMEOUTS
     return yaml.safe_dump(join)
 
 
 def init(node: Node) -> None:
-    """Make the node a control plane that also runs pods."""
+    """Initialize the first control plane. The node has no taints, so it also runs workloads."""
     external_etcd.give(node)
     _prepare(node, init_config(node))
     _kubeadm(node, "init")
@@ -153,23 +152,23 @@ def init(node: Node) -> None:
 
 
 def invite(control_plane: Node, *, control_planes: bool) -> Invitation:
-    """Let nodes join, `control_planes` among them: those need the certificates of the one that is there."""
+    """Create a bootstrap token. With `control_planes`, also upload the certificates that new control planes need."""
     key = _upload_certificates(control_plane) if control_planes else ""
     argv = ["env", f"PATH={KUBEADM_PATH}", "kubeadm", "token", "create", "--print-join-command"]
     words = run(command(control_plane, argv), timeout=30).stdout.split()
-    after = dict(itertools.pairwise(words))
+    value_after = dict(itertools.pairwise(words))
     return Invitation(
-        endpoint=after["join"],
-        token=after["--token"],
-        ca_hash=after["--discovery-token-ca-cert-hash"],
+        endpoint=value_after["join"],
+        token=value_after["--token"],
+        ca_hash=value_after["--discovery-token-ca-cert-hash"],
         certificate_key=key,
     )
 
 
 def _upload_certificates(control_plane: Node) -> str:
-    """Put the authorities and keys into a Secret, for two hours; returns the key that they are encrypted with.
+    """Upload the CAs and keys to a Secret that expires in two hours, and return its encryption key.
 
-    Told by a file, as only that says whether the certificate of an etcd outside is among them.
+    kubeadm needs the configuration file to know whether to include the certificates of an external etcd.
     """
     key = secrets.token_hex(32)
     file = control_plane.kubernetes / "upload-certs.yaml"
@@ -181,25 +180,25 @@ def _upload_certificates(control_plane: Node) -> str:
     return key
 
 
-def join(node: Node, invitation: Invitation) -> None:
-    """Make the node a worker, or another control plane. One control plane after the other where each has an etcd."""
-    _prepare(node, join_config(node, invitation))
+def join(node: Node, credentials: Invitation) -> None:
+    """Join the node as a worker or control plane. With stacked etcd, control planes must join one at a time."""
+    _prepare(node, join_config(node, credentials))
     _kubeadm(node, "join")
     node.set_member()
 
 
 def write_kubeconfig(control_plane: Node, target: Path) -> None:
-    """The administrator's kubeconfig, named after the cluster, readable for its owner only."""
+    """Write the admin kubeconfig with mode 0600, and name its entries after the cluster."""
     config = yaml.safe_load((control_plane.kubernetes / "admin.conf").read_text())
     name = control_plane.cluster.name
     (cluster,), (user,), (context,) = config["clusters"], config["users"], config["contexts"]
     cluster["name"] = context["name"] = config["current-context"] = name
     user["name"] = f"{name}-admin"
     context["context"] = {"cluster": name, "user": f"{name}-admin"}
-    new = target.with_suffix(".new")
-    new.touch(mode=0o600)
-    new.write_text(yaml.safe_dump(config))
-    new.replace(target)
+    temporary = target.with_suffix(".new")
+    temporary.touch(mode=0o600)
+    temporary.write_text(yaml.safe_dump(config))
+    temporary.replace(target)
 
 
 def _api_endpoint(node: Node) -> dict[str, Any]:
@@ -220,7 +219,7 @@ def _kubelet_config() -> dict[str, Any]:
         "fileCheckFrequency": "1s",
         "nodeStatusUpdateFrequency": "4s",
         "nodeLeaseDurationSeconds": 16,
-        # The disk is the machine's, and shared: a full one is not this node's fault, and images are never cleaned up.
+        # Nodes share the host's disk, so minimize disk evictions and disable image garbage collection.
         "evictionHard": {
             "memory.available": "100Mi",
             "nodefs.available": "1%",

@@ -1,4 +1,4 @@
-"""Kubernetes as the local cluster's tool sees it: through kubectl. Reads and applies; judges nothing."""
+"""A minimal Kubernetes client that runs kubectl."""
 
 from __future__ import annotations
 
@@ -21,52 +21,52 @@ Manifest = dict[str, Any]
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Kubectl:
-    """One kubectl for one cluster."""
+    """A kubectl binary bound to one kubeconfig."""
 
     program: Path
     kubeconfig: Path
 
-    def argv(self, *words: str) -> list[str]:
-        return [str(self.program), f"--kubeconfig={self.kubeconfig}", *words]
+    def argv(self, *args: str) -> list[str]:
+        return [str(self.program), f"--kubeconfig={self.kubeconfig}", *args]
 
-    def get(self, *words: str, timeout: float = 10) -> list[Manifest]:
-        """Objects of the kinds named. Raises ClusterError when the API server does not answer in time."""
-        argv = self.argv("get", *words, "-o", "json", f"--request-timeout={timeout:.0f}s")
+    def get(self, *args: str, timeout: float = 10) -> list[Manifest]:
+        """List objects with `kubectl get`. Raises ClusterError on failure or after `timeout` seconds."""
+        argv = self.argv("get", *args, "-o", "json", f"--request-timeout={timeout:.0f}s")
         items: list[Manifest] = json.loads(run(argv, timeout=timeout + 5, env=direct_environment()).stdout)["items"]
         return items
 
     def apply(self, manifests: str) -> None:
-        """Server-side apply of a YAML text."""
+        """Apply YAML manifests with server-side apply."""
         argv = self.argv("apply", "--server-side", "--force-conflicts", "--validate=false", "-f", "-")
         run(argv, text=manifests, timeout=60, env=direct_environment())
 
-    def delete(self, kind: str, *which: str) -> None:
-        """Delete the objects that names or options name, as far as they are there, and wait until they are gone."""
-        run(self.argv("delete", kind, *which, "--ignore-not-found"), timeout=60, env=direct_environment())
+    def delete(self, kind: str, *args: str) -> None:
+        """Delete objects by name or selector, and wait until they are gone. Missing objects are ignored."""
+        run(self.argv("delete", kind, *args, "--ignore-not-found"), timeout=60, env=direct_environment())
 
     def answers(self, seconds: float) -> bool:
-        """Wait up to `seconds` until the API server calls itself ready."""
+        """Poll /readyz, and return whether the API server became ready within `seconds`."""
         deadline = time.monotonic() + seconds
         while time.monotonic() < deadline:
-            asked = time.monotonic()
+            sent_at = time.monotonic()
             argv = self.argv("get", "--raw=/readyz", "--request-timeout=2s")
             if run(argv, timeout=10, check=False, env=direct_environment()).returncode == 0:
                 return True
-            time.sleep(max(0.0, asked + 0.3 - time.monotonic()))  # refused at once while nobody listens
+            time.sleep(max(0.0, sent_at + 0.3 - time.monotonic()))  # A refused connection fails immediately.
         return False
 
-    def watch_until(self, *words: str, done: Callable[[dict[str, Manifest]], bool], seconds: float) -> bool:
-        """Watch objects until `done`, which gets them by name at each change; False after `seconds`."""
-        argv = self.argv("get", *words, "--watch", "-o", "json")
+    def watch_until(self, *args: str, done: Callable[[dict[str, Manifest]], bool], seconds: float) -> bool:
+        """Call `done` with the objects by name after each change, until it is true. Return False after `seconds`."""
+        argv = self.argv("get", *args, "--watch", "-o", "json")
         process = subprocess.Popen(
             argv, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, stdin=subprocess.DEVNULL, env=direct_environment()
         )
         assert process.stdout is not None
-        seen: dict[str, Manifest] = {}
+        objects: dict[str, Manifest] = {}
         try:
             for item in documents(process.stdout.fileno(), time.monotonic() + seconds):
-                seen[item["metadata"]["name"]] = item
-                if done(seen):
+                objects[item["metadata"]["name"]] = item
+                if done(objects):
                     return True
             return False
         finally:
@@ -76,30 +76,30 @@ class Kubectl:
 
 
 def documents(descriptor: int, deadline: float, *, at_once: int = 1 << 16) -> Iterator[Manifest]:
-    """JSON documents as they come through a pipe, until it ends or `deadline` (monotonic seconds) has come."""
-    parser, characters, text = json.JSONDecoder(), codecs.getincrementaldecoder("utf-8")(), ""
+    """Yield JSON documents from a pipe until it closes or `deadline` (monotonic seconds) passes."""
+    parser, decoder, text = json.JSONDecoder(), codecs.getincrementaldecoder("utf-8")(), ""
     with selectors.DefaultSelector() as selector:
         selector.register(descriptor, selectors.EVENT_READ)
         while selector.select(max(0.0, deadline - time.monotonic())):
             chunk = os.read(descriptor, at_once)
             if not chunk:
                 return
-            text = (text + characters.decode(chunk)).lstrip()
+            text = (text + decoder.decode(chunk)).lstrip()
             while text:
                 try:
                     item, end = parser.raw_decode(text)
                 except ValueError:
-                    break  # not whole yet
+                    break  # The document is incomplete.
                 text = text[end:].lstrip()
                 yield item
 
 
 def condition_is_true(item: Manifest, name: str) -> bool:
-    """Whether the object says so itself."""
+    """Return whether the object has the condition `name` with status True."""
     return any(c["type"] == name and c["status"] == "True" for c in item.get("status", {}).get("conditions", []))
 
 
-def require(fine: bool, message: str, log: Path | None = None) -> None:
-    """Raise ClusterError with `message` unless `fine`."""
-    if not fine:
+def require(condition: bool, message: str, log: Path | None = None) -> None:
+    """Raise ClusterError with `message` unless `condition` holds."""
+    if not condition:
         raise ClusterError(message, log=log)

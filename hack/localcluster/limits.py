@@ -1,8 +1,7 @@
-"""Limits of the whole machine that several nodes together exceed: raised while clusters exist, then put back.
+"""Raise host-wide kernel limits while clusters exist, and restore them afterward.
 
-One node needs some 15 inotify instances (every kubelet, kube-proxy and control-plane program watches files), and many
-machines allow 128 in all; the program that gets none says "too many open files" and dies. Values are only ever raised.
-The caller holds the machine lock.
+A node needs about 15 inotify instances for the kubelet, kube-proxy and the control plane, and many hosts allow only
+128. A program that exceeds the limit exits with "too many open files". The caller must hold the host lock.
 """
 
 from __future__ import annotations
@@ -11,24 +10,24 @@ from pathlib import Path
 
 from localcluster import records
 
-#: What is enough for sixteen clusters, by name below /proc/sys.
+#: Paths below /proc/sys -> values that suffice for 16 clusters.
 WANTED = {"fs/inotify/max_user_instances": 4096}
 PROC_SYS = Path("/proc/sys")
 
 
 def raise_all(record: Path) -> None:
-    """Raise what is lower than wanted; `record` keeps what it was before the first time."""
-    before = records.read(record) or {}
-    for name, wanted in WANTED.items():
+    """Raise the limits that are too low, and save their original values in `record`."""
+    originals = records.read(record) or {}
+    for name, minimum in WANTED.items():
         value = int((PROC_SYS / name).read_text())
-        if value < wanted:
-            before.setdefault(name, value)
-            records.write(record, before)
-            (PROC_SYS / name).write_text(str(wanted))
+        if value < minimum:
+            originals.setdefault(name, value)
+            records.write(record, originals)
+            (PROC_SYS / name).write_text(str(minimum))
 
 
 def restore_all(record: Path) -> None:
-    """Put back what `raise_all` found, unless somebody chose another value meanwhile."""
+    """Restore the original limits, except those that were changed externally after `raise_all`."""
     for name, value in (records.read(record) or {}).items():
         if int((PROC_SYS / name).read_text()) == WANTED.get(name):
             (PROC_SYS / name).write_text(str(value))

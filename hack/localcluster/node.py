@@ -1,8 +1,7 @@
-"""One node: its folder, its processes, its power switch.
+"""Start, stop and wipe a single node. The `kubeadm` module sets up Kubernetes on it.
 
-A node is a tree of processes in namespaces of its own (network, mounts, processes, host name, IPC) and in cgroups of
-its own; `node_init` is its first process. The folder outlives the processes: starting a node again is a reboot.
-Knows containerd and the network, but not Kubernetes.
+A node is a process tree with its own cgroups and its own network, mount, PID, UTS and IPC namespaces. `node_init` is
+its PID 1. The node's directory outlives its processes, so starting a node again is equivalent to a reboot.
 """
 
 from __future__ import annotations
@@ -22,7 +21,7 @@ from localcluster.addresses import SWITCH, node_address, node_pods
 from localcluster.errors import ClusterError
 from localcluster.state import ClusterState
 
-#: Seconds for containerd to answer after the node was started.
+#: How long containerd may take to become ready after the node starts.
 START_TIMEOUT = 60.0
 
 CONTAINERD_TOML = """\
@@ -52,7 +51,7 @@ disabled_plugins = ["io.containerd.nri.v1.nri", "io.containerd.internal.v1.opt"]
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Node:
-    """Node `number` (from 1) of a cluster; the first ones are its control planes."""
+    """A node of a cluster. Numbers start at 1, and control planes come first."""
 
     cluster: ClusterState
     number: int
@@ -75,7 +74,7 @@ class Node:
 
     @property
     def link(self) -> str:
-        """Name of the node's cable at the switch (at most 15 characters are allowed)."""
+        """The name of the node's link in the switch namespace. Linux allows at most 15 characters."""
         return f"c{self.cluster.number}n{self.number}"
 
     @property
@@ -97,11 +96,11 @@ class Node:
 
     @property
     def is_member(self) -> bool:
-        """Whether kubeadm finished on it."""
+        """Whether `kubeadm init` or `kubeadm join` completed on this node."""
         return (self.folder / "member").exists()
 
     def set_member(self) -> None:
-        """Remember that kubeadm finished."""
+        """Record that kubeadm completed."""
         (self.folder / "member").touch()
 
 
@@ -111,15 +110,15 @@ def nodes_of(cluster: ClusterState) -> list[Node]:
 
 
 def running_pid(node: Node) -> int | None:
-    """Process ID of the node's first process; None when the node does not run.
+    """Return the host PID of the node's init process, or None if the node is stopped.
 
-    One that was killed takes a moment to die, with all that runs in it: that is waited for.
+    If the node was just killed, wait until all its processes have exited.
     """
     return processes.running(node.folder / "process.json", f"node {node.name}")
 
 
 def start(node: Node, programs: Path) -> None:
-    """Power on: returns when containerd answers. Raises ClusterError with the log of what failed."""
+    """Boot the node and wait until containerd is ready. Raises ClusterError with the relevant log."""
     stop(node)
     _write_files(node)
     network.plug_in(netns=node.netns, link=node.link, address=node.address, pods=node.pods)
@@ -137,7 +136,7 @@ def start(node: Node, programs: Path) -> None:
 
 
 def programs_of(node: Node) -> Path | None:
-    """The folder of the programs that the node was started with last; None when it never was, or that is gone."""
+    """Return the program directory of the node's last start, or None if it never started or the directory is gone."""
     try:
         programs = Path(json.loads((node.folder / "spec.json").read_text())["programs"])
     except FileNotFoundError:
@@ -146,7 +145,7 @@ def programs_of(node: Node) -> Path | None:
 
 
 def stop(node: Node) -> None:
-    """Power off: everything in the node dies at once, and nothing of it but its folder is left."""
+    """Kill the node's processes and remove its cgroups and network. Its directory remains."""
     pid = running_pid(node)
     if pid is not None:
         processes.kill(pid, f"node {node.name}")
@@ -156,18 +155,18 @@ def stop(node: Node) -> None:
 
 
 def wipe(node: Node) -> None:
-    """Forget all that a stopped node holds."""
+    """Delete all data of a stopped node."""
     wipe_folder(node.folder)
 
 
 def wipe_folder(folder: Path) -> None:
-    """Remove a folder and all that is in it, if it is there."""
+    """Remove a directory tree if it exists."""
     if folder.exists():
         shutil.rmtree(folder)
 
 
 def command(node: Node, argv: Sequence[str]) -> list[str]:
-    """The command line that runs `argv` inside the node. Raises ClusterError when the node is stopped."""
+    """Return the command line that runs `argv` inside the node. Raises ClusterError if the node is stopped."""
     pid = running_pid(node)
     if pid is None:
         raise ClusterError(f"node {node.name} is stopped (hack/cluster start-node {node.name})")
@@ -181,7 +180,7 @@ def _write_files(node: Node) -> None:
         (node.folder / name).mkdir(parents=True, exist_ok=True)
     (node.folder / "tmp").chmod(0o1777)
     (node.folder / "containerd.toml").write_text(CONTAINERD_TOML.replace("@PAUSE@", versions.PAUSE_IMAGE))
-    # ptp, not bridge: every packet is routed, so Services work without br_netfilter. IPAM forgets at a reboot.
+    # Unlike bridge, ptp routes every packet, so Services work without br_netfilter. A reboot resets the IPAM state.
     ipam = {
         "type": "host-local",
         "dataDir": "/run/cni-ipam",
@@ -197,7 +196,7 @@ def _write_files(node: Node) -> None:
 
 
 def _launch(node: Node) -> None:
-    """Start the first process, in a session of its own so that it outlives whoever called."""
+    """Start the init process in a new session, so that it outlives the caller."""
     log = node.logs / "init.log"
     reader, writer = os.pipe()
     argv = [sys.executable, "-I", "-S", node_init.__file__, "outside", str(node.folder / "spec.json"), str(writer)]
@@ -212,9 +211,9 @@ def _launch(node: Node) -> None:
             cwd="/",
         )
     os.close(writer)
-    said = b""
+    output = b""
     try:
-        while b"ready\n" not in said:
+        while b"ready\n" not in output:
             if not select.select([reader], [], [], START_TIMEOUT)[0]:
                 raise ClusterError(
                     f"containerd on {node.name} did not answer within {START_TIMEOUT:.0f} s",
@@ -223,8 +222,8 @@ def _launch(node: Node) -> None:
             chunk = os.read(reader, 4096)
             if not chunk:
                 raise ClusterError(f"node {node.name} did not start", log=log)
-            said += chunk
-            if said.startswith(b"pid ") and b"\n" in said:
-                processes.write_record(node.folder / "process.json", int(said.split()[1]))
+            output += chunk
+            if output.startswith(b"pid ") and b"\n" in output:
+                processes.write_record(node.folder / "process.json", int(output.split()[1]))
     finally:
         os.close(reader)

@@ -1,14 +1,13 @@
-"""A node's first process: makes the node's own view of the machine, then keeps containerd and the kubelet running.
+"""A node's init process: sets up the node's mounts, then supervises containerd and the kubelet.
 
-A program of its own (`python -I -S node_init.py ...`, standard library only), because it outlives the command that
-started it and must not depend on the checkout or on installed packages later. Two lives:
+This script uses only the standard library (`python -I -S node_init.py ...`). It outlives the command that started it,
+so it must not depend on the checkout or on installed packages. It runs in two stages:
 
-- `outside SPEC REPORT_FD`: enters the node's cgroups, then becomes `nsenter` + `unshare`, which start the other.
-- `inside SPEC REPORT_FD`: is process 1 of the node's PID namespace. Writes `pid N` (as the machine counts) to the
-  descriptor at once and `ready` when containerd answers. Lives until it is killed, and with it the whole node:
-  that is how a node is stopped, as a power cut would.
+- `outside SPEC REPORT_FD` joins the node's cgroups, then starts the next stage through `nsenter` and `unshare`.
+- `inside SPEC REPORT_FD` is PID 1 of the node. It writes `pid N` (the host PID) to the descriptor immediately, and
+  `ready` once containerd is ready. Killing it kills the whole node, like a power failure.
 
-kubeadm talks to it as to OpenRC: the shims `openrc`, `rc-service` and `rc-update` write `start` or `stop` into a pipe.
+kubeadm controls the kubelet through shims that imitate OpenRC. The `rc-service` shim writes commands to a pipe.
 """
 
 from __future__ import annotations
@@ -28,9 +27,8 @@ from pathlib import Path
 from typing import Any
 
 NODE = Path("/run/node")
-#: Seconds between a program's exit and its next start.
 RESTART_DELAY = 1.0
-#: What a kubelet would set machine-wide when it finds other values: it is shown these, and the machine is left alone.
+#: Host-wide sysctls that the kubelet overwrites unless it reads these values.
 KUBELET_TUNABLES = {
     "vm/overcommit_memory": 1,
     "vm/panic_on_oom": 0,
@@ -48,18 +46,18 @@ SHIMS = {
 
 
 def outside(spec_path: str, report: int) -> None:
-    """Enter the node's cgroups and become the program that makes its namespaces; does not return."""
+    """Join the node's cgroups and exec the second stage in new namespaces. Never returns."""
     spec = json.loads(Path(spec_path).read_text())
-    for members in spec["cgroup_members"]:
-        Path(members).write_text("0")  # "0" means the writer
+    for procs_file in spec["cgroup_members"]:
+        Path(procs_file).write_text("0")  # "0" means the writer
     argv = ["nsenter", f"--net={spec['netns']}", "unshare", "--mount", "--uts", "--ipc", "--pid", "--fork"]
     argv += [sys.executable, "-I", "-S", __file__, "inside", spec_path, str(report)]
     os.execvp(argv[0], argv)
 
 
 def inside(spec_path: str, report: int) -> None:
-    """Be process 1 of the node; does not return."""
-    # /proc is still the machine's, so this is our process ID as the machine counts.
+    """Run as PID 1 of the node. Never returns."""
+    # /proc still belongs to the host, so this is the host PID.
     os.write(report, f"pid {Path('/proc/self').readlink()}\n".encode())
     spec = json.loads(Path(spec_path).read_text())
     socket.sethostname(spec["name"])
@@ -70,10 +68,10 @@ def inside(spec_path: str, report: int) -> None:
 
 
 def mount_all(spec: dict[str, Any]) -> None:
-    """Everything that the node writes goes to its own folder; what the machine has is seen, not changed."""
+    """Mount the node's file systems, so that it can read the host's files but writes to its own directory."""
     mount("--make-rprivate", "/")
     mount("-t", "proc", "proc", "/proc")
-    if is_mounted("/run/netns"):  # else this node would keep the networks of others alive
+    if is_mounted("/run/netns"):  # These mounts would keep the network namespaces of other nodes alive.
         subprocess.run(["umount", "--recursive", "--lazy", "/run/netns"], check=True)
     mount("-t", "tmpfs", "-o", "mode=755", "node-run", "/run")
     for name in ("state", "programs"):
@@ -94,26 +92,26 @@ def mount_all(spec: dict[str, Any]) -> None:
         Path("/var", name).mkdir(parents=True, exist_ok=True)
     Path("/var/lib/etcd").chmod(0o700)
     show_tunables()
-    mount("--make-rshared", "/")  # as on any node: volumes that the kubelet mounts must reach running containers
+    mount("--make-rshared", "/")  # The kubelet's volume mounts must propagate to running containers.
 
 
 def show_tunables() -> None:
-    """Cover the parameters that belong to the whole machine with files that hold what a kubelet wants to read."""
+    """Bind-mount files over `KUBELET_TUNABLES`, so that the kubelet does not change the host's sysctls."""
     (NODE / "tunables").mkdir()
     for name, value in KUBELET_TUNABLES.items():
         real = Path("/proc/sys", name)
         if real.exists():
-            shown = NODE / "tunables" / name.replace("/", ".")
-            shown.write_text(f"{value}\n")
-            mount("--bind", str(shown), str(real))
+            mask = NODE / "tunables" / name.replace("/", ".")
+            mask.write_text(f"{value}\n")
+            mount("--bind", str(mask), str(real))
 
 
 def write_identity(spec: dict[str, Any]) -> None:
-    """Files below /etc that differ from the machine's own, and kubeadm's way to start the kubelet."""
+    """Write the node-specific files in /etc and the OpenRC shims."""
     files = {
         "/etc/hostname": f"{spec['name']}\n",
         "/etc/hosts": f"127.0.0.1 localhost\n{spec['address']} {spec['name']}\n",
-        # Nothing listens there: no node resolves names outside the cluster.
+        # The gateway runs no DNS server, so nodes cannot resolve external names.
         "/etc/resolv.conf": f"nameserver {spec['gateway']}\n",
         "/etc/machine-id": uuid.uuid5(uuid.NAMESPACE_DNS, spec["name"]).hex + "\n",
     }
@@ -128,25 +126,25 @@ def write_identity(spec: dict[str, Any]) -> None:
 
 
 def is_mounted(path: str) -> bool:
-    """Whether something is mounted there: also a folder onto itself, as `ip netns` does and os.path.ismount misses."""
+    """Return whether `path` is a mount point. os.path.ismount misses the bind mount that `ip netns` creates."""
     return any(line.split(" ")[4] == path for line in Path("/proc/self/mountinfo").read_text().splitlines())
 
 
-def mount(*words: str) -> None:
-    """Run mount(8); a failure ends the node, with the reason in its log."""
-    subprocess.run(["mount", *words], check=True)
+def mount(*args: str) -> None:
+    """Run mount(8). A failure stops the node and appears in its init log."""
+    subprocess.run(["mount", *args], check=True)
 
 
 class Program:
-    """One program that is kept running: its command line is made anew at each start."""
+    """A supervised program. Its command line is recomputed at each start."""
 
     def __init__(self, name: str, *, wanted: bool) -> None:
         self.name = name
         self.wanted = wanted
         self.process: subprocess.Popen[bytes] | None = None
-        #: Whether it was told to end, so that its end is no failure.
+        #: Whether the supervisor terminated the program, so that its exit is not a failure.
         self.told_to_end = False
-        #: Not to be started before this time (monotonic seconds).
+        #: The earliest time of the next start, in monotonic seconds.
         self.not_before = 0.0
 
     def argv(self) -> Sequence[str]:
@@ -166,7 +164,7 @@ class Program:
 
 
 def kubelet_arguments(kubernetes: Path, kubelet: Path) -> list[str]:
-    """The kubelet's command line, as kubeadm's own systemd unit would put it together."""
+    """Return the arguments that kubeadm's systemd unit would pass to the kubelet."""
     arguments = [f"--config={kubelet}/config.yaml", f"--kubeconfig={kubernetes}/kubelet.conf"]
     if (kubernetes / "bootstrap-kubelet.conf").exists():
         arguments.append(f"--bootstrap-kubeconfig={kubernetes}/bootstrap-kubelet.conf")
@@ -179,7 +177,7 @@ def kubelet_arguments(kubernetes: Path, kubelet: Path) -> list[str]:
 
 
 class Supervisor:
-    """Starts the node's programs, starts them again when they end, and reaps what they leave behind."""
+    """Starts the node's programs, restarts them when they exit, and reaps orphaned processes."""
 
     def __init__(self, report: int) -> None:
         self.report: int | None = report
@@ -203,7 +201,7 @@ class Supervisor:
                 key.data()
 
     def start_due(self) -> float | None:
-        """Start what should run and may; seconds until the next one may, None when all is well."""
+        """Start the programs that are due. Return the seconds until the next start, or None if none is pending."""
         now = time.monotonic()
         waiting = [p for p in (self.containerd, self.kubelet) if p.wanted and p.process is None]
         for program in [p for p in waiting if p.not_before <= now]:
@@ -227,15 +225,15 @@ class Supervisor:
                     program.not_before = 0.0 if program.told_to_end else time.monotonic() + RESTART_DELAY
                     program.told_to_end = False
 
-    def obey(self, orders: str) -> None:
-        for order in orders.split():
-            self.kubelet.wanted = order != "stop"
-            if order != "start" and self.kubelet.process:
+    def obey(self, commands: str) -> None:
+        for command in commands.split():
+            self.kubelet.wanted = command != "stop"
+            if command != "start" and self.kubelet.process:
                 self.kubelet.told_to_end = True
                 self.kubelet.process.terminate()
 
     def hear(self, message: str) -> None:
-        """containerd says READY=1 (sd_notify) once it answers."""
+        """Report the node as ready when containerd sends READY=1 (sd_notify)."""
         if "READY=1" in message.splitlines() and self.report is not None:
             os.write(self.report, b"ready\n")
             os.close(self.report)

@@ -1,6 +1,6 @@
-"""Processes that outlive the command that started them: found again by a record, ended by a handle.
+"""Track and kill processes that outlive the command that started them.
 
-Process IDs are reused, so a record holds the boot and the process's start time too. Knows nothing of what they run.
+PIDs are reused, so a process record also holds the boot ID and the start time. Signals are sent through a pidfd.
 """
 
 from __future__ import annotations
@@ -15,21 +15,21 @@ from pathlib import Path
 
 from localcluster.errors import ClusterError
 
-#: Seconds for a process, and all that must end with it, to be gone after it was killed.
+#: How long a killed process and the rest of its PID namespace may take to exit.
 STOP_TIMEOUT = 30.0
-#: A flag of a process that exits (include/linux/sched.h).
+#: The flag of an exiting process (include/linux/sched.h).
 PF_EXITING = 0x4
 
 
 def write_record(path: Path, pid: int) -> None:
-    """Remember a process that runs now."""
+    """Write the identity of a running process to `path`."""
     path.write_text(json.dumps(identify(pid)))
 
 
 def running(path: Path, what: str) -> int | None:
-    """Process ID of the process that the record at `path` is about; None when it does not run.
+    """Return the PID recorded at `path`, or None if that process is not running.
 
-    One that was killed takes a moment to die, with all that runs in it: that is waited for. `what` names it in errors.
+    If the process is exiting, wait until it is gone. `name` identifies it in error messages.
     """
     try:
         record = json.loads(path.read_text())
@@ -43,38 +43,38 @@ def running(path: Path, what: str) -> int | None:
     return int(record["pid"])
 
 
-def kill(pid: int, what: str) -> None:
-    """Kill a process and wait until it is gone; the kernel ends all others of its PID namespace first.
+def kill(pid: int, name: str) -> None:
+    """Kill a process and wait until it exits. For a PID 1, the kernel first kills the rest of its namespace.
 
-    Raises ClusterError when it does not end within `STOP_TIMEOUT`.
+    Raises ClusterError after `STOP_TIMEOUT_SECONDS`.
     """
     with suppress(ProcessLookupError):
-        handle = os.pidfd_open(pid)
+        pidfd = os.pidfd_open(pid)
         try:
-            _end(handle, what)
+            _end(pidfd, name)
         finally:
-            os.close(handle)
+            os.close(pidfd)
 
 
-def kill_rooted_in(folder: Path, what: str) -> None:
-    """Kill every process whose root folder is `folder`: also one that nobody wrote a record of."""
+def kill_rooted_in(folder: Path, name: str) -> None:
+    """Kill every process whose root directory is `folder`, including processes without a record."""
     for pid in rooted_in(folder):
         with suppress(ProcessLookupError):
-            handle = os.pidfd_open(pid)
+            pidfd = os.pidfd_open(pid)
             try:
-                if _root(pid) == str(folder):  # still the one that was found
-                    _end(handle, what)
+                if _root(pid) == str(folder):  # The PID may have been reused.
+                    _end(pidfd, name)
             finally:
-                os.close(handle)
+                os.close(pidfd)
 
 
 def rooted_in(folder: Path) -> list[int]:
-    """Process IDs of all whose root folder is `folder` or lies below it, also when that was removed meanwhile."""
+    """Return the PIDs whose root directory is at or below `folder`, even if that directory was deleted."""
     return [pid for pid in _all() if (root := _root(pid)) == str(folder) or root.startswith(f"{folder}/")]
 
 
 def identify(pid: int) -> dict[str, int | str] | None:
-    """What identifies a process: its ID, its start time (clock ticks since boot) and the boot; None when gone."""
+    """Return the PID, start time (clock ticks since boot) and boot ID, or None if the process has exited."""
     try:
         fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
     except (FileNotFoundError, ProcessLookupError):
@@ -85,22 +85,22 @@ def identify(pid: int) -> dict[str, int | str] | None:
     return {"pid": pid, "started": int(fields[19]), "boot": boot}
 
 
-def _end(handle: int, what: str) -> None:
-    signal.pidfd_send_signal(handle, signal.SIGKILL)
-    if not select.select([handle], [], [], STOP_TIMEOUT)[0]:
-        raise ClusterError(f"processes of {what} do not end within {STOP_TIMEOUT:.0f} s")
+def _end(pidfd: int, name: str) -> None:
+    signal.pidfd_send_signal(pidfd, signal.SIGKILL)
+    if not select.select([pidfd], [], [], STOP_TIMEOUT)[0]:
+        raise ClusterError(f"processes of {name} do not end within {STOP_TIMEOUT:.0f} s")
 
 
 def _is_dying(pid: int) -> bool:
-    """Whether a process exits, or was sent SIGKILL and has not noticed yet."""
+    """Return whether a process is exiting or has a pending SIGKILL."""
     try:
         flags = int(Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[6])
         status = Path(f"/proc/{pid}/status").read_text()
     except (FileNotFoundError, ProcessLookupError):
         return True
     pending = [int(line.split()[1], 16) for line in status.splitlines() if line.startswith(("SigPnd:", "ShdPnd:"))]
-    killed = 1 << (signal.SIGKILL - 1)
-    return bool(flags & PF_EXITING) or any(signals & killed for signals in pending)
+    sigkill_mask = 1 << (signal.SIGKILL - 1)
+    return bool(flags & PF_EXITING) or any(signals & sigkill_mask for signals in pending)
 
 
 def _all() -> Iterator[int]:
@@ -108,7 +108,7 @@ def _all() -> Iterator[int]:
 
 
 def _root(pid: int) -> str:
-    """The root folder of a process as this machine names it; empty when the process is gone."""
+    """Return the host path of a process's root directory, or "" if the process has exited."""
     try:
         return str(Path(f"/proc/{pid}/root").readlink()).removesuffix(" (deleted)")
     except OSError:

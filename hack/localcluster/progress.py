@@ -1,7 +1,7 @@
-"""Tell a person what is being done, how far it is, and how long it will take.
+"""Report the progress and remaining time of long operations.
 
-On a terminal: a line that lives (rich). In a log, a pipe or CI: plain records, one line each, no carriage
-returns, and no more often than every `PLAIN_INTERVAL` seconds while a step runs. Does no work itself.
+A terminal shows live progress bars. A log, pipe or CI job gets plain lines without carriage returns, with one
+update per running step every `PLAIN_INTERVAL` seconds.
 """
 
 from __future__ import annotations
@@ -21,17 +21,17 @@ from rich.progress import Progress as Bars
 
 #: Seconds between two lines about one running step in a plain log.
 PLAIN_INTERVAL = 15.0
-#: Steps shorter than this many seconds are told once, not twice.
+#: Steps shorter than this many seconds log their start but not their completion.
 SHORT = 2.0
-#: The width of the text that tells what a step does right now; the rest is cut.
+#: A step's detail text is truncated to this many characters.
 DETAIL_WIDTH = 48
 
 
 class Step:
-    """The handle of a running step; what it is told is shown with the next line or frame."""
+    """A running step. Updates appear in the next log line or terminal frame."""
 
     def __init__(self, title: str, *, estimate: float | None = None, started: float | None = None) -> None:
-        """`estimate`: seconds; `started`: time.monotonic()."""
+        """`estimate` is a duration in seconds, and `started` is a time.monotonic() value."""
         self.title = title
         self.estimate = estimate
         self.started = time.monotonic() if started is None else started
@@ -40,15 +40,15 @@ class Step:
         self.text = ""
 
     def at(self, done: int, total: int) -> None:
-        """`done` of `total` units are finished."""
+        """Record that `done` of `total` units are finished."""
         self.done, self.total = done, total
 
     def detail(self, text: str) -> None:
-        """What the step does right now."""
+        """Set the text that describes the current activity."""
         self.text = text
 
     def fraction(self, now: float) -> float | None:
-        """How much is done, 0 to 1: by units where they are told, else by time; None where nothing says."""
+        """Return the progress from 0 to 1, by units or else by estimated time. Return None if neither is known."""
         if self.total:
             return min(self.done / self.total, 1.0)
         if self.estimate:
@@ -56,23 +56,23 @@ class Step:
         return None
 
     def left(self, now: float) -> float | None:
-        """Seconds that it will still take, or None: the estimate at first, what was seen later."""
+        """Return the remaining seconds, or None. The weight shifts from the estimate to the measured rate over time."""
         elapsed = now - self.started
-        planned = None if self.estimate is None else max(self.estimate - elapsed, 1.0)
+        by_estimate = None if self.estimate is None else max(self.estimate - elapsed, 1.0)
         if not self.total or not self.done:
-            return planned
-        seen = self.done / self.total
-        by_pace = elapsed * (1 - seen) / seen
-        return by_pace if planned is None else seen * by_pace + (1 - seen) * planned
+            return by_estimate
+        fraction = self.done / self.total
+        by_rate = elapsed * (1 - fraction) / fraction
+        return by_rate if by_estimate is None else fraction * by_rate + (1 - fraction) * by_estimate
 
     def told(self, now: float) -> str:
-        """One line: units, what it does now, the time left."""
+        """Return one line with the finished units, the current activity and the remaining time."""
         parts = [f"{self.done} of {self.total}"] if self.total else []
         if self.text:
             parts.append(self.text[:DETAIL_WIDTH])
-        left = self.left(now)
-        if left is not None:
-            parts.append(f"about {duration(left)} left")
+        remaining = self.left(now)
+        if remaining is not None:
+            parts.append(f"about {duration(remaining)} left")
         return ", ".join(parts)
 
 
@@ -83,10 +83,10 @@ class _Display(Protocol):
 
 
 class Progress:
-    """Steps of a longer piece of work, told as they happen; steps may run side by side in threads."""
+    """Reports the steps of an operation. Steps may run concurrently in threads."""
 
     def __init__(self, *, total: int | None = None, stream: TextIO | None = None) -> None:
-        """`total`: how many steps there will be, where known; `stream`: where to write, stderr unless told."""
+        """`total` is the number of steps, if known. `stream` defaults to stderr."""
         out = stream or sys.stderr
         self._total = total
         self._count = 0
@@ -96,7 +96,7 @@ class Progress:
 
     @contextmanager
     def step(self, title: str, *, estimate: float | None = None) -> Iterator[Step]:
-        """One step named `title` that takes about `estimate` seconds; it ends when the block does."""
+        """Report the enclosed block as a step that takes about `estimate` seconds."""
         with self._lock:
             self._count += 1
             number = f"{self._count}/{self._total} " if self._total and self._count <= self._total else ""
@@ -110,12 +110,12 @@ class Progress:
             self._display.end(step, failed=failed)
 
     def note(self, text: str) -> None:
-        """A line that stays."""
+        """Print a permanent line."""
         self._display.note(text)
 
 
 class _Plain:
-    """One line when a step begins, one every `PLAIN_INTERVAL` while it runs, one when it ends."""
+    """Logs a line when a step starts, every `PLAIN_INTERVAL` seconds while it runs, and when it ends."""
 
     def __init__(self, out: TextIO) -> None:
         self._out = out
@@ -130,11 +130,11 @@ class _Plain:
 
     def end(self, step: Step, *, failed: bool) -> None:
         self._tickers.pop(id(step)).set()
-        took = time.monotonic() - step.started
+        elapsed = time.monotonic() - step.started
         if failed:
-            self.note(f"{step.title}: failed after {duration(took)}")
-        elif took >= SHORT:
-            self.note(f"{step.title}: done in {duration(took)}")
+            self.note(f"{step.title}: failed after {duration(elapsed)}")
+        elif elapsed >= SHORT:
+            self.note(f"{step.title}: done in {duration(elapsed)}")
 
     def note(self, text: str) -> None:
         with self._lock:
@@ -146,7 +146,7 @@ class _Plain:
 
 
 class _Terminal:
-    """A bar for each running step; a line with a check mark stays when it is done."""
+    """Shows a bar for each running step, and a permanent line for each finished step."""
 
     def __init__(self, out: TextIO) -> None:
         self._console = Console(file=out, highlight=False)
@@ -179,8 +179,8 @@ class _Terminal:
             assert self._bars is not None
             self._bars.remove_task(task)
             mark = "[red]✗[/red]" if failed else "[green]✓[/green]"
-            took = duration(time.monotonic() - step.started)
-            self._console.print(f"{mark} {escape(step.title)} [dim]{took}[/dim]")
+            elapsed = duration(time.monotonic() - step.started)
+            self._console.print(f"{mark} {escape(step.title)} [dim]{elapsed}[/dim]")
             if not self._running:
                 self._stop.set()
                 self._bars.stop()
@@ -207,7 +207,7 @@ class _Terminal:
 
 
 def duration(seconds: float) -> str:
-    """ "0.4 s", "12 s" or "5 min 20 s": as exact as is of use."""
+    """Format a duration as "0.4 s", "12 s" or "5 min 20 s"."""
     if seconds < 9.95:
         return f"{seconds:.1f} s"
     whole = round(seconds)

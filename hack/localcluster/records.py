@@ -1,4 +1,4 @@
-"""Small JSON files that outlive a power cut: what is read back was written whole, by us or by the one before us."""
+"""Read and write small JSON files that stay intact after a power failure."""
 
 from __future__ import annotations
 
@@ -11,21 +11,21 @@ from localcluster.errors import ClusterError
 
 
 def write(path: Path, content: object) -> None:
-    """Put the content in the file's place at once, on disk before anything that comes after may count on it.
+    """Flush `content` to disk, then replace the file atomically.
 
-    Without the fsync a power cut leaves the new name with nothing in it (seen on ext4).
+    Without the fsync, a power failure leaves an empty file (observed on ext4).
     """
     path.parent.mkdir(parents=True, exist_ok=True)
-    new = path.with_suffix(".new")
-    with new.open("w") as file:
+    temporary = path.with_suffix(".new")
+    with temporary.open("w") as file:
         file.write(json.dumps(content, indent=2) + "\n")
         file.flush()
         os.fsync(file.fileno())
-    new.replace(path)
+    temporary.replace(path)
 
 
 def read(path: Path) -> dict[str, Any] | None:
-    """What the file says, `None` where there is none. Raises ClusterError for one that cannot be read."""
+    """Return the file's content, or None if it does not exist. Raises ClusterError if it is malformed."""
     try:
         return dict(json.loads(path.read_text()))
     except FileNotFoundError:

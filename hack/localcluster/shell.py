@@ -1,7 +1,7 @@
-"""Run other programs: with a time limit, with their output kept, and gone when the caller gives up.
+"""Run subprocesses with a timeout and captured output.
 
-Threads wait for programs while the main thread may be interrupted (Ctrl-C): whatever runs here is known, so
-`stop_all` ends exactly those processes and the waiting threads return. Knows nothing about clusters.
+Ctrl-C interrupts only the main thread. This module tracks its subprocesses, so that `stop_all` can terminate them
+and unblock the other threads.
 """
 
 from __future__ import annotations
@@ -32,16 +32,15 @@ def run(
     text: str | None = None,
     env: Mapping[str, str] | None = None,
 ) -> subprocess.CompletedProcess[str]:
-    """Run `argv` for at most `timeout` seconds and return what it said.
+    """Run `argv` for at most `timeout` seconds and return its result.
 
-    `text` is what it reads, else `stdin`, else nothing. With `log`, all output is appended to that file (and the
-    result's output is empty). With `check`, an exit code other than 0 raises ClusterError with the program's own
-    words or its log; running out of time always does.
+    Standard input is `text` if set, otherwise `stdin`. With `log`, the output is appended to that file instead of
+    returned. Raises ClusterError on a timeout and, with `check`, on a nonzero exit code.
     """
-    words = [str(word) for word in argv]
+    args = [str(arg) for arg in argv]
     with (log or Path(os.devnull)).open("a") as sink:
         process = subprocess.Popen(
-            words,
+            args,
             stdin=subprocess.PIPE if text is not None else (stdin or subprocess.DEVNULL),
             stdout=sink if log else subprocess.PIPE,
             stderr=subprocess.STDOUT if log else subprocess.PIPE,
@@ -53,7 +52,7 @@ def run(
     try:
         out, err = process.communicate(text, timeout=timeout)
     except subprocess.TimeoutExpired:
-        raise ClusterError(f"{_short(words)} did not end within {timeout:.0f} s", log=log) from None
+        raise ClusterError(f"{_short(args)} did not end within {timeout:.0f} s", log=log) from None
     finally:
         with _lock:
             _running.discard(process)
@@ -61,24 +60,24 @@ def run(
             process.kill()
             process.wait()
     if check and process.returncode:
-        said = (err or out or "").strip()
-        why = f": {said}" if said else ""
-        raise ClusterError(f"{_short(words)} failed with exit code {process.returncode}{why}", log=log)
-    return subprocess.CompletedProcess(words, process.returncode, out or "", err or "")
+        output = (err or out or "").strip()
+        detail = f": {output}" if output else ""
+        raise ClusterError(f"{_short(args)} failed with exit code {process.returncode}{detail}", log=log)
+    return subprocess.CompletedProcess(args, process.returncode, out or "", err or "")
 
 
 def stop_all() -> None:
-    """End every program that `run` waits for now; their waiters see a failure and return."""
+    """Terminate every subprocess that `run` is waiting for. The callers see a failed command."""
     with _lock:
         for process in _running:
             process.terminate()
 
 
 def direct_environment() -> dict[str, str]:
-    """This process's environment without proxies: the cluster's addresses are reached directly or not at all."""
+    """Return the environment without proxy variables, because cluster addresses are only reachable directly."""
     return {name: value for name, value in os.environ.items() if name not in PROXY_VARIABLES}
 
 
-def _short(words: Sequence[str]) -> str:
-    text = " ".join(words)
+def _short(args: Sequence[str]) -> str:
+    text = " ".join(args)
     return text if len(text) <= 160 else text[:157] + "..."

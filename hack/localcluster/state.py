@@ -1,8 +1,7 @@
-"""What is remembered about each local cluster, and who may work on it now.
+"""Persistent state and locks of local clusters.
 
-A cluster is a folder below `clusters/` in the cache folder; `cluster.json` in it holds its number and shape, all
-else is derived. The folder itself is the lock: commands for one cluster take turns, and removing the folder ends
-it. Starts nothing and looks at no process.
+Each cluster has a directory below `clusters/` in the cache. Its `cluster.json` holds the cluster number and topology,
+from which everything else is derived. Commands lock the directory itself, so removing it leaves no lock file behind.
 """
 
 from __future__ import annotations
@@ -20,24 +19,24 @@ from localcluster.addresses import MAX_CLUSTERS, MAX_NODES
 from localcluster.build import artifacts
 from localcluster.errors import ClusterError
 
-#: Node names are the cluster's name and a number, and have to be host names.
+#: Cluster names are the prefix of node names, which must be valid host names.
 NAME = re.compile(r"[a-z]([a-z0-9-]{0,28}[a-z0-9])?")
-#: What etcd recommends at most; kubeadm gives each control plane a member.
+#: etcd's recommended maximum size. kubeadm runs one member on each control plane.
 MAX_CONTROL_PLANES = 7
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ClusterState:
-    """What `cluster.json` says."""
+    """The content of `cluster.json`."""
 
     name: str
-    #: From 0; decides all addresses.
+    #: Starts at 0 and determines all addresses.
     number: int
     #: How many nodes the cluster has.
     nodes: int
-    #: How many of them, the first ones, are control planes.
+    #: How many of the nodes are control planes. They have the lowest numbers.
     control_planes: int = 1
-    #: URLs of the etcd outside of the cluster that its API servers use; none: each control plane has a member.
+    #: Client URLs of the external etcd. Empty for stacked etcd.
     etcd_servers: tuple[str, ...] = ()
     #: The Kubernetes version, a key of `versions.CONTROL_PLANE_ETCD`.
     kubernetes: str = versions.KUBERNETES
@@ -53,27 +52,27 @@ def clusters_dir() -> Path:
 
 
 def limits_record() -> Path:
-    """The file that `limits` remembers the machine's own values in, while there are clusters."""
+    """Return the file that holds the host's original kernel limits while clusters exist."""
     return clusters_dir() / ".limits.json"
 
 
 def find(name: str) -> ClusterState | None:
-    """The cluster of that name, None where there is none."""
+    """Return the named cluster, or None if it does not exist."""
     content = records.read(clusters_dir() / name / "cluster.json")
     if content is None:
         return None
-    known = {field.name: content[field.name] for field in fields(ClusterState) if field.name in content}
-    return ClusterState(**{**known, "etcd_servers": tuple(known.get("etcd_servers", ()))})
+    values = {field.name: content[field.name] for field in fields(ClusterState) if field.name in content}
+    return ClusterState(**{**values, "etcd_servers": tuple(values.get("etcd_servers", ()))})
 
 
 def find_all() -> list[ClusterState]:
-    """All clusters, by name."""
-    found = (find(path.parent.name) for path in sorted(clusters_dir().glob("*/cluster.json")))
-    return [state for state in found if state]
+    """Return all clusters, sorted by name."""
+    states = (find(path.parent.name) for path in sorted(clusters_dir().glob("*/cluster.json")))
+    return [state for state in states if state]
 
 
 def check(name: str, nodes: int | None, control_planes: int | None = None) -> None:
-    """Raise ClusterError for a name that cannot be part of a host name, and for sizes that are not possible."""
+    """Raise ClusterError if the name, node count or control plane count is invalid."""
     if not NAME.fullmatch(name):
         raise ClusterError(f"{name!r} cannot name a cluster: use at most 30 of a-z, 0-9 and '-', a letter first")
     if nodes is not None and not 1 <= nodes <= MAX_NODES:
@@ -102,16 +101,16 @@ def allocate(
     etcd_servers: tuple[str, ...] | None = None,
     kubernetes: str | None = None,
 ) -> ClusterState:
-    """The cluster of that name with at least its nodes recorded; a new one gets the lowest free number.
+    """Create or update a cluster's record. A new cluster gets the lowest free number. Call `check` first.
 
-    None means: as it is; for a new one, one control plane, no other nodes, an etcd of its own. Raises ClusterError for
-    a cluster that would have to shrink, or to get other control planes or another etcd. The caller has asked `check`.
+    None keeps the current value. A new cluster defaults to one control plane, no workers and stacked etcd.
+    Raises ClusterError for fewer nodes, or for a change of the control planes, etcd or Kubernetes version.
     """
     with machine_lock():
-        before = find(name)
-        if before:
-            _refuse_changes(before, nodes, control_planes, etcd_servers, kubernetes)
-            state = replace(before, nodes=nodes or before.nodes)
+        current = find(name)
+        if current:
+            _refuse_changes(current, nodes, control_planes, etcd_servers, kubernetes)
+            state = replace(current, nodes=nodes or current.nodes)
         else:
             state = ClusterState(
                 name=name,
@@ -121,53 +120,55 @@ def allocate(
                 etcd_servers=etcd_servers or (),
                 kubernetes=kubernetes or versions.KUBERNETES,
             )
-        if state != before:
+        if state != current:
             records.write(state.folder / "cluster.json", asdict(state))
     return state
 
 
 def _refuse_changes(
-    before: ClusterState,
+    current: ClusterState,
     nodes: int | None,
     control_planes: int | None,
     etcd_servers: tuple[str, ...] | None,
     kubernetes: str | None,
 ) -> None:
-    """Raise ClusterError for what cannot become of a cluster that is there."""
-    wrong = ""
-    if nodes is not None and nodes < before.nodes:
-        wrong = f"has {before.nodes} nodes and cannot shrink to {nodes}"
-    elif control_planes not in (None, before.control_planes):
-        wrong = f"has control planes: {before.control_planes}, which cannot become {control_planes}"
-    elif etcd_servers not in (None, before.etcd_servers):
-        has = f"the etcd at {', '.join(before.etcd_servers)}" if before.etcd_servers else "an etcd of its own"
-        wrong = f"has {has} and cannot move to another one"
-    elif kubernetes not in (None, before.kubernetes):
-        wrong = f"runs Kubernetes {before.kubernetes} and cannot change to {kubernetes}"
-    if wrong:
+    """Raise ClusterError if the existing cluster cannot be changed as requested."""
+    problem = ""
+    if nodes is not None and nodes < current.nodes:
+        problem = f"has {current.nodes} nodes and cannot shrink to {nodes}"
+    elif control_planes not in (None, current.control_planes):
+        problem = f"has control planes: {current.control_planes}, which cannot become {control_planes}"
+    elif etcd_servers not in (None, current.etcd_servers):
+        current_etcd = (
+            f"the etcd at {', '.join(current.etcd_servers)}" if current.etcd_servers else "an etcd of its own"
+        )
+        problem = f"has {current_etcd} and cannot move to another one"
+    elif kubernetes not in (None, current.kubernetes):
+        problem = f"runs Kubernetes {current.kubernetes} and cannot change to {kubernetes}"
+    if problem:
         raise ClusterError(
-            f"cluster {before.name} {wrong}: take it down first (hack/cluster down --name {before.name})"
+            f"cluster {current.name} {problem}: take it down first (hack/cluster down --name {current.name})"
         )
 
 
 def _free_number() -> int:
-    taken = {state.number for state in find_all()}
+    used_numbers = {state.number for state in find_all()}
     for number in range(MAX_CLUSTERS):
-        if number not in taken:
+        if number not in used_numbers:
             return number
     raise ClusterError(f"there are {MAX_CLUSTERS} clusters already: take one down first (hack/cluster list)")
 
 
 @contextmanager
 def cluster_lock(name: str) -> Iterator[None]:
-    """Work on one cluster, alone; makes the folder. Waits for whoever works on it now."""
+    """Lock one cluster exclusively, creating its directory if needed. Blocks until the lock is free."""
     with _lock(clusters_dir() / name):
         yield
 
 
 @contextmanager
 def machine_lock() -> Iterator[None]:
-    """Change what all clusters share (numbers, the switch), alone."""
+    """Lock the resources that all clusters share, such as cluster numbers and the switch."""
     with _lock(clusters_dir()):
         yield
 
@@ -187,7 +188,7 @@ def _lock(folder: Path) -> Iterator[None]:
 
 
 def _is_still(folder: Path, handle: int) -> bool:
-    """Whether the folder that was locked is the one that stands there: the one before us may have removed it."""
+    """Return whether `handle` still refers to `folder`. The previous lock holder may have removed the directory."""
     try:
         return os.path.samestat(folder.stat(), os.fstat(handle))
     except FileNotFoundError:

@@ -1,7 +1,6 @@
-"""The versions and image names that a local cluster is made of, in one place.
+"""Component versions and image names of the local cluster.
 
-A version here and the `require` line in `go/` say the same thing twice; `gobuild` refuses to build when
-they differ. Nothing is built in here.
+The go.mod files in `go/` repeat some of these versions. `gobuild` fails if they differ.
 """
 
 from __future__ import annotations
@@ -25,9 +24,9 @@ COREDNS: Final = "1.8.4"
 LOCAL_PATH_PROVISIONER: Final = "0.0.30"
 PAUSE: Final = "3.10.2"
 
-#: The etcd that the local cluster itself stores its state in, and the newest that the operator is tried with.
+#: The default etcd of the local control plane, and the newest version that the operator is tested with.
 ETCD: Final = "3.7.3"
-#: Every etcd that can be built; those other than `ETCD` only when asked for.
+#: All etcd versions that can be built. Versions other than `ETCD` are built on demand.
 ETCD_VERSIONS: Final = ("3.7.3", "3.6.16", "3.5.35")
 
 #: Kubernetes versions that a local cluster can run -> the etcd version of its control plane.
@@ -40,7 +39,7 @@ OLDEST_KUBECTL: Final = (1, 31)
 #: Module path -> version, as `go/go.mod` must require it.
 GO_MODULES: Final = {"github.com/rancher/local-path-provisioner": LOCAL_PATH_PROVISIONER}
 
-#: The modules under `go/extra/`, built only when asked for, and what each must require.
+#: The modules under `go/extra/`, which are built on demand, and the versions that each must require.
 EXTRA_GO_MODULES: Final = {
     "kube-apiserver": {"k8s.io/kubernetes": NEWEST_KUBERNETES},
     "etcd-3.7.3": {"go.etcd.io/etcd/server/v3": "3.7.3"},
@@ -49,23 +48,23 @@ EXTRA_GO_MODULES: Final = {
     "versitygw": {"github.com/versity/versitygw": "1.8.0"},  # an S3 server, for tests of backups
 }
 
-#: Where kubeadm looks for its images; the names below are what it asks for when given these tags.
+#: kubeadm's default registry. The image names below match those that kubeadm requests.
 KUBERNETES_REPOSITORY: Final = "registry.k8s.io"
 COREDNS_TAG: Final = f"v{COREDNS}"
 PAUSE_IMAGE: Final = f"{KUBERNETES_REPOSITORY}/pause:{PAUSE}"
 COREDNS_IMAGE: Final = f"{KUBERNETES_REPOSITORY}/coredns/coredns:{COREDNS_TAG}"
 LOCAL_PATH_IMAGE: Final = f"docker.io/rancher/local-path-provisioner:v{LOCAL_PATH_PROVISIONER}"
-#: A few megabytes with `sh` and busybox's programs: what local-path-provisioner's helper pods run.
+#: The image of local-path-provisioner's helper pods.
 BUSYBOX_IMAGE: Final = "docker.io/library/busybox:stable"
 
-#: HAProxy as the official image lays it out, here of the package of that release of Debian. (2.6.12 takes a whole core
-#: while a member's address is unreachable: github.com/haproxy/haproxy/issues/2491.)
+#: Built from the package in `HAPROXY_SUITE`, in the layout of the official image. HAProxy 2.6.12 is unsuitable: it uses
+#: a full core while a member is unreachable (github.com/haproxy/haproxy/issues/2491).
 HAPROXY_IMAGE: Final = "docker.io/library/haproxy:3.0"
 HAPROXY_SUITE: Final = "trixie"
 
 
 def kubernetes_image(program: str, version: str) -> str:
-    """The image that kubeadm runs `program` (kube-apiserver, kube-proxy, ...) from."""
+    """Return the image name that kubeadm uses for `program`, such as kube-apiserver."""
     return f"{KUBERNETES_REPOSITORY}/{program}:v{version}"
 
 
@@ -75,5 +74,5 @@ def kubeadm_etcd_tag(version: str) -> str:
 
 
 def etcd_image(version: str) -> str:
-    """The image of etcd `version` ("3.7.3") under the name that upstream publishes it by."""
+    """Return the upstream image name of etcd `version`, such as "3.7.3"."""
     return f"gcr.io/etcd-development/etcd:v{version}"

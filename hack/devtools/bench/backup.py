@@ -1,9 +1,9 @@
-"""What a backup and a restore take, beside etcd's own programs on the same data, and what clients notice of a backup.
+"""Compares backup and restore times with etcd's own tools, and measures client latency during a backup.
 
-The data is what a kube-apiserver keeps: some tens of thousands of objects, alike and not the same. The floors are
-`etcdctl snapshot save` to this machine's disk, while the same clients write, and `etcdutl snapshot restore` once, and
-the start of three golden pods. Members share this machine: how much of a difference is due to that, etcd's own programs
-tell, by what clients notice of that save, and by three such restores side by side.
+The data resembles a kube-apiserver's: tens of thousands of similar objects. The backup baseline is `etcdctl snapshot
+save` to the local disk under the same write load. The restore baseline is one `etcdutl snapshot restore` plus the
+startup of three baseline pods. All members share this machine. To show the effect of that, the report includes the
+client latency during the baseline save, and the time of three concurrent baseline restores.
 """
 
 import asyncio
@@ -37,17 +37,17 @@ from localcluster.progress import Progress
 
 NAME = "saved"
 MIB = 1024 * 1024
-#: Bytes of one object, about; and clients that write them side by side.
+#: The approximate size of one object, and the number of concurrent clients that write the objects.
 OBJECT, CLIENTS = 8 * 1024, 24
-#: Seconds between two puts whose answers are timed, and for how long they are before the backup.
+#: The interval between timed puts, and how long they run before each snapshot.
 PACE, BEFORE = 0.01, 10.0
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Report:
-    """Rates are MiB of the snapshot a second; `agent_rss_mib` is the most that the program which saves ever had.
+    """Benchmark results. Rates are in snapshot MiB per second, and the `floor` fields are the baseline.
 
-    restore_floor_of_three_s: with three bare restores side by side instead of one.
+    `agent_rss_mib` is the backup agent's peak memory. `restore_floor_of_three_s` uses three concurrent restores.
     """
 
     bytes: int
@@ -65,8 +65,11 @@ class Report:
 
 
 def measure(cluster: kube.Cluster, *, mib: int, start: Callable[[], float]) -> Report:
-    """Fill an EtcdCluster, save and restore it both ways; `start` times the start of three golden pods."""
-    pods = start()
+    """Write `mib` MiB, then back up and restore with the operator and with etcd's tools.
+
+    `time_pod_startup` returns the seconds that three baseline pods take to start.
+    """
+    startup_seconds = start()
     cluster.apply(_manifest(mib), namespace=NAMESPACE)
     cluster.wait_for_one(environment.is_available, "etcdclusters", NAMESPACE, NAME, timeout=PATIENCE)
     endpoints = Endpoints(cluster=cluster, namespace=NAMESPACE, name=NAME).read()
@@ -76,34 +79,38 @@ def measure(cluster: kube.Cluster, *, mib: int, start: Callable[[], float]) -> R
         with Puts(endpoints=list(endpoints.values())) as puts:
             time.sleep(BEFORE)
             puts.phase = "save"
-            saving = _save(next(iter(endpoints.values())), snapshot)
+            save_seconds = _save(next(iter(endpoints.values())), snapshot)
             puts.phase = "between"
             time.sleep(BEFORE)
             puts.phase = "backup"
-            took, told = _back_up(cluster, store)
+            backup_seconds, status = _back_up(cluster, store)
             puts.phase = "after"
-        size, restoring, together = snapshot.stat().st_size, _restore(snapshot, 1), _restore(snapshot, 3)
+        size, single_restore_seconds, triple_restore_seconds = (
+            snapshot.stat().st_size,
+            _restore(snapshot, 1),
+            _restore(snapshot, 3),
+        )
         snapshot.unlink()
         memory = _peak_memory(cluster)
-        restored = _bring_back(cluster)
+        restore_seconds = _bring_back(cluster)
     return Report(
         bytes=size,
-        stored_bytes=told["storedBytes"],
-        save_floor_mib_s=round(size / MIB / saving, 1),
-        backup_mib_s=round(size / MIB / took, 1),
-        backup_ratio=round(saving / took, 2),
+        stored_bytes=status["storedBytes"],
+        save_floor_mib_s=round(size / MIB / save_seconds, 1),
+        backup_mib_s=round(size / MIB / backup_seconds, 1),
+        backup_ratio=round(save_seconds / backup_seconds, 2),
         agent_rss_mib=memory,
-        restore_floor_s=round(restoring + pods, 2),
-        restore_s=round(restored, 2),
-        restore_ratio=round(restored / (restoring + pods), 2),
-        restore_floor_of_three_s=round(together + pods, 2),
+        restore_floor_s=round(single_restore_seconds + startup_seconds, 2),
+        restore_s=round(restore_seconds, 2),
+        restore_ratio=round(restore_seconds / (single_restore_seconds + startup_seconds), 2),
+        restore_floor_of_three_s=round(triple_restore_seconds + startup_seconds, 2),
         put_p50_ratio_during_backup=round(puts.median("backup") / puts.median("before"), 2),
         put_p50_ratio_during_save_floor=round(puts.median("save") / puts.median("before"), 2),
     )
 
 
 def _manifest(mib: int) -> kube.Manifest:
-    """With room for the data, and for what is restored beside it."""
+    """Return an EtcdCluster with room for the data and a restored copy."""
     manifest = etcd_cluster(NAME)
     manifest["spec"]["storage"]["size"] = f"{6 * mib + 1024}Mi"
     manifest["spec"]["options"] = {"quotaBackendBytes": f"{3 * mib + 512}Mi"}
@@ -111,7 +118,7 @@ def _manifest(mib: int) -> kube.Manifest:
 
 
 async def _fill(endpoints: list[Endpoint], mib: int) -> None:
-    """So many MiB of objects as a kube-apiserver has them."""
+    """Write `mib` MiB of objects that resemble a kube-apiserver's."""
     numbers = iter(range(mib * MIB // OBJECT))
 
     async def write(endpoint: Endpoint) -> None:
@@ -121,16 +128,16 @@ async def _fill(endpoints: list[Endpoint], mib: int) -> None:
                 key = f"/registry/pods/{namespace}/worker-{number}"
                 await client.put(endpoint, key.encode(), _pod(namespace, number), timeout=30)
 
-    await asyncio.gather(*(write(endpoints[each % len(endpoints)]) for each in range(CLIENTS)))
+    await asyncio.gather(*(write(endpoints[index % len(endpoints)]) for index in range(CLIENTS)))
 
 
 def _pod(namespace: str, number: int) -> bytes:
-    """An object of about `OBJECT` bytes: much of it like all others, as a pod's, and names and digests of its own."""
-    own = random.Random(number)
+    """Return a pod of about OBJECT_BYTES. Pods share their structure, and have unique names and digests."""
+    rng = random.Random(number)
     container = {
         "name": f"worker-{number}",
-        "image": f"registry.example/team/worker@sha256:{own.randbytes(32).hex()}",
-        "env": [{"name": f"SETTING_{each}", "value": own.randbytes(12).hex()} for each in range(20)],
+        "image": f"registry.example/team/worker@sha256:{rng.randbytes(32).hex()}",
+        "env": [{"name": f"SETTING_{index}", "value": rng.randbytes(12).hex()} for index in range(20)],
         "resources": {"requests": {"cpu": "100m", "memory": "128Mi"}, "limits": {"memory": "256Mi"}},
         "terminationMessagePath": "/dev/termination-log",
         "terminationMessagePolicy": "File",
@@ -140,15 +147,15 @@ def _pod(namespace: str, number: int) -> bytes:
         {"type": kind, "status": "True", "lastProbeTime": None, "lastTransitionTime": "2026-01-01T00:00:00Z"}
         for kind in ("PodReadyToStartContainers", "Initialized", "Ready", "ContainersReady", "PodScheduled")
     ]
-    metadata = {"name": f"worker-{number}", "namespace": namespace, "uid": own.randbytes(16).hex()}
+    metadata = {"name": f"worker-{number}", "namespace": namespace, "uid": rng.randbytes(16).hex()}
     pod = {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": {"containers": [container] * 3}}
     text = json.dumps({**pod, "status": {"phase": "Running", "conditions": conditions}}).encode()
-    return text + own.randbytes(max(OBJECT - len(text), 0) // 2).hex().encode()
+    return text + rng.randbytes(max(OBJECT - len(text), 0) // 2).hex().encode()
 
 
 @contextmanager
 def _s3(cluster: kube.Cluster, folder: Path) -> Iterator[kube.Manifest]:
-    """An S3 server on this machine, and the store as an EtcdBackup names it."""
+    """Run a local S3 server, and yield the `spec.store` of an EtcdBackup that uses it."""
     server = S3Server(folder, address=str(HOST))
     server.bucket(BUCKET)
     server.start()
@@ -163,9 +170,9 @@ def _s3(cluster: kube.Cluster, folder: Path) -> Iterator[kube.Manifest]:
 
 
 def _save(endpoint: Endpoint, snapshot: Path) -> float:
-    """Seconds of `etcdctl snapshot save`."""
+    """Return the duration of `etcdctl snapshot save` in seconds."""
     assert endpoint.tls is not None
-    # The certificate has the member's names, not its address, and etcdctl cannot be told what to expect.
+    # The certificate contains DNS names but not the pod IP, and etcdctl cannot override the server name.
     options = [f"--endpoints=https://{endpoint.address}", "--insecure-skip-tls-verify"]
     for name, content in (("cert", endpoint.tls.cert), ("key", endpoint.tls.key)):
         path = snapshot.with_name(name)
@@ -174,46 +181,46 @@ def _save(endpoint: Endpoint, snapshot: Path) -> float:
     return _timed(["etcdctl", *options, "snapshot", "save", str(snapshot)])
 
 
-def _restore(snapshot: Path, times: int) -> float:
-    """Seconds of so many `etcdutl snapshot restore` side by side."""
-    folders = [snapshot.with_name(f"restored-{number}") for number in range(times)]
+def _restore(snapshot: Path, count: int) -> float:
+    """Return the duration of `count` concurrent runs of `etcdutl snapshot restore` in seconds."""
+    folders = [snapshot.with_name(f"restored-{number}") for number in range(count)]
     commands = [["etcdutl", "snapshot", "restore", str(snapshot), f"--data-dir={folder}"] for folder in folders]
-    with ThreadPoolExecutor(times) as threads:
-        took = max(threads.map(_timed, commands))
+    with ThreadPoolExecutor(count) as threads:
+        seconds = max(threads.map(_timed, commands))
     for folder in folders:
         shutil.rmtree(folder)
-    return took
+    return seconds
 
 
 def _timed(command: list[str]) -> float:
-    """Seconds of a program of etcd's."""
+    """Run an etcd tool, and return its duration in seconds."""
     program = ensure_etcd_programs(versions.ETCD, Progress()) / command[0]
     started = time.monotonic()
     environ = {name: value for name, value in os.environ.items() if not name.lower().endswith("_proxy")}
-    done = subprocess.run([program, *command[1:]], env=environ, capture_output=True, timeout=PATIENCE)
-    assert done.returncode == 0, f"{command[0]} failed: {done.stderr.decode(errors='replace')[-500:]}"
+    result = subprocess.run([program, *command[1:]], env=environ, capture_output=True, timeout=PATIENCE)
+    assert result.returncode == 0, f"{command[0]} failed: {result.stderr.decode(errors='replace')[-500:]}"
     return time.monotonic() - started
 
 
 def _back_up(cluster: kube.Cluster, store: kube.Manifest) -> tuple[float, kube.Manifest]:
-    """Seconds from `kubectl apply` of an EtcdBackup until it is in the store, not read back; and its status."""
+    """Apply an EtcdBackup without verification. Return the seconds until it is complete, and its status."""
     spec = {"clusterRef": {"name": NAME}, "store": store, "verify": "None"}
     return _until(cluster, "EtcdBackup", "etcdbackups", spec, "Complete")
 
 
 def _peak_memory(cluster: kube.Cluster) -> int:
-    """MiB that the program which saved had at most, as it says at its end."""
-    said = cluster.kubectl("-n", NAMESPACE, "logs", "--selector=app.kubernetes.io/name=etcd-backup-save", "--tail=-1")
-    found = re.search(r"peak memory (\d+) MiB", said)
-    assert found, said
-    return int(found[1])
+    """Return the backup agent's peak memory in MiB, from its log."""
+    logs = cluster.kubectl("-n", NAMESPACE, "logs", "--selector=app.kubernetes.io/name=etcd-backup-save", "--tail=-1")
+    match = re.search(r"peak memory (\d+) MiB", logs)
+    assert match, logs
+    return int(match[1])
 
 
 def _bring_back(cluster: kube.Cluster) -> float:
-    """Seconds from `kubectl apply` of an EtcdRestore until all members serve the backup's data, and have proved it."""
-    location = cluster.get("etcdbackups", NAMESPACE, NAME)
-    assert location is not None
-    source = {"location": {"store": location["spec"]["store"], "name": NAME}}
+    """Apply an EtcdRestore, and return the seconds until all members serve the verified data."""
+    backup = cluster.get("etcdbackups", NAMESPACE, NAME)
+    assert backup is not None
+    source = {"location": {"store": backup["spec"]["store"], "name": NAME}}
     spec = {"clusterRef": {"name": NAME}, "from": source, "safetySnapshot": False}
     return _until(cluster, "EtcdRestore", "etcdrestores", spec, "Done")[0]
 
@@ -221,28 +228,28 @@ def _bring_back(cluster: kube.Cluster) -> float:
 def _until(
     cluster: kube.Cluster, kind: str, plural: str, spec: kube.Manifest, state: str
 ) -> tuple[float, kube.Manifest]:
-    """Seconds until an object that is applied now is in that state, and its status then."""
+    """Apply an object. Return the seconds until it reaches `state`, and its status."""
 
-    def is_over(seen: kube.Manifest) -> bool:
-        return seen.get("status", {}).get("state") in (state, "Failed")
+    def is_finished(observed: kube.Manifest) -> bool:
+        return observed.get("status", {}).get("state") in (state, "Failed")
 
     manifest = {"apiVersion": "externaletcd.io/v1alpha1", "kind": kind, "metadata": {"name": NAME}, "spec": spec}
     started = time.monotonic()
     cluster.apply(manifest, namespace=NAMESPACE)
-    found = cluster.wait_for_one(is_over, plural, NAMESPACE, NAME, timeout=PATIENCE)
+    result = cluster.wait_for_one(is_finished, plural, NAMESPACE, NAME, timeout=PATIENCE)
     elapsed = time.monotonic() - started
-    status: kube.Manifest = found["status"]
+    status: kube.Manifest = result["status"]
     assert status["state"] == state, f"{kind}: {status}"
     return elapsed, status
 
 
 @dataclass(kw_only=True, slots=True)
 class Puts:
-    """Puts to all members at a steady pace while the `with` lasts, each timed under the phase that it began in."""
+    """A context manager that sends puts to the members in turn, and records their latency."""
 
     endpoints: list[Endpoint]
     phase: str = "before"
-    #: Seconds by phase.
+    #: Latencies in seconds, by the phase in which the put started.
     took: dict[str, list[float]] = field(default_factory=dict)
     _stop: threading.Event = field(default_factory=threading.Event)
     _thread: threading.Thread = field(init=False)
@@ -264,8 +271,8 @@ class Puts:
         async with EtcdClient(idle=60) as client:
             while not self._stop.is_set():
                 number += 1
-                phase, began = self.phase, time.monotonic()
+                phase, started_at = self.phase, time.monotonic()
                 key = f"/registry/leases/{number % 100}".encode()
                 await client.put(self.endpoints[number % len(self.endpoints)], key, b"x" * 512, timeout=10)
-                self.took.setdefault(phase, []).append(time.monotonic() - began)
+                self.took.setdefault(phase, []).append(time.monotonic() - started_at)
                 await asyncio.sleep(PACE)

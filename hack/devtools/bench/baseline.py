@@ -1,7 +1,7 @@
-"""The two sides that `hack/bench` compares: an etcd written by hand, and the EtcdCluster that asks for the same.
+"""Defines the two setups that `hack/bench` compares: a handwritten baseline and an equivalent EtcdCluster.
 
-The first is tests/bench/golden.sh, the whole shape with keys and volumes, kept unaltered. Both leave nothing behind
-before the next one starts.
+The baseline comes from tests/bench/golden.sh, which includes TLS keys and volumes and must stay unchanged. Each setup
+is removed completely before the next one starts.
 """
 
 import os
@@ -13,24 +13,24 @@ from devtools.project import ROOT
 GOLDEN = ROOT / "tests" / "bench" / "golden.sh"
 VERSION = "3.7.3"
 NAMESPACE = "bench"
-#: Seconds for either side to stand, or to be gone.
+#: Time limit for either setup to become ready or to be deleted.
 PATIENCE = 300.0
 
 
 def golden(name: str) -> str:
-    """The hand-written manifest under that name; its keys are made here, before the clock starts."""
-    done = subprocess.run(
+    """Return the baseline manifest. This generates its TLS keys, so call it before timing starts."""
+    result = subprocess.run(
         ["bash", str(GOLDEN), name, f"v{VERSION}"],
         env={**os.environ, "NS": NAMESPACE},
         capture_output=True,
         text=True,
         check=True,
     )
-    return done.stdout
+    return result.stdout
 
 
 def etcd_cluster(name: str, *, version: str = VERSION) -> kube.Manifest:
-    """The EtcdCluster that asks for what the golden manifest holds; its volumes go with it."""
+    """Return an EtcdCluster that is equivalent to the baseline. Its volumes are deleted with it."""
     return {
         "apiVersion": "externaletcd.io/v1alpha1",
         "kind": "EtcdCluster",
@@ -45,14 +45,14 @@ def etcd_cluster(name: str, *, version: str = VERSION) -> kube.Manifest:
 
 
 def remove_golden(cluster: kube.Cluster, name: str, manifest: str) -> None:
-    """Take the golden manifest away, its volumes included; returns before they are gone."""
+    """Delete the baseline's objects and claims without waiting."""
     cluster.kubectl("delete", "-n", NAMESPACE, "--wait=false", "-f", "-", stdin=manifest)
     for ordinal in range(3):
         cluster.delete("persistentvolumeclaims", NAMESPACE, f"data-{name}-{ordinal}")
 
 
 def wait_until_clean(cluster: kube.Cluster) -> None:
-    """Wait until nothing of a round is left: objects, pods, claims and volumes, so that no round pays for another."""
+    """Wait until a round's objects and volumes are deleted, so that the cleanup does not slow the next round."""
     for plural in ("etcdclusters", "statefulsets", "pods", "persistentvolumeclaims", "secrets", "services"):
         cluster.wait_until_gone(plural, NAMESPACE, timeout=PATIENCE)
 

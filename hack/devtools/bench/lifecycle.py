@@ -1,9 +1,8 @@
-"""How long changes of a running etcd take, beside floors of the same run, and how long its clients wait meanwhile.
+"""Measures how long changes to a running cluster take, and how long they stall writes.
 
-The floors are the golden manifest's: the time until two of its pods are ready, provisioning included, and the time
-in which one that was deleted is ready again. Floors and changes alternate, round by round, on a machine that does
-nothing else. Then every change once more, and the death of a leader, while writers write to all members; they read all
-back at the end.
+There are two baselines: the time until two baseline pods are ready, including volume provisioning, and the time until
+a deleted pod is ready again. Baselines and changes alternate on an otherwise idle machine. Finally, every change and a
+leader failure run under write load, and all acknowledged writes are read back.
 """
 
 import asyncio
@@ -23,21 +22,19 @@ from localcluster.cluster import Cluster as LocalCluster
 
 NAME = "lifecycle"
 LABELS = f"app.kubernetes.io/name=etcd,externaletcd.io/cluster={NAME}"
-#: The version that is upgraded from, under load.
 OLDER = "3.6.16"
-#: Seconds for any single change.
 PATIENCE = 180.0
-#: Seconds after which etcd takes a change of its members: it wants its voters connected for 5 s (HealthInterval).
+#: Pause before each change. etcd requires voters to be connected for 5 s before a membership change (HealthInterval).
 SETTLED = 6.0
-#: Seconds between two writes to each member.
+#: The interval between writes to each member.
 PACE = 0.01
-#: Seconds between two looks at etcd's own list, which nothing tells of.
+#: etcd's member list cannot be watched.
 LOOK = 0.02
 
 
 @dataclass(kw_only=True, slots=True)
 class Figures:
-    """Medians, all in seconds but the ratios and the counts of writes."""
+    """Benchmark results. Durations are medians in seconds, except for the longest write stalls."""
 
     pod_start_s: float = 0.0
     pod_restart_s: float = 0.0
@@ -55,18 +52,18 @@ class Figures:
 
 
 def measure(cluster: kube.Cluster, local: LocalCluster, rounds: int) -> Figures:
-    """Every change. Raises Timeout when one does not end."""
+    """Measure every change. Raises kube.Timeout if one does not finish."""
     wait_until_clean(cluster)
     times: dict[str, list[float]] = {}
     for number in range(1, rounds + 1):
-        # Who starts alternates too, so that neither side always finds the caches warmed by the other.
+        # Alternate the order, so that neither side always benefits from warm caches.
         for side in (time_floors, time_changes) if number % 2 else (time_changes, time_floors):
-            for what, seconds in side(cluster).items():
-                times.setdefault(what, []).append(seconds)
-                print(f"round {number}  {what:13} {seconds:6.2f} s", flush=True)
+            for metric, seconds in side(cluster).items():
+                times.setdefault(metric, []).append(seconds)
+                print(f"round {number}  {metric:13} {seconds:6.2f} s", flush=True)
             wait_until_clean(cluster)
-    median = {what: statistics.median(seconds) for what, seconds in times.items()}
-    figures = Figures(
+    median = {metric: statistics.median(seconds) for metric, seconds in times.items()}
+    report = Figures(
         pod_start_s=median["pod_start_s"],
         pod_restart_s=median["pod_restart_s"],
         scale_up_s=median["scale_up_s"],
@@ -78,13 +75,13 @@ def measure(cluster: kube.Cluster, local: LocalCluster, rounds: int) -> Figures:
         lost_volume_ratio=median["lost_volume_s"] / median["pod_start_s"],
         restart_ratio=median["restart_s"] / median["pod_restart_s"],
     )
-    load(cluster, local, figures)
+    load(cluster, local, report)
     wait_until_clean(cluster)
-    return figures
+    return report
 
 
 def time_floors(cluster: kube.Cluster) -> dict[str, float]:
-    """Golden pods that start with new volumes, and one that is deleted and comes back."""
+    """Time the startup of baseline pods on new volumes, and the restart of one pod."""
     name = "floor"
     manifest, labels = golden(name), f"app={name}"
     started = time.monotonic()
@@ -94,25 +91,25 @@ def time_floors(cluster: kube.Cluster) -> dict[str, float]:
         return lambda pods: sum(map(kube.is_ready_pod, pods.values())) >= count
 
     cluster.wait_for(ready(2), "pods", NAMESPACE, labels=labels, timeout=PATIENCE, what="two ready pods")
-    two = time.monotonic() - started
+    start_seconds = time.monotonic() - started
     cluster.wait_for(ready(3), "pods", NAMESPACE, labels=labels, timeout=PATIENCE, what="three ready pods")
     started = time.monotonic()
     cluster.delete("pods", NAMESPACE, f"{name}-1")
     cluster.wait_for(lambda pods: not ready(3)(pods), "pods", NAMESPACE, labels=labels, timeout=PATIENCE)
     cluster.wait_for(ready(3), "pods", NAMESPACE, labels=labels, timeout=PATIENCE, what="the third pod again")
-    again = time.monotonic() - started
+    restart_seconds = time.monotonic() - started
     remove_golden(cluster, name, manifest)
-    return {"pod_start_s": two, "pod_restart_s": again}
+    return {"pod_start_s": start_seconds, "pod_restart_s": restart_seconds}
 
 
 def time_changes(cluster: kube.Cluster) -> dict[str, float]:
-    """Every change of an EtcdCluster of three that nobody uses."""
+    """Time every change on an idle three-member EtcdCluster."""
     create(cluster, VERSION)
     times: dict[str, float] = {}
 
     def scale_down() -> float:
-        times["scale_down_list_s"], over = scale(cluster, 3)
-        return over
+        times["scale_down_list_s"], total_seconds = scale(cluster, 3)
+        return total_seconds
 
     changes: dict[str, Callable[[], float]] = {
         "scale_up_s": lambda: scale(cluster, 5)[1],
@@ -120,63 +117,65 @@ def time_changes(cluster: kube.Cluster) -> dict[str, float]:
         "lost_volume_s": lambda: lose_the_leaders_volume(cluster),
         "restart_s": lambda: restart(cluster),
     }
-    for what, change in changes.items():
-        time.sleep(SETTLED)  # the time itself is what etcd asks for
-        times[what] = change()
+    for metric, change in changes.items():
+        time.sleep(SETTLED)
+        times[metric] = change()
     cluster.delete("etcdclusters", NAMESPACE, NAME)
     return times
 
 
-def load(cluster: kube.Cluster, local: LocalCluster, figures: Figures) -> None:
-    """Every change once, an upgrade, and the death of a leader, while writers write to all members."""
+def load(cluster: kube.Cluster, local: LocalCluster, report: Figures) -> None:
+    """Run every change, an upgrade and a leader failure under write load, and add the results to the report."""
     create(cluster, OLDER)
     with Writers(cluster=cluster, namespace=NAMESPACE, name=NAME, pace=PACE) as writers:
-        with stall(figures, writers, "scale_up"):
+        with stall(report, writers, "scale_up"):
             scale(cluster, 5)
-        with stall(figures, writers, "scale_down"):
+        with stall(report, writers, "scale_down"):
             scale(cluster, 3)
-        with stall(figures, writers, "restart"):
+        with stall(report, writers, "restart"):
             restart(cluster)
-        with stall(figures, writers, "heal"):
+        with stall(report, writers, "heal"):
             kill_the_leader(cluster, local)
-        with stall(figures, writers, "lost_volume"):
+        with stall(report, writers, "lost_volume"):
             lose_the_leaders_volume(cluster)
-        with stall(figures, writers, "upgrade"):
+        with stall(report, writers, "upgrade"):
             upgrade(cluster)
-    figures.acknowledged, figures.lost = len(writers.acknowledged), len(writers.lost())
+    report.acknowledged, report.lost = len(writers.acknowledged), len(writers.lost())
     cluster.delete("etcdclusters", NAMESPACE, NAME)
 
 
 def create(cluster: kube.Cluster, version: str) -> None:
-    """An EtcdCluster of three that stands."""
+    """Create a three-member EtcdCluster and wait until it is available."""
     cluster.apply(etcd_cluster(NAME, version=version), namespace=NAMESPACE)
     cluster.wait_for_one(environment.is_available, "etcdclusters", NAMESPACE, NAME, timeout=PATIENCE)
 
 
 @contextmanager
-def stall(figures: Figures, writers: Writers, change: str) -> Iterator[None]:
-    """Let etcd come to rest, and note the longest gap between acknowledged writes during the change."""
-    time.sleep(SETTLED)  # the time itself is what etcd asks for
+def stall(report: Figures, writers: Writers, change: str) -> Iterator[None]:
+    """Wait until etcd accepts changes, then record the longest gap between acknowledged writes in the block."""
+    time.sleep(SETTLED)
     writers.longest_gap = 0.0
     yield
-    figures.longest_write_stall_s[change] = writers.longest_gap
+    report.longest_write_stall_s[change] = writers.longest_gap
 
 
 def scale(cluster: kube.Cluster, members: int) -> tuple[float, float]:
-    """Seconds from `kubectl scale` until etcd's own list has so many, and until all vote and are well, and no other pod
-    is left."""
+    """Scale the cluster. Return the seconds until etcd's member list has the new size, and until scaling is complete.
+
+    Scaling is complete when all members are healthy voters and no other member pod remains.
+    """
     first = Endpoints(cluster=cluster, namespace=NAMESPACE, name=NAME).read()[f"{NAME}-0"]
     started = time.monotonic()
     cluster.kubectl("-n", NAMESPACE, "scale", f"etcd/{NAME}", f"--replicas={members}")
     asyncio.run(wait_until_listed(first, members))
-    listed = time.monotonic() - started
+    list_seconds = time.monotonic() - started
     wait_until_well(cluster, members)
     cluster.wait_for(lambda pods: len(pods) == members, "pods", NAMESPACE, labels=LABELS, timeout=PATIENCE)
-    return listed, time.monotonic() - started
+    return list_seconds, time.monotonic() - started
 
 
 async def wait_until_listed(endpoint: Endpoint, members: int) -> None:
-    """Ask a member for etcd's list until it has just so many. Raises Timeout."""
+    """Poll etcd's member list until it has exactly `members` entries. Raises kube.Timeout."""
     deadline = time.monotonic() + PATIENCE
     async with EtcdClient(idle=60) as client:
         while len((await client.members(endpoint, linearizable=False)).members) != members:
@@ -186,79 +185,79 @@ async def wait_until_listed(endpoint: Endpoint, members: int) -> None:
 
 
 def kill_the_leader(cluster: kube.Cluster, local: LocalCluster) -> None:
-    """Kill the etcd that leads with SIGKILL, so that it hands over nothing, and wait until it is back."""
+    """Kill the leader with SIGKILL, which prevents a leadership transfer, and wait until it is healthy again."""
     leader = (cluster.get("etcdclusters", NAMESPACE, NAME) or {})["status"]["leader"]
     pod = cluster.get("pods", NAMESPACE, leader) or {}
     container = container_of(pod)
     kill = ["ctr", "-n", "k8s.io", "tasks", "kill", "-s", "SIGKILL", container.removeprefix("containerd://")]
-    done = local.exec(pod["spec"]["nodeName"], kill)
-    assert done.returncode == 0, done
+    result = local.exec(pod["spec"]["nodeName"], kill)
+    assert result.returncode == 0, result
 
-    def back(pods: kube.Snapshot) -> bool:
+    def has_restarted(pods: kube.Snapshot) -> bool:
         return kube.is_ready_pod(pods[leader]) and container_of(pods[leader]) != container
 
-    cluster.wait_for(back, "pods", NAMESPACE, labels=LABELS, timeout=PATIENCE, what=f"{leader} started again")
+    cluster.wait_for(has_restarted, "pods", NAMESPACE, labels=LABELS, timeout=PATIENCE, what=f"{leader} started again")
     wait_until_well(cluster, 3)
 
 
 def container_of(pod: kube.Manifest) -> str:
-    """The ID of the container that runs etcd, the only one."""
+    """Return the ID of the pod's only container."""
     (status,) = pod["status"]["containerStatuses"]
     return str(status["containerID"])
 
 
 def lose_the_leaders_volume(cluster: kube.Cluster) -> float:
-    """Seconds from the moment that the leader's pod is gone, with its volume, until a new member votes in its place."""
+    """Delete the leader's claim and pod. Return the seconds from the pod's removal until its replacement votes."""
     status = cluster.get("etcdclusters", NAMESPACE, NAME) or {}
     leader = status["status"]["leader"]
-    before = {member["id"] for member in status["status"]["members"]}
+    old_ids = {member["id"] for member in status["status"]["members"]}
     pod = cluster.get("pods", NAMESPACE, leader) or {}
     cluster.delete("persistentvolumeclaims", NAMESPACE, f"data-{leader}")
     cluster.delete("pods", NAMESPACE, leader)
 
-    def gone(pods: kube.Snapshot) -> bool:
+    def is_deleted(pods: kube.Snapshot) -> bool:
         return bool(pods.get(leader, {}).get("metadata", {}).get("uid") != pod["metadata"]["uid"])
 
-    cluster.wait_for(gone, "pods", NAMESPACE, labels=LABELS, timeout=PATIENCE, what="the old pod gone")
+    cluster.wait_for(is_deleted, "pods", NAMESPACE, labels=LABELS, timeout=PATIENCE, what="the old pod gone")
     started = time.monotonic()
-    wait_until_well(cluster, 3, without=before)
+    wait_until_well(cluster, 3, without=old_ids)
     return time.monotonic() - started
 
 
 def restart(cluster: kube.Cluster) -> float:
-    """Seconds from the request for a restart in order until all members run anew and are ready."""
+    """Request a rolling restart, and return its duration in seconds."""
     return replace_pods(
         cluster, "-n", NAMESPACE, "annotate", f"etcd/{NAME}", "externaletcd.io/restart=bench", "--overwrite"
     )
 
 
 def upgrade(cluster: kube.Cluster) -> float:
-    """Seconds from the wish for the newest version until all members run it."""
-    wish = f'{{"spec": {{"version": "{VERSION}"}}}}'
-    return replace_pods(cluster, "-n", NAMESPACE, "patch", f"etcd/{NAME}", "--type=merge", f"--patch={wish}")
+    """Upgrade to the newest version, and return the duration in seconds."""
+    patch = f'{{"spec": {{"version": "{VERSION}"}}}}'
+    return replace_pods(cluster, "-n", NAMESPACE, "patch", f"etcd/{NAME}", "--type=merge", f"--patch={patch}")
 
 
-def replace_pods(cluster: kube.Cluster, *words: str) -> float:
-    """Seconds from a kubectl command until all members run in new pods and are ready."""
-    before = {pod["metadata"]["uid"] for pod in cluster.list("pods", NAMESPACE, labels=LABELS)}
+def replace_pods(cluster: kube.Cluster, *arguments: str) -> float:
+    """Run kubectl, and return the seconds until all members are ready in new pods."""
+    old_ids = {pod["metadata"]["uid"] for pod in cluster.list("pods", NAMESPACE, labels=LABELS)}
     started = time.monotonic()
-    cluster.kubectl(*words)
+    cluster.kubectl(*arguments)
 
-    def all_anew(pods: kube.Snapshot) -> bool:
-        fresh = [pod for pod in pods.values() if pod["metadata"]["uid"] not in before]
+    def all_replaced(pods: kube.Snapshot) -> bool:
+        fresh = [pod for pod in pods.values() if pod["metadata"]["uid"] not in old_ids]
         return len(fresh) == 3 and all(map(kube.is_ready_pod, fresh))
 
-    cluster.wait_for(all_anew, "pods", NAMESPACE, labels=LABELS, timeout=PATIENCE, what="three new pods")
+    cluster.wait_for(all_replaced, "pods", NAMESPACE, labels=LABELS, timeout=PATIENCE, what="three new pods")
     return time.monotonic() - started
 
 
 def wait_until_well(cluster: kube.Cluster, members: int, *, without: set[str] | None = None) -> None:
-    """Wait until the status has that many healthy voters and no other member; not all of the IDs in `without`."""
+    """Wait until the status lists exactly `members` members, all healthy voters, and lacks an ID in `without`."""
 
-    def well(etcd: kube.Manifest) -> bool:
-        told = etcd.get("status", {})
-        ids = {member.get("id") for member in told.get("members", [])}
+    def is_healthy(etcd: kube.Manifest) -> bool:
+        status = etcd.get("status", {})
+        ids = {member.get("id") for member in status.get("members", [])}
         replaced = without is None or not without <= ids
-        return told.get("quorum") == f"{members}/{members}" and len(ids) == members and replaced
+        return status.get("quorum") == f"{members}/{members}" and len(ids) == members and replaced
 
-    cluster.wait_for_one(well, "etcdclusters", NAMESPACE, NAME, timeout=PATIENCE, what=f"{members}/{members}")
+    cluster.wait_for_one(is_healthy, "etcdclusters", NAMESPACE, NAME, timeout=PATIENCE, what=f"{members}/{members}")

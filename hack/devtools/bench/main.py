@@ -1,8 +1,8 @@
-"""`hack/bench`: how fast the operator creates and changes an etcd, and what it costs at rest, on the local cluster.
+"""`hack/bench`: measures the operator's speed and steady-state cost on the local cluster.
 
-`create` alternates the floor (tests/bench/golden.sh, the whole shape made by hand, kept unaltered) with an
-EtcdCluster of the same version, size, resources and StorageClass. Both clocks start right before
-`kubectl apply` and are stopped by watches of the same client; both leave nothing before the next one starts.
+`create` alternates between the handwritten baseline ("floor" in the output) and an EtcdCluster with the same version,
+size, resources and StorageClass. For both, timing starts just before `kubectl apply` and ends on a watch event in the
+same client. Each is removed completely before the next one starts.
 """
 
 import argparse
@@ -26,27 +26,27 @@ from localcluster.build import artifacts
 from localcluster.cluster import Cluster as LocalCluster
 from localcluster.progress import Progress
 
-#: Where the clusters are that crash beside those that are measured.
+#: The namespace for crash-looping clusters that run during the measurement.
 CRASHING = f"{NAMESPACE}-crashing"
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Summary:
-    """The medians, in seconds, and how many times the floor ours takes."""
+    """The median seconds of the baseline (`floor_s`) and the operator (`ours_s`), and their ratio."""
 
     floor_s: float
     ours_s: float
     ratio: float
 
 
-def summarize(floors: list[float], ours: list[float]) -> Summary:
-    """Medians of both sides, rounded to a hundredth of a second; the ratio is that of the exact medians."""
-    floor, own = statistics.median(floors), statistics.median(ours)
-    return Summary(floor_s=round(floor, 2), ours_s=round(own, 2), ratio=round(own / floor, 2))
+def summarize(baseline_times: list[float], operator_times: list[float]) -> Summary:
+    """Return both medians, rounded to 0.01 seconds. The ratio uses the exact medians."""
+    baseline, operator = statistics.median(baseline_times), statistics.median(operator_times)
+    return Summary(floor_s=round(baseline, 2), ours_s=round(operator, 2), ratio=round(operator / baseline, 2))
 
 
 def time_floor(cluster: kube.Cluster, name: str) -> float:
-    """Seconds from `kubectl apply` of the golden manifest to three ready pods."""
+    """Return the seconds from applying the baseline manifest until three pods are ready."""
     manifest = golden(name)
     started = time.monotonic()
     cluster.apply(manifest, namespace=NAMESPACE)
@@ -61,7 +61,7 @@ def time_floor(cluster: kube.Cluster, name: str) -> float:
 
 
 def time_ours(cluster: kube.Cluster, name: str) -> float:
-    """Seconds from `kubectl apply` of an EtcdCluster to all members healthy and its client Secret published."""
+    """Return the seconds from applying an EtcdCluster until all members are healthy and its client Secret exists."""
     manifest = etcd_cluster(name)
     started = time.monotonic()
     cluster.apply(manifest, namespace=NAMESPACE)
@@ -73,7 +73,7 @@ def time_ours(cluster: kube.Cluster, name: str) -> float:
 
 
 def create(options: argparse.Namespace) -> None:
-    """The rounds, each told as it ends, then the medians and their ratio."""
+    """Benchmark cluster creation. Print each round, then the medians and their ratio."""
     cluster = open_cluster(options)
     sides: dict[str, Callable[[kube.Cluster, str], float]] = {"floor": time_floor, "ours": time_ours}
     times: dict[str, list[float]] = {side: [] for side in sides}
@@ -82,7 +82,7 @@ def create(options: argparse.Namespace) -> None:
         wait_until_clean(cluster)
         make_crashing(cluster, options.crashing)
         for number in range(1, options.rounds + 1):
-            # Who starts alternates too, so that neither side always finds the caches warmed by the other.
+            # Alternate the order, so that neither side always benefits from warm caches.
             for side in sorted(sides, reverse=number % 2 == 0):
                 elapsed = sides[side](cluster, f"{side}-{number}")
                 times[side].append(elapsed)
@@ -99,7 +99,7 @@ def create(options: argparse.Namespace) -> None:
 
 
 def make_crashing(cluster: kube.Cluster, count: int) -> None:
-    """EtcdClusters of one member that etcd refuses to start, in a namespace of their own: neighbours of both sides."""
+    """Create single-member EtcdClusters that crash on an invalid option, as background load for both sides."""
     if not count:
         return
     environment.make_namespace(cluster, CRASHING)
@@ -108,15 +108,15 @@ def make_crashing(cluster: kube.Cluster, count: int) -> None:
         manifest["spec"] |= {"members": 1, "options": {"extra": {"log-level": "loud"}}}
         cluster.apply(manifest, namespace=CRASHING)
 
-    def all_told(seen: kube.Snapshot) -> bool:
-        told = [kube.condition_of(etcd, "Available").get("reason") for etcd in seen.values()]
-        return told == ["InvalidOption"] * count
+    def all_reported(snapshot: kube.Snapshot) -> bool:
+        reasons = [kube.condition_of(etcd, "Available").get("reason") for etcd in snapshot.values()]
+        return reasons == ["InvalidOption"] * count
 
-    cluster.wait_for(all_told, "etcdclusters", CRASHING, timeout=PATIENCE, what=f"{count} that crash, told as such")
+    cluster.wait_for(all_reported, "etcdclusters", CRASHING, timeout=PATIENCE, what=f"{count} that crash, told as such")
 
 
 def rest(options: argparse.Namespace) -> None:
-    """What the operator does and costs while nothing happens."""
+    """Benchmark the operator's requests and resource usage in steady state."""
     cluster = open_cluster(options)
     report = steady_state.measure(cluster, clusters=options.clusters, seconds=options.seconds)
     print(
@@ -129,21 +129,21 @@ def rest(options: argparse.Namespace) -> None:
 
 
 def lifecycle(options: argparse.Namespace) -> None:
-    """The rounds of every change beside its floor, then every change once more under load."""
+    """Benchmark each change against its baseline, then under write load."""
     with namespace(open_cluster(options, old_etcd=bench_lifecycle.OLDER)) as cluster:
-        figures = asdict(bench_lifecycle.measure(cluster, LocalCluster.find(options.name), options.rounds))
-    tell({key: _rounded(value) for key, value in figures.items()}, options)
+        report = asdict(bench_lifecycle.measure(cluster, LocalCluster.find(options.name), options.rounds))
+    tell({key: _rounded(value) for key, value in report.items()}, options)
 
 
 def proxy(options: argparse.Namespace) -> None:
-    """Puts and ranges to the members and through the proxies, in turn."""
+    """Benchmark puts and ranges with and without the proxies."""
     with namespace(open_cluster(options)) as cluster:
         report = asdict(bench_proxy.measure(cluster))
     tell(report, options)
 
 
 def backup(options: argparse.Namespace) -> None:
-    """A backup and a restore of much data, beside etcd's own programs."""
+    """Benchmark a large backup and restore against etcd's own tools."""
     with namespace(open_cluster(options)) as cluster:
         report = asdict(bench_backup.measure(cluster, mib=options.mib, start=lambda: time_floor(cluster, "floor")))
     tell(report, options)
@@ -151,7 +151,7 @@ def backup(options: argparse.Namespace) -> None:
 
 @contextlib.contextmanager
 def namespace(cluster: kube.Cluster) -> Iterator[kube.Cluster]:
-    """The cluster with the namespace in which is measured, which goes again whatever happens."""
+    """Create the benchmark namespace, and delete it on exit."""
     environment.make_namespace(cluster, NAMESPACE)
     try:
         yield cluster
@@ -159,23 +159,23 @@ def namespace(cluster: kube.Cluster) -> Iterator[kube.Cluster]:
         cluster.kubectl("delete", "namespace", NAMESPACE, "--wait=false")
 
 
-def tell(figures: dict[str, Any], options: argparse.Namespace) -> None:
-    """One figure a line, then all in one line of JSON where that is asked for."""
-    width = max(map(len, figures))
-    for key, value in figures.items():
+def tell(report: dict[str, Any], options: argparse.Namespace) -> None:
+    """Print one result per line. With --json, also print all results as one line of JSON."""
+    width = max(map(len, report))
+    for key, value in report.items():
         print(f"{key:{width}} {value}", flush=True)
     if options.json:
-        print(json.dumps(figures), flush=True)
+        print(json.dumps(report), flush=True)
 
 
 def _rounded(value: object) -> object:
     if isinstance(value, dict):
-        return {key: _rounded(each) for key, each in value.items()}
+        return {key: _rounded(item) for key, item in value.items()}
     return round(value, 2) if isinstance(value, float) else value
 
 
 def open_cluster(options: argparse.Namespace, *, old_etcd: str = "") -> kube.Cluster:
-    """The local cluster, brought up where it is not, with the operator of this checkout in it, and an older etcd."""
+    """Start the local cluster if necessary, and install the operator. `old_etcd` is an extra etcd version to load."""
     progress = Progress()
     local = environment.local_cluster(options.name, options.nodes, progress)
     if old_etcd:
@@ -188,7 +188,6 @@ def open_cluster(options: argparse.Namespace, *, old_etcd: str = "") -> kube.Clu
 
 
 def parse(argv: list[str] | None) -> argparse.Namespace:
-    """The command line."""
     common = argparse.ArgumentParser(add_help=False)
     common.add_argument("--name", default="dev", help="the local cluster to use, brought up if need be (%(default)s)")
     common.add_argument("--nodes", type=int, help="its nodes (as many as it has, or three)")
@@ -196,29 +195,33 @@ def parse(argv: list[str] | None) -> argparse.Namespace:
     common.add_argument("--json", action="store_true", help="end with one line of JSON")
     parser = argparse.ArgumentParser(prog="hack/bench", description="Measure the operator on the local cluster.")
     commands = parser.add_subparsers(required=True)
-    creating = commands.add_parser("create", parents=[common], help="how long an etcd takes, beside its floor")
-    creating.add_argument("--rounds", type=int, default=3, help="rounds of each side (%(default)s)")
-    creating.add_argument(
+    create_parser = commands.add_parser("create", parents=[common], help="how long an etcd takes, beside its floor")
+    create_parser.add_argument("--rounds", type=int, default=3, help="rounds of each side (%(default)s)")
+    create_parser.add_argument(
         "--crashing", type=int, default=0, help="EtcdClusters beside them that crash all the time (%(default)s)"
     )
-    creating.set_defaults(run=create)
-    proxying = commands.add_parser("proxy", parents=[common], help="what the proxy costs its clients")
-    proxying.set_defaults(run=proxy)
-    resting = commands.add_parser("rest", parents=[common], help="what the operator costs while nothing happens")
-    resting.add_argument("--seconds", type=float, default=120.0, help="how long to look (%(default)g)")
-    resting.add_argument("--clusters", type=int, default=3, help="EtcdClusters at rest (%(default)s)")
-    resting.set_defaults(run=rest)
-    saving = commands.add_parser("backup", parents=[common], help="how fast backups and restores are")
-    saving.add_argument("--mib", type=int, default=1024, help="how much data, in MiB (%(default)s)")
-    saving.set_defaults(run=backup)
-    changing = commands.add_parser("lifecycle", parents=[common], help="how long changes take, and clients wait")
-    changing.add_argument("--rounds", type=int, default=3, help="rounds of each side (%(default)s)")
-    changing.set_defaults(run=lifecycle)
+    create_parser.set_defaults(run=create)
+    proxy_parser = commands.add_parser("proxy", parents=[common], help="what the proxy costs its clients")
+    proxy_parser.set_defaults(run=proxy)
+    steady_state_parser = commands.add_parser(
+        "rest", parents=[common], help="what the operator costs while nothing happens"
+    )
+    steady_state_parser.add_argument("--seconds", type=float, default=120.0, help="how long to look (%(default)g)")
+    steady_state_parser.add_argument("--clusters", type=int, default=3, help="EtcdClusters at rest (%(default)s)")
+    steady_state_parser.set_defaults(run=rest)
+    backup_parser = commands.add_parser("backup", parents=[common], help="how fast backups and restores are")
+    backup_parser.add_argument("--mib", type=int, default=1024, help="how much data, in MiB (%(default)s)")
+    backup_parser.set_defaults(run=backup)
+    lifecycle_parser = commands.add_parser(
+        "lifecycle", parents=[common], help="how long changes take, and clients wait"
+    )
+    lifecycle_parser.add_argument("--rounds", type=int, default=3, help="rounds of each side (%(default)s)")
+    lifecycle_parser.set_defaults(run=lifecycle)
     return parser.parse_args(argv)
 
 
 def main(argv: list[str] | None = None) -> int:
-    """Run one bench; 0 when it could be measured, whatever the figures."""
+    """Run one benchmark. Return 0 if it completes, regardless of the results."""
     options = parse(argv)
     try:
         options.run(options)

@@ -1,12 +1,12 @@
-"""What the proxy costs: puts and ranges of the same clients, to the members themselves and through the proxies.
+"""Measures proxy overhead by sending the same puts and ranges directly to the members and through the proxies.
 
-Closed loop: each client asks again when it has its answer, so that what is slower is asked less. Both sides have as
-many connections, and take turns in short rounds. On both sides every member gets as many of them, as the proxies deal
-them out in turn: a follower has to pass a request on to the leader, which would else count for one side only.
+The load is closed-loop: each client sends its next request when it gets a response. Both routes have the same number
+of connections and alternate in short rounds. Direct connections are spread evenly over the members, as the proxies
+spread theirs. Otherwise, the cost of forwarding from a follower to the leader would affect only one route.
 
-Clients, members and proxies share this machine's processors. More clients than these can serve would only measure the
-proxies' part of the work, not how long a client waits for them (seen on two cores: a put ratio of 0.95 with two clients
-and 0.8 to 0.9 with twelve); that part is told by itself, as the processor time of a request.
+Clients, members and proxies share this machine's CPUs. Saturating them would measure the proxies' CPU share instead of
+their latency. On two cores, the observed put ratio was 0.95 with two clients and 0.8 to 0.9 with twelve. The CPU time
+per request is therefore reported separately.
 """
 
 import asyncio
@@ -26,10 +26,10 @@ from etcd_operator.clients.etcd.client import EtcdClient
 from etcd_operator.core.etcd.model import Endpoint
 
 NAME = "proxied"
-#: Clients side by side, each with a connection of its own.
+#: The number of concurrent clients. Each has its own connection.
 CLIENTS = max(2, os.cpu_count() or 2)
-#: Seconds of one round of one kind of request on one side, and how many each has: each of three members has its turn.
-#: Short ones, as the machine's speed changes by more than what is measured (seen: a third within minutes).
+#: The length and number of rounds per route and request type. The number divides evenly among three members.
+#: Rounds are short because the machine's speed varies more than the measured effect (observed: a third in minutes).
 ROUND, ROUNDS = 1.0, 30
 VALUE = b"x" * 256
 
@@ -46,9 +46,9 @@ async def _range(client: EtcdClient, endpoint: Endpoint, number: int) -> None:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Report:
-    """Throughput through the proxies as a part of that without, and what they add to the median, in milliseconds.
+    """The ratio of proxied to direct throughput, and the median latency that the proxies add.
 
-    proxy_cpu_us: microseconds of processor time that the proxies take for a put.
+    `proxy_cpu_us` is the proxies' CPU time per put in microseconds.
     """
 
     put_ratio: float
@@ -62,11 +62,10 @@ class Report:
 
 @dataclass(kw_only=True, slots=True)
 class Side:
-    """All answers of one kind of request on one side: how long each took, in seconds."""
+    """The measurements for one request type on one route. All times are in seconds."""
 
     took: list[float] = field(default_factory=list)
     seconds: float = 0.0
-    #: Seconds of processor time that the proxies took meanwhile.
     proxies: float = 0.0
 
     @property
@@ -79,63 +78,63 @@ class Side:
 
 
 def measure(cluster: kube.Cluster) -> Report:
-    """Let an EtcdCluster stand, and ask it both ways in turn."""
+    """Create an EtcdCluster, and alternate between direct and proxied requests."""
     cluster.apply(_etcd_cluster(), namespace=NAMESPACE)
     cluster.wait_for_one(environment.is_available, "etcdclusters", NAMESPACE, NAME, timeout=PATIENCE)
-    ways = {way: _endpoints(cluster, way) for way in ("etcd", "etcd-proxy")}
+    routes = {route: _endpoints(cluster, route) for route in ("etcd", "etcd-proxy")}
     requests: dict[str, Request] = {"put": _put, "range": _range}
-    sides = {(way, kind): Side() for way in ways for kind in requests}
+    samples = {(route, kind): Side() for route in routes for kind in requests}
     for number in range(ROUNDS):
         for kind, request in requests.items():
-            # Who starts alternates, so that neither side always finds the other's compactions and caches.
-            for way in sorted(ways, reverse=number % 2 == 0):
-                asyncio.run(_round(ways[way], number * CLIENTS, request, sides[way, kind]))
-    return compare(sides)
+            # Alternate the order, so that neither route always inherits the other's compactions and caches.
+            for route in sorted(routes, reverse=number % 2 == 0):
+                asyncio.run(_round(routes[route], number * CLIENTS, request, samples[route, kind]))
+    return compare(samples)
 
 
-def compare(sides: dict[tuple[str, str], Side]) -> Report:
-    """The proxies' figures beside those of the members themselves."""
+def compare(samples: dict[tuple[str, str], Side]) -> Report:
+    """Compare the proxied measurements with the direct ones."""
 
     def ratio(kind: str) -> float:
-        return round(sides["etcd-proxy", kind].throughput / sides["etcd", kind].throughput, 3)
+        return round(samples["etcd-proxy", kind].throughput / samples["etcd", kind].throughput, 3)
 
-    def added(kind: str) -> float:
-        return round(sides["etcd-proxy", kind].median_ms - sides["etcd", kind].median_ms, 2)
+    def added_latency_ms(kind: str) -> float:
+        return round(samples["etcd-proxy", kind].median_ms - samples["etcd", kind].median_ms, 2)
 
     return Report(
         put_ratio=ratio("put"),
         range_ratio=ratio("range"),
-        put_added_ms_p50=added("put"),
-        range_added_ms_p50=added("range"),
-        proxy_cpu_us=round(1e6 * sides["etcd-proxy", "put"].proxies / len(sides["etcd-proxy", "put"].took)),
-        direct_puts_s=round(sides["etcd", "put"].throughput),
-        direct_ranges_s=round(sides["etcd", "range"].throughput),
+        put_added_ms_p50=added_latency_ms("put"),
+        range_added_ms_p50=added_latency_ms("range"),
+        proxy_cpu_us=round(1e6 * samples["etcd-proxy", "put"].proxies / len(samples["etcd-proxy", "put"].took)),
+        direct_puts_s=round(samples["etcd", "put"].throughput),
+        direct_ranges_s=round(samples["etcd", "range"].throughput),
     )
 
 
-async def _round(endpoints: list[Endpoint], first: int, request: Request, side: Side) -> None:
-    """One round: all clients connect first, beginning with that endpoint, then ask for `ROUND` seconds."""
+async def _round(endpoints: list[Endpoint], first: int, request: Request, samples: Side) -> None:
+    """Connect all clients, starting at endpoint index `first`, then send requests for ROUND_SECONDS."""
     connected = asyncio.Barrier(CLIENTS)
 
-    async def ask(number: int) -> None:
+    async def run_client(number: int) -> None:
         endpoint = endpoints[(first + number) % len(endpoints)]
         async with EtcdClient(idle=60) as client:
             await request(client, endpoint, number)
             await connected.wait()
             end = time.monotonic() + ROUND
-            while (begun := time.monotonic()) < end:
+            while (started_at := time.monotonic()) < end:
                 number += CLIENTS
                 await request(client, endpoint, number)
-                side.took.append(time.monotonic() - begun)
+                samples.took.append(time.monotonic() - started_at)
 
     before = proxies_cpu()
-    await asyncio.gather(*(ask(number) for number in range(CLIENTS)))
-    side.seconds += ROUND
-    side.proxies += proxies_cpu() - before
+    await asyncio.gather(*(run_client(number) for number in range(CLIENTS)))
+    samples.seconds += ROUND
+    samples.proxies += proxies_cpu() - before
 
 
 def proxies_cpu() -> float:
-    """Seconds of processor time that the proxies on this machine have had; see proc_pid_stat(5)."""
+    """Return the total CPU time of this machine's HAProxy processes. See proc_pid_stat(5)."""
     ticks = 0
     for path in Path("/proc").glob("[0-9]*/stat"):
         with contextlib.suppress(OSError):
@@ -146,16 +145,16 @@ def proxies_cpu() -> float:
 
 
 def _endpoints(cluster: kube.Cluster, application: str) -> list[Endpoint]:
-    """Where to ask: every member, or every proxy, once all of them are ready."""
+    """Wait until all members or all proxies are ready, and return their endpoints."""
     labels = f"app.kubernetes.io/name={application},externaletcd.io/cluster={NAME}"
-    wanted = {"etcd": 3, "etcd-proxy": 2}[application]
+    replicas = {"etcd": 3, "etcd-proxy": 2}[application]
 
     def all_ready(pods: kube.Snapshot) -> bool:
-        return sum(map(kube.is_ready_pod, pods.values())) == len(pods) == wanted
+        return sum(map(kube.is_ready_pod, pods.values())) == len(pods) == replicas
 
     cluster.wait_for(all_ready, "pods", NAMESPACE, labels=labels, timeout=PATIENCE, what=f"all of {application} ready")
-    found = Endpoints(cluster=cluster, namespace=NAMESPACE, name=NAME, application=application)
-    return list(found.read().values())
+    endpoints = Endpoints(cluster=cluster, namespace=NAMESPACE, name=NAME, application=application)
+    return list(endpoints.read().values())
 
 
 def _etcd_cluster() -> kube.Manifest:

@@ -1,6 +1,6 @@
-"""What the operator does and costs with EtcdClusters at rest, read from its own /metrics before and after.
+"""Measures the operator's requests and resource usage in steady state, from two samples of its /metrics.
 
-Counting is the operator's; that nothing was written is checked against the objects themselves as well.
+The operator counts its own writes, so a count of zero is also verified against the objects' resource versions.
 """
 
 import time
@@ -12,21 +12,20 @@ from prometheus_client.parser import text_string_to_metric_families
 from devtools import environment, kube
 
 NAMESPACE = "bench-rest"
-#: Seconds for the clusters to stand.
 PATIENCE = 300.0
-#: Seconds without any event on the clusters' objects after which they count as at rest.
+#: The clusters are in steady state after this long without a watch event.
 QUIET = 15.0
 
-#: Verbs that change nothing, as the operator counts them; all others write.
+#: Values of the metric's `verb` label. All other verbs count as writes.
 READS = frozenset({"get", "list", "watch"})
-#: The Lease is the one object that the operator replaces; others it applies, patches, creates or deletes.
+#: The operator uses this verb only for its Lease.
 LEASE_WRITE = "replace"
 REQUESTS = "external_etcd_operator_api_requests_total"
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Report:
-    """The figures; writes leave the leader's Lease out."""
+    """Benchmark results. `writes` excludes the leader election Lease."""
 
     clusters: int
     seconds: float
@@ -48,7 +47,7 @@ class Sample:
 
 
 def read_sample(text: str, *, at: float) -> Sample:
-    """The counters in the text of /metrics. Raises KeyError when the process's own are missing."""
+    """Parse the text of /metrics. Raises KeyError if the process metrics are missing."""
     writes = reads = 0.0
     process: dict[str, float] = {}
     for family in text_string_to_metric_families(text):
@@ -70,7 +69,7 @@ def read_sample(text: str, *, at: float) -> Sample:
 
 
 def compare(before: Sample, after: Sample, *, clusters: int) -> Report:
-    """What happened between two samples of one process; the memory is the larger of the two."""
+    """Return the difference between two samples of one process. Memory is the larger of the two values."""
     seconds = after.at - before.at
     return Report(
         clusters=clusters,
@@ -83,10 +82,9 @@ def compare(before: Sample, after: Sample, *, clusters: int) -> Report:
 
 
 def measure(cluster: kube.Cluster, *, clusters: int, seconds: float) -> Report:
-    """Let that many EtcdClusters stand, wait for rest, and look for that many seconds.
+    """Create the EtcdClusters, wait for steady state, and measure for `seconds`.
 
-    Raises AssertionError when the operator restarted or lost its lead meanwhile, or when an object was
-    changed that the counters do not tell of.
+    Raises AssertionError if the operator restarts or loses leadership, or if an object changes with no write counted.
     """
     names = [f"rest-{number}" for number in range(1, clusters + 1)]
     environment.make_namespace(cluster, NAMESPACE)
@@ -98,23 +96,22 @@ def measure(cluster: kube.Cluster, *, clusters: int, seconds: float) -> Report:
         pod = environment.leader_pod(cluster)
         versions = resource_versions(cluster)
         before = sample(cluster, pod)
-        # The one wait for time itself: how long to look is the very thing that was asked for.
         time.sleep(seconds)
         after = sample(cluster, pod)
         if after.cpu_seconds < before.cpu_seconds or environment.leader_pod(cluster) != pod:
             raise AssertionError("the operator restarted or lost its lead while it was measured")
-        # Whatever else the operator looks after here costs as well: it is counted in.
+        # Count the EtcdClusters in all namespaces, because they all contribute to the cost.
         report = compare(before, after, clusters=len(cluster.list("etcdclusters")))
-        touched = differing(versions, resource_versions(cluster))
-        if touched and not report.writes:
-            raise AssertionError(f"changed without the operator counting a write: {', '.join(touched)}")
+        modified_names = differing(versions, resource_versions(cluster))
+        if modified_names and not report.writes:
+            raise AssertionError(f"changed without the operator counting a write: {', '.join(modified_names)}")
         return report
     finally:
         cluster.kubectl("delete", "namespace", NAMESPACE, "--wait=false")
 
 
 def etcd_cluster(name: str) -> kube.Manifest:
-    """Three small members whose volumes go with them."""
+    """Return a small three-member EtcdCluster. Its volumes are deleted with it."""
     return {
         "apiVersion": "externaletcd.io/v1alpha1",
         "kind": "EtcdCluster",
@@ -127,12 +124,12 @@ def etcd_cluster(name: str) -> kube.Manifest:
 
 
 def sample(cluster: kube.Cluster, pod: str) -> Sample:
-    """The counters of one operator pod now."""
+    """Read the current counters of an operator pod."""
     return read_sample(environment.operator_metrics(cluster, pod), at=time.monotonic())
 
 
 def wait_for_rest(cluster: kube.Cluster) -> None:
-    """Wait until none of the EtcdClusters has changed for a while: their last events have been worked off."""
+    """Wait until no EtcdCluster has changed for QUIET_PERIOD_SECONDS. Raises kube.Timeout."""
     for _ in range(int(PATIENCE / QUIET)):
         changes = sum(1 for _ in cluster.snapshots("etcdclusters", NAMESPACE, timeout=QUIET))
         if changes <= 1:
@@ -141,7 +138,7 @@ def wait_for_rest(cluster: kube.Cluster) -> None:
 
 
 def resource_versions(cluster: kube.Cluster) -> dict[str, str]:
-    """The version of everything that the operator alone writes to while nothing happens."""
+    """Return the resource versions of the objects that only the operator could change in steady state."""
     workloads = ("etcdclusters", "statefulsets", "deployments")
     plurals = (*workloads, "configmaps", "secrets", "services", "poddisruptionbudgets", "networkpolicies")
     return {
@@ -152,5 +149,5 @@ def resource_versions(cluster: kube.Cluster) -> dict[str, str]:
 
 
 def differing(before: Mapping[str, str], after: Mapping[str, str]) -> Iterable[str]:
-    """The names that came, went or changed."""
+    """Return the names that were added, removed or changed."""
     return sorted(name for name in before.keys() | after.keys() if before.get(name) != after.get(name))

@@ -1,6 +1,6 @@
-"""`hack/demo`: from a bare machine to an etcd that serves, survives and refuses nonsense, in front of one's eyes.
+"""`hack/demo`: installs the operator, creates a cluster, and demonstrates TLS access, validation and pod recovery.
 
-Every command that it shows is the one that it runs. It leaves everything running.
+The demo runs the commands that it prints, and leaves everything running.
 """
 
 import argparse
@@ -28,33 +28,33 @@ The demo adds the following to the cluster:
 - The operator, its CRDs and its RBAC objects
     undo (also deletes every other EtcdCluster): kubectl delete -f deploy/install.yaml"""
 
-#: The names in a Secret and never what it holds: a screen is no place for a private key.
+#: A template that prints only a Secret's key names, so that no private key appears on screen.
 SECRET_KEYS = """{{range $key, $_ := .data}}{{$key}} {{end}}"""
 
-#: Seconds for a member set to become healthy; an image may have to be pulled on a cluster that the user has.
+#: Time limit for the members to become healthy. A user's cluster may have to pull images first.
 READY_TIMEOUT = 300.0
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Stage:
-    """Where the demo plays."""
+    """The demo's output, Kubernetes client and EtcdCluster name."""
 
     screen: Screen
     cluster: kube.Cluster
     etcd: str
 
     def kubectl(self, *arguments: str, stdin: str | None = None, show: bool = True) -> str:
-        """Run kubectl in the demo's namespace, showing the command and its answer."""
+        """Run kubectl in the demo's namespace. With `show`, print the command and its output."""
         if show:
             self.screen.command(shlex.join(["kubectl", "-n", NAMESPACE, *arguments]))
-        answer = self.cluster.kubectl("-n", NAMESPACE, *arguments, stdin=stdin)
+        output = self.cluster.kubectl("-n", NAMESPACE, *arguments, stdin=stdin)
         if show:
-            self.screen.answer(answer)
-        return answer
+            self.screen.answer(output)
+        return output
 
 
 def set_stage(options: argparse.Namespace, screen: Screen) -> Stage:
-    """A cluster with the operator in it: the local one, or the user's own."""
+    """Install the operator in the local cluster or in the user's cluster."""
     etcd = str(yaml.safe_load(SAMPLE.read_text())["metadata"]["name"])
     if options.kubeconfig:
         screen.heading("1. The operator, into the cluster that you have")
@@ -81,7 +81,7 @@ def set_stage(options: argparse.Namespace, screen: Screen) -> Stage:
 
 
 def create(stage: Stage) -> None:
-    """Apply the sample and show the members appear."""
+    """Apply the sample manifest, and display the members as they start."""
     stage.screen.heading("2. An etcd: three members, TLS, volumes")
     stage.screen.answer(SAMPLE.read_text())
     environment.make_namespace(stage.cluster, NAMESPACE)
@@ -95,20 +95,20 @@ def create(stage: Stage) -> None:
     stage.kubectl("get", "etcd")
 
 
-def watch_members(stage: Stage, *, gone: str = "") -> None:
-    """Show the members until all are healthy; `gone` is the uid of a pod that must be replaced first.
+def watch_members(demo: Stage, *, gone: str = "") -> None:
+    """Display the members until all are healthy and the pod with `deleted_uid` is replaced.
 
-    Raises kube.Timeout with the last status when that takes too long.
+    Raises kube.Timeout, whose message includes the last status.
     """
     status = ""
-    with stage.screen.members() as board:
-        for picture in feed.follow(
-            stage.cluster.kubeconfig, ["pods", "etcdclusters"], NAMESPACE, timeout=READY_TIMEOUT
+    with demo.screen.members() as board:
+        for snapshots in feed.follow(
+            demo.cluster.kubeconfig, ["pods", "etcdclusters"], NAMESPACE, timeout=READY_TIMEOUT
         ):
-            etcd = picture.get("etcdclusters", {}).get(stage.etcd)
-            if etcd is None or "pods" not in picture:
+            etcd = snapshots.get("etcdclusters", {}).get(demo.etcd)
+            if etcd is None or "pods" not in snapshots:
                 continue
-            pods = members_of(picture["pods"], stage.etcd)
+            pods = members_of(snapshots["pods"], demo.etcd)
             status = str(etcd.get("status", {}).get("summary", ""))
             board.show({name: member_line(pod, etcd) for name, pod in pods.items()}, status)
             replaced = all(pod["metadata"]["uid"] != gone for pod in pods.values())
@@ -119,29 +119,29 @@ def watch_members(stage: Stage, *, gone: str = "") -> None:
 
 
 def members_of(pods: kube.Snapshot, etcd: str) -> kube.Snapshot:
-    """The pods that are members of an EtcdCluster, by the labels that the operator gives them."""
-    wanted = {"app.kubernetes.io/name": "etcd", "externaletcd.io/cluster": etcd}.items()
-    return {name: pod for name, pod in pods.items() if wanted <= pod["metadata"].get("labels", {}).items()}
+    """Select an EtcdCluster's member pods by their labels."""
+    labels = {"app.kubernetes.io/name": "etcd", "externaletcd.io/cluster": etcd}.items()
+    return {name: pod for name, pod in pods.items() if labels <= pod["metadata"].get("labels", {}).items()}
 
 
 def member_line(pod: kube.Manifest, etcd: kube.Manifest) -> MemberLine:
-    """One member's line: what etcd's status says of it once it is up, what its pod says until then."""
+    """Describe a member from the EtcdCluster status if its pod is ready, otherwise from the pod status."""
     name, node = pod["metadata"]["name"], pod["spec"].get("nodeName", "")
     if "deletionTimestamp" in pod["metadata"]:
         return MemberLine(node=node, state="stopping")
-    told: kube.Manifest = next(
-        (one for one in etcd.get("status", {}).get("members", []) if one.get("name") == name), {}
+    status: kube.Manifest = next(
+        (member for member in etcd.get("status", {}).get("members", []) if member.get("name") == name), {}
     )
-    if kube.is_ready_pod(pod) and told.get("healthy"):
-        leads = ", leader" if etcd["status"].get("leader") == name else ""
-        return MemberLine(node=node, state=f"{told.get('role', 'Voter')}, healthy{leads}", healthy=True)
+    if kube.is_ready_pod(pod) and status.get("healthy"):
+        leader_suffix = ", leader" if etcd["status"].get("leader") == name else ""
+        return MemberLine(node=node, state=f"{status.get('role', 'Voter')}, healthy{leader_suffix}", healthy=True)
     if kube.is_ready_pod(pod):
-        return MemberLine(node=node, state=f"not healthy: {told.get('reason') or 'joining'}")
+        return MemberLine(node=node, state=f"not healthy: {status.get('reason') or 'joining'}")
     return MemberLine(node=node, state=waiting_reason(pod) or pod["status"].get("phase", "Pending").lower())
 
 
 def waiting_reason(pod: kube.Manifest) -> str:
-    """What a pod's container waits for, in Kubernetes' word; "starting" once it runs; empty where neither is known."""
+    """Return the container's waiting reason, "starting" if it is running, or "" if its state is unknown."""
     for container in pod["status"].get("containerStatuses", []):
         if waiting := container["state"].get("waiting"):
             return str(waiting.get("reason", ""))
@@ -150,65 +150,64 @@ def waiting_reason(pod: kube.Manifest) -> str:
     return ""
 
 
-def write_and_read(stage: Stage) -> None:
-    """Put and get a key over TLS, with nothing but the client Secret."""
-    stage.screen.heading("3. A key, over TLS, with the client Secret")
-    stage.kubectl("get", "secret", f"{stage.etcd}-client", "-o", f"go-template={SECRET_KEYS}")
-    stage.screen.command("kubectl apply -f docs/etcdctl.yaml   # a pod that mounts the Secret")
-    stage.kubectl("apply", "-f", "-", stdin=environment.etcdctl_pod(stage.etcd), show=False)
-    pod = f"{stage.etcd}-etcdctl"
-    stage.cluster.wait_for_one(kube.is_ready_pod, "pods", NAMESPACE, pod, timeout=READY_TIMEOUT)
-    stage.kubectl("exec", pod, "--", "etcdctl", "put", "greeting", "hello")
-    stage.kubectl("exec", pod, "--", "etcdctl", "get", "greeting")
+def write_and_read(demo: Stage) -> None:
+    """Put and get a key over TLS, using only the client Secret."""
+    demo.screen.heading("3. A key, over TLS, with the client Secret")
+    demo.kubectl("get", "secret", f"{demo.etcd}-client", "-o", f"go-template={SECRET_KEYS}")
+    demo.screen.command("kubectl apply -f docs/etcdctl.yaml   # a pod that mounts the Secret")
+    demo.kubectl("apply", "-f", "-", stdin=environment.etcdctl_pod(demo.etcd), show=False)
+    pod = f"{demo.etcd}-etcdctl"
+    demo.cluster.wait_for_one(kube.is_ready_pod, "pods", NAMESPACE, pod, timeout=READY_TIMEOUT)
+    demo.kubectl("exec", pod, "--", "etcdctl", "put", "greeting", "hello")
+    demo.kubectl("exec", pod, "--", "etcdctl", "get", "greeting")
 
 
-def refuse_even(stage: Stage) -> None:
-    """Ask for four members and be refused."""
-    stage.screen.heading("4. Four members? The API server refuses, and says why")
-    arguments = ["-n", NAMESPACE, "scale", f"etcd/{stage.etcd}", "--replicas=4"]
-    stage.screen.command(shlex.join(["kubectl", *arguments]))
-    done = stage.cluster.try_kubectl(*arguments)
-    if not done.returncode:
+def refuse_even(demo: Stage) -> None:
+    """Show that the API server rejects scaling to four members."""
+    demo.screen.heading("4. Four members? The API server refuses, and says why")
+    arguments = ["-n", NAMESPACE, "scale", f"etcd/{demo.etcd}", "--replicas=4"]
+    demo.screen.command(shlex.join(["kubectl", *arguments]))
+    result = demo.cluster.try_kubectl(*arguments)
+    if not result.returncode:
         raise AssertionError("four members were accepted")
-    stage.screen.answer(done.stderr)
+    demo.screen.answer(result.stderr)
 
 
-def kill_a_pod(stage: Stage) -> None:
-    """Kill the leader's pod, show it come back, and that nothing was lost."""
-    etcd = stage.cluster.get("etcdclusters", NAMESPACE, stage.etcd) or {}
-    victim = etcd["status"].get("leader") or f"{stage.etcd}-0"
-    stage.screen.heading(f"5. Kill {victim}, the leader")
-    pod = stage.cluster.get("pods", NAMESPACE, victim) or {}
+def kill_a_pod(demo: Stage) -> None:
+    """Delete the leader's pod, and show that it recovers without data loss."""
+    etcd = demo.cluster.get("etcdclusters", NAMESPACE, demo.etcd) or {}
+    leader = etcd["status"].get("leader") or f"{demo.etcd}-0"
+    demo.screen.heading(f"5. Kill {leader}, the leader")
+    pod = demo.cluster.get("pods", NAMESPACE, leader) or {}
     started = time.monotonic()
-    stage.kubectl("delete", "pod", victim, "--wait=false")
-    watch_members(stage, gone=pod["metadata"]["uid"])
-    stage.screen.remark(f"Back, all members healthy: {time.monotonic() - started:.1f} s after the kill.")
-    stage.kubectl("exec", f"{stage.etcd}-etcdctl", "--", "etcdctl", "get", "greeting")
+    demo.kubectl("delete", "pod", leader, "--wait=false")
+    watch_members(demo, gone=pod["metadata"]["uid"])
+    demo.screen.remark(f"Back, all members healthy: {time.monotonic() - started:.1f} s after the kill.")
+    demo.kubectl("exec", f"{demo.etcd}-etcdctl", "--", "etcdctl", "get", "greeting")
 
 
-def farewell(stage: Stage, options: argparse.Namespace) -> None:
-    """The state it is left in, and what to try next."""
-    stage.screen.heading("It keeps running. Try next:")
+def farewell(demo: Stage, options: argparse.Namespace) -> None:
+    demo.screen.heading("It keeps running. Try next:")
     kubeconfig = options.kubeconfig or f"$(hack/cluster kubeconfig --name {options.name})"
-    stage.screen.answer(
+    demo.screen.answer(
         f"export KUBECONFIG={kubeconfig}\n"
         f"kubectl -n {NAMESPACE} get etcd -w\n"
-        f"kubectl -n {NAMESPACE} describe etcd {stage.etcd}\n"
-        f"kubectl -n {NAMESPACE} exec {stage.etcd}-etcdctl -- etcdctl endpoint status --cluster -w table"
+        f"kubectl -n {NAMESPACE} describe etcd {demo.etcd}\n"
+        f"kubectl -n {NAMESPACE} exec {demo.etcd}-etcdctl -- etcdctl endpoint status --cluster -w table"
     )
     if not options.kubeconfig:
-        stage.screen.remark(f"And when you have seen enough: hack/cluster down --name {options.name}")
+        demo.screen.remark(f"And when you have seen enough: hack/cluster down --name {options.name}")
 
 
 def main(argv: list[str] | None = None) -> int:
-    """Play the demo; 0 when everything happened as shown."""
+    """Run the demo. Return 0 if every step succeeds."""
     options = demo_options.parse(argv)
     screen = Screen()
     try:
-        stage = set_stage(options, screen)
-        for act in (create, write_and_read, refuse_even, kill_a_pod):
-            act(stage)
-        farewell(stage, options)
+        demo = set_stage(options, screen)
+        for step in (create, write_and_read, refuse_even, kill_a_pod):
+            step(demo)
+        farewell(demo, options)
     except (AssertionError, *environment.FAILURES) as error:
         print(f"hack/demo: {error}", file=sys.stderr)
         return 1

@@ -1,4 +1,4 @@
-"""What the demo shows: rich where somebody watches, plain lines that come once where nobody does."""
+"""Renders the demo's output: live tables on a terminal, and plain log lines otherwise."""
 
 import time
 from collections.abc import Iterator, Mapping
@@ -12,7 +12,7 @@ from rich.table import Table
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class MemberLine:
-    """What is known of one member at one moment."""
+    """One row of the member table."""
 
     node: str = ""
     state: str = ""
@@ -20,32 +20,32 @@ class MemberLine:
 
 
 class Screen:
-    """Headings, commands and their answers, and members as they come and go."""
+    """Prints headings, commands, command output and the member table."""
 
     def __init__(self, console: Console | None = None) -> None:
         self.console = console or Console(highlight=False)
         self.started = time.monotonic()
 
     def heading(self, text: str) -> None:
-        """What comes next, with the seconds since the start."""
+        """Print a heading with the seconds since the demo started."""
         elapsed = time.monotonic() - self.started
         self.console.print(f"\n[bold cyan]{text}[/bold cyan] [dim]({elapsed:.0f} s)[/dim]", soft_wrap=True)
 
     def command(self, text: str) -> None:
-        """A command as a user would type it."""
+        """Print a command with a shell prompt."""
         self.console.print(f"[green]$[/green] {text}", soft_wrap=True)
 
     def answer(self, text: str) -> None:
-        """What a command said."""
+        """Print text without interpreting markup."""
         self.console.print(text.rstrip(), markup=False, soft_wrap=True)
 
     def remark(self, text: str) -> None:
-        """What the numbers mean."""
+        """Print a dimmed explanatory note."""
         self.console.print(f"[dim]{text}[/dim]", soft_wrap=True)
 
     @contextmanager
     def members(self) -> Iterator["Members"]:
-        """A board of members that is kept up to date while the block runs."""
+        """Yield a member table that the caller can update within the context."""
         board = Members(self.console)
         if not self.console.is_terminal:
             yield board
@@ -56,7 +56,7 @@ class Screen:
 
 
 class Members:
-    """The members' board: a table that lives on a terminal, a line for each change elsewhere."""
+    """Displays members as a live table on a terminal, and as one line per change otherwise."""
 
     def __init__(self, console: Console) -> None:
         self.console = console
@@ -67,7 +67,7 @@ class Members:
         self.status = ""
 
     def show(self, lines: Mapping[str, MemberLine], status: str) -> None:
-        """Show this picture; on a plain log only what is new in it."""
+        """Update the display. Without a terminal, print only the changes."""
         elapsed = time.monotonic() - self.started
         changed = {name: line for name, line in lines.items() if self.lines.get(name) != line}
         self.since.update(dict.fromkeys(changed, elapsed))
@@ -82,11 +82,11 @@ class Members:
             self.live.update(self.table())
 
     def table(self) -> Table:
-        """The picture as a table."""
+        """Render the current members as a table."""
         table = Table(box=None, pad_edge=False, caption=self.status or None, caption_justify="left")
         for title in ("member", "node", "state", "since"):
             table.add_column(title, min_width=8)
         for name, line in sorted(self.lines.items()):
-            colour = "green" if line.healthy else "yellow"
-            table.add_row(name, line.node, f"[{colour}]{line.state}[/{colour}]", f"{self.since[name]:.1f} s")
+            color = "green" if line.healthy else "yellow"
+            table.add_row(name, line.node, f"[{color}]{line.state}[/{color}]", f"{self.since[name]:.1f} s")
         return table

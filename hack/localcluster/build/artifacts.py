@@ -1,8 +1,7 @@
-"""What a local cluster is made of: programs and images, built when missing, cached outside the checkout.
+"""The public interface of the build package: programs and images, built on demand and cached outside the checkout.
 
-The face of the building half: nodes, the command line and the tests use only this module, `versions` and
-`progress`. Every `ensure_*` is idempotent, safe to call from two processes at once, instant when nothing
-changed, and raises `BuildError`, whose message names the log to read and shows its last lines.
+Every `ensure_*` function is idempotent, is safe to call from concurrent processes, and returns immediately if its
+inputs are unchanged. On failure it raises `BuildError` with the path and last lines of the log.
 """
 
 from __future__ import annotations
@@ -35,7 +34,7 @@ __all__ = [
 
 
 def ensure_node_programs(kubernetes_version: str, progress: Progress) -> Path:
-    """A folder with kubelet, kubeadm, kubectl, containerd, its shim, ctr, runc and etcd's programs.
+    """Return a directory with kubelet, kubeadm, kubectl, containerd, its shim, ctr, runc and the etcd binaries.
 
     Also installs the Debian packages that nodes use on the host.
     """
@@ -44,32 +43,32 @@ def ensure_node_programs(kubernetes_version: str, progress: Progress) -> Path:
 
 
 def ensure_node_images(kubernetes_version: str, progress: Progress) -> list[Path]:
-    """docker-archives that every node imports; `versions` has the images' names."""
+    """Return the docker-archives that every node imports. `versions` defines the image names."""
     return images.node_images(kubernetes_version, progress)
 
 
 def ensure_etcd_image(version: str, progress: Progress) -> Path:
-    """A docker-archive of gcr.io/etcd-development/etcd:v`version`: distroless, programs in /usr/local/bin."""
+    """Return a docker-archive of gcr.io/etcd-development/etcd:v`version` (distroless, binaries in /usr/local/bin)."""
     return images.etcd_image(version, progress)
 
 
 def ensure_haproxy_image(progress: Progress) -> Path:
-    """A docker-archive of `versions.HAPROXY_IMAGE`: Debian's HAProxy, laid out as in the official image."""
+    """Return a docker-archive of `versions.HAPROXY_IMAGE`: Debian's HAProxy in the layout of the official image."""
     return images.haproxy_image(progress)
 
 
 def ensure_haproxy_root(progress: Progress) -> Path:
-    """A folder with the files of that image, to run `haproxy.PROGRAM` from on the host; nobody writes into it."""
+    """Return the root file system of the HAProxy image, for use on the host. Callers must not modify it."""
     return haproxy.ensure_root(progress)
 
 
 def ensure_etcd_programs(version: str, progress: Progress) -> Path:
-    """A folder with etcd, etcdctl and etcdutl of `version` ("3.7.3"), for use on the host."""
+    """Return a directory with etcd, etcdctl and etcdutl of `version` (such as "3.7.3"), for use on the host."""
     return programs.etcd(version, progress)
 
 
 def ensure_s3_server(progress: Progress) -> Path:
-    """versitygw, a server that speaks S3 and keeps objects as files; for tests of backups alone."""
+    """Return versitygw, a file-backed S3 server for backup tests."""
     return gobuild.extra_programs("versitygw", progress) / "versitygw"
 
 
@@ -84,7 +83,7 @@ def ensure_kubeadm(progress: Progress) -> Path:
 
 
 def ensure_kubectl(progress: Progress) -> Path:
-    """A kubectl: the one on PATH unless it is older than `versions.OLDEST_KUBECTL`, else the packaged one."""
+    """Return the kubectl on PATH if it is at least `versions.OLDEST_KUBECTL`, otherwise the packaged one."""
     on_path = shutil.which("kubectl")
     if on_path and _kubectl_version(on_path) >= versions.OLDEST_KUBECTL:
         return Path(on_path)
@@ -92,20 +91,20 @@ def ensure_kubectl(progress: Progress) -> Path:
 
 
 def _kubectl_version(kubectl: str) -> tuple[int, int]:
-    """Major and minor; (0, 0) when it does not say."""
+    """Return (major, minor), or (0, 0) if the version is unknown."""
     try:
-        answer = subprocess.run(
+        result = subprocess.run(
             [kubectl, "version", "--client", "--output=json"], capture_output=True, check=True, timeout=30
         )
-        told = json.loads(answer.stdout)["clientVersion"]
-        return int(told["major"]), int(told["minor"].rstrip("+"))
+        version = json.loads(result.stdout)["clientVersion"]
+        return int(version["major"]), int(version["minor"].rstrip("+"))
     except (OSError, subprocess.SubprocessError, ValueError, KeyError):
         return (0, 0)
 
 
 def ensure_operator_image(progress: Progress, *, tag: str | None = None) -> tuple[str, Path]:
-    """Build the Containerfile of this checkout; the image's name and its docker-archive.
+    """Build the Containerfile of this checkout, and return the image name and its docker-archive.
 
-    The tag is made of the content unless `tag` says another: a changed operator is another image.
+    The default tag is a digest of the build inputs, so it changes whenever the operator does.
     """
     return operatorimage.ensure(progress, tag=tag)

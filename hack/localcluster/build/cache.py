@@ -1,7 +1,6 @@
-"""Keep what was built outside the checkout, found by its name and by what it was built from.
+"""A build cache outside the checkout, keyed by artifact kind and build inputs.
 
-An entry appears whole or not at all (built beside its place, then renamed), and two processes that want the
-same thing do not both build it. Knows nothing of what the entries hold.
+An entry is built in a temporary directory and renamed, so it appears atomically. A lock prevents duplicate builds.
 """
 
 from __future__ import annotations
@@ -19,7 +18,7 @@ from pathlib import Path
 
 from localcluster.errors import ClusterError
 
-#: Entries that nobody asked for during this many seconds are removed when a newer one of their kind is built.
+#: Entries unused for this many seconds are removed when another entry of their kind is built.
 UNUSED_FOR = 14 * 24 * 3600.0
 
 #: How many lines of a failed program's log go into the error message.
@@ -27,26 +26,26 @@ TAIL_LINES = 20
 
 
 class BuildError(ClusterError):
-    """Something could not be made; the message says what to read or what to do."""
+    """A download or build failed. The message names the log or the fix."""
 
 
 def cache_dir() -> Path:
-    """EXTERNAL_ETCD_CACHE, else XDG_CACHE_HOME/external-etcd-operator, else ~/.cache/external-etcd-operator."""
-    if own := os.environ.get("EXTERNAL_ETCD_CACHE"):
-        return Path(own)
-    if shared := os.environ.get("XDG_CACHE_HOME"):
-        return Path(shared) / "external-etcd-operator"
+    """Return EXTERNAL_ETCD_CACHE if set, otherwise external-etcd-operator in XDG_CACHE_HOME or ~/.cache."""
+    if override := os.environ.get("EXTERNAL_ETCD_CACHE"):
+        return Path(override)
+    if xdg_cache := os.environ.get("XDG_CACHE_HOME"):
+        return Path(xdg_cache) / "external-etcd-operator"
     return Path.home() / ".cache" / "external-etcd-operator"
 
 
 def digest(*parts: str | bytes | Path) -> str:
-    """16 hex digits that change when any part does; a Path stands for the file's or the tree's content."""
-    total = hashlib.sha256()
+    """Hash `parts` to 16 hex digits. A Path contributes the content of its file or directory tree."""
+    hasher = hashlib.sha256()
     for part in parts:
         for chunk in _chunks(part):
-            total.update(len(chunk).to_bytes(8, "big"))
-            total.update(chunk)
-    return total.hexdigest()[:16]
+            hasher.update(len(chunk).to_bytes(8, "big"))
+            hasher.update(chunk)
+    return hasher.hexdigest()[:16]
 
 
 def _chunks(part: str | bytes | Path) -> Iterator[bytes]:
@@ -66,31 +65,31 @@ def _chunks(part: str | bytes | Path) -> Iterator[bytes]:
 
 
 def entry(kind: str, key: str, build: Callable[[Path], None], *, keep: int | None = None) -> Path:
-    """The folder `kind/key` of the cache; where it is missing, `build` fills an empty folder that becomes it.
+    """Return the cache directory `kind/key`, building it if needed. Builds of the same kind run one at a time.
 
-    A second process asking for the same kind meanwhile waits, then finds the work done.
-    `keep`: how many entries of this kind stay, the latest used ones; without it only age counts.
-    Raises whatever `build` raises; nothing is kept then.
+    Args:
+        build: Populates an empty directory. If it raises, the error propagates and nothing is cached.
+        keep: How many of the most recently used entries of this kind to retain. None evicts by age only.
     """
-    place = cache_dir() / "lab" / kind / key
-    if not place.is_dir():
-        place.parent.mkdir(parents=True, exist_ok=True)
-        with lock(place.parent / ".lock"):
-            if not place.is_dir():
-                _build(place, build)
-                _remove_unused(place.parent, keep)
-    os.utime(place)  # says that it is still in use
-    return place
+    target = cache_dir() / "lab" / kind / key
+    if not target.is_dir():
+        target.parent.mkdir(parents=True, exist_ok=True)
+        with lock(target.parent / ".lock"):
+            if not target.is_dir():
+                _build(target, build)
+                _remove_unused(target.parent, keep)
+    os.utime(target)  # Record the last use, for eviction.
+    return target
 
 
-def _build(place: Path, build: Callable[[Path], None]) -> None:
-    for left_over in place.parent.glob(".building-*"):  # of a build that was killed: we hold the lock
+def _build(target: Path, build: Callable[[Path], None]) -> None:
+    for left_over in target.parent.glob(".building-*"):  # We hold the lock, so these belong to killed builds.
         shutil.rmtree(left_over)
-    work = Path(tempfile.mkdtemp(prefix=".building-", dir=place.parent))
+    work = Path(tempfile.mkdtemp(prefix=".building-", dir=target.parent))
     work.chmod(0o755)
     try:
         build(work)
-        work.rename(place)
+        work.rename(target)
     except BaseException:
         shutil.rmtree(work, ignore_errors=True)
         raise
@@ -105,7 +104,7 @@ def _remove_unused(folder: Path, keep: int | None) -> None:
 
 @contextlib.contextmanager
 def lock(path: Path) -> Iterator[None]:
-    """Hold `path` (made when missing) exclusively; the kernel lets go when the process dies."""
+    """Lock `path` exclusively, creating it if needed. The kernel releases the lock if the process dies."""
     path.parent.mkdir(parents=True, exist_ok=True)
     with path.open("w") as file:
         fcntl.flock(file, fcntl.LOCK_EX)
@@ -113,7 +112,7 @@ def lock(path: Path) -> Iterator[None]:
 
 
 def log_file(name: str) -> Path:
-    """Where the program or build `name` writes its output; the previous run's is overwritten."""
+    """Return the log path for the program or build `name`. Each run overwrites the log."""
     folder = cache_dir() / "lab" / "logs"
     folder.mkdir(parents=True, exist_ok=True)
     return folder / f"{name}.log"
@@ -127,17 +126,17 @@ def run(
     env: Mapping[str, str] | None = None,
     on_line: Callable[[str], None] | None = None,
 ) -> None:
-    """Run `command` with its output in `log`, each line also told to `on_line`.
+    """Run `command`, write its output to `log`, and pass each line to `on_line`.
 
-    `env` is added to this process's. Raises BuildError with the log's last lines when it fails.
+    `env` extends the current environment. Raises BuildError with the last lines of the log if the command fails.
     """
-    words = [str(word) for word in command]
+    argv = [str(arg) for arg in command]
     with log.open("w") as out:
-        out.write(f"$ {' '.join(words)}\n")
+        out.write(f"$ {' '.join(argv)}\n")
         out.flush()
         try:
             child = subprocess.Popen(
-                words,
+                argv,
                 cwd=cwd,
                 env={**os.environ, **(env or {})},
                 stdin=subprocess.DEVNULL,
@@ -147,7 +146,7 @@ def run(
                 errors="replace",
             )
         except FileNotFoundError as error:
-            raise BuildError(f"{words[0]} is not installed") from error
+            raise BuildError(f"{argv[0]} is not installed") from error
         try:
             assert child.stdout is not None
             for line in child.stdout:
@@ -155,14 +154,14 @@ def run(
                 if on_line:
                     on_line(line.rstrip("\n"))
             status = child.wait()
-        except BaseException:  # Ctrl-C: do not leave a compiler behind
+        except BaseException:  # Do not leave a compiler running after Ctrl-C.
             child.terminate()
             child.wait()
             raise
     if status:
-        raise BuildError(f"{words[0]} failed with status {status}; its log is {log}, its last lines:\n{tail(log)}")
+        raise BuildError(f"{argv[0]} failed with status {status}; its log is {log}, its last lines:\n{tail(log)}")
 
 
 def tail(log: Path, lines: int = TAIL_LINES) -> str:
-    """The last lines of a log, indented for a message."""
+    """Return the last lines of a log, indented for an error message."""
     return "\n".join(f"  {line}" for line in log.read_text(errors="replace").splitlines()[-lines:])

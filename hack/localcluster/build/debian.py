@@ -1,6 +1,6 @@
-"""Debian packages: installed on this machine when missing, or unpacked into a folder.
+"""Install Debian packages on the host, or unpack them into a directory.
 
-Only what a local cluster needs; on another system it says what to install instead of guessing its names.
+On other distributions, missing packages are reported under their Debian names.
 """
 
 from __future__ import annotations
@@ -14,11 +14,11 @@ from pathlib import Path
 from localcluster.build.cache import BuildError, lock, log_file, run
 from localcluster.progress import Progress
 
-#: What the nodes use on the host: package -> a program or file that proves it, on any distribution.
+#: Host packages that nodes use -> a program or file that shows, on any distribution, that the package is installed.
 NODE_PACKAGES = {
     "iproute2": "ip",
     "nftables": "nft",
-    "iptables": "iptables",  # the portmap plugin of CNI still speaks it
+    "iptables": "iptables",  # required by the CNI portmap plugin
     "containernetworking-plugins": "/usr/lib/cni/bridge",
     "conntrack": "conntrack",
     "util-linux": "nsenter",
@@ -26,7 +26,7 @@ NODE_PACKAGES = {
     "kmod": "modprobe",
 }
 
-#: What building images uses.
+#: Host packages that image builds use.
 IMAGE_PACKAGES = {
     "buildah": "buildah",
     "mmdebstrap": "mmdebstrap",
@@ -36,23 +36,23 @@ IMAGE_PACKAGES = {
 HOST_PACKAGES = NODE_PACKAGES | IMAGE_PACKAGES
 
 
-def present(proof: str) -> bool:
-    """Whether a file exists or a program is on PATH (the administrator's folders included)."""
-    if proof.startswith("/"):
-        return Path(proof).exists()
+def present(marker: str) -> bool:
+    """Return whether an absolute path exists, or a program is on PATH or in an sbin directory."""
+    if marker.startswith("/"):
+        return Path(marker).exists()
     path = os.pathsep.join([os.environ.get("PATH", os.defpath), "/usr/sbin", "/sbin"])
-    return shutil.which(proof, path=path) is not None
+    return shutil.which(marker, path=path) is not None
 
 
 def missing_packages(packages: dict[str, str]) -> list[str]:
-    """Return the names of `packages` (name -> proof) that are not installed."""
-    return [name for name, proof in packages.items() if not present(proof)]
+    """Return the names of `packages` (name -> program or file) that are not installed."""
+    return [name for name, marker in packages.items() if not present(marker)]
 
 
 def ensure_packages(packages: dict[str, str], progress: Progress) -> None:
-    """Install those of `packages` (name -> proof) that are missing.
+    """Install the missing `packages` (name -> program or file).
 
-    Raises BuildError naming what is missing where it cannot: not Debian, not root, or apt-get failed.
+    Raises BuildError if apt-get is unavailable or fails, or if the user is not root.
     """
     missing = missing_packages(packages)
     if not missing:
@@ -69,9 +69,9 @@ def ensure_packages(packages: dict[str, str], progress: Progress) -> None:
 
 
 def apt(arguments: Sequence[str], *, cwd: Path | None = None) -> None:
-    """Run apt-get; a failure is tried once more after `apt-get update`, as old package lists cause most."""
+    """Run apt-get. Retry once after `apt-get update`, because stale package lists cause most failures."""
     env = {"DEBIAN_FRONTEND": "noninteractive"}
-    # apt's own lock refuses at once by default: wait for another apt-get instead.
+    # By default, apt-get fails immediately if another process holds its lock.
     command = ["apt-get", "-o", "DPkg::Lock::Timeout=300", "-o", "Acquire::Retries=3"]
     with lock(log_file("apt").with_suffix(".lock")):
         try:
@@ -82,10 +82,10 @@ def apt(arguments: Sequence[str], *, cwd: Path | None = None) -> None:
 
 
 def unpack(package: str, folder: Path) -> None:
-    """Put the files of a Debian package into `folder` without installing it on this machine."""
+    """Extract a Debian package into `folder` without installing it."""
     archives = folder / ".archives"
     archives.mkdir(parents=True)
-    archives.chmod(0o777)  # apt downloads as a user of its own
+    archives.chmod(0o777)  # apt downloads as an unprivileged user.
     apt(["download", package], cwd=archives)
     for archive in archives.glob("*.deb"):
         subprocess.run(["dpkg-deb", "--extract", archive, folder], check=True)
@@ -95,11 +95,13 @@ def unpack(package: str, folder: Path) -> None:
 def root_file_system(
     archive: Path, packages: Iterable[str], *, variant: str, suite: str = "", drop: Iterable[str] = ()
 ) -> None:
-    """Write a tar of a Debian system with `packages` and what they depend on.
+    """Write a tar of a Debian root file system with `packages` and their dependencies.
 
-    `suite` is the release, that of this machine where none is given.
-    `variant` is mmdebstrap's: "extract" only unpacks (no package's set-up runs, no dpkg in it),
-    "custom" sets up exactly what is named. `drop`: globs of paths left out.
+    Args:
+        variant: The mmdebstrap variant. "extract" only unpacks, without maintainer scripts or dpkg.
+            "custom" installs exactly the named packages.
+        suite: The Debian release, or "" for that of the host.
+        drop: Globs of paths to exclude.
     """
     excluded = [
         "/usr/share/doc/*",
@@ -122,13 +124,13 @@ def root_file_system(
             archive,
         ],
         log=log_file(f"mmdebstrap-{archive.stem}"),
-        # mmdebstrap takes SOURCE_DATE_EPOCH as the newest time a file may have: the same packages, the same tar.
+        # mmdebstrap clamps file times to SOURCE_DATE_EPOCH, which makes the tar reproducible.
         env={"SOURCE_DATE_EPOCH": "1700000000", "DEBIAN_FRONTEND": "noninteractive"},
     )
 
 
 def _suite() -> str:
-    """The release of Debian that this machine runs; the newest stable one where it runs something else."""
+    """Return the host's Debian release, or "stable" on other distributions."""
     release = dict(line.split("=", 1) for line in Path("/etc/os-release").read_text().splitlines() if "=" in line)
     if release.get("ID") == "debian":
         return release.get("VERSION_CODENAME", "stable").strip('"')

@@ -1,7 +1,7 @@
 """Build the Go programs that have no suitable package, from unmodified sources.
 
 The module `go/` holds pause and local-path-provisioner. Each `go/extra/NAME` is a module that is built on demand.
-Go's own caches stay where the user has them. Says nothing about images.
+Builds use the user's own Go caches.
 """
 
 from __future__ import annotations
@@ -20,12 +20,12 @@ from localcluster.progress import Progress, Step
 
 SOURCE = Path(__file__).parents[1] / "go"
 
-#: Seconds that two cores take for 1,000 packages, and to link the programs in the end; for the estimate only.
+#: Compile and link times on two cores. They are used only for progress estimates.
 SECONDS_PER_1000_PACKAGES = 80.0
 LINK_SECONDS = 30.0
 
-#: The same for all programs, or nothing compiles only once: no profile of one program may shape the code of
-#: all (pgo), no debug data that the linker would drop again (dwarf), no gRPC tracing.
+#: All programs use the same flags so that shared packages compile once. The flags disable per-program profiles (PGO),
+#: debug data that the linker would strip (DWARF), and gRPC tracing.
 FLAGS = (
     "-trimpath",
     "-buildvcs=false",
@@ -54,7 +54,7 @@ def cluster_programs(progress: Progress) -> Path:
 
 
 def extra_programs(name: str, progress: Progress) -> Path:
-    """The folder with the programs of the module `go/extra/NAME`: what its go.mod lists as tools, and its own mains.
+    """Return a directory with the go.mod tools and main packages of the module `go/extra/NAME`.
 
     Raises BuildError when there is no such module.
     """
@@ -88,13 +88,13 @@ def _environment(go: Path) -> dict[str, str]:
         "GOTOOLCHAIN": "local",
         "GOFLAGS": "-mod=readonly",
         "GOWORK": "off",
-        "GOGC": "400",  # the compiler collects garbage less often: about a twelfth less CPU, for more memory
+        "GOGC": "400",  # Saves about 8% of the compiler's CPU time at the cost of memory.
         "PATH": os.pathsep.join([str(go.parent), os.environ.get("PATH", os.defpath)]),
     }
 
 
 def go_build(go: Path, module: Path, build: Build, target: Path, progress: Progress) -> None:
-    """Compile the packages of `build` into the folder `target`, telling how many of them are done.
+    """Compile the packages of `build` into `target` and report progress.
 
     Raises BuildError with the log's last lines.
     """
@@ -117,7 +117,7 @@ def go_build(go: Path, module: Path, build: Build, target: Path, progress: Progr
 def _stale_packages(
     listing: Sequence[str | Path], module: Path, build: Build, env: Mapping[str, str], log: Path, step: Step
 ) -> int:
-    """Fetch the sources; how many packages are not in Go's build cache yet."""
+    """Download the sources, and return how many packages are not in Go's build cache (at least 1)."""
     command = [*listing, "-f", "{{if .Stale}}stale {{.ImportPath}}{{end}}", *build.packages]
     count = 0
 
@@ -149,10 +149,7 @@ class _Counter:
 
 
 def check_versions(folder: Path, modules: Mapping[str, str]) -> None:
-    """The versions table and go.mod must say the same, or what is built is not what its name tells.
-
-    Raises BuildError where they differ.
-    """
+    """Raise BuildError unless go.mod requires the given versions. A mismatch would produce mislabeled artifacts."""
     text = (folder / "go.mod").read_text()
     for module, version in modules.items():
         if not re.search(rf"^\s*(?:require )?{re.escape(module)} v{re.escape(version)}(?:\s|$)", text, re.MULTILINE):

@@ -1,7 +1,6 @@
-"""The images that nodes start with, and etcd's, from the programs that `programs` provides.
+"""Build the Kubernetes, add-on, etcd and HAProxy images.
 
-Names and tags are those that kubeadm and upstream's manifests ask for, so nothing that runs in the cluster can
-tell that no registry was asked. The operator's own image is made elsewhere.
+Names and tags match those that kubeadm and upstream manifests request, so the cluster needs no registry.
 """
 
 from __future__ import annotations
@@ -15,10 +14,10 @@ from localcluster.build.cache import digest, entry
 from localcluster.build.pack import Folder, Image, Layer, Link, write_archive
 from localcluster.progress import Progress
 
-#: Bump when what this module or `pack` writes changes, so that cached archives are made anew.
+#: Increment to invalidate cached archives when the output of this module or `pack` changes.
 LAYOUT = "1"
 
-#: What a distroless image has besides its program.
+#: The base files of a distroless image.
 DISTROLESS: Layer = {
     "/etc/passwd": (
         b"root:x:0:0:root:/root:/sbin/nologin\n"
@@ -32,18 +31,18 @@ DISTROLESS: Layer = {
     "/tmp": Folder(0o1777),
 }
 
-#: kube-proxy reads its rules back once an hour and when it starts. Without the names of protocols (netbase) nft tells
-#: numbers, and kube-proxy takes all rules of Services for old ones and deletes them (seen).
+#: kube-proxy reads its rules back at startup and every hour. Without netbase, nft prints protocol numbers instead of
+#: names, and kube-proxy deletes all Service rules as stale (observed in an experiment).
 #: kube-proxy 1.31 also runs conntrack.
 NFT_PACKAGES = ("nftables", "netbase", "conntrack")
-#: Left out of the layer that gives kube-proxy its nft: most of the C library's weight is character sets.
+#: Paths excluded from the nft layer. Character sets account for most of the C library's size.
 NOT_FOR_NFT = ("/usr/lib/*/gconv/*", "/usr/share/zoneinfo/*", "/usr/share/perl*", "/var/cache/*")
-#: Left out of HAProxy's image: what a proxy without a shell never opens.
+#: Paths excluded from the HAProxy image because HAProxy never opens them.
 NOT_FOR_HAPROXY = (*NOT_FOR_NFT, "/usr/bin/dpkg*", "/usr/bin/perl*", "/var/lib/dpkg/info/*", "/bin/tar")
 
 
 def node_images(kubernetes_version: str, progress: Progress) -> list[Path]:
-    """docker-archives of everything that a new node needs before it can run a pod."""
+    """Return docker-archives of the images that a new node needs to run pods."""
     etcd_versions = sorted({versions.ETCD, versions.CONTROL_PLANE_ETCD[kubernetes_version]})
     return [
         _kubernetes_images(kubernetes_version, progress),
@@ -67,13 +66,13 @@ def _kubernetes_images(version: str, progress: Progress) -> Path:
 
 def _addon_images(progress: Progress) -> Path:
     coredns = programs.coredns(progress)
-    built = gobuild.cluster_programs(progress)
-    key = f"addons-{_key(coredns, built)}"
-    return entry("images", key, lambda folder: _write_addons(folder, coredns, built, progress)) / "images.tar"
+    binaries = gobuild.cluster_programs(progress)
+    key = f"addons-{_key(coredns, binaries)}"
+    return entry("images", key, lambda folder: _write_addons(folder, coredns, binaries, progress)) / "images.tar"
 
 
 def haproxy_image(progress: Progress) -> Path:
-    """A docker-archive of Debian's HAProxy, with program, user and stop signal as in the official image."""
+    """Return a docker-archive of Debian's HAProxy with the path, user and stop signal of the official image."""
     key = digest(LAYOUT, versions.HAPROXY_IMAGE, Path(__file__), Path(__file__).with_name("pack.py"))
     return entry("images", f"haproxy-{key}", lambda folder: _write_haproxy(folder, progress)) / "images.tar"
 
@@ -88,7 +87,7 @@ def _write_haproxy(folder: Path, progress: Progress) -> None:
         accounts: Layer = {
             "/etc/passwd": b"root:x:0:0:root:/root:/sbin/nologin\nhaproxy:x:99:99::/var/lib/haproxy:/sbin/nologin\n",
             "/etc/group": b"root:x:0:\nhaproxy:x:99:\n",
-            "/lib": Link("usr/lib"),  # packages leave these two to a system's set-up
+            "/lib": Link("usr/lib"),  # Extracting packages does not create these two links.
             "/lib64": Link("usr/lib64"),
             "/usr/local/sbin/haproxy": Link("/usr/sbin/haproxy"),
             "/usr/local/etc/haproxy": Folder(),
@@ -129,14 +128,14 @@ def _write_etcd(folder: Path, version: str, binaries: Path, progress: Progress) 
         write_archive(folder / "images.tar", [image])
 
 
-def _write_addons(folder: Path, coredns: Path, built: Path, progress: Progress) -> None:
+def _write_addons(folder: Path, coredns: Path, binaries: Path, progress: Progress) -> None:
     busybox = folder / "busybox"
     with progress.step("Packing the DNS and storage images", estimate=3):
         debian.unpack("busybox-static", busybox)
         images = [
             Image(
                 names=(versions.PAUSE_IMAGE,),
-                layers=({"/pause": built / "pause"},),
+                layers=({"/pause": binaries / "pause"},),
                 entrypoint=("/pause",),
                 user="65535:65535",
             ),
@@ -147,7 +146,7 @@ def _write_addons(folder: Path, coredns: Path, built: Path, progress: Progress) 
             ),
             Image(
                 names=(versions.LOCAL_PATH_IMAGE,),
-                layers=(DISTROLESS, {"/usr/bin/local-path-provisioner": built / "local-path-provisioner"}),
+                layers=(DISTROLESS, {"/usr/bin/local-path-provisioner": binaries / "local-path-provisioner"}),
                 entrypoint=("local-path-provisioner",),
             ),
             Image(

@@ -1,8 +1,7 @@
-"""The operator's image, from the Containerfile that users build, on a base made of Debian packages.
+"""Build the operator image from the project's Containerfile with buildah.
 
-buildah stands in for the user's container engine, and a small Debian stands in for the public Python image,
-which no registry may be in reach for. How this machine reaches the Python package index (pip's settings, the
-certificates, folders of wheels) is lent to the build by mounts and never becomes part of a layer.
+A minimal Debian base replaces the public Python image, because no registry may be reachable. The host's pip
+settings, certificates and wheel directories are mounted during the build and never become part of a layer.
 """
 
 from __future__ import annotations
@@ -26,14 +25,14 @@ from localcluster.progress import Progress
 ROOT = Path(__file__).parents[3]
 NAME = "docker.io/library/external-etcd-operator"
 
-#: What the Containerfile reads; `.containerignore` leaves out the rest.
+#: The build context. `.containerignore` excludes everything else.
 INPUTS = ("Containerfile", ".containerignore", "pyproject.toml", "constraints.txt", "LICENSE", "operator")
 
-#: The Python of the image; libstdc++ and zlib are what wheels with compiled parts link to.
+#: Packages of the runtime image. Binary wheels link against libstdc++ and zlib.
 BASE_PACKAGES = ("base-files", "libc6", "python3", "libstdc++6", "zlib1g", "tzdata", "netbase")
-#: What installing Python packages needs besides.
+#: Packages of the build image, which also runs pip.
 BUILD_PACKAGES = (*BASE_PACKAGES, "python3-pip", "dash", "coreutils", "findutils")
-#: Left out of the image: what a Python service without a shell and a terminal never opens.
+#: Paths excluded from the image because the operator never opens them.
 NOT_FOR_BASE = (
     "/usr/lib/*/gconv/*",
     "/usr/lib/python3*/test/*",
@@ -51,12 +50,12 @@ NOT_FOR_BASE = (
     "/bin/tar",
 )
 
-#: How many versions of the image stay in the cache, each of some 150 MB.
+#: Each archive takes about 150 MB.
 ARCHIVES_KEPT = 4
 
 
 def ensure(progress: Progress, *, tag: str | None = None) -> tuple[str, Path]:
-    """The image's name and its docker-archive; built only when something that goes into it changed.
+    """Return the image name and its docker-archive. The image is rebuilt only if an input changed.
 
     Raises BuildError with the log's last lines.
     """
@@ -69,7 +68,7 @@ def ensure(progress: Progress, *, tag: str | None = None) -> tuple[str, Path]:
         store = _Store(cache_dir() / "lab" / "buildah")
         names = [f"localhost/{part}:{base}" for part in ("base", "build")]
         if not any(store.has(name) for name in names):
-            store.empty()  # all that is in it stands on another base and is never used again
+            store.empty()  # All stored layers belong to an outdated base image.
         for name, part, packages in zip(names, ("base", "build"), (BASE_PACKAGES, BUILD_PACKAGES), strict=True):
             if not store.has(name):
                 with progress.step(f"Making the {part} image of Debian packages", estimate=12):
@@ -85,7 +84,7 @@ def ensure(progress: Progress, *, tag: str | None = None) -> tuple[str, Path]:
 
 
 def _context(folder: Path) -> Path:
-    """A copy of what the Containerfile reads: the build sees one moment of the checkout, and no caches of Python."""
+    """Copy the build context without Python caches, so that later edits do not affect the running build."""
     context = folder / "context"
     context.mkdir()
     for name in INPUTS:
@@ -98,12 +97,12 @@ def _context(folder: Path) -> Path:
 
 
 def _write_base(folder: Path, name: str, packages: Sequence[str]) -> Path:
-    """A docker-archive of an image `name` with a root file system of Debian packages and the usual certificates."""
+    """Write a docker-archive of the image `name` with the given Debian packages and the public CA certificates."""
     work = folder / "base"
     work.mkdir()
     root = work / "root.tar"
     debian.root_file_system(root, packages, variant="extract", drop=NOT_FOR_BASE)
-    # Unpacked alone: the package's own set-up needs openssl and perl to join these files into one.
+    # Build the CA bundle here, because the package's install script needs openssl and perl.
     debian.unpack("ca-certificates", work / "ca-certificates")
     files = sorted((work / "ca-certificates/usr/share/ca-certificates/mozilla").glob("*.crt"))
     certificates: Layer = {"/etc/ssl/certs/ca-certificates.crt": b"".join(path.read_bytes() for path in files)}
@@ -114,20 +113,19 @@ def _write_base(folder: Path, name: str, packages: Sequence[str]) -> Path:
 
 
 class _Store:
-    """buildah with its images in a folder of the cache."""
+    """A buildah image store in the cache directory."""
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
         folder.mkdir(parents=True, exist_ok=True)
-        # buildah wants a policy for images that it fetches; nothing is fetched here, and the machine may have none.
+        # buildah requires a signature policy, and the host may have none. No image comes from a registry.
         self._policy = folder / "policy.json"
         self._policy.write_text('{"default": [{"type": "insecureAcceptAnything"}]}\n')
 
-    def _command(self, verb: str, *words: str | Path) -> list[str | Path]:
-        return ["buildah", "--root", self._folder / "storage", "--runroot", self._folder / "run", verb, *words]
+    def _command(self, verb: str, *args: str | Path) -> list[str | Path]:
+        return ["buildah", "--root", self._folder / "storage", "--runroot", self._folder / "run", verb, *args]
 
     def has(self, image: str) -> bool:
-        """Whether the store holds an image of this name."""
         command = self._command("images", "--quiet", image)
         return subprocess.run(command, capture_output=True, check=False).returncode == 0
 
@@ -136,18 +134,18 @@ class _Store:
         run(self._command("rmi", "--all", "--force"), log=log_file("operator-image-clean"))
 
     def knows(self, layers: str) -> bool:
-        """Whether an image on these layers was built before, so that a build finds them."""
+        """Return whether an earlier build cached the layers with this digest."""
         return self._mark(layers).exists()
 
     def learn(self, layers: str) -> None:
-        """Remember that an image on these layers was built."""
+        """Record that the layers with this digest are cached."""
         self._mark(layers).touch()
 
     def _mark(self, layers: str) -> Path:
         return self._folder / f"built-{layers}"
 
     def pull(self, archive: Path) -> None:
-        """Take the image in a docker-archive into the store; the archive is removed."""
+        """Import a docker-archive into the store, then delete the archive."""
         command = self._command("pull", "--signature-policy", self._policy, f"docker-archive:{archive}")
         run(command, log=log_file("operator-base"))
         archive.unlink()
@@ -181,15 +179,15 @@ class _Store:
 
 
 def pip_access(folder: Path) -> list[str]:
-    """buildah's options that let pip inside the build reach what pip on this machine reaches.
+    """Return buildah options that give pip in the build the same index access as pip on the host.
 
-    pip's settings come from several files and the environment; `pip config list` tells all of them, and they
-    become one pip.conf in `folder`, handed in as a secret: it is there while pip runs, and in no layer.
+    The host's settings from all files and the environment are merged into one pip.conf in `folder`.
+    The file is mounted as a build secret, so no layer contains it.
     """
-    listed = subprocess.run(
+    output = subprocess.run(
         [sys.executable, "-m", "pip", "config", "list"], capture_output=True, text=True, check=True
     ).stdout
-    settings = merged_pip_settings(listed)
+    settings = merged_pip_settings(output)
     options = []
     certificates = (
         settings.pop("cert", None) or os.environ.get("SSL_CERT_FILE") or ssl.get_default_verify_paths().cafile
@@ -207,14 +205,14 @@ def pip_access(folder: Path) -> list[str]:
     return [f"--secret=id=pip.conf,src={file}", *options]
 
 
-def merged_pip_settings(listed: str) -> dict[str, str]:
-    """What `pip config list` printed, as one set: `install` wins over `global`, the environment over both."""
+def merged_pip_settings(output: str) -> dict[str, str]:
+    """Merge the output of `pip config list`. `install` overrides `global`, and the environment overrides both."""
     ranks = {"global": 0, "install": 1, ":env:": 2}
-    found: dict[str, tuple[int, str]] = {}
-    for line in listed.splitlines():
+    settings: dict[str, tuple[int, str]] = {}
+    for line in output.splitlines():
         key, _, quoted = line.partition("=")
         section, _, name = key.rpartition(".")
         rank = ranks.get(section)
-        if rank is not None and rank >= found.get(name, (0, ""))[0]:
-            found[name] = (rank, str(ast.literal_eval(quoted)))
-    return {name: value for name, (_, value) in sorted(found.items())}
+        if rank is not None and rank >= settings.get(name, (0, ""))[0]:
+            settings[name] = (rank, str(ast.literal_eval(quoted)))
+    return {name: value for name, (_, value) in sorted(settings.items())}

@@ -1,7 +1,7 @@
 """Write images as docker-archives, without any container engine.
 
-An archive may hold several images; a layer that occurs in more than one is stored once. The same content
-gives the same bytes: no clock, no user of this machine, no order of a directory gets into them.
+An archive can hold several images and stores shared layers once. The output is reproducible: it does not depend on
+the time, the host user or directory order.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from pathlib import Path
 
 _PATH = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
-#: The age of every image and layer; buildah finds nothing in its cache on top of an image without one.
+#: The creation time of every image and layer. buildah's layer cache does not work on a base image without one.
 CREATED = "2020-01-01T00:00:00Z"
 
 
@@ -37,9 +37,9 @@ class Folder:
     mode: int = 0o755
 
 
-#: What stands at a path of a layer: a file of this machine, a text, a link or a folder.
+#: An entry of a layer: a host file, literal content, a link or a directory.
 Content = Path | bytes | Link | Folder
-#: Paths in the image (absolute) with their contents, or a tar that is the layer as it stands.
+#: A mapping from absolute image paths to their content, or the path of a prebuilt layer tar.
 Layer = Mapping[str, Content] | Path
 
 
@@ -55,7 +55,7 @@ class Image:
     workdir: str = ""
     env: tuple[str, ...] = ()
     ports: tuple[int, ...] = field(default=())
-    #: What asks the program to end, such as "SIGUSR1"; SIGTERM where empty.
+    #: A signal name such as "SIGUSR1", or "" for SIGTERM.
     stop_signal: str = ""
 
 
@@ -66,11 +66,11 @@ class _Blob:
 
 
 def write_archive(archive: Path, images: Sequence[Image]) -> None:
-    """Write `images` into the docker-archive `archive`, which appears whole or not at all."""
+    """Write `images` to the docker-archive `archive` atomically."""
     with tempfile.TemporaryDirectory(prefix=".pack-", dir=archive.parent) as folder:
-        blobs: dict[int, _Blob] = {}  # by the identity of the layer: images share one by sharing the object
-        new = Path(folder, "archive.tar")
-        with tarfile.open(new, "w") as tar:
+        blobs: dict[int, _Blob] = {}  # Keyed by id(layer): images share a layer by sharing the object.
+        temporary = Path(folder, "archive.tar")
+        with tarfile.open(temporary, "w") as tar:
             written: set[str] = set()
             manifest = []
             for image in images:
@@ -89,15 +89,15 @@ def write_archive(archive: Path, images: Sequence[Image]) -> None:
                 manifest.append({"Config": name, "RepoTags": list(image.names), "Layers": files})
             text = json.dumps(manifest).encode()
             tar.addfile(_plain("manifest.json", len(text)), io.BytesIO(text))
-        new.rename(archive)
+        temporary.rename(archive)
 
 
-def _blob(layer: Layer, folder: Path, known: dict[int, _Blob]) -> _Blob:
-    if id(layer) not in known:
-        path = layer if isinstance(layer, Path) else _write_layer(layer, folder / f"layer-{len(known)}.tar")
+def _blob(layer: Layer, folder: Path, blobs: dict[int, _Blob]) -> _Blob:
+    if id(layer) not in blobs:
+        path = layer if isinstance(layer, Path) else _write_layer(layer, folder / f"layer-{len(blobs)}.tar")
         with path.open("rb") as content:
-            known[id(layer)] = _Blob(hashlib.file_digest(content, "sha256").hexdigest(), path)
-    return known[id(layer)]
+            blobs[id(layer)] = _Blob(hashlib.file_digest(content, "sha256").hexdigest(), path)
+    return blobs[id(layer)]
 
 
 def _write_layer(layer: Mapping[str, Content], path: Path) -> Path:
@@ -108,12 +108,12 @@ def _write_layer(layer: Mapping[str, Content], path: Path) -> Path:
 
 
 def _with_parents(layer: Mapping[str, Content]) -> dict[str, Content]:
-    """The layer with the folders above its entries, which a runtime would otherwise make as it likes."""
-    whole: dict[str, Content] = {}
+    """Add all parent directories to the layer, so that their attributes do not depend on the container runtime."""
+    parents: dict[str, Content] = {}
     for name in layer:
         for parent in list(Path(name).parents)[:-1]:
-            whole[str(parent)] = Folder()
-    return {**whole, **layer}
+            parents[str(parent)] = Folder()
+    return {**parents, **layer}
 
 
 def _add(tar: tarfile.TarFile, name: str, content: Content) -> None:
@@ -166,5 +166,5 @@ def _config(image: Image, layers: Sequence[_Blob]) -> dict[str, object]:
 
 
 def architecture() -> str:
-    """This machine's architecture as images call it."""
+    """Return the OCI name of the host's architecture."""
     return {"x86_64": "amd64", "aarch64": "arm64"}.get(platform.machine(), platform.machine())
