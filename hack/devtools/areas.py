@@ -17,7 +17,7 @@ KEYWORDS = {
     "runtime": ("runtime", "kube", "main"),
     "storage": ("storage", "claims", "memory", "ownership"),
     "tls": ("tls", "pki", "certificate", "certificates", "ca", "handshake"),
-    "tooling": ("localcluster", "hack", "demo", "e2e_framework"),
+    "tooling": ("localcluster", "hack", "devtools", "demo", "e2e_framework"),
     "upgrade": ("upgrade", "downgrade", "restart", "rollout", "admission"),
 }
 #: The area of all other files, so that the areas together cover the whole suite.

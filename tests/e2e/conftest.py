@@ -1,9 +1,9 @@
-"""One local cluster and one operator, installed with exactly what deploy/ gives it, for all e2e tests.
+"""Fixtures for e2e tests: a local cluster with the operator installed from deploy/.
 
-`E2E_CLUSTER` names another local cluster than `test` (a developer's own, say); it is brought up where it is not. Tests
-that run side by side have a cluster for each worker.
-Mark new tests `slow`. The default tier is limited to a few journeys that share their etcd clusters.
-Nothing is taken down here: `hack/test e2e` does that, and a developer who runs one test again is glad of it.
+`E2E_CLUSTER` selects a local cluster other than `test`. The cluster is started if needed. Each parallel worker has
+its own cluster. `hack/test e2e` removes the clusters; the fixtures keep them so that rerunning a test is fast.
+
+Mark new tests `slow`. The default tier is limited to a few scenarios that share their etcd clusters.
 """
 
 import os
@@ -25,7 +25,7 @@ from localcluster.build import artifacts
 from localcluster.cluster import Cluster as LocalCluster
 from localcluster.progress import Progress
 
-#: Files that take minutes begin first: begun last, one of them keeps a worker busy while the other has nothing to do.
+#: These files run first, so that one worker does not run a long file at the end while the other is idle.
 LONG = (
     "test_lifecycle.py",
     "test_storm.py",
@@ -37,13 +37,13 @@ LONG = (
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    """Declare the markers, as unknown ones are refused."""
+    """Register the markers, because pytest rejects unknown ones."""
     config.addinivalue_line("markers", "e2e: needs a local cluster (minutes)")
     config.addinivalue_line("markers", "alone: no test of another worker runs beside it")
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Every test here is an e2e test: said once, so that `-m` can select by it."""
+    """Run the longest files first, and mark every test in this directory as `e2e`."""
     items.sort(key=lambda item: LONG.index(item.path.name) if item.path.name in LONG else len(LONG))
     for item in items:
         if Path(__file__).parent in item.path.parents:
@@ -52,20 +52,20 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestReport, pytest.TestReport]:
-    """Add what the cluster had and what the operators said to the report of a test that failed."""
+    """Add the cluster state and the operator logs to the report of a failed test."""
     report = yield
-    known = getattr(item, "funcargs", {})
-    namespaces = {value.namespace for value in known.values() if isinstance(value, Etcd | Hosted)}
-    namespaces |= {known["namespace"]} if "namespace" in known else set()
-    if report.failed and "operator_logs" in known:
+    fixtures = getattr(item, "funcargs", {})
+    namespaces = {value.namespace for value in fixtures.values() if isinstance(value, Etcd | Hosted)}
+    namespaces |= {fixtures["namespace"]} if "namespace" in fixtures else set()
+    if report.failed and "operator_logs" in fixtures:
         for namespace in sorted(namespaces):
-            report.sections.append((f"What happened in {namespace}", known["operator_logs"].report(namespace)))
+            report.sections.append((f"What happened in {namespace}", fixtures["operator_logs"].report(namespace)))
     return report
 
 
 @pytest.fixture(autouse=True)
 def its_turn(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
-    """Runs beside tests of other workers, or alone."""
+    """Ensure that a test marked `alone` does not overlap with tests of other workers."""
     with turn(tmp_path_factory.getbasetemp().parent, alone=request.node.get_closest_marker("alone") is not None):
         yield
 
@@ -79,21 +79,21 @@ def local() -> LocalCluster:
 
 @pytest.fixture(scope="session")
 def bare_cluster(local: LocalCluster) -> kube.Cluster:
-    """The local cluster as Kubernetes, perhaps without an operator."""
+    """A Kubernetes client for the local cluster. The operator may not be installed."""
     return kube.Cluster(local.kubeconfig, patience=Patience())
 
 
 @pytest.fixture(scope="session")
 def volumes(bare_cluster: kube.Cluster, local: LocalCluster) -> Iterator[None]:
-    """Volumes that cost no pods, for all claims that name no class."""
-    made = Volumes(bare_cluster, local)
+    """Provision volumes for claims without a StorageClass, using no helper pods."""
+    provisioner = Volumes(bare_cluster, local)
     yield
-    made.close()
+    provisioner.close()
 
 
 @pytest.fixture(scope="session")
 def operator_image(local: LocalCluster) -> str:
-    """The operator's image, built from the checkout and loaded on every node, and beside it the proxy's."""
+    """Build the operator image from the checkout, and load it and the proxy image on every node."""
     return environment.load_images(local, Progress())
 
 
@@ -106,14 +106,14 @@ def installed(bare_cluster: kube.Cluster, operator_image: str, volumes: None) ->
 
 @pytest.fixture
 def cluster(installed: kube.Cluster) -> kube.Cluster:
-    """The cluster with the operator ready, also after a test that hurt it."""
+    """The cluster with a ready operator, even if the previous test disrupted it."""
     environment.wait_for_operator(installed)
     return installed
 
 
 @pytest.fixture(scope="session", autouse=True)
 def operator_logs(bare_cluster: kube.Cluster, tmp_path_factory: pytest.TempPathFactory) -> Iterator[OperatorLogs]:
-    """What operators say, for the reports of tests that fail."""
+    """Collect operator logs for failure reports."""
     logs = OperatorLogs(bare_cluster, tmp_path_factory.mktemp("operator-logs"))
     yield logs
     logs.close()
@@ -121,7 +121,7 @@ def operator_logs(bare_cluster: kube.Cluster, tmp_path_factory: pytest.TempPathF
 
 @pytest.fixture
 def namespace(bare_cluster: kube.Cluster, operator_logs: OperatorLogs) -> Iterator[str]:
-    """A namespace of the test's own."""
+    """A new namespace for this test."""
     with fresh_namespace(bare_cluster) as name:
         yield name
 
@@ -134,7 +134,7 @@ def etcd(cluster: kube.Cluster, namespace: str) -> Etcd:
 
 @pytest.fixture(scope="module")
 def s3(bare_cluster: kube.Cluster, tmp_path_factory: pytest.TempPathFactory) -> Iterator[S3Server]:
-    """A server on this machine, which pods reach, with a bucket."""
+    """A local S3 server that has one bucket and is reachable from pods."""
     server = S3Server(tmp_path_factory.mktemp("s3"), address=str(HOST))
     server.bucket(BUCKET)
     server.start()
@@ -144,6 +144,6 @@ def s3(bare_cluster: kube.Cluster, tmp_path_factory: pytest.TempPathFactory) -> 
 
 @pytest.fixture(scope="session")
 def old_etcd_images(local: LocalCluster) -> None:
-    """The images of the older etcd versions on every node; they are built when a test asks for them."""
+    """Build the images of the older etcd versions and load them on every node."""
     for version in ("3.6.16", "3.5.35"):
         local.load(artifacts.ensure_etcd_image(version, Progress()))

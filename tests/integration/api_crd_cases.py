@@ -1,8 +1,8 @@
-"""What users write into an EtcdCluster: what is refused and with which words, and what is kept."""
+"""Valid and invalid EtcdCluster specs for the CRD validation tests."""
 
 from typing import Any
 
-#: What is wrong -> the spec, the field that is blamed, a part of the message.
+#: Case name -> (spec, field in the error, substring of the message).
 BAD_FIELDS: dict[str, tuple[dict[str, Any], str, str]] = {
     "an unknown minor": ({"version": "3.4.30"}, "spec.version", "must be a full version of etcd 3.5, 3.6 or 3.7"),
     "a leading v": ({"version": "v3.7.3"}, "spec.version", "without a leading v"),
@@ -130,7 +130,7 @@ BAD_FIELDS: dict[str, tuple[dict[str, Any], str, str]] = {
     ),
 }
 
-#: What is written -> the spec.
+#: Case name -> spec.
 GOOD_FIELDS: dict[str, dict[str, Any]] = {
     "an older minor": {"version": "3.5.35"},
     "a mirror with a port": {"image": {"repository": "registry.example.com:5000/etcd", "pullSecrets": [{"name": "a"}]}},
@@ -148,7 +148,7 @@ GOOD_FIELDS: dict[str, dict[str, Any]] = {
     "a pod overlay": {"podTemplate": {"metadata": {"labels": {"a": "b"}}, "spec": {"nodeSelector": {"disk": "nvme"}}}},
 }
 
-#: What changes -> the spec before, the change, the field that is blamed, a part of the message.
+#: Case name -> (initial spec, patch, field in the error, substring of the message).
 IMMUTABLE: dict[str, tuple[dict[str, Any], dict[str, Any], str, str]] = {
     "another class": (
         {"storage": {"storageClassName": "fast"}},

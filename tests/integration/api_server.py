@@ -1,7 +1,7 @@
-"""A real kube-apiserver with its etcd, as processes on loopback ports: no nodes, no controllers, RBAC on.
+"""Runs a real kube-apiserver and its etcd on loopback ports, with RBAC but without nodes or controllers.
 
-What a test sees is what Kubernetes stores and refuses. Objects stay as they are written: nothing garbage-collects
-them and no pod ever starts. Every process is ended by its own handle.
+Tests can check what Kubernetes stores and rejects. Nothing garbage-collects objects, and no pod starts.
+Each process is stopped through its own handle.
 """
 
 import contextlib
@@ -26,10 +26,10 @@ from localcluster import versions
 from localcluster.build.artifacts import ensure_api_server, ensure_etcd_programs
 from localcluster.progress import Progress
 
-#: Seconds until the API server must answer; it takes three to five on two cores.
+#: Startup takes 3 to 5 seconds on two cores.
 START_TIMEOUT = 90.0
 
-#: What is written down of each request: who, what, with which answer. Enough to prove that nothing was written.
+#: Logs the user, action, and response code of each request, so that tests can prove that nothing was written.
 AUDIT_POLICY = """
 apiVersion: audit.k8s.io/v1
 kind: Policy
@@ -39,12 +39,12 @@ rules: [{level: Metadata}]
 
 
 class ApiServer:
-    """One API server that can be stopped and started again on the same data, port and certificates."""
+    """An API server that can restart with the same data, port, and certificates."""
 
     def __init__(
         self, folder: Path, *, etcd: Mapping[str, str] | None = None, version: str = versions.KUBERNETES
     ) -> None:
-        """`etcd`: its flags for an etcd that is there, without the dashes; else it gets one of its own."""
+        """`etcd` holds the flags for an existing etcd, without leading dashes. If None, a dedicated etcd is used."""
         self._folder = folder
         self._given = etcd
         self._programs = {
@@ -63,7 +63,7 @@ class ApiServer:
         return f"https://127.0.0.1:{self.port}"
 
     def kubeconfig(self, user: str, groups: Sequence[str] = ()) -> Path:
-        """A kubeconfig for a user with a client certificate; rights come by RBAC, `system:masters` has all."""
+        """Return a kubeconfig with a client certificate. RBAC applies unless `groups` contains `system:masters`."""
         path = self._folder / f"{user.replace(':', '-')}.kubeconfig"
         if not path.exists():
             cert, key = self._pki.issue(user, groups)
@@ -91,14 +91,14 @@ class ApiServer:
         return self.kubeconfig("admin", ["system:masters"])
 
     def tls(self) -> ssl.SSLContext:
-        """A client's TLS context that trusts the server and is the administrator."""
+        """Return a client TLS context that trusts the server and authenticates as the administrator."""
         cert, key = self._pki.issue("admin", ["system:masters"])
         context = ssl.create_default_context(cafile=str(self._pki.ca))
         context.load_cert_chain(cert, key)
         return context
 
     def start(self) -> None:
-        """Start what does not run and wait until the API server is ready."""
+        """Start any process that is not running, and wait until the API server is ready."""
         if self._etcd is None and self._given is None:
             self._etcd = self._spawn("etcd", self._etcd_arguments())
         if self._server is None:
@@ -106,7 +106,7 @@ class ApiServer:
         self._wait_until_ready()
 
     def answers(self, method: str, path: str, body: str | None = None) -> bool:
-        """Whether the administrator's request is answered, and with success."""
+        """Send a request as the administrator, and return whether it succeeded."""
         connection = http.client.HTTPSConnection("127.0.0.1", self.port, timeout=5, context=self.tls())
         with contextlib.closing(connection), contextlib.suppress(OSError, http.client.HTTPException):
             connection.request(method, path, body, {"Content-Type": "application/json"})
@@ -114,7 +114,7 @@ class ApiServer:
         return False
 
     def stop(self, *, kill: bool = False) -> None:
-        """Stop the API server, not its etcd."""
+        """Stop the API server and leave its etcd running."""
         if self._server is not None:
             _end(self._server, kill=kill)
             self._server = None
@@ -126,11 +126,11 @@ class ApiServer:
             self._etcd = None
 
     def mark_audit(self) -> None:
-        """Forget the audit records so far."""
+        """Make `audit` skip all records logged so far."""
         self._audit_mark = self.audit_log.stat().st_size if self.audit_log.exists() else 0
 
     def audit(self, user: str | None = None) -> Iterator[dict[str, Any]]:
-        """The requests that were answered since the mark, by one user or all."""
+        """Yield the audit records since `mark_audit` for `user`, or for all users if None."""
         with self.audit_log.open("rb") as log:
             log.seek(self._audit_mark)
             for line in log:
@@ -170,7 +170,7 @@ class ApiServer:
             "--service-account-issuer=https://kubernetes.default.svc",
             "--service-cluster-ip-range=10.96.0.0/16",
             "--authorization-mode=RBAC",
-            # Without a controller manager no service account ever appears, and pods could not be created.
+            # No controller manager creates service accounts, so this plugin would reject every pod.
             "--disable-admission-plugins=ServiceAccount",
             "--endpoint-reconciler-type=none",
             f"--audit-policy-file={policy}",
@@ -211,10 +211,9 @@ def _end(process: subprocess.Popen[bytes], *, kill: bool) -> None:
 
 
 class _Pki:
-    """One authority for everybody: users, and the server itself."""
+    """A single CA that issues both user and server certificates."""
 
     def __init__(self, folder: Path, *, etcd: Mapping[str, str] | None = None) -> None:
-        """`etcd`: its flags for an etcd that is there, without the dashes; else it gets one of its own."""
         self._folder = folder
         self._given = etcd
         self._key = ec.generate_private_key(ec.SECP256R1())
@@ -229,7 +228,7 @@ class _Pki:
         self.ca.write_bytes(certificate.public_bytes(serialization.Encoding.PEM))
 
     def issue(self, user: str, groups: Sequence[str], *, server: bool = False) -> tuple[Path, Path]:
-        """Certificate and key files of a user, or of the server on loopback; made once."""
+        """Return the certificate and key files of a user or of the loopback server, creating them on first use."""
         stem = user.replace(":", "-")
         cert_file, key_file = self._folder / f"{stem}.crt", self._folder / f"{stem}.key"
         if not cert_file.exists():
@@ -260,7 +259,7 @@ class _Pki:
     def _builder(self, subject: x509.Name, key: ec.EllipticCurvePrivateKey) -> x509.CertificateBuilder:
         now = datetime.now(UTC)
         identifier = x509.SubjectKeyIdentifier.from_public_key(key.public_key())
-        authority = x509.AuthorityKeyIdentifier.from_issuer_public_key(self._key.public_key())
+        ca_key_id = x509.AuthorityKeyIdentifier.from_issuer_public_key(self._key.public_key())
         return (
             x509.CertificateBuilder()
             .subject_name(subject)
@@ -270,7 +269,7 @@ class _Pki:
             .not_valid_before(now - timedelta(minutes=5))
             .not_valid_after(now + timedelta(days=1))
             .add_extension(identifier, critical=False)
-            .add_extension(authority, critical=False)
+            .add_extension(ca_key_id, critical=False)
         )
 
 

@@ -1,4 +1,4 @@
-"""What integration tests share: a real API server, its administrator, users with fewer rights, namespaces."""
+"""Shared fixtures: a real API server, its administrator, restricted users, and namespaces."""
 
 import asyncio
 from collections.abc import AsyncIterator, Iterator, Sequence
@@ -31,7 +31,7 @@ def kubernetes_version(request: pytest.FixtureRequest) -> str:
 
 @pytest.fixture(scope="session")
 def api_server(tmp_path_factory: pytest.TempPathFactory, kubernetes_version: str) -> Iterator[ApiServer]:
-    """An API server; the same for all tests of one Kubernetes version."""
+    """Yield an API server that all tests of one Kubernetes version share."""
     server = ApiServer(tmp_path_factory.mktemp("api-server"), version=kubernetes_version)
     try:
         server.start()
@@ -42,19 +42,18 @@ def api_server(tmp_path_factory: pytest.TempPathFactory, kubernetes_version: str
 
 @pytest.fixture(scope="session")
 def crds(api_server: ApiServer) -> None:
-    """The checkout's CRDs are in force."""
+    """Install the repository's CRDs."""
     asyncio.run(apply_crds(api_server.admin_kubeconfig))
 
 
 @pytest.fixture(scope="session")
 def admin_kubeconfig(api_server: ApiServer) -> Path:
-    """A kubeconfig with all rights."""
     return api_server.admin_kubeconfig
 
 
 @pytest.fixture
 async def kube(admin_kubeconfig: Path, crds: None) -> AsyncIterator[Kube]:
-    """The operator's own client, with all rights, and the operator's own kinds served."""
+    """Yield the operator's Kubernetes client with administrator permissions, after installing the CRDs."""
     client = await open_kube(admin_kubeconfig)
     yield client
     await client.close()
@@ -62,9 +61,9 @@ async def kube(admin_kubeconfig: Path, crds: None) -> AsyncIterator[Kube]:
 
 @pytest.fixture
 async def namespace(kube: Kube) -> AsyncIterator[str]:
-    """A namespace for one test; its EtcdClusters go at the end, or the next test's operator would see them.
+    """Yield a new namespace, then delete its EtcdClusters so that the next test's operator does not see them.
 
-    The namespace itself stays: without controllers nothing would ever finish its deletion.
+    The namespace remains, because no controller runs that could finish its deletion.
     """
     name = f"test-{uuid4().hex[:8]}"
     await kube.create({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}})
@@ -77,7 +76,7 @@ async def namespace(kube: Kube) -> AsyncIterator[str]:
 
 @pytest.fixture
 async def make_user(api_server: ApiServer, kube: Kube) -> MakeUser:
-    """`await make_user(rules)` or `await make_user(rules, namespaces=["a"])`: a kubeconfig of a fresh user."""
+    """Return a function that grants RBAC rules to a new user and returns the user's kubeconfig."""
 
     async def make(rules: Sequence[dict[str, Any]], *, namespaces: Sequence[str] | None = None, name: str = "") -> Path:
         user = name or f"user-{uuid4().hex[:8]}"

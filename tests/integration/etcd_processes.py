@@ -1,7 +1,6 @@
-"""Real etcd processes on loopback, run from the very configuration files that the operator writes.
+"""Runs real etcd processes on loopback, using the configuration files that the operator generates.
 
-A file is taken as `member_file` wrote it, but for its folders and ports, which a test cannot have for itself. Every
-process is ended by its id when the context ends.
+Only the paths and ports in each file are rewritten. Each process is stopped by its PID when the context exits.
 """
 
 import asyncio
@@ -32,7 +31,7 @@ FAST = Options(heartbeat_ms=50, election_ms=500)
 
 
 def etcd_program(version: str, name: str = "etcd") -> Path:
-    """The program of that version, built where it is missing; `EXTERNAL_ETCD_PROGRAMS/<version>` takes precedence."""
+    """Return the path of an etcd binary, building it if needed. `EXTERNAL_ETCD_PROGRAMS/<version>` takes precedence."""
     if given := os.environ.get("EXTERNAL_ETCD_PROGRAMS"):
         return Path(given, version, name)
     from localcluster.build.artifacts import ensure_etcd_programs
@@ -42,7 +41,7 @@ def etcd_program(version: str, name: str = "etcd") -> Path:
 
 
 def _candidates() -> Iterator[int]:
-    """Ports below those that the kernel gives to connections, round and round; other workers of a run have others."""
+    """Cycle through ports below the kernel's ephemeral range. Each pytest-xdist worker has its own range."""
     first = 20_000 + 2_000 * int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw"))
     return itertools.cycle(range(first, first + 2_000))
 
@@ -51,7 +50,7 @@ _CANDIDATES = _candidates()
 
 
 def free_ports(count: int) -> list[int]:
-    """Ports of loopback that nobody uses, and that stay free while their process is stopped for a while."""
+    """Return unused loopback ports that stay free while their process is temporarily stopped."""
     return list(itertools.islice(filter(_is_free, _CANDIDATES), count))
 
 
@@ -66,7 +65,7 @@ def _is_free(port: int) -> bool:
 
 @dataclass(slots=True)
 class MemberProcess:
-    """One member: where it lives, and its process when it runs."""
+    """The directory, ports, and process of one member."""
 
     name: str
     folder: Path
@@ -91,12 +90,12 @@ class MemberProcess:
         return self.folder / "log"
 
     def last_log(self, limit: int = 2048) -> str:
-        """The log's tail, cut as the kubelet cuts a termination message: 2048 bytes or 80 lines."""
+        """Return the log tail, truncated like a termination message: at most 2048 bytes and 80 lines."""
         tail = self.log.read_bytes()[-limit:].decode(errors="replace")
         return "\n".join(tail.splitlines()[-80:])
 
     def write(self, tls: Path, **file: Any) -> None:
-        """Write the member's file with what the operator's builder makes of the arguments."""
+        """Write the member's configuration file. Keyword arguments go to the operator's file builder."""
         defaults: dict[str, Any] = {
             "name": self.name,
             "data_dir": "/var/lib/etcd/i1",
@@ -126,16 +125,16 @@ class MemberProcess:
             await self.process.wait()
 
     def kill(self) -> None:
-        """Kill it, and do not wait: `exit_code` does."""
+        """Send SIGKILL without waiting. Use `exit_code` to wait."""
         self._signal(signal.SIGKILL)
 
     async def exit_code(self, within: float = 20) -> int:
-        """Wait for the process to end by itself."""
+        """Wait up to `within` seconds for the process to exit."""
         assert self.process is not None
         return await asyncio.wait_for(self.process.wait(), within)
 
     def freeze(self) -> None:
-        """Stop it, and wait until all of its threads stand still: a signal takes its time."""
+        """Send SIGSTOP and wait until all threads have stopped, because signals are asynchronous."""
         assert self.process is not None
         self._signal(signal.SIGSTOP)
         os.waitid(os.P_PID, self.process.pid, os.WSTOPPED)
@@ -145,7 +144,7 @@ class MemberProcess:
 
     def _signal(self, which: signal.Signals) -> None:
         assert self.process is not None
-        os.kill(self.process.pid, which)  # asyncio's own method may reap the child behind its watcher's back
+        os.kill(self.process.pid, which)  # asyncio's send_signal may reap the child before the child watcher does.
 
 
 def _four(ports: list[int]) -> tuple[int, int, int, int]:
@@ -155,7 +154,7 @@ def _four(ports: list[int]) -> tuple[int, int, int, int]:
 
 @dataclass(slots=True)
 class Lab:
-    """An etcd cluster with TLS both ways, its authorities, and a client."""
+    """A local etcd cluster with mutual TLS, its CAs, and a client."""
 
     folder: Path
     client: EtcdClient
@@ -166,8 +165,8 @@ class Lab:
     identity: TLSIdentity | None = None
 
     def __post_init__(self) -> None:
-        for side, authority in (("server", self.authority), ("peer", self.peers)):
-            self.write_certificate(side, authority)
+        for side, ca in (("server", self.authority), ("peer", self.peers)):
+            self.write_certificate(side, ca)
         leaf = leaf_of(self.authority, "root", server=False)
         self.identity = TLSIdentity(ca=self.authority.cert_pem, cert=leaf.cert_pem, key=leaf.key_pem)
 
@@ -175,11 +174,11 @@ class Lab:
     def tls(self) -> Path:
         return self.folder / "certificates"
 
-    def write_certificate(self, side: str, authority: Authority) -> None:
-        leaf = leaf_of(authority, side, server=True)
+    def write_certificate(self, side: str, ca: Authority) -> None:
+        leaf = leaf_of(ca, side, server=True)
         folder = self.tls / side
         folder.mkdir(parents=True, exist_ok=True)
-        for name, content in (("ca.crt", authority.cert_pem), ("tls.crt", leaf.cert_pem), ("tls.key", leaf.key_pem)):
+        for name, content in (("ca.crt", ca.cert_pem), ("tls.crt", leaf.cert_pem), ("tls.key", leaf.key_pem)):
             (folder / name).write_bytes(content)
 
     def add(self, name: str, version: str | None = None) -> MemberProcess:
@@ -189,7 +188,7 @@ class Lab:
         return member
 
     def endpoint(self, name: str) -> Endpoint:
-        """As the operator dials: by address, the certificate checked against the member's own name."""
+        """Return an endpoint like the operator's, which dials the address and verifies the member's name."""
         return Endpoint(address=self.members[name].client_address, server_name=f"{name}.lab.test", tls=self.identity)
 
     def endpoints(self) -> dict[str, Endpoint]:
@@ -199,7 +198,7 @@ class Lab:
         return {name: member.peer_url for name, member in self.members.items()}
 
     async def bootstrap(self, size: int, **file: Any) -> None:
-        """Start that many members at once and wait until every one confirms the list through a quorum."""
+        """Start `size` members concurrently and wait until all are healthy."""
         for index in range(size):
             self.add(f"m{index}")
         for member in self.members.values():
@@ -208,13 +207,13 @@ class Lab:
         await self.all_well()
 
     async def all_well(self, within: float = 30) -> dict[str, Answer]:
-        """Wait until all members answer, through a quorum, and name each other."""
+        """Wait up to `within` seconds until each member returns a linearizable list in which all have started."""
         async with asyncio.timeout(within):
             while True:
                 answers = await ask(self.client, self.endpoints())
                 if all(answer.linearizable and _named(answer.members) for answer in answers.values()):
                     return answers
-                for name, answer in answers.items():  # a member that ended will never be well
+                for name, answer in answers.items():  # Fail early if a process has exited.
                     if answer.error and answer.error.kind == "refused":
                         process = self.members[name].process
                         assert process is None or process.returncode is None, self.members[name].last_log()
@@ -250,9 +249,9 @@ def _named(members: MemberList | None) -> bool:
     return members is not None and all(member.started for member in members.members)
 
 
-def leaf_of(authority: Authority, name: str, *, server: bool) -> Any:
+def leaf_of(ca: Authority, name: str, *, server: bool) -> Any:
     return issue(
-        authority,
+        ca,
         common_name=name,
         dns_names=["*.lab.test", "localhost"] if server else ["root"],
         ip_addresses=["127.0.0.1"] if server else [],
@@ -264,7 +263,7 @@ def leaf_of(authority: Authority, name: str, *, server: bool) -> Any:
 
 
 async def until(ready: Callable[[], bool], *, within: float) -> None:
-    """Wait for what nothing announces."""
+    """Poll until `ready` returns True. Raises TimeoutError after `within` seconds."""
     async with asyncio.timeout(within):
         while not ready():  # noqa: ASYNC110
             await asyncio.sleep(0.02)
@@ -272,10 +271,10 @@ async def until(ready: Callable[[], bool], *, within: float) -> None:
 
 @contextlib.asynccontextmanager
 async def lab(folder: Path, version: str = NEWEST, **given: Any) -> AsyncIterator[Lab]:
-    """An empty lab; every member that a test started has ended when it is left."""
+    """Yield a cluster without members, and stop all its members on exit."""
     async with EtcdClient(**given) as client:
-        opened = Lab(folder=folder, client=client, version=version)
+        etcd = Lab(folder=folder, client=client, version=version)
         try:
-            yield opened
+            yield etcd
         finally:
-            await asyncio.gather(*(member.stop() for member in opened.members.values()))
+            await asyncio.gather(*(member.stop() for member in etcd.members.values()))

@@ -1,8 +1,8 @@
-"""A reverse proxy in front of the API server that makes trouble on demand.
+"""A reverse proxy that injects faults between the operator and the API server.
 
-It speaks plain HTTP to the operator and is the administrator towards the API server. A test sets `fault`: a function
-from the request to what shall go wrong with it. Watches stream through; `cut_watches` and `expire_watches`
-end the open ones the hard way, or with the 410 that the API server sends when it forgot the resource version.
+The proxy serves plain HTTP and authenticates upstream as the administrator. A test sets `fault` to a function that
+chooses the fault for each request. It can also abort open watches, or end them with the 410 that the API server sends
+for an expired resource version.
 """
 
 import asyncio
@@ -17,15 +17,15 @@ from pathlib import Path
 import aiohttp
 from aiohttp import web
 
-#: A status to answer with, "drop" for a connection that breaks, "lose" for an answer that gets lost after the
-#: request took effect, `None` for no trouble.
+#: An HTTP status to return, "drop" to abort the connection, "lose" to discard the response after the request took
+#: effect, or None for no fault.
 Fault = int | str | None
 
 _HOP_BY_HOP = {"host", "connection", "content-length", "transfer-encoding", "content-encoding"}
 
 
 class FaultyProxy:
-    """`async with FaultyProxy(url, tls) as proxy`, then `proxy.kubeconfig(folder)`."""
+    """Use as `async with FaultyProxy(url, tls) as proxy`, and connect with `proxy.kubeconfig(folder)`."""
 
     def __init__(self, upstream: str, tls: ssl.SSLContext) -> None:
         self._upstream = upstream
@@ -33,9 +33,9 @@ class FaultyProxy:
         self._streams: set[web.StreamResponse] = set()
         self._transports: set[asyncio.Transport] = set()
         self.fault: Callable[[web.Request], Fault] = lambda request: None
-        #: How often each fault was done.
+        #: Number of times each fault was injected.
         self.done: Counter[str] = Counter()
-        #: (method, is a watch or not, user agent) of every request that came in.
+        #: Number of requests by (method, is a watch, user agent).
         self.seen: Counter[tuple[str, bool, str]] = Counter()
         self.port = 0
 
@@ -78,19 +78,19 @@ class FaultyProxy:
         return len(self._streams)
 
     def cut_watches(self) -> int:
-        """Break the connections of all open watches; how many."""
+        """Abort the connections of all open watches, and return their number."""
         transports = list(self._transports)
         for transport in transports:
             transport.abort()
         return len(transports)
 
     async def expire_watches(self) -> int:
-        """Send 410 Gone into all open watches; how many."""
+        """Send 410 Gone to all open watches, and return their number."""
         gone = {"kind": "Status", "apiVersion": "v1", "code": 410, "reason": "Expired", "message": "too old"}
         return await self._send_to_watches(gone)
 
     async def fail_watches(self) -> int:
-        """Send an error into all open watches that Kopf does not get over; how many."""
+        """Send an error that Kopf cannot recover from to all open watches, and return their number."""
         failed = {"kind": "Status", "apiVersion": "v1", "code": 500, "reason": "InternalError", "message": "broken"}
         return await self._send_to_watches(failed)
 
@@ -98,7 +98,7 @@ class FaultyProxy:
         line = json.dumps({"type": "ERROR", "object": status}).encode() + b"\n"
         streams = list(self._streams)
         for stream in streams:
-            with contextlib.suppress(ConnectionError):  # the first of them may have made the client close all
+            with contextlib.suppress(ConnectionError):  # The client may close all watches after the first error.
                 await stream.write(line)
         return len(streams)
 
@@ -109,8 +109,8 @@ class FaultyProxy:
         if fault is not None:
             self.done[str(fault)] += 1
         if isinstance(fault, int):
-            told = {"kind": "Status", "apiVersion": "v1", "code": fault, "reason": "Injected", "message": "injected"}
-            return web.json_response(told, status=fault)
+            status = {"kind": "Status", "apiVersion": "v1", "code": fault, "reason": "Injected", "message": "injected"}
+            return web.json_response(status, status=fault)
         if fault == "drop":
             return _abort(request)
         body = await request.read()
@@ -149,7 +149,7 @@ class FaultyProxy:
 
 
 def sometimes(share: float, *faults: Fault, seed: int = 1) -> Callable[[web.Request], Fault]:
-    """A fault for that share of the requests, drawn evenly; conflicts (409) only for writes, as in real life."""
+    """Inject a uniformly chosen fault into `share` of the requests. Only writes get 409, as on a real server."""
     draw = random.Random(seed)
 
     def fault(request: web.Request) -> Fault:

@@ -1,4 +1,4 @@
-"""kubectl against the API server of the tests, and what its refusals must look like."""
+"""Runs kubectl against the test API server and checks validation errors."""
 
 import json
 import subprocess
@@ -12,7 +12,7 @@ Done = subprocess.CompletedProcess[str]
 
 
 class Kubectl:
-    """kubectl as an administrator, in one namespace."""
+    """Runs kubectl as an administrator in one namespace."""
 
     def __init__(self, kubeconfig: Path, namespace: str) -> None:
         self._kubeconfig = kubeconfig
@@ -20,26 +20,26 @@ class Kubectl:
         self._program = ensure_kubectl(Progress())
 
     def __call__(self, *arguments: str, stdin: dict[str, Any] | None = None) -> Done:
-        """What kubectl answered; a refusal is no error."""
+        """Run kubectl. A nonzero exit code does not raise an error."""
         head = [str(self._program), "--kubeconfig", str(self._kubeconfig), "--namespace", self.namespace]
         text = None if stdin is None else json.dumps(stdin)
         return subprocess.run([*head, *arguments], input=text, capture_output=True, text=True, timeout=60, check=False)
 
     def ok(self, *arguments: str, stdin: dict[str, Any] | None = None) -> str:
-        """The output of a call that succeeds without a warning."""
-        done = self(*arguments, stdin=stdin)
-        assert done.returncode == 0, done.stderr
-        assert done.stderr == ""
-        return done.stdout
+        """Run kubectl, assert that it succeeds without warnings, and return its output."""
+        result = self(*arguments, stdin=stdin)
+        assert result.returncode == 0, result.stderr
+        assert result.stderr == ""
+        return result.stdout
 
     def apply(self, manifest: dict[str, Any]) -> Done:
         return self("apply", "-f", "-", stdin=manifest)
 
 
-def refused(done: Done, field: str, message: str) -> None:
-    """The call failed for that field with that message, and for nothing else."""
-    assert done.returncode != 0, done.stdout
-    assert f"{field}:" in done.stderr
-    assert message in done.stderr
-    assert "rule evaluation error" not in done.stderr
-    assert "is invalid: [" not in done.stderr, "more than one complaint"
+def refused(result: Done, field: str, message: str) -> None:
+    """Assert that the call failed with exactly one validation error, which names `field` and contains `message`."""
+    assert result.returncode != 0, result.stdout
+    assert f"{field}:" in result.stderr
+    assert message in result.stderr
+    assert "rule evaluation error" not in result.stderr
+    assert "is invalid: [" not in result.stderr, "more than one complaint"

@@ -1,4 +1,4 @@
-"""The runtime around the toy controller, in the test's own process, and what its objects should look like."""
+"""Runs the operator runtime with the toy controller inside the test process."""
 
 import asyncio
 import dataclasses
@@ -21,7 +21,7 @@ from integration.toy_operator import ToyController
 
 
 class Watched(ToyController):
-    """The toy, with every reconcile written down."""
+    """A toy controller that records every reconcile."""
 
     def __init__(self, kube: Kube, events: EventRecorder) -> None:
         super().__init__(kube, events)
@@ -32,7 +32,7 @@ class Watched(ToyController):
         return await super().reconcile(key, changed=changed)
 
     def count(self, key: str) -> int:
-        return sum(each == key for each, _ in self.calls)
+        return sum(call_key == key for call_key, _ in self.calls)
 
 
 class Running:
@@ -57,17 +57,17 @@ Run = Callable[..., AbstractAsyncContextManager[Running]]
 
 @pytest.fixture
 def run(monkeypatch: pytest.MonkeyPatch, namespace: str) -> Run:
-    """`async with run(kubeconfig, **settings) as running`: an operator that leads, with a Lease of its own."""
+    """Provide `async with run(kubeconfig, **settings)`, which starts an operator and waits until it holds its Lease."""
 
     @asynccontextmanager
     async def start(kubeconfig: Path, **settings: Any) -> AsyncIterator[Running]:
         monkeypatch.setenv("KUBECONFIG", str(kubeconfig))
         running, stop = Running(), asyncio.Event()
-        usual = Settings(
+        defaults = Settings(
             lease_namespace=namespace, health_port=0, health_address="127.0.0.1", watch_namespaces=(namespace,)
         )
-        made = dataclasses.replace(usual, **settings)
-        running.operator = Operator(made, running.compose)
+        effective_settings = dataclasses.replace(defaults, **settings)
+        running.operator = Operator(effective_settings, running.compose)
         task = asyncio.create_task(running.operator.run(stop))
 
         async def leads() -> bool:
@@ -96,5 +96,5 @@ def etcd_cluster(namespace: str, name: str, members: int = 3) -> dict[str, Any]:
 
 
 async def has_members(kube: Kube, namespace: str, name: str, members: int) -> bool:
-    found = await kube.get(CONFIGMAPS, namespace, f"{name}-toy")
-    return found is not None and found["data"] == {"members": str(members)}
+    live = await kube.get(CONFIGMAPS, namespace, f"{name}-toy")
+    return live is not None and live["data"] == {"members": str(members)}

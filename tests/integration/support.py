@@ -1,4 +1,4 @@
-"""What tests on a real API server need again and again."""
+"""Helpers for tests that use a real API server."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
@@ -13,7 +13,7 @@ from etcd_operator.clients.kube import Connection, Kube, Resource
 CRD_FOLDER = Path(__file__).parents[2] / "crds"
 RBAC = "rbac.authorization.k8s.io"
 
-#: Makes the kubeconfig of a user who may do what RBAC rules say, cluster-wide or in the given namespaces only.
+#: Returns the kubeconfig of a new user with the given RBAC rules, cluster-wide or only in the given namespaces.
 MakeUser = Callable[..., Awaitable[Path]]
 
 
@@ -22,7 +22,7 @@ async def open_kube(kubeconfig: Path, **options: Any) -> Kube:
 
 
 async def grant(kube: Kube, user: str, rules: Sequence[dict[str, Any]], namespace: str | None) -> None:
-    """Give a user the rights that RBAC rules say, in one namespace or (`None`) everywhere."""
+    """Grant RBAC rules to a user in one namespace, or cluster-wide if `namespace` is None."""
     scope = "" if namespace else "Cluster"
     metadata = {"name": f"{user}-{uuid4().hex[:4]}", **({"namespace": namespace} if namespace else {})}
     role = {"apiVersion": f"{RBAC}/v1", "kind": f"{scope}Role", "metadata": metadata, "rules": list(rules)}
@@ -49,7 +49,7 @@ async def create_any(kube: Kube, manifest: dict[str, Any]) -> None:
 
 
 async def until(condition: Callable[[], Awaitable[bool]], *, seconds: float = 30.0, every: float = 0.05) -> None:
-    """Wait until something is so; `TimeoutError` after some seconds. For what tells nobody when it changes."""
+    """Poll until `condition` returns True. Raises TimeoutError after `seconds`."""
     async with asyncio.timeout(seconds):
         while not await condition():  # noqa: ASYNC110
             await asyncio.sleep(every)

@@ -1,4 +1,4 @@
-"""The checker of histories accepts what one etcd can do, and rejects everything else that is planted in a history."""
+"""Tests that the checker accepts histories that a correct etcd can produce, and rejects injected violations."""
 
 import heapq
 from collections.abc import Callable
@@ -20,21 +20,21 @@ Judge = Callable[[History], Verdict]
 
 @pytest.fixture(scope="module")
 def program() -> Path:
-    """The checker, built where it is not in the cache."""
+    """Return the checker binary, building it if it is not cached."""
     return checker.program(Progress())
 
 
 @pytest.fixture
 def judge(program: Path, tmp_path: Path) -> Judge:
-    """Record a history as the clients do, and ask for the verdict."""
+    """Return a function that records a history as the clients do and runs the checker on it."""
 
-    def judged(history: History) -> Verdict:
+    def check(history: History) -> Verdict:
         with Recorder(path=tmp_path / "history.jsonl") as recorder:
             for operation in history:
                 recorder.note(operation)
         return checker.judge(program, tmp_path / "history.jsonl", pictures=tmp_path)
 
-    return judged
+    return check
 
 
 def put(call: int, returned: int, value: str, **more: object) -> Operation:
@@ -50,98 +50,98 @@ def cas(call: int, returned: int, expected: str | None, value: str, **more: obje
 
 
 def operation(kind: str, call: int, returned: int, **more: object) -> Operation:
-    told = {"client": 0, "key": "k", "outcome": "done", **more}
-    return Operation(kind=kind, call=call, returned=returned, **told)  # type: ignore[arg-type]
+    fields = {"client": 0, "key": "k", "outcome": "done", **more}
+    return Operation(kind=kind, call=call, returned=returned, **fields)  # type: ignore[arg-type]
 
 
 def simulated(seed: int, *, count: int = 1500, clients: int = 6, keys: int = 4) -> History:
-    """What clients may see of one etcd: each operation takes effect at some time between its call and its answer.
+    """Generate a linearizable history, in which each operation takes effect between its call and its response.
 
-    Of some nobody knows the outcome; half of those take effect, some of them long after the client gave up.
+    Some writes have an unknown outcome. Half of those take effect, sometimes long after the client timed out.
     """
-    dice = Random(seed)
+    rng = Random(seed)
     free = dict.fromkeys(range(clients), 0)
     planned: list[tuple[int, int, Operation, bool]] = []
     for number in range(count):
-        client = min(free, key=lambda each: free[each])
-        call = free[client] + dice.randint(1, 20)
-        returned = call + dice.randint(2, 40)
+        client = min(free, key=lambda item: free[item])
+        call = free[client] + rng.randint(1, 20)
+        returned = call + rng.randint(2, 40)
         free[client] = returned
-        kind = dice.choice(("get", "get", "put", "cas"))
-        doubtful = kind != "get" and dice.random() < 0.02
-        point = dice.randint(call, returned + (400 if doubtful else 0))
+        kind = rng.choice(("get", "get", "put", "cas"))
+        doubtful = kind != "get" and rng.random() < 0.02
+        point = rng.randint(call, returned + (400 if doubtful else 0))
         outcome = "unknown" if doubtful else "done"
         value = f"v{number}" if kind != "get" else ""
         planned_one = operation(
             kind, call, returned, client=client, key=f"k{number % keys}", value=value, outcome=outcome
         )
-        heapq.heappush(planned, (point, number, planned_one, not doubtful or dice.random() < 0.5))
-    return _carried_out(planned, dice)
+        heapq.heappush(planned, (point, number, planned_one, not doubtful or rng.random() < 0.5))
+    return _carried_out(planned, rng)
 
 
-def _carried_out(planned: list[tuple[int, int, Operation, bool]], dice: Random) -> History:
+def _carried_out(planned: list[tuple[int, int, Operation, bool]], rng: Random) -> History:
     held: dict[str, tuple[str, int]] = {}
-    seen: dict[str, list[str | None]] = {}
+    past_values: dict[str, list[str | None]] = {}
     history, revision = [], 1
     while planned:
         _, _, one, happens = heapq.heappop(planned)
         now, modified = held.get(one.key, (None, 0))
         if one.kind == "cas":
-            one = replace(one, expected=dice.choice((now, dice.choice(seen.get(one.key, [None])))))
+            one = replace(one, expected=rng.choice((now, rng.choice(past_values.get(one.key, [None])))))
         writes = happens and (one.kind == "put" or (one.kind == "cas" and one.expected == now))
         if writes:
             revision += 1
             held[one.key] = (one.value, revision)
-            seen.setdefault(one.key, []).append(one.value)
+            past_values.setdefault(one.key, []).append(one.value)
         elif one.kind == "get" or one.outcome == "done":
             one = replace(one, found=now, modified=modified, outcome="differs" if one.kind == "cas" else "done")
         if one.outcome != "unknown":
             one = replace(one, revision=revision)
         history.append(one)
-    return sorted(history, key=lambda each: each.returned)
+    return sorted(history, key=lambda item: item.returned)
 
 
 def blind(history: History) -> History:
-    """The history without what etcd told of revisions, so that only what clients read and wrote can speak."""
-    return [replace(each, revision=0, modified=0) for each in history]
+    """Remove the revisions, so that the checker can use only the values that clients read and wrote."""
+    return [replace(item, revision=0, modified=0) for item in history]
 
 
 @pytest.mark.parametrize("seed", range(8))
-def test_what_one_etcd_does_is_accepted(judge: Judge, seed: int) -> None:
+def test_simulated_linearizable_history_is_accepted(judge: Judge, seed: int) -> None:
     history = simulated(seed)
     verdict = judge(history)
     assert verdict.linearizable, verdict
     assert (verdict.operations, verdict.keys) == (1500, 4)
-    assert verdict.unknown == sum(each.outcome == "unknown" for each in history) > 5
+    assert verdict.unknown == sum(item.outcome == "unknown" for item in history) > 5
     assert judge(blind(history)).linearizable
 
 
 @pytest.mark.parametrize("seed", range(8))
 def test_one_stale_read_among_thousands_is_rejected(judge: Judge, tmp_path: Path, seed: int) -> None:
     history = blind(simulated(seed))
-    place, stale = stale_read(history, Random(seed))
-    verdict = judge([*history[:place], stale, *history[place + 1 :]])
+    index, stale = stale_read(history, Random(seed))
+    verdict = judge([*history[:index], stale, *history[index + 1 :]])
     assert verdict.verdict == "NotLinearizable"
     assert stale.key in verdict.reasons[0]
     assert verdict.pictures == (str(tmp_path / f"key-{stale.key}.html"),)
     assert (tmp_path / f"key-{stale.key}.html").stat().st_size > 1000
 
 
-def stale_read(history: History, dice: Random) -> tuple[int, Operation]:
-    """A read of the history as it would be if it told a value that had been overwritten before it was asked."""
-    reads = [place for place, each in enumerate(history) if each.kind == "get" and each.found]
-    dice.shuffle(reads)
-    for place in reads:
-        read = history[place]
+def stale_read(history: History, rng: Random) -> tuple[int, Operation]:
+    """Return the index of a read, and a copy of it that returns a value overwritten before the read began."""
+    reads = [index for index, item in enumerate(history) if item.kind == "get" and item.found]
+    rng.shuffle(reads)
+    for index in reads:
+        read = history[index]
         written = [
-            each
-            for each in history
-            if each.key == read.key and each.value and each.outcome == "done" and each.returned < read.call
+            item
+            for item in history
+            if item.key == read.key and item.value and item.outcome == "done" and item.returned < read.call
         ]
-        newest = max((each.call for each in written), default=0)
-        old = [each for each in written if each.returned < newest]
+        newest = max((item.call for item in written), default=0)
+        old = [item for item in written if item.returned < newest]
         if old:
-            return place, replace(read, found=dice.choice(old[-5:]).value)
+            return index, replace(read, found=rng.choice(old[-5:]).value)
     raise AssertionError("no read comes after two writes")
 
 
@@ -206,17 +206,17 @@ REJECTED = {
 
 
 @pytest.mark.parametrize("history", ACCEPTED.values(), ids=ACCEPTED)
-def test_accepted(judge: Judge, history: History) -> None:
+def test_valid_history_is_accepted(judge: Judge, history: History) -> None:
     verdict = judge(history)
     assert verdict.linearizable, verdict
 
 
 @pytest.mark.parametrize("history", REJECTED.values(), ids=REJECTED)
-def test_rejected(judge: Judge, history: History) -> None:
+def test_invalid_history_is_rejected(judge: Judge, history: History) -> None:
     assert judge(history).verdict == "NotLinearizable"
 
 
-#: Key by key nothing is wrong with these.
+#: Histories that are linearizable per key but have inconsistent revisions.
 REVISIONS = {
     "an answer from the past of another key": (
         [put(1, 2, "a", key="x", revision=7), get(3, 4, None, key="y", revision=6)],
@@ -238,17 +238,17 @@ REVISIONS = {
 
 
 @pytest.mark.parametrize(("history", "reason"), REVISIONS.values(), ids=REVISIONS)
-def test_rejected_for_its_revisions(judge: Judge, history: History, reason: str) -> None:
+def test_inconsistent_revisions_are_rejected(judge: Judge, history: History, reason: str) -> None:
     verdict = judge(history)
     assert verdict.verdict == "NotLinearizable"
     assert reason in verdict.reasons[0]
     assert judge(blind(history)).linearizable
 
 
-def test_running_out_of_time_is_no_pass(program: Path, tmp_path: Path) -> None:
+def test_timeout_yields_undecided(program: Path, tmp_path: Path) -> None:
     with Recorder(path=tmp_path / "history.jsonl") as recorder:
-        for each in simulated(1):
-            recorder.note(each)
+        for item in simulated(1):
+            recorder.note(item)
     verdict = checker.judge(program, tmp_path / "history.jsonl", pictures=tmp_path, timeout=0.000001)
     assert verdict.verdict == "Undecided"
     assert not verdict.linearizable
@@ -265,18 +265,18 @@ def test_running_out_of_time_is_no_pass(program: Path, tmp_path: Path) -> None:
         ('{"kind": "put", "key": "k", "outcome": "done", "value": "a"}\n' * 2, "was written before"),
     ],
 )
-def test_what_is_no_history_is_no_pass(program: Path, tmp_path: Path, text: str, why: str) -> None:
+def test_malformed_history_raises_an_error(program: Path, tmp_path: Path, text: str, why: str) -> None:
     (tmp_path / "history.jsonl").write_text(text)
     with pytest.raises(NoHistory, match=why):
         checker.judge(program, tmp_path / "history.jsonl", pictures=tmp_path)
 
 
 @pytest.mark.parametrize("kind", ["refused", "is_learner"])
-def test_only_what_never_reached_the_log_had_no_effect(kind: Kind) -> None:
+def test_write_that_never_reached_the_log_has_no_effect(kind: Kind) -> None:
     assert outcome_of("put", EtcdError(kind, "")) == "none"
 
 
 @pytest.mark.parametrize("kind", ["timeout", "unreachable", "unavailable", "tls", "no_leader", "no_space", "other"])
-def test_all_other_failures_leave_a_write_open(kind: Kind) -> None:
+def test_other_write_errors_have_an_unknown_outcome(kind: Kind) -> None:
     assert outcome_of("cas", EtcdError(kind, "")) == "unknown"
     assert outcome_of("get", EtcdError(kind, "")) == "none"

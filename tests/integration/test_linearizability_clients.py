@@ -1,4 +1,4 @@
-"""The recording clients against three real members: what they see is linearizable, and a lost write is caught."""
+"""Tests the recording clients and the checker against three real members."""
 
 import asyncio
 import shutil
@@ -28,13 +28,13 @@ def judge(folder: Path) -> Verdict:
     return checker.judge(checker.program(Progress()), folder / "history.jsonl", pictures=folder)
 
 
-async def test_clients_through_deaths_and_stops_of_members(three: Lab, tmp_path: Path) -> None:
+async def test_history_is_linearizable_when_members_hang_and_restart(three: Lab, tmp_path: Path) -> None:
     endpoints = three.endpoints()
     with Recorder(path=tmp_path / "history.jsonl") as recorder:
         clients = Clients(endpoints=lambda: endpoints, recorder=recorder, seed="1", pace=0.01)
         with clients:
             for _ in range(2):
-                await asyncio.sleep(1)  # the clients at work: there is nothing to wait for but time
+                await asyncio.sleep(1)  # Let the clients run. There is no condition to wait for.
                 leader = three.members[await three.leader()]
                 leader.freeze()
                 await asyncio.sleep(1.5)
@@ -44,10 +44,10 @@ async def test_clients_through_deaths_and_stops_of_members(three: Lab, tmp_path:
                 await three.members[follower].stop()
                 await three.members[follower].start()
                 await three.all_well()
-        silent = await asyncio.to_thread(clients.read_all)
+        failed_reads = await asyncio.to_thread(clients.read_all)
     verdict = judge(tmp_path)
     assert verdict.linearizable, verdict
-    assert not silent
+    assert not failed_reads
     counts = recorder.counts
     assert all(counts[kind, "done"] > 100 for kind in ("put", "get", "cas")), str(recorder)
     assert counts["cas", "differs"] > 5, str(recorder)
@@ -56,23 +56,27 @@ async def test_clients_through_deaths_and_stops_of_members(three: Lab, tmp_path:
     assert verdict.unknown == counts["put", "unknown"] + counts["cas", "unknown"]
 
 
-async def test_what_a_client_records_is_what_etcd_holds(three: Lab) -> None:
+async def test_key_client_returns_stored_values_and_revisions(three: Lab) -> None:
     endpoint = three.endpoint("m0")
     async with aclosing(KeyClient()) as client:
         assert (await client.read(endpoint, "k")).found is None
-        made = await client.swap(endpoint, "k", None, "a")
-        assert made == Answer(revision=made.revision)
-        assert await client.read(endpoint, "k") == Answer(revision=made.revision, found="a", modified=made.revision)
-        kept = await client.swap(endpoint, "k", "x", "b")
-        assert kept == Answer(revision=made.revision, swapped=False, found="a", modified=made.revision)
+        create_response = await client.swap(endpoint, "k", None, "a")
+        assert create_response == Answer(revision=create_response.revision)
+        assert await client.read(endpoint, "k") == Answer(
+            revision=create_response.revision, found="a", modified=create_response.revision
+        )
+        failed_swap = await client.swap(endpoint, "k", "x", "b")
+        assert failed_swap == Answer(
+            revision=create_response.revision, swapped=False, found="a", modified=create_response.revision
+        )
         assert (await client.swap(endpoint, "k", None, "b")).swapped is False
-        assert (await client.swap(endpoint, "k", "a", "b")).revision == made.revision + 1
-        assert (await client.write(endpoint, "k", "c")).revision == made.revision + 2
+        assert (await client.swap(endpoint, "k", "a", "b")).revision == create_response.revision + 1
+        assert (await client.write(endpoint, "k", "c")).revision == create_response.revision + 2
         assert (await client.read(endpoint, "k")).found == "c"
 
 
-async def test_a_write_that_real_members_lost_is_caught(three: Lab, tmp_path: Path) -> None:
-    """All disks go back to an earlier state, as of a virtual machine's snapshot; etcd itself finds nothing wrong."""
+async def test_lost_write_is_detected(three: Lab, tmp_path: Path) -> None:
+    """Revert all disks to an earlier state, as a virtual machine snapshot would. etcd does not detect this."""
     endpoint = three.endpoint("m0")
 
     async def stop_all(then: Callable[[Path, Path], object]) -> None:
@@ -82,28 +86,28 @@ async def test_a_write_that_real_members_lost_is_caught(three: Lab, tmp_path: Pa
         await asyncio.gather(*(member.start() for member in three.members.values()))
         await three.all_well()
 
-    def put_back(folder: Path, kept: Path) -> None:
+    def put_back(folder: Path, backup: Path) -> None:
         shutil.rmtree(folder)
-        shutil.copytree(kept, folder)
+        shutil.copytree(backup, folder)
 
     with Recorder(path=tmp_path / "history.jsonl") as recorder:
         async with aclosing(KeyClient()) as client:
             for value, then in (("old", shutil.copytree), ("new", put_back)):
                 call = time.monotonic_ns()
-                told = await client.write(endpoint, "k", value)
-                recorder.note(answered("put", call, told, value=value))
+                response = await client.write(endpoint, "k", value)
+                recorder.note(answered("put", call, response, value=value))
                 await stop_all(then)
             call = time.monotonic_ns()
-            found = await client.read(endpoint, "k")
-            recorder.note(answered("get", call, found))
-    assert found.found == "old"
+            read_response = await client.read(endpoint, "k")
+            recorder.note(answered("get", call, read_response))
+    assert read_response.found == "old"
     verdict = judge(tmp_path)
     assert verdict.verdict == "NotLinearizable"
-    assert len(verdict.reasons) == 2  # the key, and the revision that went back
+    assert len(verdict.reasons) == 2  # One for the key and one for the decreased revision.
 
 
-def answered(kind: Kind, call: int, told: Answer, value: str = "") -> Operation:
-    """An operation that has just been answered."""
+def answered(kind: Kind, call: int, response: Answer, value: str = "") -> Operation:
+    """Build an operation that has just succeeded."""
     return Operation(
         client=0,
         kind=kind,
@@ -112,7 +116,7 @@ def answered(kind: Kind, call: int, told: Answer, value: str = "") -> Operation:
         call=call,
         returned=time.monotonic_ns(),
         value=value,
-        found=told.found,
-        revision=told.revision,
-        modified=told.modified,
+        found=response.found,
+        revision=response.revision,
+        modified=response.modified,
     )

@@ -1,7 +1,7 @@
-"""The operator's runtime around a controller that is easy to watch: `python -m integration.toy_operator`.
+"""Runs the operator runtime with a minimal controller: `python -m integration.toy_operator`.
 
-For each EtcdCluster it keeps one ConfigMap, `<name>-toy`, and prints a line of JSON per reconcile. The name of a
-cluster chooses its behaviour: `slow-*` never ends, `broken-*` raises, `busy-*` asks to be called again at once.
+The controller maintains a ConfigMap `<name>-toy` for each EtcdCluster and prints one JSON line per reconcile.
+The cluster name selects the behavior: `slow-*` hangs, `broken-*` raises an error, and `busy-*` requeues continuously.
 """
 
 import asyncio
@@ -22,7 +22,7 @@ from etcd_operator.runtime.settings import Settings
 
 
 class ToyController:
-    """Observe, compare, write only what differs: the shape of a real controller, in twenty lines."""
+    """Observes, compares, and writes only on a difference, like a real controller."""
 
     kind = "EtcdCluster"
 

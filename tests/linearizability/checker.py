@@ -1,4 +1,4 @@
-"""Builds the checker of histories (the Go program beside this file, on Porcupine) and asks it for a verdict."""
+"""Builds and runs the linearizability checker, the Porcupine-based Go program in this directory."""
 
 import json
 import platform
@@ -14,20 +14,23 @@ from localcluster.progress import Progress
 MODULE = Path(__file__).parent
 PORCUPINE = {"github.com/anishathalye/porcupine": "1.3.1"}
 BUILD = gobuild.Build(title="Building the linearizability checker", packages=(".",), linker_flags="-s -w")
-#: Seconds after which a history counts as undecided, which is no pass.
+#: After this time the verdict is Undecided, which does not count as a pass.
 TIMEOUT = 300.0
 
 
 class NoHistory(Exception):  # noqa: N818 - the name says what is wrong
-    """What was given is no history; the text is the checker's."""
+    """The file is not a valid history. The message comes from the checker."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Verdict:
-    """What the checker says; see `report` in main.go.
+    """The checker's result. See `report` in main.go.
 
-    verdict: Linearizable, NotLinearizable or Undecided. operations: how many were checked; unknown: those of them whose
-    outcome no client knows. pictures: HTML files, one for each of the first keys that are not linearizable.
+    Attributes:
+        verdict: Linearizable, NotLinearizable, or Undecided.
+        operations: Number of operations checked.
+        unknown: Number of checked operations with an unknown outcome.
+        pictures: Paths of HTML visualizations, one for each of the first keys that are not linearizable.
     """
 
     verdict: str
@@ -40,12 +43,12 @@ class Verdict:
 
     @property
     def linearizable(self) -> bool:
-        """Whether the history was proved to be; running out of time is no proof."""
+        """Whether the history was proven linearizable. False after a timeout."""
         return self.verdict == "Linearizable"
 
 
 def program(progress: Progress) -> Path:
-    """The checker, built when it is not in the cache. Raises BuildError."""
+    """Return the checker binary, building it if it is not cached. Raises BuildError."""
     gobuild.check_versions(MODULE, PORCUPINE)
     go = ensure_go(MODULE, progress)
     sources = [MODULE / "go.mod", MODULE / "go.sum", *sorted(MODULE.glob("*.go"))]
@@ -56,10 +59,10 @@ def program(progress: Progress) -> Path:
 
 
 def judge(checker: Path, history: Path, *, pictures: Path, timeout: float = TIMEOUT) -> Verdict:
-    """The verdict on a history. Raises NoHistory where the file is none."""
+    """Check a history file for up to `timeout` seconds. Raises InvalidHistory if the file is malformed."""
     argv = [str(checker), f"-timeout={timeout:f}s", f"-html={pictures}", str(history)]
-    done = subprocess.run(argv, capture_output=True, text=True, check=False)
-    if not done.stdout:
-        raise NoHistory(done.stderr.strip())
-    told = json.loads(done.stdout)
-    return Verdict(**{**told, "reasons": tuple(told["reasons"]), "pictures": tuple(told["pictures"])})
+    result = subprocess.run(argv, capture_output=True, text=True, check=False)
+    if not result.stdout:
+        raise NoHistory(result.stderr.strip())
+    report = json.loads(result.stdout)
+    return Verdict(**{**report, "reasons": tuple(report["reasons"]), "pictures": tuple(report["pictures"])})

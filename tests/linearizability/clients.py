@@ -1,8 +1,8 @@
-"""Clients that read, write and compare-and-swap the same few keys through all members of an etcd, and record it all.
+"""Clients that read, write, and compare-and-swap a few shared keys through all members, and record each operation.
 
-Each client goes on whatever the answers are, one operation at a time with a deadline, and moves between members. Every
-write writes a value of its own. A key is retired for a fresh one after a while, above all when the outcome of several
-writes to it is unknown, as the checker must try all places for each of those; retired keys are read at the end.
+Each client runs one operation at a time with a timeout, continues after errors, and switches between members.
+Every write uses a unique value. A key is retired after many operations, or after several writes with an unknown
+outcome, because the checker must try every position for each of those. Retired keys are read at the end.
 """
 
 import asyncio
@@ -22,21 +22,20 @@ from etcd_operator.core.etcd.errors import EtcdError
 from etcd_operator.core.etcd.model import Endpoint
 from linearizability.history import Kind, Operation, Recorder, outcome_of
 
-#: Seconds until an answer is given up.
 DEADLINE = 1.0
-#: How often of ten each kind is done.
+#: Operation kinds, repeated according to their relative frequency.
 MIX: tuple[Kind, ...] = ("get",) * 4 + ("put",) * 3 + ("cas",) * 3
-#: After how many operations, and after how many unknown outcomes, a key is retired.
+#: A key is retired when it reaches either limit.
 KEY_LIFE, KEY_DOUBTS = 1500, 5
-#: How often a key is asked for at the end, until it is answered.
+#: Maximum attempts for the final read of a key through one member.
 ATTEMPTS = 3
-#: The most operations that a client does through one member before it moves on.
+#: A client chooses a member again after at most this many operations.
 STAY = 20
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Answer:
-    """What etcd answered. swapped: whether the comparison held; True for puts and gets."""
+    """An etcd response. `swapped` is whether the comparison succeeded, and is always True for puts and gets."""
 
     revision: int
     swapped: bool = True
@@ -45,7 +44,7 @@ class Answer:
 
 
 class KeyClient(EtcdClient):
-    """The operator's client, and what it has no need for: revisions, and writes that depend on what is there."""
+    """Extends the operator's client with compare-and-swap and with revisions in responses."""
 
     async def write(self, endpoint: Endpoint, key: str, value: str) -> Answer:
         """Write a key. Raises EtcdError."""
@@ -54,11 +53,11 @@ class KeyClient(EtcdClient):
     async def read(self, endpoint: Endpoint, key: str) -> Answer:
         """Read a key, linearizably. Raises EtcdError."""
         request = rpc.RangeRequest(key=key.encode())
-        said = await self._call(endpoint, "KV", "Range", request, rpc.RangeResponse, DEADLINE)
-        return _found(said, said.header.revision, swapped=True)
+        response = await self._call(endpoint, "KV", "Range", request, rpc.RangeResponse, DEADLINE)
+        return _found(response, response.header.revision, swapped=True)
 
     async def swap(self, endpoint: Endpoint, key: str, expected: str | None, value: str) -> Answer:
-        """Write a key if it holds what is expected (None: if it does not exist), else read it. Raises EtcdError."""
+        """Write a key if its value is `expected` (None: the key is absent), otherwise read it. Raises EtcdError."""
         name = key.encode()
         if expected is None:
             compare = rpc.Compare(key=name, result=rpc.Compare.EQUAL, target=rpc.Compare.VERSION, version=0)
@@ -69,47 +68,48 @@ class KeyClient(EtcdClient):
             success=[rpc.RequestOp(request_put=rpc.PutRequest(key=name, value=value.encode()))],
             failure=[rpc.RequestOp(request_range=rpc.RangeRequest(key=name))],
         )
-        said = await self._call(endpoint, "KV", "Txn", request, rpc.TxnResponse, DEADLINE)
-        if said.succeeded:
-            return Answer(revision=said.header.revision)
-        return _found(said.responses[0].response_range, said.header.revision, swapped=False)
+        response = await self._call(endpoint, "KV", "Txn", request, rpc.TxnResponse, DEADLINE)
+        if response.succeeded:
+            return Answer(revision=response.header.revision)
+        return _found(response.responses[0].response_range, response.header.revision, swapped=False)
 
 
-def _found(said: Any, revision: int, *, swapped: bool) -> Answer:
-    if not said.kvs:
+def _found(response: Any, revision: int, *, swapped: bool) -> Answer:
+    if not response.kvs:
         return Answer(revision=revision, swapped=swapped)
-    held = said.kvs[0]
-    return Answer(revision=revision, swapped=swapped, found=held.value.decode(), modified=held.mod_revision)
+    pair = response.kvs[0]
+    return Answer(revision=revision, swapped=swapped, found=pair.value.decode(), modified=pair.mod_revision)
 
 
 @dataclass(kw_only=True, slots=True)
 class Key:
-    """One key that clients meet at. last: a value that it was seen to hold."""
+    """A key that all clients share. `last` is its most recently observed value."""
 
     name: str
     last: str | None = None
     operations: int = 0
     doubts: int = 0
 
-    def note(self, done: Operation) -> None:
-        """Learn from an operation on this key."""
+    def note(self, operation: Operation) -> None:
+        """Update the counters and the last value from an operation on this key."""
         self.operations += 1
-        self.doubts += done.outcome == "unknown"
-        if done.outcome in ("done", "differs"):
-            self.last = done.value if done.kind != "get" and done.outcome == "done" else done.found
+        self.doubts += operation.outcome == "unknown"
+        if operation.outcome in ("done", "differs"):
+            self.last = operation.value if operation.kind != "get" and operation.outcome == "done" else operation.found
 
     @property
     def spent(self) -> bool:
-        """Whether it is to be retired."""
         return self.operations >= KEY_LIFE or self.doubts >= KEY_DOUBTS
 
 
 @dataclass(kw_only=True, slots=True)
 class Clients:
-    """Concurrent clients between `with` and its end; then `read_all` reads every key that there ever was.
+    """Runs concurrent clients during a `with` block. Call `read_all` afterward to read every key that they used.
 
-    endpoints: the members by name as they are now. seed: of what the clients do. pace: seconds between the operations
-    of one client, on average; half of them follow at once.
+    Attributes:
+        endpoints: Returns the current endpoints by member name.
+        seed: Seed for the clients' random choices.
+        pace: Average seconds between one client's operations. Half of the operations follow without a delay.
     """
 
     endpoints: Callable[[], Mapping[str, Endpoint]]
@@ -138,16 +138,16 @@ class Clients:
         self.check()
 
     def check(self) -> None:
-        """Raise what ended the clients before their time, if anything did."""
+        """Raise the error that stopped the clients early, if any."""
         if self._failure:
             raise self._failure
 
     def read_all(self) -> list[str]:
-        """Read every key through every member; the keys that some member did not tell."""
+        """Read every key through every member, and return a description of each read that failed."""
         return asyncio.run(self._read_all())
 
     async def _read_all(self) -> list[str]:
-        silent = []
+        failed_reads = []
         async with aclosing(KeyClient(idle=60)) as client:
             for key in self._retired + self._keys:
                 for member, endpoint in sorted(self.endpoints().items()):
@@ -155,8 +155,8 @@ class Clients:
                         if await self._do(client, self.count, member, endpoint, "get", key):
                             break
                     else:
-                        silent.append(f"{key.name} through {member}")
-        return silent
+                        failed_reads.append(f"{key.name} through {member}")
+        return failed_reads
 
     def _fresh(self) -> Key:
         return Key(name=f"k{next(self._numbers):05}")
@@ -164,7 +164,7 @@ class Clients:
     def _work(self) -> None:
         try:
             asyncio.run(self._all())
-        except BaseException as error:  # noqa: BLE001 - raised by `check`, in the thread of who uses the clients
+        except BaseException as error:  # noqa: BLE001 - `check` raises it in the caller's thread
             self._failure = error
 
     async def _all(self) -> None:
@@ -173,26 +173,25 @@ class Clients:
                 clients.create_task(self._one(number))
 
     async def _one(self, number: int) -> None:
-        """One client, until it is told to stop."""
-        dice = random.Random(f"{self.seed} client {number}")
+        rng = random.Random(f"{self.seed} client {number}")
         async with aclosing(KeyClient(idle=60)) as client:
             while not self._stop.is_set():
-                member = dice.choice(sorted(self.endpoints()) or [""])
-                for _ in range(dice.randint(1, STAY)):
+                member = rng.choice(sorted(self.endpoints()) or [""])
+                for _ in range(rng.randint(1, STAY)):
                     endpoint = self.endpoints().get(member)
                     if endpoint is not None and not self._stop.is_set():
-                        await self._do(client, number, member, endpoint, dice.choice(MIX), self._key(dice))
-                    await asyncio.sleep(dice.choice((0, dice.uniform(0, 4 * self.pace))))
+                        await self._do(client, number, member, endpoint, rng.choice(MIX), self._key(rng))
+                    await asyncio.sleep(rng.choice((0, rng.uniform(0, 4 * self.pace))))
 
-    def _key(self, dice: random.Random) -> Key:
-        place = dice.randrange(len(self._keys))
-        if self._keys[place].spent:
-            self._retired.append(self._keys[place])
-            self._keys[place] = self._fresh()
-        return self._keys[place]
+    def _key(self, rng: random.Random) -> Key:
+        index = rng.randrange(len(self._keys))
+        if self._keys[index].spent:
+            self._retired.append(self._keys[index])
+            self._keys[index] = self._fresh()
+        return self._keys[index]
 
     async def _do(self, client: KeyClient, number: int, member: str, endpoint: Endpoint, kind: Kind, key: Key) -> bool:
-        """Do one operation and record it; whether it was answered."""
+        """Run and record one operation. Return whether it completed without an error."""
         value = f"v{next(self._numbers)}" if kind != "get" else ""
         expected = key.last if kind == "cas" else None
         answer, error = None, None
@@ -207,7 +206,7 @@ class Clients:
                     answer = await client.swap(endpoint, key.name, expected, value)
         except EtcdError as failed:
             error = failed
-        done = Operation(
+        operation = Operation(
             client=number,
             kind=kind,
             key=key.name,
@@ -222,6 +221,6 @@ class Clients:
             member=member,
             error=f"{error.kind}: {error.detail}" if error else "",
         )
-        self.recorder.note(done)
-        key.note(done)
+        self.recorder.note(operation)
+        key.note(operation)
         return answer is not None

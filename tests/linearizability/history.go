@@ -10,21 +10,21 @@ import (
 
 // The outcomes of an operation.
 const (
-	// done: etcd answered; a read found Found, a write took effect.
+	// done: the operation succeeded. A read returned Found, or a write took effect.
 	done = "done"
-	// differs: a compare-and-swap found another value, Found, and changed nothing.
+	// differs: a compare-and-swap found a different value (Found) and changed nothing.
 	differs = "differs"
-	// unknown: no answer, or one that tells nothing: a write may take effect at any later time, or never.
+	// unknown: the response was missing or inconclusive. A write may take effect at any later time, or never.
 	unknown = "unknown"
-	// none: it certainly had no effect, so there is nothing to check.
+	// none: the operation definitely had no effect, so it is not checked.
 	none = "none"
 )
 
-// operation is one line of a history. Times are nanoseconds of one monotonic clock; values are unique for each write.
+// operation is one line of a history. Times are nanoseconds on one monotonic clock. Each write has a unique value.
 //
-// Kind is put, get or cas. Value is what a put or cas writes; Expected is what a cas compares with, Found what a get or a
-// cas that differs found; nil where there is no such key. Revision is that of etcd's answer's header, Modified the
-// revision at which the value found was written; 0 where it was not told.
+// Kind is put, get, or cas. Value is the value that a put or cas writes. Expected is the value that a cas compares
+// with, and Found is the value that a get or a failed cas read; nil means that the key does not exist. Revision comes
+// from the response header, and Modified is the revision at which Found was written; 0 means not reported.
 type operation struct {
 	Client   int     `json:"client"`
 	Kind     string  `json:"kind"`
@@ -44,7 +44,7 @@ func (op operation) writes() bool {
 	return op.Kind != "get"
 }
 
-// read returns the operations of a file that may have had an effect or that read something, or what is wrong with it.
+// read validates a history file and returns the completed reads and the writes that may have been executed.
 func read(path string) ([]operation, error) {
 	file, err := os.Open(path)
 	if err != nil {

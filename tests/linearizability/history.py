@@ -1,4 +1,4 @@
-"""A history: what concurrent clients asked of etcd, when, and how it ended; lines of JSON, as history.go reads them."""
+"""Records the operations of concurrent clients, with times and outcomes, as JSON lines for history.go."""
 
 import json
 import threading
@@ -10,12 +10,12 @@ from typing import Literal, Self, TextIO
 from etcd_operator.core.etcd.errors import EtcdError
 
 Kind = Literal["put", "get", "cas"]
-#: done: it took effect, or was answered; differs: a compare-and-swap found another value; unknown: it may take effect
-#: at any later time, or never; none: it certainly had no effect.
+#: done: the operation succeeded. differs: a compare-and-swap found a different value.
+#: unknown: the write may take effect at any later time, or never. none: the operation definitely had no effect.
 Outcome = Literal["done", "differs", "unknown", "none"]
 
-#: Failures of a write that prove that it never reached etcd's log: no connection came about, or the member refused the
-#: call before it looked at it. All others leave it open, those of etcd's own answers included.
+#: Errors that prove that a write never reached etcd's log: the connection was refused, or the member rejected the call
+#: before processing it. Any other error leaves the outcome unknown, even if etcd itself returned it.
 NO_EFFECT = frozenset({"refused", "is_learner"})
 
 
@@ -28,7 +28,7 @@ class Operation:
     key: str
     outcome: Outcome
     call: int
-    # `return` is a word of Python's.
+    # Serialized as `return`, which is a Python keyword.
     returned: int
     value: str = ""
     expected: str | None = None
@@ -36,21 +36,18 @@ class Operation:
     revision: int = 0
     modified: int = 0
     member: str = ""
-    #: Why it was not answered, for people; the checker does not read it.
+    #: The error text, for debugging. The checker ignores it.
     error: str = ""
 
 
-def outcome_of(kind: Kind, ended: bool | EtcdError | None) -> Outcome:
-    """How an operation ended: answered (for a compare-and-swap: whether it swapped), or with an error.
-
-    When in doubt, unknown.
-    """
-    match ended:
+def outcome_of(kind: Kind, result: bool | EtcdError | None) -> Outcome:
+    """Classify a result: True for success, False for a failed comparison, or an error. The default is "unknown"."""
+    match result:
         case True:
             return "done"
         case False:
             return "differs"
-        case EtcdError(kind=why) if kind == "get" or why in NO_EFFECT:
+        case EtcdError(kind=error_kind) if kind == "get" or error_kind in NO_EFFECT:
             return "none"
         case _:
             return "unknown"
@@ -58,10 +55,10 @@ def outcome_of(kind: Kind, ended: bool | EtcdError | None) -> Outcome:
 
 @dataclass(kw_only=True, slots=True)
 class Recorder:
-    """Writes operations to a file, from any thread, and counts them; between `with` and its end."""
+    """A thread-safe context manager that writes operations to a file and counts them."""
 
     path: Path
-    #: How many ended how.
+    #: Number of operations by kind and outcome.
     counts: Counter[tuple[Kind, Outcome]] = field(default_factory=Counter)
     _file: TextIO = field(init=False)
     _lock: threading.Lock = field(default_factory=threading.Lock)
@@ -74,7 +71,7 @@ class Recorder:
         self._file.close()
 
     def note(self, operation: Operation) -> None:
-        """Add an operation that has ended."""
+        """Append a finished operation."""
         line = asdict(operation)
         line["return"] = line.pop("returned")
         with self._lock:
@@ -83,7 +80,7 @@ class Recorder:
 
     @property
     def acknowledged(self) -> int:
-        """How many were answered by etcd as done, or as compared and different."""
+        """Number of operations with the outcome "done" or "differs"."""
         return sum(count for (_, outcome), count in self.counts.items() if outcome in ("done", "differs"))
 
     def __str__(self) -> str:

@@ -1,10 +1,10 @@
-// Judges a history of etcd operations, recorded by concurrent clients: is it linearizable?
+// Command linearizability checks whether a history of concurrent etcd operations is linearizable.
 //
 //	linearizability [-timeout 5m] [-html FOLDER] HISTORY.jsonl
 //
-// Prints one line of JSON, see report. Each key is checked as a register by Porcupine, then the revisions that etcd told
-// are checked over all keys (revisions.go). Ends with 0 when nothing speaks against it, 1 when it is not linearizable,
-// 2 when time ran out before that was known, 3 when the file is no such history.
+// It prints one line of JSON (see report). Porcupine checks each key as a register, and revisions.go then checks the
+// revisions across all keys. The exit code is 0 if the history is linearizable, 1 if it is not, 2 if the check timed
+// out, and 3 if the file is not a valid history.
 package main
 
 import (
@@ -26,13 +26,13 @@ const (
 	undecided       = "Undecided"
 )
 
-// maxReasons limits how many findings of a kind are told; the first one is what a person looks into.
+// maxReasons limits the reported findings of each kind. The first finding is the one to investigate.
 const maxReasons = 10
 
-// report is what is printed.
+// report is the program's output.
 //
-// Operations counts what was checked, Unknown those among it whose outcome no client knows. Reasons say what is wrong,
-// or which keys were not decided; Pictures are HTML files that show the keys that are not linearizable.
+// Operations counts the checked operations, and Unknown counts those with an unknown outcome. Reasons lists the
+// violations and the undecided keys. Pictures lists HTML visualizations of the keys that are not linearizable.
 type report struct {
 	Verdict    string   `json:"verdict"`
 	Operations int      `json:"operations"`
@@ -66,7 +66,7 @@ func main() {
 	os.Exit(map[string]int{linearizable: 0, notLinearizable: 1, undecided: 2}[told.Verdict])
 }
 
-// judge checks key after key, then the revisions. A verdict other than linearizable never becomes better by what follows.
+// judge checks each key and then the revisions. A later check never improves the verdict.
 func judge(history []operation, timeout time.Duration, folder string) (report, error) {
 	began := time.Now()
 	told := report{Verdict: linearizable, Operations: len(history), Reasons: []string{}, Pictures: []string{}}
@@ -79,7 +79,7 @@ func judge(history []operation, timeout time.Duration, folder string) (report, e
 	told.Keys = len(byKey)
 	for _, key := range sorted(byKey) {
 		left := timeout - time.Since(began)
-		if left <= 0 { // to Porcupine, no time is no limit
+		if left <= 0 { // Porcupine treats a zero timeout as unlimited.
 			told.worsen(undecided, "key "+key+": not checked, time ran out")
 			continue
 		}
@@ -106,7 +106,7 @@ func judge(history []operation, timeout time.Duration, folder string) (report, e
 	return told, nil
 }
 
-// worsen notes a finding; what is proved wrong stays wrong, whatever else could not be decided.
+// worsen records a finding. An undecided result never replaces a proven violation.
 func (told *report) worsen(verdict, reason string) {
 	if told.Verdict != notLinearizable {
 		told.Verdict = verdict

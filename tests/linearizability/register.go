@@ -7,7 +7,7 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// value is what a key holds; the zero value is that of a key that does not exist.
+// value is the content of a key. The zero value means that the key does not exist.
 type value struct {
 	exists bool
 	text   string
@@ -20,9 +20,9 @@ func of(text *string) value {
 	return value{exists: true, text: *text}
 }
 
-// register is Porcupine's model of one key. As every write writes a value of its own, comparing values is as strict as
-// comparing revisions, and a compare-and-swap of which nobody knows how it ended does what the state says: it can be
-// put where its comparison fails, or last of all, where nobody sees what it did. So a model without choices will do.
+// register is the Porcupine model of one key. Each write has a unique value, so comparing values is as strict as
+// comparing revisions. A deterministic model is sufficient: a compare-and-swap with an unknown outcome that had no
+// effect can be ordered where its comparison fails, or last, where no read observes it.
 var register = porcupine.Model{
 	Init: func() any { return value{} },
 	Step: func(state, input, _ any) (bool, any) { return step(state.(value), input.(operation)) },
@@ -37,7 +37,7 @@ var register = porcupine.Model{
 	},
 }
 
-// step tells whether an operation can have ended as it did in this state, and the state after it.
+// step reports whether the operation's outcome is possible in the given state, and returns the next state.
 func step(held value, op operation) (bool, value) {
 	switch op.Kind {
 	case "get":
@@ -56,7 +56,7 @@ func step(held value, op operation) (bool, value) {
 	}
 }
 
-// intervals turns one key's history into Porcupine's: what nobody knows the end of lasts until after all else.
+// intervals converts one key's history for Porcupine. Operations with an unknown outcome return after all others.
 func intervals(history []operation) []porcupine.Operation {
 	end, clients := int64(math.MinInt64), 0
 	for _, op := range history {
@@ -66,7 +66,7 @@ func intervals(history []operation) []porcupine.Operation {
 	for _, op := range history {
 		one := porcupine.Operation{ClientId: op.Client, Input: op, Call: op.Call, Return: op.Return}
 		if op.Outcome == unknown {
-			clients++ // a row of its own in a picture, as its client goes on
+			clients++ // Use a separate row in the visualization, because the client continues.
 			one.ClientId, one.Return = clients, end+1
 		}
 		all = append(all, one)

@@ -5,8 +5,8 @@ import (
 	"sort"
 )
 
-// revisionsWrong checks what etcd promises beyond each key: all writes have one order, their revisions, and no answer
-// tells of an older state than one that was complete before it was asked for. A key-by-key check does not see that.
+// revisionsWrong checks the guarantees that a per-key check misses: revisions totally order all writes, and no
+// response is older than an operation that completed before the request began.
 func revisionsWrong(history []operation) []string {
 	told := make([]operation, 0, len(history))
 	for _, op := range history {
@@ -18,7 +18,7 @@ func revisionsWrong(history []operation) []string {
 	return append(wrong, turnedBack(told)...)
 }
 
-// wrote tells whether an operation certainly made a revision of its own.
+// wrote reports whether an operation definitely created a revision.
 func wrote(op operation) bool {
 	return op.writes() && op.Outcome == done
 }
@@ -39,7 +39,7 @@ func sharedRevisions(told []operation) (wrong []string) {
 	return wrong
 }
 
-// wrongOrigins finds values that were told to have been written at different revisions, or later than the answer.
+// wrongOrigins finds values whose modification revision is inconsistent or newer than the response's revision.
 func wrongOrigins(told []operation) (wrong []string) {
 	origin := map[string]int64{}
 	note := func(text string, revision int64) {
@@ -63,7 +63,7 @@ func wrongOrigins(told []operation) (wrong []string) {
 	return wrong
 }
 
-// turnedBack finds answers that are older than one that had been given before they were asked for.
+// turnedBack finds responses with an older revision than a response that was returned before the request began.
 func turnedBack(told []operation) (wrong []string) {
 	called, returned := append([]operation{}, told...), append([]operation{}, told...)
 	sort.Slice(called, func(a, b int) bool { return called[a].Call < called[b].Call })

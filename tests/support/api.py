@@ -1,4 +1,4 @@
-"""A stand-in for the API server behind `Kube`: objects with versions, labels and preconditions, and who wrote what."""
+"""A fake `Kube` that supports resource versions, label selectors and preconditions."""
 
 import copy
 from typing import Any
@@ -11,36 +11,36 @@ Address = tuple[str, str, str]
 
 
 class Api:
-    """The objects by kind, namespace and name; `writes` and `events` tell what the controllers did."""
+    """Stores objects by kind, namespace and name, and logs controller activity in `writes` and `events`."""
 
     def __init__(self) -> None:
         self.objects: dict[Address, Manifest] = {}
         self.writes: list[str] = []
         self.events: list[str] = []
         self.reads = 0
-        #: What is refused: a kind, and the message.
+        #: Kinds that `create` rejects, mapped to the error message.
         self.refuses: dict[str, str] = {}
-        #: The time that new objects get.
+        #: The timestamp for creations and deletions.
         self.now = "2026-11-21T09:00:00Z"
         self._version = 0
 
     def put(self, manifest: Manifest) -> Manifest:
-        """Have an object be just so."""
+        """Store an object without checking preconditions or logging a write."""
         self._version += 1
         given = manifest["metadata"]
-        usual = {"namespace": "ns", "uid": f"u-{given['name']}", "generation": 1, "creationTimestamp": self.now}
-        made = copy.deepcopy({**manifest, "metadata": {**usual, **given, "resourceVersion": str(self._version)}})
-        self.objects[made["kind"], made["metadata"]["namespace"], given["name"]] = made
-        return copy.deepcopy(made)
+        defaults = {"namespace": "ns", "uid": f"u-{given['name']}", "generation": 1, "creationTimestamp": self.now}
+        stored = copy.deepcopy({**manifest, "metadata": {**defaults, **given, "resourceVersion": str(self._version)}})
+        self.objects[stored["kind"], stored["metadata"]["namespace"], given["name"]] = stored
+        return copy.deepcopy(stored)
 
     def named(self, kind: str, name: str) -> Manifest:
         return self.objects[kind, "ns", name]
 
     def change(self, kind: str, name: str, patch: Manifest) -> None:
-        """As a person, or another controller, patches it."""
+        """Apply a merge patch as an external change."""
         self.put(merged(self.named(kind, name), patch))
 
-    # --- as `Kube`
+    # --- `Kube` interface
 
     async def get(self, resource: Resource, namespace: str, name: str) -> Manifest | None:
         self.reads += 1
@@ -50,14 +50,14 @@ class Api:
         self, resource: Resource, namespace: str | None, *, labels: dict[str, str] | None = None, **_: Any
     ) -> list[Manifest]:
         self.reads += 1
-        found = [
-            each
-            for (kind, home, _), each in sorted(self.objects.items())
+        result = [
+            item
+            for (kind, object_namespace, _), item in sorted(self.objects.items())
             if kind == resource.kind
-            and namespace in (None, home)
-            and (labels or {}).items() <= (each["metadata"].get("labels") or {}).items()
+            and namespace in (None, object_namespace)
+            and (labels or {}).items() <= (item["metadata"].get("labels") or {}).items()
         ]
-        return copy.deepcopy(found)
+        return copy.deepcopy(result)
 
     async def create(self, manifest: Manifest) -> Manifest:
         metadata, kind = manifest["metadata"], manifest["kind"]
@@ -70,27 +70,27 @@ class Api:
 
     async def patch(self, resource: Resource, namespace: str, name: str, patch: Manifest, *, kind: str) -> Manifest:
         assert kind == "merge"
-        standing = self.objects.get((resource.kind, namespace, name))
-        if standing is None:
+        existing = self.objects.get((resource.kind, namespace, name))
+        if existing is None:
             raise NotFound(status=404, reason="NotFound", message=name)
         version = patch.get("metadata", {}).get("resourceVersion")
-        if version not in (None, standing["metadata"]["resourceVersion"]):
+        if version not in (None, existing["metadata"]["resourceVersion"]):
             raise Conflict(status=409, reason="Conflict", message="somebody was faster")
         self.writes.append(f"patch {resource.kind} {name}")
-        return self._settled(merged(standing, patch))
+        return self._settled(merged(existing, patch))
 
     async def delete(
         self, resource: Resource, namespace: str, name: str, *, uid: str | None = None, propagation: str = ""
     ) -> bool:
-        standing = self.objects.get((resource.kind, namespace, name))
-        if standing is None or uid not in (None, standing["metadata"]["uid"]):
+        existing = self.objects.get((resource.kind, namespace, name))
+        if existing is None or uid not in (None, existing["metadata"]["uid"]):
             return False
         self.writes.append(f"delete {resource.kind} {name}")
-        self._settled(merged(standing, {"metadata": {"deletionTimestamp": self.now}}))
+        self._settled(merged(existing, {"metadata": {"deletionTimestamp": self.now}}))
         return True
 
     def _settled(self, manifest: Manifest) -> Manifest:
-        """Put it, unless it is being deleted and nothing holds it any more."""
+        """Store the object, or remove it if it is terminating and has no finalizers."""
         made, metadata = self.put(manifest), manifest["metadata"]
         if metadata.get("deletionTimestamp") and not metadata.get("finalizers"):
             del self.objects[made["kind"], metadata["namespace"], metadata["name"]]
@@ -98,13 +98,13 @@ class Api:
 
     async def apply_status(self, manifest: Manifest) -> Manifest:
         metadata, kind = manifest["metadata"], resource_of(manifest).kind
-        standing = self.objects.get((kind, metadata["namespace"], metadata["name"]))
-        if standing is None:
+        existing = self.objects.get((kind, metadata["namespace"], metadata["name"]))
+        if existing is None:
             raise NotFound(status=404, reason="NotFound", message=metadata["name"])
         self.writes.append(f"status {kind} {metadata['name']}")
-        return self.put({**standing, "status": manifest["status"]})
+        return self.put({**existing, "status": manifest["status"]})
 
-    # --- as `EventRecorder`
+    # --- `EventRecorder` interface
 
     def emit(self, _: Manifest, __: str, reason: str, message: str) -> None:
         self.events.append(f"{reason}: {message}")

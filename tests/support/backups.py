@@ -1,4 +1,4 @@
-"""EtcdBackups for unit tests: the objects that a round reads, and pods with their last words."""
+"""Builders for EtcdBackup observations, Jobs and pods."""
 
 from datetime import UTC, datetime
 from typing import Any
@@ -37,13 +37,15 @@ def raw_backup(**spec: Any) -> dict[str, Any]:
     }
 
 
-def cluster(**told: Any) -> EtcdCluster:
-    known = {
+def cluster(**status: Any) -> EtcdCluster:
+    defaults = {
         "clusterID": "5b76b8cb1ea6d3b1",
         "bootstrap": {"clusterID": "5b76b8cb1ea6d3b1", "incarnation": "i1"},
         "endpoints": {"members": MEMBERS},
     }
-    return EtcdCluster.model_validate({"metadata": {"name": "tenant-a", "namespace": "home"}, "status": known | told})
+    return EtcdCluster.model_validate(
+        {"metadata": {"name": "tenant-a", "namespace": "home"}, "status": defaults | status}
+    )
 
 
 def seen(*, spec: dict[str, Any] | None = None, **given: Any) -> Observation:
@@ -53,15 +55,18 @@ def seen(*, spec: dict[str, Any] | None = None, **given: Any) -> Observation:
 
 
 def job(condition: str = "") -> dict[str, Any]:
-    told = [{"type": condition, "status": "True"}] if condition else []
-    return {"metadata": {"name": "j", "creationTimestamp": "2026-12-01T11:59:50Z"}, "status": {"conditions": told}}
+    conditions = [{"type": condition, "status": "True"}] if condition else []
+    return {
+        "metadata": {"name": "j", "creationTimestamp": "2026-12-01T11:59:50Z"},
+        "status": {"conditions": conditions},
+    }
 
 
-def pod(phase: str, said: str = "", **told: Any) -> dict[str, Any]:
+def pod(phase: str, said: str = "", **status: Any) -> dict[str, Any]:
     state: dict[str, Any] = {"running": {}} if phase == "Running" else {}
     if phase in ("Failed", "Succeeded"):
         state = {"terminated": {"message": said, "reason": "Error", "exitCode": int(phase == "Failed")}}
-    return {"metadata": {"name": "p"}, "status": {"phase": phase, "containerStatuses": [saving(state)], **told}}
+    return {"metadata": {"name": "p"}, "status": {"phase": phase, "containerStatuses": [saving(state)], **status}}
 
 
 def saving(state: dict[str, Any]) -> dict[str, Any]:

@@ -1,7 +1,7 @@
-"""Observations with good defaults: a cluster of three at rest, from which a test differs in one line.
+"""Builders for EtcdCluster observations.
 
-`observation()` has every object that the operator makes, built by its own builders, and every member answering;
-the functions below give the same picture with one thing changed.
+`observation()` returns a healthy three-member cluster in steady state, built with the operator's own resource builders.
+Functions such as `with_spec` and `without` return a copy with one change.
 """
 
 import copy
@@ -43,28 +43,28 @@ from etcd_operator.core.kube.views import secret_data
 from etcd_operator.core.pki import Authority, Leaf, issue, new_authority
 
 NOW = datetime(2026, 11, 21, 12, 0, 0, tzinfo=UTC)
-#: When everything was made, and when its bootstrap was recorded.
+#: When the objects were created, and when the bootstrap was recorded.
 EARLIER, RECORDED = "2026-11-21T09:00:00Z", "2026-11-21T10:00:00Z"
 UID, INCARNATION, FRESH = "uid-a", "first", "fresh"
 LOGIN = Login("stats", "nobody-knows")
 NAMES = Names(name="a", namespace="ns", domain="cluster.local")
-#: What has nothing to do with the proxy is tried without.
+#: The proxy is disabled unless a test enables it.
 NO_PROXY = {"proxy": {"enabled": False}}
 TLS_OFF = {"peer": {"mode": "Off"}, "client": {"mode": "Off"}}
 
 
 def etcd_cluster(*, members: int = 3, status: Mapping[str, Any] | None = None, **spec: Any) -> EtcdCluster:
-    """An EtcdCluster named `a`; `spec` and `status` as in YAML."""
+    """Build an EtcdCluster named `a`. `spec` and `status` use the YAML field names."""
     metadata = {"name": "a", "namespace": "ns", "uid": UID, "generation": 1}
     manifest = {"metadata": metadata, "spec": {"members": members, **NO_PROXY, **spec}, "status": dict(status or {})}
     return EtcdCluster.model_validate(manifest)
 
 
 def blueprint(*, cluster_id: str | None = "", incarnation: str = INCARNATION, **spec: Any) -> DesiredCluster:
-    """The blueprint of a founded cluster; `cluster_id=None` for one that was not recorded yet."""
+    """Build the desired state. `cluster_id` is computed if "", and None means that the bootstrap is not recorded."""
     wanted = EtcdClusterSpec.model_validate({"members": 3, **NO_PROXY, **spec})
     revision = revision_of(settled_json(wanted), "")
-    made = DesiredCluster(
+    desired = DesiredCluster(
         names=NAMES,
         uid=UID,
         spec=wanted,
@@ -76,16 +76,18 @@ def blueprint(*, cluster_id: str | None = "", incarnation: str = INCARNATION, **
         target_revision=revision,
     )
     if cluster_id is None:
-        return made
-    seats = {
-        member: MemberRecord(directory_id=incarnation, member_id=f"{member_id(made, member):x}")
-        for member in made.members
+        return desired
+    member_records = {
+        member: MemberRecord(directory_id=incarnation, member_id=f"{member_id(desired, member):x}")
+        for member in desired.members
     }
-    return replace(made, cluster_id=cluster_id or made.founding_id, recorded_at=RECORDED, member_records=seats)
+    return replace(
+        desired, cluster_id=cluster_id or desired.founding_id, recorded_at=RECORDED, member_records=member_records
+    )
 
 
 def live(manifest: Manifest, **metadata: Any) -> Manifest:
-    """A manifest as the API server has it."""
+    """Add the metadata that the API server sets on a stored object."""
     kind, name = manifest["kind"], manifest["metadata"]["name"]
     added = {"uid": f"uid-{kind}-{name}", "resourceVersion": "7", "creationTimestamp": EARLIER}
     return {**copy.deepcopy(manifest), "metadata": {**copy.deepcopy(manifest["metadata"]), **added, **metadata}}
@@ -94,7 +96,7 @@ def live(manifest: Manifest, **metadata: Any) -> Manifest:
 def observation(
     *, members: int = 3, recorded: bool = True, status: Mapping[str, Any] | None = None, **spec: Any
 ) -> Observation:
-    """A cluster that is as its spec asks, and well; `recorded=False`: all have joined, and it is to be recorded."""
+    """Build a healthy cluster. With `recorded=False`, all members have joined but the bootstrap is not recorded."""
     desired = blueprint(members=members, cluster_id="" if recorded else None, **spec)
     proof = {"bootstrap": {"clusterID": desired.cluster_id, "incarnation": INCARNATION, "recordedAt": RECORDED}}
     return Observation(
@@ -109,7 +111,7 @@ def observation(
 
 
 def unfounded(*, members: int = 3, **spec: Any) -> Observation:
-    """An EtcdCluster right after it was applied."""
+    """Build a newly applied EtcdCluster that has no objects yet."""
     cluster = etcd_cluster(members=members, **spec)
     return Observation(
         at=NOW, cluster=cluster, names=NAMES, objects=Objects(), fresh_incarnation=FRESH, fresh_login=LOGIN
@@ -120,11 +122,11 @@ def judged(observed: Observation) -> ClusterState:
     return ClusterState.of(observed)
 
 
-# --- one thing changed ------------------------------------------------------------------------------------------------
+# --- modifiers --------------------------------------------------------------------------------------------------------
 
 
 def with_spec(seen: Observation, **spec: Any) -> Observation:
-    """The user edited the spec since."""
+    """Replace top-level spec fields without updating the cluster's objects."""
     before = seen.cluster.spec.model_dump(by_alias=True, exclude_none=True, mode="json")
     cluster = seen.cluster.model_copy(update={"spec": EtcdClusterSpec.model_validate({**before, **spec})})
     return replace(seen, cluster=cluster)
@@ -135,64 +137,66 @@ def without_status(observed: Observation) -> Observation:
 
 
 def with_object(observed: Observation, kind: str, manifest: Manifest) -> Observation:
-    """`kind` is a field of `Objects`, such as `stateful_sets`."""
+    """Add or replace an object. `kind` is a field of `Objects`, such as `stateful_sets`."""
     named: Any = {**getattr(observed.objects, kind), manifest["metadata"]["name"]: manifest}
     return replace(observed, objects=replace(observed.objects, **{kind: named}))
 
 
 def without(observed: Observation, kind: str, *names: str) -> Observation:
-    """Objects that are not there; all of the kind when none is named."""
-    kept: Any = {name: each for name, each in getattr(observed.objects, kind).items() if names and name not in names}
-    return replace(observed, objects=replace(observed.objects, **{kind: kept}))
+    """Remove the named objects, or all objects of the kind if no names are given."""
+    remaining: Any = {
+        name: item for name, item in getattr(observed.objects, kind).items() if names and name not in names
+    }
+    return replace(observed, objects=replace(observed.objects, **{kind: remaining}))
 
 
 def edited(observed: Observation, kind: str, name: str, edit: Callable[[Manifest], object]) -> Observation:
-    """The object after `edit` changed it in place."""
+    """Replace an object with a copy that `edit` has modified in place."""
     manifest = copy.deepcopy(getattr(observed.objects, kind)[name])
     edit(manifest)
     return with_object(observed, kind, manifest)
 
 
 def annotated(seen: Observation, kind: str, name: str, **changes: str | None) -> Observation:
-    """Annotations of the project's own, by what follows the slash (`_` for `-`); `None` takes one away."""
+    """Set operator annotations. Keys omit the group prefix and use `_` for `-`. None removes an annotation."""
 
     def edit(manifest: Manifest) -> None:
-        found = manifest["metadata"].setdefault("annotations", {})
+        annotations = manifest["metadata"].setdefault("annotations", {})
         for key, value in changes.items():
             full = f"{n.GROUP}/{key.replace('_', '-')}"
-            found.pop(full, None) if value is None else found.__setitem__(full, value)
+            annotations.pop(full, None) if value is None else annotations.__setitem__(full, value)
 
     return edited(seen, kind, name, edit)
 
 
 def with_answer(observed: Observation, member: str, answered: Answer | None) -> Observation:
-    """What the member answered; `None`: it was not asked."""
-    answers = {name: each for name, each in observed.answers.items() if name != member}
+    """Set a member's probe response. None means that the member was not probed."""
+    answers = {name: response for name, response in observed.answers.items() if name != member}
     return replace(observed, answers=answers if answered is None else {**answers, member: answered})
 
 
 def with_pod(seen: Observation, member: str, **changes: Any) -> Observation:
-    """The member's pod, changed as `pod` tells; its annotations stay unless they are given."""
+    """Rebuild a member's pod with these arguments to `pod`. Annotations are preserved unless given."""
     annotations = seen.objects.pods[member]["metadata"]["annotations"]
     return with_object(seen, "pods", pod(member, **{"annotations": annotations, **changes}))
 
 
 def down(observed: Observation, *members: str) -> Observation:
-    """Members whose pods are gone; those that are left have a leader while they are a majority."""
+    """Remove these members' pods. The other members keep their leader only if they are a majority."""
     left = set(observed.answers) - set(members)
     observed = without(observed, "pods", *members)
-    answers = {name: each for name, each in observed.answers.items() if name in left}
+    answers = {name: response for name, response in observed.answers.items() if name in left}
     if len(left) <= len(observed.answers) // 2:
-        answers = {name: leaderless(each) for name, each in answers.items()}
+        answers = {name: leaderless(response) for name, response in answers.items()}
     return replace(observed, answers=answers)
 
 
 def complaining(observed: Observation, kind: str, name: str, reason: str, message: str) -> Observation:
-    complaint = WarningEvent(kind=kind, name=name, reason=reason, message=message)
-    return replace(observed, complaints=(*observed.complaints, complaint))
+    warning = WarningEvent(kind=kind, name=name, reason=reason, message=message)
+    return replace(observed, complaints=(*observed.complaints, warning))
 
 
-# --- what members answer ----------------------------------------------------------------------------------------------
+# --- member responses -------------------------------------------------------------------------------------------------
 
 
 def member_id(desired: DesiredCluster, member: str) -> int:
@@ -202,7 +206,7 @@ def member_id(desired: DesiredCluster, member: str) -> int:
 def member_list(
     desired: DesiredCluster, *, unpublished: Iterable[str] = (), learners: Iterable[str] = ()
 ) -> MemberList:
-    """etcd's member list: founders have a name from the start, client URLs once they have published themselves."""
+    """Build etcd's member list. Initial members always have a name, but client URLs only after publishing them."""
     return MemberList(
         cluster_id=int(desired.cluster_id or desired.founding_id, 16),
         members=tuple(
@@ -219,8 +223,8 @@ def member_list(
 
 
 def answer(plan: DesiredCluster, member: str, *, listed: MemberList | None = None, **report: Any) -> Answer:
-    """A healthy answer; `report` changes fields of the MemberReport. The first member leads."""
-    told = {
+    """Build a healthy response in which the first member is the leader. `report` overrides MemberReport fields."""
+    fields = {
         "cluster_id": int(plan.cluster_id or plan.founding_id, 16),
         "member_id": member_id(plan, member),
         "version": plan.spec.version,
@@ -234,7 +238,7 @@ def answer(plan: DesiredCluster, member: str, *, listed: MemberList | None = Non
         "db_size_in_use": 11 * 2**20,
     }
     return Answer(
-        status=MemberReport(**{**told, **report}),
+        status=MemberReport(**{**fields, **report}),
         members=listed or member_list(plan),
         linearizable=True,
         error=None,
@@ -242,12 +246,12 @@ def answer(plan: DesiredCluster, member: str, *, listed: MemberList | None = Non
     )
 
 
-def leaderless(answered: Answer) -> Answer:
-    """The same member without a quorum."""
-    assert answered.status is not None
+def leaderless(response: Answer) -> Answer:
+    """Return the same member's response after it has lost quorum."""
+    assert response.status is not None
     return replace(
-        answered,
-        status=replace(answered.status, leader_id=0),
+        response,
+        status=replace(response.status, leader_id=0),
         linearizable=False,
         error=EtcdError("no_leader", "no leader"),
     )
@@ -270,9 +274,9 @@ def pod(
     node: str | None = None,
     **metadata: Any,
 ) -> Manifest:
-    """A member's pod, running and ready; `state` is the container's, `metadata` replaces fields of that name."""
+    """Build a member pod, running and ready by default. `state` is the container state; `metadata` overrides fields."""
     controller = {"kind": "StatefulSet", "name": "a", "uid": "uid-StatefulSet-a", "controller": True}
-    made = {
+    fields = {
         "name": member,
         "namespace": "ns",
         "uid": f"uid-Pod-{member}",
@@ -286,7 +290,7 @@ def pod(
     return {
         "apiVersion": "v1",
         "kind": "Pod",
-        "metadata": {**made, **metadata},
+        "metadata": {**fields, **metadata},
         "spec": {"nodeName": node or f"node-{member}", "containers": [{"name": "etcd", "image": "etcd:v3"}]},
         "status": {
             "podIP": "10.0.0.1",
@@ -297,12 +301,12 @@ def pod(
 
 
 def terminated(message: str = "", code: int = 1, reason: str = "Error") -> dict[str, Any]:
-    """The state of a container that ended."""
+    """Build the state of a terminated container."""
     return {"terminated": {"exitCode": code, "reason": reason, "message": message}}
 
 
 def claim(plan: DesiredCluster, member: str, *, phase: str = "Bound", **annotations: str) -> Manifest:
-    """A member's volume claim, recorded where the blueprint is."""
+    """Build a member's claim. It carries a volume record if the cluster is bootstrapped."""
     recorded = {
         n.ORIGIN: plan.names.origin,
         n.CLUSTER_ID: plan.cluster_id,
@@ -314,12 +318,12 @@ def claim(plan: DesiredCluster, member: str, *, phase: str = "Bound", **annotati
         n.TLS_MODES: f"{plan.spec.tls.peer.mode}/{plan.spec.tls.client.mode}",
     }
     metadata = {"name": f"data-{member}", "namespace": "ns", "labels": n.object_labels("a")}
-    found = {**(recorded if plan.bootstrapped else {}), **annotations}
+    fields = {**(recorded if plan.bootstrapped else {}), **annotations}
     storage = {"storage": str(plan.spec.storage.size)}
     bound = {"volumeName": f"pv-{member}"} if phase == "Bound" else {}
     spec, capacity = {"resources": {"requests": storage}, **bound}, {"capacity": dict(storage)} if bound else {}
     manifest = {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata, "spec": spec}
-    return live({**manifest, "status": {"phase": phase, **capacity}}, annotations=found)
+    return live({**manifest, "status": {"phase": phase, **capacity}}, annotations=fields)
 
 
 def _objects(desired: DesiredCluster) -> Objects:
@@ -331,7 +335,7 @@ def _objects(desired: DesiredCluster) -> Objects:
     return Objects(
         stateful_sets=_named([live(with_hash(stateful_set(desired)))]),
         config_maps=_named([live(with_hash(config_map(desired)))]),
-        services=_named(live(with_hash(each)) for each in (peer_service(desired), service) if each),
+        services=_named(live(with_hash(item)) for item in (peer_service(desired), service) if item),
         secrets=secrets(desired),
         disruption_budgets=_named([live(with_hash(budget))] if budget else []),
         network_policies=_named([live(with_hash(policy))] if policy else []),
@@ -341,10 +345,10 @@ def _objects(desired: DesiredCluster) -> Objects:
 
 
 def with_authorities(desired: DesiredCluster) -> DesiredCluster:
-    """The blueprint as it is judged when the authorities' Secrets are there."""
+    """Add the CA digests that the operator derives from the cluster's Secrets."""
     mounted = {desired.names.peer_certificate, desired.names.server_certificate}
-    found = {name: secret_data(secret)["ca.crt"] for name, secret in secrets(desired).items() if name in mounted}
-    digests = {name: hashlib.sha256(certificate).hexdigest()[:16] for name, certificate in found.items()}
+    fields = {name: secret_data(secret)["ca.crt"] for name, secret in secrets(desired).items() if name in mounted}
+    digests = {name: hashlib.sha256(certificate).hexdigest()[:16] for name, certificate in fields.items()}
     return replace(
         desired,
         peer_authority=digests.get(desired.names.peer_certificate, ""),
@@ -366,7 +370,7 @@ def authority(common_name: str) -> Authority:
 
 @lru_cache
 def leaf(signer: str, request: LeafRequest, *, age: timedelta = timedelta(days=1)) -> Leaf:
-    """A certificate that lasts 90 days from `age` before now."""
+    """Issue a certificate that is `age` old and has a lifetime of 90 days."""
     return issue(
         authority(signer),
         common_name=request.common_name,
@@ -380,31 +384,35 @@ def leaf(signer: str, request: LeafRequest, *, age: timedelta = timedelta(days=1
 
 
 def authority_secret(desired: DesiredCluster, side: Side, *, of: str | None = None) -> Manifest:
-    """The Secret of an authority; `of` names another one than the side's own."""
-    made = authority(of or side)
-    data = {"tls.crt": made.cert_pem, "tls.key": made.key_pem}
+    """Build the CA Secret for `side`. `of` selects a different CA by common name."""
+    ca = authority(of or side)
+    data = {"tls.crt": ca.cert_pem, "tls.key": ca.key_pem}
     return live(secret(desired, authority_name(desired, side), data, issued_at=EARLIER))
 
 
 def leaf_secret(desired: DesiredCluster, request: LeafRequest, *, of: str | None = None, days: int = 1) -> Manifest:
-    """The Secret of a certificate that was issued `days` ago."""
-    made = leaf(of or request.side, request, age=timedelta(days=days))
-    data = {"ca.crt": authority(of or request.side).cert_pem, "tls.crt": made.cert_pem, "tls.key": made.key_pem}
+    """Build the Secret of a certificate that was issued `days` ago."""
+    certificate = leaf(of or request.side, request, age=timedelta(days=days))
+    data = {
+        "ca.crt": authority(of or request.side).cert_pem,
+        "tls.crt": certificate.cert_pem,
+        "tls.key": certificate.key_pem,
+    }
     if request.secret == desired.names.client_access:
         data["endpoints"] = client_endpoints(desired).encode()
     return live(secret(desired, request.secret, data, issued_at=EARLIER))
 
 
 def secrets(desired: DesiredCluster) -> Named:
-    """Every Secret of the cluster."""
-    made = [authority_secret(desired, side) for side in wanted_authorities(desired)]
+    """Build all Secrets of the cluster."""
+    manifests = [authority_secret(desired, side) for side in wanted_authorities(desired)]
     if desired.peer_tls:
-        made.append(leaf_secret(desired, peer_leaf(desired)))
+        manifests.append(leaf_secret(desired, peer_leaf(desired)))
     if desired.client_tls:
-        made.append(leaf_secret(desired, server_leaf(desired)))
+        manifests.append(leaf_secret(desired, server_leaf(desired)))
     if desired.bootstrapped and desired.client_tls:
-        made.append(leaf_secret(desired, client_leaf(desired)))
+        manifests.append(leaf_secret(desired, client_leaf(desired)))
     elif desired.bootstrapped:
         endpoints = {"endpoints": client_endpoints(desired).encode()}
-        made.append(live(secret(desired, desired.names.client_access, endpoints, issued_at="")))
-    return _named(made)
+        manifests.append(live(secret(desired, desired.names.client_access, endpoints, issued_at="")))
+    return _named(manifests)

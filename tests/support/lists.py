@@ -1,4 +1,4 @@
-"""Observations in which etcd's member list is another one than the founders."""
+"""Helpers that change etcd's member list in an observation."""
 
 from dataclasses import replace
 
@@ -6,39 +6,42 @@ from etcd_operator.controllers.cluster.state.observation import Observation
 from etcd_operator.core.etcd.model import Member, MemberList
 from support.builders import NAMES, blueprint
 
-#: The member IDs of those that were added, less their ordinals.
+#: An added member's ID is this value plus its ordinal.
 ADDED = 0xABC0
 
 
 def listed(observed: Observation, members: MemberList) -> Observation:
-    """Every voter answers with this list."""
+    """Make every voter report this member list."""
     answers = {
-        name: replace(each, members=members) if each.members else each for name, each in observed.answers.items()
+        name: replace(response, members=members) if response.members else response
+        for name, response in observed.answers.items()
     }
     return replace(observed, answers=answers)
 
 
 def the_list(observed: Observation) -> MemberList:
-    found = next(each.members for each in observed.answers.values() if each.members)
-    assert found is not None
-    return found
+    result = next(response.members for response in observed.answers.values() if response.members)
+    assert result is not None
+    return result
 
 
 def added(observed: Observation, *names: str, started: bool = False) -> Observation:
-    """etcd's list with learners of these names; one that has started has its client URLs."""
-    before, plan_ = the_list(observed), blueprint()
+    """Add learners to the member list. Only a started learner has a name and client URLs."""
+    before, desired = the_list(observed), blueprint()
     learners = tuple(
         Member(
             id=ADDED + NAMES.members(7).index(name),
             name=name if started else "",
-            peer_urls=(plan_.peer_url(name),),
-            client_urls=(plan_.client_url(name),) if started else (),
+            peer_urls=(desired.peer_url(name),),
+            client_urls=(desired.client_url(name),) if started else (),
             is_learner=True,
         )
         for name in names
     )
-    kept = tuple(member for member in before.members if plan_.peer_url(member.name or "?") not in _urls(learners))
-    return listed(observed, MemberList(cluster_id=before.cluster_id, members=(*kept, *learners)))
+    remaining = tuple(
+        member for member in before.members if desired.peer_url(member.name or "?") not in _urls(learners)
+    )
+    return listed(observed, MemberList(cluster_id=before.cluster_id, members=(*remaining, *learners)))
 
 
 def _urls(members: tuple[Member, ...]) -> set[str]:
@@ -47,5 +50,5 @@ def _urls(members: tuple[Member, ...]) -> set[str]:
 
 def removed(observed: Observation, name: str) -> Observation:
     before = the_list(observed)
-    kept = tuple(member for member in before.members if member.name != name)
-    return listed(observed, MemberList(cluster_id=before.cluster_id, members=kept))
+    remaining = tuple(member for member in before.members if member.name != name)
+    return listed(observed, MemberList(cluster_id=before.cluster_id, members=remaining))

@@ -1,10 +1,10 @@
-"""What a JSON merge patch makes of an object, as the API server does it."""
+"""JSON merge patch, as the API server applies it."""
 
 from typing import Any
 
 
 def merged(into: Any, patch: Any) -> Any:
-    """A JSON merge patch applied (RFC 7386)."""
+    """Return a copy of `into` with the patch applied (RFC 7386)."""
     if not isinstance(patch, dict):
         return patch
     result = dict(into) if isinstance(into, dict) else {}

@@ -1,4 +1,4 @@
-"""A control-plane node without a kubelet: /etc/kubernetes, /proc and a clock, in which time passes while one waits."""
+"""A fake control-plane node with /etc/kubernetes, /proc, and a clock that advances on sleep."""
 
 import functools
 from collections.abc import Callable, Mapping
@@ -42,8 +42,8 @@ def plan(**given: Any) -> Plan:
 
 
 def pod(flags: Mapping[str, str | None], annotations: Mapping[str, str] | None = None) -> dict[str, Any]:
-    """As kubeadm writes it."""
-    words = [f"--{name}={value}" for name, value in sorted(flags.items()) if value is not None]
+    """Build a kube-apiserver static pod as kubeadm writes it."""
+    args = [f"--{name}={value}" for name, value in sorted(flags.items()) if value is not None]
     host = {"path": "/etc/kubernetes/pki", "type": "DirectoryOrCreate"}
     return {
         "apiVersion": "v1",
@@ -60,7 +60,7 @@ def pod(flags: Mapping[str, str | None], annotations: Mapping[str, str] | None =
             "containers": [
                 {
                     "name": "kube-apiserver",
-                    "command": ["kube-apiserver", "--advertise-address=10.0.0.1", *words, "--secure-port=6443"],
+                    "command": ["kube-apiserver", "--advertise-address=10.0.0.1", *args, "--secure-port=6443"],
                     "readinessProbe": {
                         "httpGet": {"host": "10.0.0.1", "path": "/readyz", "port": "probe-port", "scheme": "HTTPS"}
                     },
@@ -76,35 +76,38 @@ def pod(flags: Mapping[str, str | None], annotations: Mapping[str, str] | None =
 
 
 def short_pod(flags: Mapping[str, str | None], annotations: Mapping[str, str] | None = None) -> dict[str, Any]:
-    """The same without what a run never looks at: it is read thousands of times, and PyYAML is slow."""
-    made = pod(flags)
-    container = made["spec"]["containers"][0]
-    asked = container["readinessProbe"]["httpGet"] | {"port": 6443}
-    kept = {name: container[name] for name in ("name", "command", "volumeMounts")}
-    containers = [{**kept, "readinessProbe": {"httpGet": asked}}]
+    """Build a pod with only the fields that the agent reads. Tests parse it thousands of times, and PyYAML is slow."""
+    new_pod = pod(flags)
+    container = new_pod["spec"]["containers"][0]
+    http_get = container["readinessProbe"]["httpGet"] | {"port": 6443}
+    fields = {name: container[name] for name in ("name", "command", "volumeMounts")}
+    containers = [{**fields, "readinessProbe": {"httpGet": http_get}}]
     return {
         "metadata": {"annotations": {"a": "b"} | dict(annotations or {})},
-        "spec": {"containers": containers, "volumes": made["spec"]["volumes"]},
+        "spec": {"containers": containers, "volumes": new_pod["spec"]["volumes"]},
     }
 
 
-#: Whether an API server with these etcd flags becomes ready, by the authority that its file held when it started.
+#: Decides whether an API server becomes ready, given its etcd flags and the CA that it read at startup.
 Accepts = Callable[[Mapping[str, str], bytes | None], bool]
 
 
-#: There are few manifests, and thousands of moments at which one is looked at.
+#: Cached because tests parse the same few manifests thousands of times.
 read_manifest = functools.cache(static_pod.read)
 
 
 class Killed(BaseException):
-    """The run ends here: no handler of the program may survive it, as none survives SIGKILL."""
+    """Simulates SIGKILL. The agent's exception handlers must not catch it."""
 
 
 @dataclass(slots=True)
 class Node:
-    """The node. `crashes`: its API server ends where it would not become ready; `deaf`: the kubelet does nothing.
+    """A node with a simulated kubelet.
 
-    dies: the time at which a run that waits is killed.
+    Attributes:
+        crashes: The API server exits instead of staying unready.
+        kubelet_stalled: The kubelet does nothing.
+        kill_at: Clock time in seconds from which `sleep` raises Killed. None means never.
     """
 
     folder: Path
@@ -114,7 +117,7 @@ class Node:
     disk: Disk = field(default_factory=Disk)
     time: float = 0.0
     dies: float | None = None
-    #: The manifest that runs, its flags, what it read of its authority when it started, and its PID while it runs.
+    #: The API server's manifest, flags, CA as read at startup, and PID (None while it is stopped).
     text: bytes = b""
     flags: Mapping[str, str] = field(default_factory=dict)
     authority: bytes | None = None
@@ -141,26 +144,26 @@ class Node:
         return self.files.path(MANIFEST).read_bytes()
 
     def run_with(self, wanted: dict[str, Any]) -> bytes:
-        """Write a manifest by hand and let it run."""
+        """Write a manifest directly and start its API server."""
         text = yaml.safe_dump(wanted).encode()
         self.files.path(MANIFEST).write_bytes(text)
         self.kubelet()
         return text
 
     def held(self) -> dict[str, bytes]:
-        """All files below /etc/kubernetes by path, but those that are kept for later runs."""
+        """Return the files under /etc/kubernetes by path, except those that the agent saves for later runs."""
         root = self.folder / "kubernetes"
-        found = {str(Path("/etc/kubernetes") / each.relative_to(root)): each for each in root.rglob("*")}
+        fields = {str(Path("/etc/kubernetes") / item.relative_to(root)): item for item in root.rglob("*")}
         return {
-            path: each.read_bytes()
-            for path, each in found.items()
-            if each.is_file() and not path.startswith(f"{SAVED_FOLDER}/")
+            path: item.read_bytes()
+            for path, item in fields.items()
+            if item.is_file() and not path.startswith(f"{SAVED_FOLDER}/")
         }
 
     def kubelet(self) -> None:
-        """Run what the manifests' folder says; it would run whatever file it finds there."""
-        listed = [each for each in (self.folder / "kubernetes/manifests").iterdir() if each.name[0] != "."]
-        assert [each.name for each in listed] == ["kube-apiserver.yaml"]
+        """Sync the static pod. Fail on extra manifest files, because a real kubelet would run them too."""
+        listed = [item for item in (self.folder / "kubernetes/manifests").iterdir() if item.name[0] != "."]
+        assert [item.name for item in listed] == ["kube-apiserver.yaml"]
         text = listed[0].read_bytes()
         if self.deaf or (text == self.text and self.pid):
             return
@@ -170,25 +173,25 @@ class Node:
         self.authority = self.files.read(self.flags["etcd-cafile"]) if "etcd-cafile" in self.flags else None
         self.start_process(container["command"])
 
-    def start_process(self, words: list[str]) -> None:
+    def start_process(self, args: list[str]) -> None:
         self.started += 1
         self.pid = self.started
         folder = self.folder / "proc" / str(self.pid)
         folder.mkdir()
-        (folder / "cmdline").write_text("".join(f"{word}\0" for word in words))
+        (folder / "cmdline").write_text("".join(f"{word}\0" for word in args))
         (folder / "stat").write_text(f"{self.pid} (kube apiserver)) S {' '.join(['0'] * 18)} {self.started} 0\n")
 
     def end(self) -> None:
-        """End the API server."""
+        """Stop the API server."""
         if self.pid is not None:
             folder = self.folder / "proc" / str(self.pid)
-            for each in folder.iterdir():
-                each.unlink()
+            for entry in folder.iterdir():
+                entry.unlink()
             folder.rmdir()
             self.pid = None
 
     def restart(self) -> None:
-        """Start the machine again; its kubelet looks when it is told."""
+        """Reboot the node. The API server stays down until the next kubelet sync."""
         self.end()
         path = self.folder / "proc/sys/kernel/random/boot_id"
         path.write_text(f"{path.read_text().strip()}+1\n")

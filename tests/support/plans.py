@@ -1,4 +1,4 @@
-"""What the operator would do about an observation, for tests of its rules."""
+"""Helpers that run the cluster planner on an observation."""
 
 from typing import Any
 
@@ -9,18 +9,18 @@ from support.builders import judged, live, with_object
 
 
 def planned(observed: Observation) -> Plan:
-    """The plan, with the name of the rule that spoke."""
+    """Return the plan, including the name of the rule that produced it."""
     return plan(judged(observed))
 
 
 def the_step(observed: Observation) -> Any:
-    """The only step of the plan."""
+    """Return the plan's step, and fail unless there is exactly one."""
     (step,) = planned(observed).steps
     return step
 
 
 def carried_out(observed: Observation) -> Observation:
-    """The objects after the steps that are planned now were applied, round by round."""
+    """Simulate up to five reconciles, for as long as the plan contains only Apply steps."""
     for _ in range(5):
         steps = planned(observed).steps
         applies = [step for step in steps if isinstance(step, Apply)]

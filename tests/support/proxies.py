@@ -1,4 +1,4 @@
-"""Observations of a cluster with a proxy: everything made, and proxies as a test wants them."""
+"""Builders for observations of a cluster with the proxy enabled."""
 
 from typing import Any
 
@@ -28,10 +28,10 @@ PLACES = {
 
 
 def proxied(*, ready: int = 2, through_proxy: bool = True, **proxy: Any) -> Observation:
-    """A cluster at rest behind two proxies, of which so many are ready."""
+    """Build a cluster in steady state with two proxy pods, of which `ready` are ready."""
     observed = observation(proxy={"enabled": True, **proxy})
     desired = ClusterState.of(observed).desired
-    made = (
+    manifests = (
         proxy_secret(desired, LOGIN),
         proxy_config_map(desired),
         members_service(desired),
@@ -41,7 +41,7 @@ def proxied(*, ready: int = 2, through_proxy: bool = True, **proxy: Any) -> Obse
         members_policy(desired),
         client_service(desired, through_proxy=through_proxy),
     )
-    for manifest in made:
+    for manifest in manifests:
         if manifest is not None:
             observed = with_object(observed, PLACES[manifest["kind"]], live(with_hash(manifest)))
     for number in range(2):
@@ -50,7 +50,7 @@ def proxied(*, ready: int = 2, through_proxy: bool = True, **proxy: Any) -> Obse
 
 
 def proxy_pod(number: int, *, ready: bool = True, waiting: str = "", created: str = EARLIER) -> Manifest:
-    """One of the proxies; `waiting`: the reason for which its container does not start."""
+    """Build a proxy pod. `waiting` is the container's waiting reason, or "" if it is running."""
     state = {"waiting": {"reason": waiting, "message": "told by the kubelet"}} if waiting else {"running": {}}
     return {
         "kind": "Pod",

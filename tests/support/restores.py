@@ -1,4 +1,4 @@
-"""Observations of EtcdRestores with good defaults: a test says only what is special about its own."""
+"""Builders for EtcdRestore observations."""
 
 from datetime import UTC, datetime
 from typing import Any
@@ -26,7 +26,7 @@ NEW: dict[str, Any] = {"name": "b", "spec": {"members": 1}}
 
 
 def manifest(*, status: dict[str, Any] | None = None, **spec: Any) -> dict[str, Any]:
-    said = {
+    defaults = {
         "from": {"backupRef": {"name": LOCATION.name}},
         **({} if "newCluster" in spec else {"clusterRef": {"name": "a"}}),
     }
@@ -34,7 +34,7 @@ def manifest(*, status: dict[str, Any] | None = None, **spec: Any) -> dict[str, 
         "apiVersion": "externaletcd.io/v1alpha1",
         "kind": "EtcdRestore",
         "metadata": {"name": "back", "namespace": "ns", "uid": "u-back", "generation": 1, "resourceVersion": "1"},
-        "spec": {**said, **spec},
+        "spec": {**defaults, **spec},
         "status": status or {},
     }
 
@@ -52,7 +52,7 @@ def cluster(
     made_by: str = "",
     members: list[dict[str, Any]] | None = None,
 ) -> EtcdCluster:
-    """An EtcdCluster; state: how far it is with the restore `of` that ID; request: what its annotation asks for."""
+    """Build an EtcdCluster. `state` is the state of the restore with ID `of`; `request` sets the restore annotation."""
     condition = {"type": "Available", "status": available, "reason": why, "message": "m", "lastTransitionTime": since}
     status: dict[str, Any] = {
         "version": version,
@@ -80,9 +80,9 @@ def seen(
     status: dict[str, Any] | None = None,
     **spec: Any,
 ) -> Observation:
-    """One look at a restore whose status tells its backup already."""
-    told = {"source": SOURCE.model_dump(by_alias=True, mode="json"), "state": "Waiting"} if status is None else status
-    raw = manifest(status=told, **spec)
+    """Build an observation. By default, the restore's status already names its source."""
+    fields = {"source": SOURCE.model_dump(by_alias=True, mode="json"), "state": "Waiting"} if status is None else status
+    raw = manifest(status=fields, **spec)
     return Observation(
         restore=EtcdRestore.model_validate(raw),
         raw=raw,

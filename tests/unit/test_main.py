@@ -1,4 +1,4 @@
-"""What the operator's program does when it cannot go on by itself."""
+"""Tests for restarting the operator process when the API server is unreachable."""
 
 import asyncio
 from typing import Any, cast
@@ -14,7 +14,7 @@ from etcd_operator.runtime.watchdog import PATIENCE, SilenceError
 
 
 class SilentServer:
-    """An API server whose certificate nobody here can verify any more."""
+    """An API server whose certificate the operator can no longer verify."""
 
     async def served_kinds(self, *_: Any) -> frozenset[str]:
         raise Unavailable(status=0, reason="ConnectionFailed", message="certificate verify failed")
@@ -24,7 +24,7 @@ def operator() -> Operator:
     return Operator(Settings(lease_namespace="ns"), lambda *_: [])
 
 
-async def test_who_hears_nothing_for_a_minute_while_waiting_for_the_kinds_wants_a_new_process(
+async def test_crd_wait_requests_restart_after_minute_without_response(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     now = 1000.0
@@ -41,12 +41,12 @@ async def test_who_hears_nothing_for_a_minute_while_waiting_for_the_kinds_wants_
     assert now == 1000 + PATIENCE
 
 
-async def test_a_new_process_takes_over_where_the_api_server_is_silent(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_process_restarts_when_api_server_is_unreachable(monkeypatch: pytest.MonkeyPatch) -> None:
     async def run(*_: Any) -> None:
         raise SilenceError("the API server has not answered")
 
-    begun: list[bool] = []
+    restarts: list[bool] = []
     monkeypatch.setattr(Operator, "run", run)
-    monkeypatch.setattr(main, "_begin_anew", lambda: begun.append(True))
+    monkeypatch.setattr(main, "_begin_anew", lambda: restarts.append(True))
     await serve(Settings(lease_namespace="ns"), lambda *_: [])
-    assert begun
+    assert restarts

@@ -1,4 +1,4 @@
-"""An ApiServerBinding: a hosted kube-apiserver that follows its etcd, and everything that it is not made to do."""
+"""An ApiServerBinding keeps a hosted kube-apiserver configured for its etcd. Invalid bindings are rejected."""
 
 import json
 import time
@@ -13,7 +13,7 @@ from e2e.framework.hosted_workload import using
 
 PROXY = {"resources": {"requests": {"cpu": "20m", "memory": "32Mi"}}}
 TLS = {"client": {"rotationGrace": "20s"}}
-#: As whom Kubernetes knows the tests' own requests.
+#: Field manager of the tests' requests.
 EDITOR = "pykube-ng"
 #: Seconds for two API servers to be replaced one after the other on a busy machine.
 ROLLOUT = 240.0
@@ -24,27 +24,27 @@ pytestmark = pytest.mark.filterwarnings("ignore:Unverified HTTPS request")
 
 @pytest.fixture(scope="module")
 def hosted(installed: Cluster) -> Iterator[Hosted]:
-    """A kube-apiserver that is bound to EtcdCluster `a` through its proxy, with an object in it; tests leave it so."""
+    """A kube-apiserver with one ConfigMap, bound to EtcdCluster `a` through the proxy. Tests restore this state."""
     with fresh_namespace(installed) as namespace:
         etcd = Etcd(cluster=installed, namespace=namespace, name="a")
         etcd.apply(proxy=PROXY, tls=TLS)
-        made = Hosted(cluster=installed, namespace=namespace)
-        installed.apply(*made.manifests())
+        server = Hosted(cluster=installed, namespace=namespace)
+        installed.apply(*server.manifests())
         binding = Binding(cluster=installed, namespace=namespace)
         binding.apply()
         etcd.wait_available()
         binding.wait_reason("Bound", "all 2 instances use EtcdCluster a", timeout=ROLLOUT)
-        made.put("kept")
-        installed.apply(*made.controllers())
+        server.put("kept")
+        installed.apply(*server.controllers())
         for name in CONTROLLERS:
             installed.wait_for_one(
-                lambda seen: seen.get("status", {}).get("readyReplicas") == 1,
+                lambda observed: observed.get("status", {}).get("readyReplicas") == 1,
                 "deployments",
                 namespace,
                 name,
                 timeout=120,
             )
-        yield made
+        yield server
 
 
 def is_up(deployment: Manifest) -> bool:
@@ -73,7 +73,7 @@ def members(hosted: Hosted, count: int) -> str:
 
 def wait_running(hosted: Hosted, servers: str) -> None:
     hosted.cluster.wait_for(
-        lambda seen: running(seen, servers),
+        lambda observed: running(observed, servers),
         "pods",
         hosted.namespace,
         labels=LABELS,
@@ -82,39 +82,39 @@ def wait_running(hosted: Hosted, servers: str) -> None:
     )
 
 
-def test_its_own_arguments_stay_and_its_status_tells_all(hosted: Hosted) -> None:
+def test_binding_keeps_other_arguments_and_reports_status(hosted: Hosted) -> None:
     arguments = hosted.arguments()
     assert arguments[: len(arguments) - 5] == hosted.manifests()[1]["spec"]["template"]["spec"]["containers"][0]["args"]
-    found = hosted.cluster.get("apiserverbindings", hosted.namespace, "hosted")
-    assert found is not None
-    status = found["status"]
+    manifest = hosted.cluster.get("apiserverbindings", hosted.namespace, "hosted")
+    assert manifest is not None
+    status = manifest["status"]
     assert status["arguments"] == arguments[-5:]
     assert (status["ready"], status["target"], status["secretName"]) == ("2/2", f"deployment/{NAME}", "a-client")
-    assert [each["etcdServers"] for each in status["instances"]] == [proxied(hosted)] * 2
-    let_in = hosted.cluster.list("pods", hosted.namespace, labels=f"{LABELS},externaletcd.io/client-of=a")
-    assert set(hosted.pods()) <= {pod["metadata"]["name"] for pod in let_in}
+    assert [item["etcdServers"] for item in status["instances"]] == [proxied(hosted)] * 2
+    client_pods = hosted.cluster.list("pods", hosted.namespace, labels=f"{LABELS},externaletcd.io/client-of=a")
+    assert set(hosted.pods()) <= {pod["metadata"]["name"] for pod in client_pods}
     line = hosted.cluster.kubectl("-n", hosted.namespace, "get", "apibind", "hosted", "--no-headers").split()
     assert line[:6] == ["hosted", "a", f"deployment/{NAME}", "Proxy", "2/2", "Bound"]
 
 
 @pytest.mark.slow
 @pytest.mark.alone
-def test_through_the_proxy_nothing_of_it_changes_whatever_the_members_do(hosted: Hosted) -> None:
+def test_member_changes_do_not_restart_proxied_api_servers(hosted: Hosted) -> None:
     etcd, before = etcd_of(hosted), hosted.deployment()["metadata"]["generation"]
-    with using(hosted) as use:
+    with using(hosted) as workload:
         for count in (5, 3):
             etcd.apply(members=count, proxy=PROXY, tls=TLS)
             etcd.wait_settled()
         kill_and_restart(etcd)
         lose_a_member(etcd)
-    use.check()
-    use.check_gap()
-    use.elections.check_kept()
+    workload.check()
+    workload.check_gap()
+    workload.elections.check_kept()
     assert hosted.deployment()["metadata"]["generation"] == before
 
 
 def kill_and_restart(etcd: Etcd) -> None:
-    """One member is killed, then all are restarted in order."""
+    """Kill one member, then perform a rolling restart."""
     etcd.kill("a-0", grace=0)
     etcd.wait_whole()
     uids = {name: pod["metadata"]["uid"] for name, pod in etcd.pods().items()}
@@ -125,30 +125,30 @@ def kill_and_restart(etcd: Etcd) -> None:
 
 
 def lose_a_member(etcd: Etcd) -> None:
-    """A member's data is lost, and another member takes its place."""
+    """Delete a member's data, and wait until the member is replaced."""
     lost = etcd.member_ids()["a-1"]
     etcd.cluster.delete("persistentvolumeclaims", etcd.namespace, "data-a-1")
     etcd.kill("a-1", grace=0)
-    etcd.wait_status(lambda told: lost not in str(told["members"]), what="a-1 removed", timeout=90)
+    etcd.wait_status(lambda current: lost not in str(current["members"]), what="a-1 removed", timeout=90)
     etcd.wait_settled()
 
 
 @pytest.mark.slow
 @pytest.mark.alone
-def test_a_rotated_authority_reaches_all_api_servers(hosted: Hosted) -> None:
-    with using(hosted) as use:
+def test_rotated_ca_reaches_all_api_servers(hosted: Hosted) -> None:
+    with using(hosted) as workload:
         rotate(hosted)
-    use.check()
-    use.elections.check_kept()
+    workload.check()
+    workload.elections.check_kept()
 
 
 def rotate(hosted: Hosted) -> None:
-    """The client authority is replaced by another one, for which all API servers restart."""
+    """Rotate the client CA, and wait until all API servers have restarted."""
     etcd = etcd_of(hosted)
-    authority = etcd.secret("client")["ca.crt"]
+    old_ca = etcd.secret("client")["ca.crt"]
     annotate(etcd, "rotate-client")
     etcd.cluster.wait_for_one(
-        lambda _: etcd.secret("client")["ca.crt"] != authority, "secrets", etcd.namespace, "a-client", timeout=30
+        lambda _: etcd.secret("client")["ca.crt"] != old_ca, "secrets", etcd.namespace, "a-client", timeout=30
     )
     binding_of(hosted).wait_reason("RollingOut")
     binding_of(hosted).wait_reason("Bound", timeout=ROLLOUT)
@@ -156,28 +156,28 @@ def rotate(hosted: Hosted) -> None:
 
 
 def annotate(etcd: Etcd, what: str) -> None:
-    """Ask for it once more."""
+    """Request an operation by setting its annotation to a new value."""
     words = ("annotate", "--overwrite", "etcd/a", f"externaletcd.io/{what}={time.time_ns()}")
     etcd.cluster.kubectl("-n", etcd.namespace, *words)
 
 
 @pytest.mark.slow
 @pytest.mark.alone
-def test_api_servers_that_use_every_member_do_without_any_of_them(hosted: Hosted) -> None:
+def test_members_mode_tolerates_member_failures_and_ca_rotation(hosted: Hosted) -> None:
     etcd, binding = etcd_of(hosted), binding_of(hosted)
     binding.apply(endpoints="Members")
     wait_running(hosted, members(hosted, 3))
     binding.wait_reason("Bound", timeout=ROLLOUT)
-    with using(hosted) as use:
+    with using(hosted) as workload:
         kill_and_restart(etcd)
         lose_a_member(etcd)
-    use.check()
-    use.check_gap()
-    use.elections.check_kept()
-    with using(hosted) as use:
+    workload.check()
+    workload.check_gap()
+    workload.elections.check_kept()
+    with using(hosted) as workload:
         rotate(hosted)
-    use.check()
-    use.elections.check_kept()
+    workload.check()
+    workload.elections.check_kept()
     binding.apply()
     wait_running(hosted, proxied(hosted))
     binding.wait_reason("Bound", timeout=ROLLOUT)
@@ -185,9 +185,9 @@ def test_api_servers_that_use_every_member_do_without_any_of_them(hosted: Hosted
 
 @pytest.mark.slow
 @pytest.mark.alone
-def test_members_are_followed(hosted: Hosted) -> None:
+def test_members_mode_follows_scaling(hosted: Hosted) -> None:
     etcd, binding = etcd_of(hosted), binding_of(hosted)
-    with using(hosted) as use:
+    with using(hosted) as workload:
         binding.apply(endpoints="Members")
         wait_running(hosted, members(hosted, 3))
         etcd.apply(members=5, proxy=PROXY, tls=TLS)
@@ -197,27 +197,27 @@ def test_members_are_followed(hosted: Hosted) -> None:
         binding.apply()
         wait_running(hosted, proxied(hosted))
         binding.wait_reason("Bound", timeout=ROLLOUT)
-    use.check()
-    use.elections.check_kept()
+    workload.check()
+    workload.elections.check_kept()
     assert "kept" in hosted.names()
 
 
 @pytest.mark.slow
-def test_somebody_elses_edit_is_undone_and_a_quarrel_is_told(hosted: Hosted) -> None:
-    binding, wired = binding_of(hosted), hosted.arguments()
+def test_drift_is_corrected_and_repeated_drift_is_reported(hosted: Hosted) -> None:
+    binding, bound_arguments = binding_of(hosted), hosted.arguments()
     for _ in range(3):
-        set_arguments(hosted, [each for each in wired if not each.startswith("--etcd-prefix")])
+        set_arguments(hosted, [item for item in bound_arguments if not item.startswith("--etcd-prefix")])
         hosted.cluster.wait_for_one(
-            lambda seen: sorted(arguments_of(seen)) == sorted(wired),
+            lambda observed: sorted(arguments_of(observed)) == sorted(bound_arguments),
             "deployments",
             hosted.namespace,
             NAME,
             what="arguments put right",
             timeout=60,
         )
-    set_arguments(hosted, [each for each in wired if not each.startswith("--etcd-prefix")])
+    set_arguments(hosted, [item for item in bound_arguments if not item.startswith("--etcd-prefix")])
     binding.wait_reason("Contested", EDITOR, NAME)
-    set_arguments(hosted, wired)
+    set_arguments(hosted, bound_arguments)
     hosted.cluster.wait_for(
         lambda events: any(f"{EDITOR} had changed" in event["message"] for event in events.values()),
         "events",
@@ -239,11 +239,11 @@ def set_arguments(hosted: Hosted, arguments: list[str]) -> None:
 
 
 def arguments_of(deployment: Manifest) -> list[str]:
-    told: list[str] = deployment["spec"]["template"]["spec"]["containers"][0]["args"]
-    return told
+    arguments: list[str] = deployment["spec"]["template"]["spec"]["containers"][0]["args"]
+    return arguments
 
 
-def test_an_etcd_with_other_objects_is_refused_with_the_numbers(hosted: Hosted) -> None:
+def test_cluster_with_different_data_is_rejected_with_key_counts(hosted: Hosted) -> None:
     other = Etcd(cluster=hosted.cluster, namespace=hosted.namespace, name="other")
     other.create(members=1)
     before = hosted.arguments()
@@ -251,8 +251,8 @@ def test_an_etcd_with_other_objects_is_refused_with_the_numbers(hosted: Hosted) 
     binding.apply(clusterRef={"name": "other"})
     binding.wait_reason("TargetTaken", "ApiServerBinding hosted")
     hosted.cluster.delete("apiserverbindings", hosted.namespace, "hosted")
-    told = binding.wait_reason("DifferentData", "keys there at revision", "0 below /registry of EtcdCluster other")
-    assert told["status"]["summary"] == "The EtcdCluster holds other data"
+    current = binding.wait_reason("DifferentData", "keys there at revision", "0 below /registry of EtcdCluster other")
+    assert current["status"]["summary"] == "The EtcdCluster holds other data"
     assert hosted.arguments() == before
     hosted.cluster.delete("apiserverbindings", hosted.namespace, "moved")
     binding_of(hosted).apply()
@@ -276,7 +276,7 @@ REFUSED: list[tuple[str, dict[str, Any], str]] = [
 
 
 @pytest.mark.parametrize(("reason", "spec", "words"), REFUSED)
-def test_what_cannot_be_is_told(hosted: Hosted, reason: str, spec: dict[str, Any], words: str) -> None:
+def test_unusable_binding_reports_reason(hosted: Hosted, reason: str, spec: dict[str, Any], words: str) -> None:
     binding = binding_of(hosted, "refused")
     binding.apply(**spec)
     binding.wait_reason(reason, words)
@@ -300,7 +300,7 @@ def test_what_cannot_be_is_told(hosted: Hosted, reason: str, spec: dict[str, Any
         ({"endpoints": "All"}, "spec.endpoints"),
     ],
 )
-def test_mistakes_are_told_by_the_api_server(hosted: Hosted, spec: dict[str, Any], words: str) -> None:
+def test_invalid_spec_is_rejected_by_api_server(hosted: Hosted, spec: dict[str, Any], words: str) -> None:
     manifest = json.dumps(binding_of(hosted, "mistaken").manifest(**spec))
     refused = hosted.cluster.try_kubectl("apply", "-f", "-", stdin=manifest)
     assert refused.returncode
@@ -308,23 +308,23 @@ def test_mistakes_are_told_by_the_api_server(hosted: Hosted, spec: dict[str, Any
 
 
 @pytest.mark.parametrize("spec", [{"prefix": "/b"}, {"clusterRef": {"name": "b"}}, {"target": {"manual": {}}}])
-def test_what_an_api_server_was_told_is_for_good(hosted: Hosted, spec: dict[str, Any]) -> None:
+def test_prefix_cluster_and_target_are_immutable(hosted: Hosted, spec: dict[str, Any]) -> None:
     refused = hosted.cluster.try_kubectl("apply", "-f", "-", stdin=json.dumps(binding_of(hosted).manifest(**spec)))
     assert "is immutable: the API server would find other data there" in refused.stderr
 
 
-def test_a_manual_one_tells_what_to_set(hosted: Hosted) -> None:
+def test_manual_binding_reports_arguments(hosted: Hosted) -> None:
     binding = binding_of(hosted, "unit")
     binding.apply(target={"manual": {}}, prefix="/other")
-    told = binding.wait_reason("Manual")["status"]
-    assert told["arguments"][0] == f"--etcd-servers={proxied(hosted)}"
-    assert told["arguments"][-1] == "--etcd-prefix=/other"
-    assert told["secretName"] == "a-client"
+    current = binding.wait_reason("Manual")["status"]
+    assert current["arguments"][0] == f"--etcd-servers={proxied(hosted)}"
+    assert current["arguments"][-1] == "--etcd-prefix=/other"
+    assert current["secretName"] == "a-client"
     hosted.cluster.delete("apiserverbindings", hosted.namespace, "unit")
 
 
 @pytest.mark.slow
-def test_from_another_namespace_where_it_is_allowed_and_back_as_it_was(hosted: Hosted) -> None:
+def test_cross_namespace_binding_needs_permission_and_reverts_on_delete(hosted: Hosted) -> None:
     etcd = etcd_of(hosted)
     with fresh_namespace(hosted.cluster) as namespace:
         guest = Hosted(cluster=hosted.cluster, namespace=namespace)

@@ -1,4 +1,4 @@
-"""Access for applications: a certificate each, in the namespaces that agree, for as long as they and the etcd do."""
+"""Each client gets its own certificate, which is copied to namespaces that opt in and deleted when access ends."""
 
 import base64
 from collections.abc import Iterator
@@ -16,7 +16,7 @@ LABEL, FINALIZER = "externaletcd.io/accept-clients-from", "externaletcd.io/clien
 
 @pytest.fixture
 def shop(bare_cluster: Cluster) -> Iterator[str]:
-    """Another namespace, which does not agree to anything yet."""
+    """A second namespace that has not opted in to client Secrets."""
     with fresh_namespace(bare_cluster) as name:
         yield name
 
@@ -31,9 +31,9 @@ def copy_name(etcd: Etcd, client: str) -> str:
 
 
 def wait_copy(etcd: Etcd, namespace: str, client: str = "web") -> dict[str, bytes]:
-    """The content of a client's Secret in another namespace, as soon as it is there; noticing a label may take 30 s."""
-    found = etcd.cluster.wait_for_one(bool, "secrets", namespace, copy_name(etcd, client), timeout=60)
-    return {key: base64.b64decode(value) for key, value in found["data"].items()}
+    """Wait for a client's Secret copy, and return its data. The operator can take 30 s to notice a label."""
+    manifest = etcd.cluster.wait_for_one(bool, "secrets", namespace, copy_name(etcd, client), timeout=60)
+    return {key: base64.b64decode(value) for key, value in manifest["data"].items()}
 
 
 def wait_no_copy(etcd: Etcd, namespace: str, client: str = "web") -> None:
@@ -42,12 +42,14 @@ def wait_no_copy(etcd: Etcd, namespace: str, client: str = "web") -> None:
 
 def wait_held(etcd: Etcd, *, held: bool) -> None:
     etcd.wait(
-        lambda seen: (FINALIZER in seen["metadata"].get("finalizers", [])) is held, what=f"held: {held}", timeout=60
+        lambda observed: (FINALIZER in observed["metadata"].get("finalizers", [])) is held,
+        what=f"held: {held}",
+        timeout=60,
     )
 
 
 def etcdctl(etcd: Etcd, namespace: str, secret: str, *arguments: str) -> str:
-    """Run etcdctl in a pod of that namespace that has nothing but that Secret."""
+    """Run etcdctl in a pod in `namespace` that mounts only this Secret."""
     pod: Manifest = yaml.safe_load(yaml.safe_dump(lasting_pod(etcd.name)).replace(f"{etcd.name}-client", secret))
     name = pod["metadata"]["name"]
     if etcd.cluster.get("pods", namespace, name) is None:
@@ -56,7 +58,7 @@ def etcdctl(etcd: Etcd, namespace: str, secret: str, *arguments: str) -> str:
     return etcd.cluster.kubectl("-n", namespace, "exec", name, "--", "etcdctl", *arguments).strip()
 
 
-def test_an_application_elsewhere_reaches_the_etcd_while_its_namespace_agrees(etcd: Etcd, shop: str) -> None:
+def test_secret_copy_exists_only_while_namespace_opts_in(etcd: Etcd, shop: str) -> None:
     etcd.create(members=1, clients=[{"name": "web", "namespaces": [shop, "not-there"]}])
     etcd.wait_told("ClientsNotServed", f"kubectl label namespace {shop} {LABEL}={etcd.namespace}", "not-there")
     assert etcd.cluster.get("secrets", shop, copy_name(etcd, "web")) is None
@@ -71,7 +73,7 @@ def test_an_application_elsewhere_reaches_the_etcd_while_its_namespace_agrees(et
     assert etcdctl(etcd, shop, copy_name(etcd, "web"), "put", "from-shop", "yes") == "OK"
     assert etcd.read("from-shop") == "yes"
 
-    etcd.cluster.delete("secrets", shop, copy_name(etcd, "web"))  # a stray hand
+    etcd.cluster.delete("secrets", shop, copy_name(etcd, "web"))  # Simulate an accidental deletion.
     assert wait_copy(etcd, shop) == copy
 
     agree(etcd, shop, agrees=False)
@@ -80,7 +82,7 @@ def test_an_application_elsewhere_reaches_the_etcd_while_its_namespace_agrees(et
     assert etcd.secret("client-web") == copy
 
 
-def test_an_entry_that_goes_and_an_etcd_that_goes_take_their_secrets_along(etcd: Etcd, shop: str) -> None:
+def test_secrets_are_deleted_with_their_client_or_cluster(etcd: Etcd, shop: str) -> None:
     agree(etcd, shop)
     web, worker = ({"name": name, "namespaces": [shop]} for name in ("web", "worker"))
     etcd.create(members=1, clients=[web, worker])
@@ -99,7 +101,7 @@ def test_an_entry_that_goes_and_an_etcd_that_goes_take_their_secrets_along(etcd:
     etcd.cluster.wait_until_gone("secrets", etcd.namespace, name="a-client-worker")
 
 
-def test_an_etcd_that_goes_with_its_namespace_takes_copies_along(cluster: Cluster, shop: str) -> None:
+def test_secret_copies_are_deleted_with_cluster_namespace(cluster: Cluster, shop: str) -> None:
     with fresh_namespace(cluster) as namespace:
         etcd = Etcd(cluster=cluster, namespace=namespace, name="a")
         agree(etcd, shop)
@@ -110,10 +112,10 @@ def test_an_etcd_that_goes_with_its_namespace_takes_copies_along(cluster: Cluste
     cluster.wait_until_gone("etcdclusters", namespace)
 
 
-def test_a_secret_of_somebody_else_is_neither_overwritten_nor_in_the_way_of_others(etcd: Etcd, shop: str) -> None:
+def test_unowned_secret_is_kept_and_does_not_block_other_clients(etcd: Etcd, shop: str) -> None:
     agree(etcd, shop)
-    strangers = [(shop, copy_name(etcd, "web")), (etcd.namespace, "a-client-batch")]
-    for namespace, name in strangers:
+    unowned_secrets = [(shop, copy_name(etcd, "web")), (etcd.namespace, "a-client-batch")]
+    for namespace, name in unowned_secrets:
         mine = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": name, "namespace": namespace}}
         etcd.cluster.apply({**mine, "stringData": {"whose": "mine"}})
     clients = [{"name": "web", "namespaces": [shop]}, {"name": "batch"}, {"name": "worker", "namespaces": [shop]}]
@@ -121,10 +123,10 @@ def test_a_secret_of_somebody_else_is_neither_overwritten_nor_in_the_way_of_othe
     wait_copy(etcd, shop, "worker")
     etcd.wait_told("ClientsNotServed", "a-client-batch", copy_name(etcd, "web"), timeout=30)
     etcd.put("still", "served")
-    for namespace, name in strangers:
-        found = etcd.cluster.get("secrets", namespace, name)
-        assert found is not None
-        assert set(found["data"]) == {"whose"}
+    for namespace, name in unowned_secrets:
+        manifest = etcd.cluster.get("secrets", namespace, name)
+        assert manifest is not None
+        assert set(manifest["data"]) == {"whose"}
         etcd.cluster.delete("secrets", namespace, name)
     assert wait_copy(etcd, shop) == etcd.secret("client-web")
     etcd.wait_settled()

@@ -1,6 +1,6 @@
-"""kubeadm's external topology on an EtcdCluster, and its static-pod API servers bound to it: Members, then Proxy.
+"""kubeadm's external etcd topology on an EtcdCluster, with static-pod API servers bound in Members and Proxy mode.
 
-Uses another cluster (`tenant`), which is taken down at the end. The tests build on each other.
+The tests use a second cluster (`tenant`), which is removed at the end. Each test depends on the previous ones.
 """
 
 import os
@@ -30,7 +30,7 @@ NODES = [f"{NAME}-{number}" for number in (1, 2, 3)]
 SPEC: dict[str, Any] = {"proxy": {"service": {"type": "NodePort"}}, "access": {"members": "NodePort"}}
 #: Seconds for three API servers to be restarted one after the other on a busy machine.
 ROLLOUT = 400.0
-#: A firewall that lets a few connections through: enough to see that somebody answers, not to start an API server.
+#: Rate-limits connections, so that a reachability check passes but an API server cannot start.
 FIREWALL = """
 table inet fault {{
   chain out {{
@@ -43,18 +43,18 @@ table inet fault {{
 
 @pytest.fixture(scope="module")
 def etcd(installed: Cluster) -> Iterator[Etcd]:
-    """An EtcdCluster that is reached from outside, and each of its members too."""
+    """An EtcdCluster whose proxy and members are exposed through NodePorts."""
     with fresh_namespace(installed) as namespace:
-        made = Etcd(cluster=installed, namespace=namespace, name="a")
-        made.apply(**SPEC)
-        made.wait_available()
-        made.wait(lambda seen: len(outside(seen)) == 3, what="all members are reached from outside")
-        yield made
+        etcd_cluster = Etcd(cluster=installed, namespace=namespace, name="a")
+        etcd_cluster.apply(**SPEC)
+        etcd_cluster.wait_available()
+        etcd_cluster.wait(lambda observed: len(outside(observed)) == 3, what="all members are reached from outside")
+        yield etcd_cluster
 
 
 @pytest.fixture(scope="module")
 def tenant(etcd: Etcd, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Tenant]:
-    """A cluster whose three API servers were set up on that etcd, by the steps that are documented."""
+    """A cluster whose three API servers were set up on the EtcdCluster by following the documentation."""
     localcluster.remove(NAME)
     try:
         yield Tenant.up(NAME, etcd, tmp_path_factory.mktemp("tenant"))
@@ -62,10 +62,10 @@ def tenant(etcd: Etcd, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Ten
         localcluster.remove(NAME)
 
 
-def outside(seen: Manifest) -> list[str]:
-    """The members' addresses from outside, of those that vote."""
-    members = seen.get("status", {}).get("members") or ()
-    return [each["external"] for each in members if each.get("external") and each.get("role") == "Voter"]
+def outside(observed: Manifest) -> list[str]:
+    """Return the external addresses of the voters."""
+    members = observed.get("status", {}).get("members") or ()
+    return [item["external"] for item in members if item.get("external") and item.get("role") == "Voter"]
 
 
 def bind(etcd: Etcd, **spec: Any) -> None:
@@ -80,57 +80,57 @@ def bind(etcd: Etcd, **spec: Any) -> None:
     )
 
 
-def bound(seen: Manifest) -> dict[str, str]:
-    told = seen.get("status", {}).get("conditions") or ()
-    return next((dict(each) for each in told if each["type"] == "Bound"), {})
+def bound(observed: Manifest) -> dict[str, str]:
+    conditions = observed.get("status", {}).get("conditions") or ()
+    return next((dict(item) for item in conditions if item["type"] == "Bound"), {})
 
 
 def wait_reason(etcd: Etcd, reason: str, servers: list[str] | None = None, *, name: str = NAME) -> dict[str, str]:
-    """Wait for it; with `servers`, until all instances run with just these."""
+    """Wait until the Bound condition has this reason and, if `servers` is given, all instances use exactly those."""
 
-    def is_so(seen: Manifest) -> bool:
-        used = [each.get("etcdServers") for each in seen.get("status", {}).get("instances") or ()]
-        return bound(seen).get("reason") == reason and (servers is None or used == [",".join(servers)] * 3)
+    def matches(observed: Manifest) -> bool:
+        used = [item.get("etcdServers") for item in observed.get("status", {}).get("instances") or ()]
+        return bound(observed).get("reason") == reason and (servers is None or used == [",".join(servers)] * 3)
 
-    seen = etcd.cluster.wait_for_one(is_so, "apiserverbindings", etcd.namespace, name, timeout=ROLLOUT)
-    return bound(seen)
+    observed = etcd.cluster.wait_for_one(matches, "apiserverbindings", etcd.namespace, name, timeout=ROLLOUT)
+    return bound(observed)
 
 
 def scaled(etcd: Etcd, members: int) -> list[str]:
-    """The members' addresses once there are so many."""
+    """Scale the cluster, and return the members' external addresses."""
     etcd.apply(members=members, **SPEC)
     etcd.wait_settled()
-    etcd.wait(lambda seen: len(outside(seen)) == members, what=f"{members} members are reached from outside")
+    etcd.wait(lambda observed: len(outside(observed)) == members, what=f"{members} members are reached from outside")
     return outside(etcd.get())
 
 
-def test_what_the_sample_for_kind_tells_kubeadm_is_what_kubeadm_takes(local: LocalCluster) -> None:
-    """KIND merges it into the ClusterConfiguration that it makes, which is of the newest version."""
+def test_kind_sample_is_valid_kubeadm_configuration(local: LocalCluster) -> None:
+    """kind merges the sample's patch into a ClusterConfiguration of the newest API version."""
     sample = yaml.safe_load((ROOT / "docs" / "kind-external-etcd.yaml").read_text())
     (patch,) = map(yaml.safe_load, sample["kubeadmConfigPatches"])
     configuration = yaml.safe_dump({"apiVersion": "kubeadm.k8s.io/v1beta4", **patch})
     script = f"cat > /tmp/kind.yaml <<'END'\n{configuration}\nEND\nkubeadm config validate --config /tmp/kind.yaml"
-    done = local.exec(local.nodes[0].name, ["sh", "-ec", script])
-    assert (done.returncode, "warning" in done.stderr.lower()) == (0, False), done
+    result = local.exec(local.nodes[0].name, ["sh", "-ec", script])
+    assert (result.returncode, "warning" in result.stderr.lower()) == (0, False), result
 
 
-def test_kubeadm_sets_up_three_control_planes_on_it_and_members_may_die(etcd: Etcd, tenant: Tenant) -> None:
+def test_kubeadm_cluster_tolerates_member_failures(etcd: Etcd, tenant: Tenant) -> None:
     other = tenant.cluster()
-    assert sorted(each["metadata"]["name"] for each in other.list("nodes", None)) == [*NODES, f"{NAME}-4"]
+    assert sorted(item["metadata"]["name"] for item in other.list("nodes", None)) == [*NODES, f"{NAME}-4"]
     assert len(etcd.etcdctl("get", "/registry/", "--prefix", "--keys-only", "--limit=101").split()) == 101
     with tenant.in_use():
         for member in ("a-0", "a-1", "a-2"):
             etcd.kill(member, grace=0)
             etcd.wait_whole()
         other.wait_for_one(
-            lambda seen: seen.get("status", {}).get("readyReplicas") == seen["spec"]["replicas"],
+            lambda observed: observed.get("status", {}).get("readyReplicas") == observed["spec"]["replicas"],
             "deployments",
             "kube-system",
             "coredns",
         )
 
 
-def test_its_api_servers_use_every_member(etcd: Etcd, tenant: Tenant) -> None:
+def test_api_servers_use_every_member(etcd: Etcd, tenant: Tenant) -> None:
     etcd.cluster.apply(
         {
             "apiVersion": "v1",
@@ -156,16 +156,14 @@ def test_its_api_servers_use_every_member(etcd: Etcd, tenant: Tenant) -> None:
     assert "external-etcd" not in left
 
 
-def test_its_api_servers_follow_members_that_come_and_go(etcd: Etcd, tenant: Tenant) -> None:
+def test_api_servers_follow_scaling(etcd: Etcd, tenant: Tenant) -> None:
     with tenant.in_use():
         for count in (5, 3):
             wait_reason(etcd, "Bound", scaled(etcd, count))
     assert tenant.configuration()["etcd"]["external"]["endpoints"] == outside(etcd.get())
 
 
-def test_a_node_whose_api_server_does_not_come_is_rolled_back_and_named_and_the_others_serve_on(
-    etcd: Etcd, tenant: Tenant
-) -> None:
+def test_unready_api_server_is_rolled_back_while_others_serve(etcd: Etcd, tenant: Tenant) -> None:
     servers, former = etcd.get()["status"]["endpoints"]["external"], tenant.arguments()
     port = servers[0].rpartition(":")[2]
     fault = FIREWALL.format(port=port)
@@ -173,15 +171,15 @@ def test_a_node_whose_api_server_does_not_come_is_rolled_back_and_named_and_the_
     try:
         with tenant.in_use(), tenant.two_always_serve():
             bind(etcd, endpoints="Proxy")
-            told = wait_reason(etcd, "NotReady")
-        assert f"node {NODES[1]}" in told["message"]
+            condition = wait_reason(etcd, "NotReady")
+        assert f"node {NODES[1]}" in condition["message"]
         assert tenant.arguments()[NODES[1]] == former[NODES[1]]
         tenant.cluster().wait_for(
-            lambda pods: sorted(each["spec"]["nodeName"] for each in pods.values() if is_ready_pod(each)) == NODES,
+            lambda pods: sorted(item["spec"]["nodeName"] for item in pods.values() if is_ready_pod(item)) == NODES,
             "pods",
             "kube-system",
             labels="component=kube-apiserver",
-            what="all API servers are told as ready",  # by the kubelet, after /readyz was
+            what="all API servers are told as ready",  # The kubelet reports this some time after /readyz succeeds.
         )
         listed = tenant.local.exec(NODES[1], ["ls", "-A", "/etc/kubernetes/manifests"]).stdout.split()
         assert listed == ["kube-apiserver.yaml", "kube-controller-manager.yaml", "kube-scheduler.yaml"]
@@ -192,16 +190,16 @@ def test_a_node_whose_api_server_does_not_come_is_rolled_back_and_named_and_the_
     wait_reason(etcd, "Bound", servers)
 
 
-def test_a_renewed_certificate_reaches_the_nodes_without_a_restart(etcd: Etcd, tenant: Tenant) -> None:
+def test_renewed_certificate_reaches_nodes_without_restart(etcd: Etcd, tenant: Tenant) -> None:
     path = "/etc/kubernetes/pki/external-etcd/tls.crt"
     before = {name: tenant.local.exec(name, ["cat", path]).stdout for name in NODES}
     started = tenant.local.exec(NODES[0], ["pgrep", "-o", "kube-apiserver"]).stdout
     etcd.cluster.kubectl("-n", etcd.namespace, "delete", "secret", "a-client")
-    etcd.cluster.wait_for_one(lambda seen: bool(seen), "secrets", etcd.namespace, "a-client")
+    etcd.cluster.wait_for_one(lambda observed: bool(observed), "secrets", etcd.namespace, "a-client")
     renewed = etcd.secret("client")["tls.crt"].decode()
     assert renewed not in before.values()
     tenant.cluster().wait_for(
-        lambda seen: all(tenant.local.exec(name, ["cat", path]).stdout == renewed for name in NODES),
+        lambda observed: all(tenant.local.exec(name, ["cat", path]).stdout == renewed for name in NODES),
         "pods",
         "kube-system",
         what="all nodes have the renewed certificate",
@@ -210,14 +208,12 @@ def test_a_renewed_certificate_reaches_the_nodes_without_a_restart(etcd: Etcd, t
     assert tenant.local.exec(NODES[0], ["pgrep", "-o", "kube-apiserver"]).stdout == started
 
 
-def test_an_operator_killed_on_its_way_over_the_nodes_is_followed_by_one_that_goes_on(
-    etcd: Etcd, tenant: Tenant
-) -> None:
+def test_node_rollout_survives_operator_crashes(etcd: Etcd, tenant: Tenant) -> None:
     with tenant.in_use():
         bind(etcd, endpoints="Members")
         for node in NODES[:2]:
             tenant.cluster().wait_for_one(
-                lambda seen: seen.get("status", {}).get("phase") == "Running",
+                lambda observed: observed.get("status", {}).get("phase") == "Running",
                 "pods",
                 "kube-system",
                 f"external-etcd-{node}",
@@ -230,10 +226,10 @@ def test_an_operator_killed_on_its_way_over_the_nodes_is_followed_by_one_that_go
     assert tenant.configuration()["etcd"]["external"]["endpoints"] == outside(etcd.get())
 
 
-def test_when_their_etcd_is_lost_they_go_on_with_its_backup_in_another_one(
+def test_api_servers_recover_from_backup_in_new_cluster(
     etcd: Etcd, tenant: Tenant, s3: S3Server, tmp_path: Path
 ) -> None:
-    """By the very commands of docs/disaster-recovery.md."""
+    """Runs the exact commands from docs/disaster-recovery.md."""
     secrets(etcd, s3)
     tenant.put("of-the-backup")
     backup(etcd, "of-kubeadm", in_bucket(s3))
@@ -255,8 +251,8 @@ def test_when_their_etcd_is_lost_they_go_on_with_its_backup_in_another_one(
             for file in ("servers", "ca.crt", "tls.crt", "tls.key"):
                 written = f"cat > /root/{file} <<'END'\n{(tmp_path / file).read_text()}\nEND"
                 assert tenant.local.exec(node, ["sh", "-c", written]).returncode == 0
-            done = tenant.local.exec(node, ["sh", "-ec", f"cd /root\n{point}"])
-            assert done.returncode == 0, done
+            result = tenant.local.exec(node, ["sh", "-ec", f"cd /root\n{point}"])
+            assert result.returncode == 0, result
         with tenant.in_use():
             run_as_written(bind_them, other, tmp_path)
             wait_reason(other, "Bound", other.get()["status"]["endpoints"]["external"], name=other.name)
@@ -265,18 +261,18 @@ def test_when_their_etcd_is_lost_they_go_on_with_its_backup_in_another_one(
 
 
 def commands(heading: str) -> list[str]:
-    """The shell commands of a part of the document, block by block."""
+    """Return the shell code blocks in one section of docs/disaster-recovery.md."""
     text = (ROOT / "docs" / "disaster-recovery.md").read_text()
     part = text.partition(f"\n## {heading}\n")[2].partition("\n## ")[0]
     return re.findall(r"```sh\n(.*?)```", part, flags=re.DOTALL)
 
 
 def run_as_written(block: str, etcd: Etcd, folder: Path) -> None:
-    """In that folder, with kubectl at work in the EtcdCluster's namespace; what would watch for ever is left out."""
+    """Run a code block in `folder`, with kubectl set to the EtcdCluster's namespace. Skip `kubectl get -w` lines."""
     config = folder / "config"
     config.write_bytes(etcd.cluster.kubeconfig.read_bytes())
     here = ["kubectl", "--kubeconfig", str(config), "config", "set-context", "--current", "--namespace", etcd.namespace]
     subprocess.run(here, check=True, timeout=60)
-    ends = re.sub(r"^kubectl get .* -w\n", "", block, flags=re.MULTILINE)
+    script = re.sub(r"^kubectl get .* -w\n", "", block, flags=re.MULTILINE)
     environment = {**os.environ, "KUBECONFIG": str(config)}
-    subprocess.run(["sh", "-ec", ends], cwd=folder, env=environment, check=True, timeout=700)
+    subprocess.run(["sh", "-ec", script], cwd=folder, env=environment, check=True, timeout=700)

@@ -1,4 +1,4 @@
-"""HAProxy in front of the members: one address, members in turn, and no reload whatever becomes of them."""
+"""HAProxy provides one address, balances connections across members, and needs no reload when members change."""
 
 import asyncio
 import base64
@@ -27,16 +27,16 @@ from etcd_operator.clients.etcd.client import EtcdClient
 from etcd_operator.core.etcd.errors import EtcdError
 from localcluster.cluster import Cluster as LocalCluster
 
-#: It needs not be asked for.
+#: The proxy is enabled by default.
 PROXY = {"resources": {"requests": {"cpu": "10m", "memory": "32Mi"}}}
-#: Idle watches, each on a connection of its own, and how long those may last.
+#: Number of idle watches, each with its own connection, and their timeout.
 WATCHES, LASTING = 1000, aiohttp.ClientTimeout(total=300)
 PROXIES = "app.kubernetes.io/name=etcd-proxy"
 
 
 @pytest.fixture(scope="module")
 def front(installed: Cluster) -> Iterator[Etcd]:
-    """An etcd behind two proxies, with a key; each test leaves it so."""
+    """An EtcdCluster with two proxies and one key. Tests restore this state."""
     with fresh_namespace(installed) as namespace:
         etcd = Etcd(cluster=installed, namespace=namespace, name="a")
         etcd.create(proxy=PROXY)
@@ -53,16 +53,16 @@ def proxies(etcd: Etcd) -> dict[str, Manifest]:
 
 
 def wait_proxies(etcd: Etcd, *, ready: int) -> None:
-    def there(seen: Snapshot) -> bool:
-        return len(seen) == ready and all(map(is_ready_pod, seen.values()))
+    def are_ready(observed: Snapshot) -> bool:
+        return len(observed) == ready and all(map(is_ready_pod, observed.values()))
 
-    etcd.cluster.wait_for(there, "pods", etcd.namespace, labels=PROXIES, what=f"{ready} proxies ready", timeout=90)
+    etcd.cluster.wait_for(are_ready, "pods", etcd.namespace, labels=PROXIES, what=f"{ready} proxies ready", timeout=90)
 
 
 def wait_led_to(etcd: Etcd, application: str) -> None:
-    """Wait until the Service of the EtcdCluster's name leads to these pods."""
+    """Wait until the client Service selects the pods of this application."""
     etcd.cluster.wait_for_one(
-        lambda seen: bool(seen["spec"]["selector"]["app.kubernetes.io/name"] == application),
+        lambda observed: bool(observed["spec"]["selector"]["app.kubernetes.io/name"] == application),
         "services",
         etcd.namespace,
         etcd.name,
@@ -72,42 +72,42 @@ def wait_led_to(etcd: Etcd, application: str) -> None:
 
 
 def statistics(etcd: Etcd, pod: Manifest, backend: str = "members") -> dict[str, dict[str, str]]:
-    """What a proxy says of the members' places behind it, as anybody with the password can read it."""
+    """Return the member server rows from a proxy's password-protected statistics page."""
     access = etcd.secret("proxy")
     page = f"http://{pod['status']['podIP']}:9000/haproxy_stats"
-    who = (access["username"].decode(), access["password"].decode())
+    credentials = (access["username"].decode(), access["password"].decode())
     assert requests.get(page, timeout=5).status_code == 401
-    assert "member1" in requests.get(page, auth=who, timeout=5).text
-    told = requests.get(f"{page};csv", auth=who, timeout=5).text.removeprefix("# ")
-    rows = csv.DictReader(io.StringIO(told))
+    assert "member1" in requests.get(page, auth=credentials, timeout=5).text
+    text = requests.get(f"{page};csv", auth=credentials, timeout=5).text.removeprefix("# ")
+    rows = csv.DictReader(io.StringIO(text))
     return {row["svname"]: row for row in rows if row["pxname"] == backend and row["svname"].startswith("member")}
 
 
 def sessions(etcd: Etcd, backend: str = "members") -> list[int]:
-    """How many connections each member that is well was given, by one proxy after the other."""
-    told = [statistics(etcd, pod, backend) for pod in proxies(etcd).values()]
-    return [int(row["stot"]) for each in told for row in each.values() if row["status"].startswith("UP")]
+    """Return the total connection count of each healthy member, grouped by proxy."""
+    tables = [statistics(etcd, pod, backend) for pod in proxies(etcd).values()]
+    return [int(row["stot"]) for item in tables for row in item.values() if row["status"].startswith("UP")]
 
 
-def test_each_connection_goes_to_the_next_member(front: Etcd) -> None:
+def test_connections_are_balanced_across_members(front: Etcd) -> None:
     before = sessions(front)
     assert len(before) == 6
     for _ in range(18):
         assert front.read("kept") == "yes"
-    taken = [after - earlier for earlier, after in zip(before, sessions(front), strict=True)]
-    assert sum(taken) >= 18
-    by_proxy = (taken[:3], taken[3:])
-    assert all(max(each) - min(each) <= 1 for each in by_proxy), taken
+    new_sessions = [after - earlier for earlier, after in zip(before, sessions(front), strict=True)]
+    assert sum(new_sessions) >= 18
+    by_proxy = (new_sessions[:3], new_sessions[3:])
+    assert all(max(item) - min(item) <= 1 for item in by_proxy), new_sessions
 
 
-def test_metrics_for_prometheus(front: Etcd) -> None:
+def test_proxy_serves_prometheus_metrics(front: Etcd) -> None:
     pod = next(iter(proxies(front).values()))
-    told = requests.get(f"http://{pod['status']['podIP']}:9000/metrics", timeout=5).text
-    assert 'haproxy_backend_active_servers{proxy="members"} 3' in told
+    text = requests.get(f"http://{pod['status']['podIP']}:9000/metrics", timeout=5).text
+    assert 'haproxy_backend_active_servers{proxy="members"} 3' in text
 
 
 @pytest.mark.slow
-def test_members_come_and_go_and_connections_to_those_that_stay_last(front: Etcd, tmp_path: Path) -> None:
+def test_connections_to_remaining_members_survive_scaling(front: Etcd, tmp_path: Path) -> None:
     before = containers(front)
     addresses = [pod["status"]["podIP"] for pod in proxies(front).values()]
 
@@ -127,7 +127,7 @@ def test_members_come_and_go_and_connections_to_those_that_stay_last(front: Etcd
 
 
 def come_and_go(etcd: Etcd) -> None:
-    """Two more members, and then without them again."""
+    """Scale to five members and back to three."""
     for count in (5, 3):
         etcd.apply(members=count, proxy=PROXY)
         etcd.wait_settled()
@@ -135,12 +135,12 @@ def come_and_go(etcd: Etcd) -> None:
 
 
 def containers(etcd: Etcd) -> dict[str, str]:
-    """Which process each proxy is."""
+    """Return the container ID of each proxy pod."""
     return {name: pod["status"]["containerStatuses"][0]["containerID"] for name, pod in proxies(etcd).items()}
 
 
 def wait_members(etcd: Etcd, count: int) -> None:
-    """Wait until every proxy has so many members that are well; HAProxy has nothing to watch, so ask again."""
+    """Poll until every proxy has `count` healthy members. HAProxy has no watch API."""
     deadline = time.monotonic() + 60
     while (now := [up(etcd, pod) for pod in proxies(etcd).values()]) != [count] * 2:
         assert time.monotonic() < deadline, f"members behind the proxies: {now}"
@@ -151,8 +151,8 @@ def up(etcd: Etcd, pod: Manifest) -> int:
     return sum(row["status"].startswith("UP") for row in statistics(etcd, pod).values())
 
 
-def test_a_member_without_its_peers_gets_no_connections(front: Etcd, local: LocalCluster) -> None:
-    """It runs, and everybody reaches it: but it can confirm nothing."""
+def test_partitioned_member_gets_no_connections(front: Etcd, local: LocalCluster) -> None:
+    """The member runs and clients can reach it, but it has no quorum."""
     pod = front.pods()["a-2"]
     endpoints = Endpoints(cluster=front.cluster, namespace=front.namespace, name=front.name)
     with without_peers(Scene(etcd=front, local=local, endpoints=endpoints), pod):
@@ -164,12 +164,12 @@ def test_a_member_without_its_peers_gets_no_connections(front: Etcd, local: Loca
 
 
 @pytest.mark.slow
-def test_clients_behind_the_proxies_hardly_notice_that_members_restart(front: Etcd) -> None:
-    """etcd's graceful stop ends what is under way, and new connections go to members that take them."""
+def test_rolling_restart_causes_few_client_errors(front: Etcd) -> None:
+    """etcd's graceful shutdown finishes in-flight requests, and new connections go to the other members."""
     before = {proxy: drained(front, proxy) for proxy in proxies(front)}
-    with writing(front, application="etcd-proxy") as writers, ThreadPoolExecutor(1) as beside:
+    with writing(front, application="etcd-proxy") as writers, ThreadPoolExecutor(1) as executor:
         restarted = threading.Event()
-        arrivals = beside.submit(lambda: asyncio.run(arrive(front, restarted)))
+        arrivals = executor.submit(lambda: asyncio.run(arrive(front, restarted)))
         try:
             front.apply(members=3, proxy=PROXY, options={"snapshotCount": 5000})
             front.wait_settled()
@@ -187,24 +187,24 @@ def test_clients_behind_the_proxies_hardly_notice_that_members_restart(front: Et
 
 
 def drained(etcd: Etcd, proxy: str) -> int:
-    """How many members a proxy was told to send no new gRPC connections to; its checks may have taken it back."""
-    said = etcd.cluster.kubectl("-n", etcd.namespace, "logs", proxy, "--tail=-1")
+    """Count how often a proxy was instructed to drain a member. Its health checks may have undone a drain since."""
+    output = etcd.cluster.kubectl("-n", etcd.namespace, "logs", proxy, "--tail=-1")
     count, out = 0, set[str]()
-    for place, what in re.findall(r"Server members/(\w+) (.* is UP/READY|is stopping, changed from Web)", said):
+    for server, what in re.findall(r"Server members/(\w+) (.* is UP/READY|is stopping, changed from Web)", output):
         if what.startswith("is stopping"):
-            count += place not in out
-            out.add(place)
+            count += server not in out
+            out.add(server)
         else:
-            out.discard(place)
+            out.discard(server)
     return count
 
 
-async def arrive(etcd: Etcd, over: threading.Event) -> Counter[str]:
-    """Open one connection after the other through the proxies and read a key; how many were `served`, or why not."""
+async def arrive(etcd: Etcd, stop: threading.Event) -> Counter[str]:
+    """Read a key over new connections through the proxies until stopped. Count outcomes: `served` or the error."""
     ends = Endpoints(cluster=etcd.cluster, namespace=etcd.namespace, name=etcd.name, application="etcd-proxy").read()
     outcomes = Counter[str]()
     for end in cycle(ends.values()):
-        if over.is_set():
+        if stop.is_set():
             break
         try:
             async with EtcdClient() as client:
@@ -216,17 +216,15 @@ async def arrive(etcd: Etcd, over: threading.Event) -> Counter[str]:
 
 
 @pytest.mark.slow
-def test_clients_from_outside_find_every_nodes_address_in_the_certificate(
-    front: Etcd, local: LocalCluster, tmp_path: Path
-) -> None:
-    """Put and range through etcd's JSON gateway, as with curl; the members get their turns."""
+def test_certificate_covers_node_port_addresses(front: Etcd, local: LocalCluster, tmp_path: Path) -> None:
+    """Uses etcd's JSON gateway, as curl would. The requests must be balanced across the members."""
     front.apply(members=3, proxy={**PROXY, "service": {"type": "NodePort"}})
     service = front.cluster.wait_for_one(
-        lambda seen: all("nodePort" in port for port in seen["spec"]["ports"]), "services", front.namespace, "a"
+        lambda observed: all("nodePort" in port for port in observed["spec"]["ports"]), "services", front.namespace, "a"
     )
     port = next(port["nodePort"] for port in service["spec"]["ports"] if port["name"] == "http")
     client = gateway_client(front, tmp_path)
-    deadline = time.monotonic() + 120  # kubelets bring a new certificate to running pods when they like
+    deadline = time.monotonic() + 120  # The kubelet updates mounted Secrets with a delay.
     for node in local.nodes:
         gateway = f"https://{node.address}:{port}/v3/kv"
         while not verifies(client, gateway):
@@ -234,34 +232,34 @@ def test_clients_from_outside_find_every_nodes_address_in_the_certificate(
             time.sleep(0.5)
         key, value = base64.b64encode(b"from/outside").decode(), base64.b64encode(node.name.encode()).decode()
         client.post(f"{gateway}/put", json={"key": key, "value": value}, timeout=5).raise_for_status()
-        found = client.post(f"{gateway}/range", json={"key": key}, timeout=5).json()
-        assert [each["value"] for each in found["kvs"]] == [value]
+        body = client.post(f"{gateway}/range", json={"key": key}, timeout=5).json()
+        assert [item["value"] for item in body["kvs"]] == [value]
     before = sessions(front, "members-http")
     for _ in range(90):
         client.post(f"{gateway}/range", json={"key": key}, timeout=5).raise_for_status()
-    taken = [after - earlier for earlier, after in zip(before, sessions(front, "members-http"), strict=True)]
-    assert sum(taken) == 90
-    assert all(max(each) - min(each) <= 1 for each in (taken[:3], taken[3:])), taken
+    new_sessions = [after - earlier for earlier, after in zip(before, sessions(front, "members-http"), strict=True)]
+    assert sum(new_sessions) == 90
+    assert all(max(item) - min(item) <= 1 for item in (new_sessions[:3], new_sessions[3:])), new_sessions
     front.apply(members=3, proxy=PROXY)
     front.cluster.wait_for_one(
-        lambda seen: seen["spec"]["type"] == "ClusterIP", "services", front.namespace, "a", what="no node port"
+        lambda observed: observed["spec"]["type"] == "ClusterIP", "services", front.namespace, "a", what="no node port"
     )
     front.wait_settled()
 
 
 def gateway_client(etcd: Etcd, folder: Path) -> requests.Session:
-    """A client of the JSON gateway with the client Secret, which takes a new connection for each request."""
+    """Build a JSON gateway client that uses the client Secret and opens a new connection for each request."""
     for name, content in etcd.secret("client").items():
         (folder / name).write_bytes(content)
     client = requests.Session()
-    client.trust_env = False  # another bundle of authorities there would take the place of ours
+    client.trust_env = False  # A CA bundle from the environment would override ours.
     client.verify, client.cert = str(folder / "ca.crt"), (str(folder / "tls.crt"), str(folder / "tls.key"))
     client.headers["Connection"] = "close"
     return client
 
 
 def verifies(client: requests.Session, gateway: str) -> bool:
-    """Whether each of the next requests, of which every member gets some, finds a certificate for that address."""
+    """Whether TLS verification for this address succeeds on enough requests to reach every member."""
     try:
         for _ in range(6):
             client.post(f"{gateway}/range", json={"key": "AA=="}, timeout=5).raise_for_status()
@@ -271,20 +269,20 @@ def verifies(client: requests.Session, gateway: str) -> bool:
 
 
 @pytest.mark.slow
-def test_clients_do_without_one_proxy(front: Etcd) -> None:
+def test_clients_tolerate_loss_of_one_proxy(front: Etcd) -> None:
     victim = next(iter(proxies(front)))
     with writing(front, application="etcd-proxy") as writers:
         front.cluster.delete("pods", front.namespace, victim, gracePeriodSeconds=0)
         front.put("without", "one")
         wait_proxies(front, ready=2)
     writers.check()
-    # What was on its way through it, once; after that its client writes through another one.
+    # Only writes in flight through the killed proxy may fail. The client then switches to another proxy.
     assert sum(writers.refused.values()) < DEADLINE / writers.pace * writers.patience, writers.refused
     assert victim not in proxies(front)
 
 
 @pytest.mark.slow
-def test_a_thousand_idle_watches_on_a_proxy_that_is_killed_are_opened_once_more(front: Etcd, tmp_path: Path) -> None:
+def test_thousand_watches_reconnect_after_proxy_is_killed(front: Etcd, tmp_path: Path) -> None:
     victim, other = proxies(front).values()
     first, second = victim["status"]["podIP"], other["status"]["podIP"]
 
@@ -305,7 +303,7 @@ def test_a_thousand_idle_watches_on_a_proxy_that_is_killed_are_opened_once_more(
 
 
 async def reached(watches: Watches, opened: int) -> None:
-    """Wait until so many watches have been opened; there is no event of that, so look again."""
+    """Poll until at least `opened` watches have been opened."""
     async with asyncio.timeout(120):
         while watches.opened < opened:
             assert not watches.failed, f"{watches.failed} watches could not be opened"
@@ -313,18 +311,20 @@ async def reached(watches: Watches, opened: int) -> None:
 
 
 @pytest.mark.slow
-def test_proxies_that_cannot_start_are_told_and_cost_nobody_anything(front: Etcd) -> None:
+def test_invalid_proxy_image_is_reported_without_outage(front: Etcd) -> None:
     front.apply(members=3, proxy={**PROXY, "image": "registry.invalid/haproxy:1", "pullPolicy": "IfNotPresent"})
-    told = front.wait_told("ProxiesUnhealthy", "registry.invalid/haproxy:1 cannot be used", timeout=60)
-    assert "2 of 2 proxies are ready" in told
+    text = front.wait_told("ProxiesUnhealthy", "registry.invalid/haproxy:1 cannot be used", timeout=60)
+    assert "2 of 2 proxies are ready" in text
     front.put("meanwhile", "written")
     front.apply(members=3, proxy=PROXY)
     wait_proxies(front, ready=2)
-    front.wait(lambda seen: "ProxiesUnhealthy" not in str(seen["status"]), what="nothing told any more", timeout=30)
+    front.wait(
+        lambda observed: "ProxiesUnhealthy" not in str(observed["status"]), what="nothing told any more", timeout=30
+    )
 
 
 @pytest.mark.slow
-def test_a_proxy_that_is_switched_off_leaves_nothing(front: Etcd) -> None:
+def test_disabling_proxy_deletes_its_objects(front: Etcd) -> None:
     address = front.cluster.get("services", front.namespace, "a")
     front.apply(members=3, proxy={"enabled": False})
     wait_led_to(front, "etcd")

@@ -1,4 +1,4 @@
-"""Certificates and authorities are replaced under load: what expires never takes a member or a client along."""
+"""Certificates and CAs are replaced under load without disrupting members or clients."""
 
 import asyncio
 import threading
@@ -17,28 +17,28 @@ from etcd_operator.core.pki import Authority, inspect, new_authority, signed_by,
 pytestmark = pytest.mark.slow
 
 PEER, CLIENT = 2380, 2382
-#: Seconds: one election timeout, and one more.
+#: One election timeout plus one second.
 PLANNED_GAP = 2.0
-#: The shortest life that the API takes; renewed after a quarter of it.
+#: The shortest lifetime that the API accepts. The certificate is renewed after a quarter of it.
 SHORT = {"certificateDuration": "10m", "renewBefore": "9m", "client": {"rotationGrace": "5s"}}
 
 
 def shown(etcd: Etcd, port: int) -> dict[str, str]:
-    """The fingerprints of the certificates that the members show on that port."""
+    """Return the fingerprint of the certificate that each member presents on this port."""
     access = etcd.secret("client")
-    who = TLSIdentity(ca=access["ca.crt"], cert=access["tls.crt"], key=access["tls.key"])
-    targets = {name: (f"{pod['status']['podIP']}:{port}", who) for name, pod in etcd.pods().items()}
-    seen = asyncio.run(shake_hands(targets, timeout=2.0))
-    return {name: inspect(each.certificate).fingerprint for name, each in seen.items()}
+    tls = TLSIdentity(ca=access["ca.crt"], cert=access["tls.crt"], key=access["tls.key"])
+    targets = {name: (f"{pod['status']['podIP']}:{port}", tls) for name, pod in etcd.pods().items()}
+    observed = asyncio.run(shake_hands(targets, timeout=2.0))
+    return {name: inspect(item.certificate).fingerprint for name, item in observed.items()}
 
 
 def wait_shown(etcd: Etcd, port: int, fingerprint: str) -> None:
-    """Wait until all members show that certificate: nobody tells, so they are asked."""
-    done = threading.Event()
+    """Poll until all members present this certificate."""
+    timer = threading.Event()
     for _ in range(120):
         if list(shown(etcd, port).values()) == [fingerprint] * len(etcd.pods()):
             return
-        done.wait(1)
+        timer.wait(1)
     raise AssertionError(f"members show {shown(etcd, port)}, not {fingerprint}")
 
 
@@ -47,21 +47,21 @@ def rotate(etcd: Etcd, side: str, value: str) -> None:
 
 
 def wait_rotated(etcd: Etcd, side: str, before: bytes) -> None:
-    """Wait until the other authority is the only one, and all is at rest."""
+    """Wait until the CA rotation has finished and the cluster is in steady state."""
     etcd.wait_told("Rotating", timeout=30)
     wait_replaced(etcd, side, before)
     etcd.wait_settled()
 
 
 def wait_replaced(etcd: Etcd, side: str, before: bytes) -> None:
-    """Wait until the other authority is the only one."""
+    """Wait until the CA Secret contains only the new CA."""
 
-    def over(seen: dict[str, object]) -> bool:
-        data = seen.get("data", {})
+    def has_single_ca(observed: dict[str, object]) -> bool:
+        data = observed.get("data", {})
         return isinstance(data, dict) and set(data) == {"tls.crt", "tls.key"}
 
     etcd.cluster.wait_for_one(
-        lambda seen: over(seen) and etcd.secret(f"{side}-ca")["tls.crt"] != before,
+        lambda observed: has_single_ca(observed) and etcd.secret(f"{side}-ca")["tls.crt"] != before,
         "secrets",
         etcd.namespace,
         f"a-{side}-ca",
@@ -71,14 +71,14 @@ def wait_replaced(etcd: Etcd, side: str, before: bytes) -> None:
 
 
 def check_unharmed(etcd: Etcd, writers: Writers, before: object) -> None:
-    """Nobody noticed: no write was lost or had to wait, and it is the same etcd."""
+    """Assert that no write was lost or stalled, and that the cluster's identity is unchanged."""
     writers.check()
     assert writers.longest_gap < PLANNED_GAP * writers.patience
     assert identity(etcd) == before
     assert etcd.read("kept") == "yes"
 
 
-def test_an_authority_and_certificates_are_replaced_under_load(cluster: Cluster, etcd: Etcd) -> None:
+def test_ca_rotation_and_certificate_renewal_lose_no_writes(cluster: Cluster, etcd: Etcd) -> None:
     etcd.create(tls=SHORT)
     etcd.put("kept", "yes")
     before, old, peer = identity(etcd), etcd.secret("client-ca")["tls.crt"], etcd.secret("peer")["tls.crt"]
@@ -98,10 +98,10 @@ def test_an_authority_and_certificates_are_replaced_under_load(cluster: Cluster,
         assert split_bundle(access["ca.crt"]) == split_bundle(server["ca.crt"]) == (new,)
         assert signed_by(access["tls.crt"], new)
         wait_shown(etcd, CLIENT, inspect(server["tls.crt"]).fingerprint)
-        # No restart for what etcd takes up by itself: the certificate between members is soon in its last minutes.
+        # The peer certificate is due for renewal soon. etcd reloads it without a restart.
         pods = uids(etcd)
         etcd.cluster.wait_for_one(
-            lambda seen: etcd.secret("peer")["tls.crt"] != peer,
+            lambda observed: etcd.secret("peer")["tls.crt"] != peer,
             "secrets",
             etcd.namespace,
             "a-peer",
@@ -114,17 +114,17 @@ def test_an_authority_and_certificates_are_replaced_under_load(cluster: Cluster,
 
 
 def wait_for_half_its_life(certificate: bytes) -> None:
-    """Wait until shortly before an authority is due: not before half of its life, and the shortest is ten minutes."""
+    """Sleep until shortly before the CA is due for rotation, which is never before half of its lifetime."""
     info = inspect(certificate)
     due = info.not_before + (info.not_after - info.not_before) / 2
     threading.Event().wait((due - datetime.now(UTC)).total_seconds() - 10)
 
 
-def test_authorities_near_their_end_are_replaced_under_load(etcd: Etcd) -> None:
+def test_expiring_cas_are_rotated_under_load(etcd: Etcd) -> None:
     etcd.create(tls={"authorityDuration": "10m", "authorityRenewBefore": "9m", "client": {"rotationGrace": "5s"}})
     etcd.put("kept", "yes")
     before, old = identity(etcd), {side: etcd.secret(f"{side}-ca")["tls.crt"] for side in ("client", "peer")}
-    # The next ones are to last.
+    # Give the next CAs a long lifetime.
     etcd.patch({"spec": {"tls": {"authorityDuration": "1000h", "authorityRenewBefore": "1h"}}})
     wait_for_half_its_life(old["peer"])
     with writing(etcd) as writers:
@@ -141,15 +141,15 @@ def test_authorities_near_their_end_are_replaced_under_load(etcd: Etcd) -> None:
     check_unharmed(etcd, writers, before)
 
 
-def test_authorities_that_expired_while_nobody_looked_are_replaced_at_once(cluster: Cluster, etcd: Etcd) -> None:
-    """Nobody hears anybody any more, so that nothing is gained by waiting for members that are well."""
+def test_cas_that_expired_while_paused_are_replaced_immediately(cluster: Cluster, etcd: Etcd) -> None:
+    """All TLS connections fail after expiry, so the operator must not wait for healthy members."""
     etcd.create(tls={"authorityDuration": "10m", "authorityRenewBefore": "5m"})
     etcd.put("kept", "yes")
     before, old = identity(etcd), {side: etcd.secret(f"{side}-ca")["tls.crt"] for side in ("client", "peer")}
     etcd.patch({"spec": {"paused": True, "tls": {"authorityDuration": "1000h"}}})
     expired = max(inspect(certificate).not_after for certificate in old.values())
     threading.Event().wait((expired - datetime.now(UTC)).total_seconds() + 5)
-    kill_operator(cluster)  # what it has of its own may have been signed before
+    kill_operator(cluster)  # The operator may hold a certificate that was signed earlier.
     environment.wait_for_operator(cluster)
     etcd.patch({"spec": {"paused": False}})
     for side, certificate in old.items():
@@ -160,10 +160,10 @@ def test_authorities_that_expired_while_nobody_looked_are_replaced_at_once(clust
     assert etcd.read("kept") == "yes"
 
 
-def keep(etcd: Etcd, name: str, authority: Authority) -> None:
-    """A user's Secret with an authority."""
+def keep(etcd: Etcd, name: str, ca: Authority) -> None:
+    """Store a user-provided CA in a Secret."""
     metadata = {"name": name, "namespace": etcd.namespace}
-    data = {"tls.crt": authority.cert_pem.decode(), "tls.key": authority.key_pem.decode()}
+    data = {"tls.crt": ca.cert_pem.decode(), "tls.key": ca.key_pem.decode()}
     etcd.cluster.apply({"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "stringData": data})
 
 
@@ -171,13 +171,13 @@ def provide(etcd: Etcd, side: str, secret: str) -> None:
     etcd.patch({"spec": {"tls": {side: {"mode": "Provided", "secretRef": {"name": secret}}}}})
 
 
-def test_an_authority_of_the_users_takes_the_place_of_the_operators_under_load(etcd: Etcd) -> None:
+def test_provided_ca_replaces_generated_ca_under_load(etcd: Etcd) -> None:
     etcd.create(tls={"client": {"rotationGrace": "5s"}})
     etcd.put("kept", "yes")
     before, old, pods = identity(etcd), etcd.secret("peer-ca")["tls.crt"], uids(etcd)
     now = datetime.now(UTC)
     keep(etcd, "dying", new_authority("dying", now - timedelta(days=1), timedelta(days=1, minutes=5)))
-    ours = new_authority("ours", now - timedelta(minutes=1), timedelta(days=100))
+    provided_ca = new_authority("ours", now - timedelta(minutes=1), timedelta(days=100))
     with writing(etcd) as writers:
         provide(etcd, "peer", "missing")
         etcd.wait_told("AuthorityRefused", "Secret missing (spec.tls.peer.secretRef): it does not exist")
@@ -185,7 +185,7 @@ def test_an_authority_of_the_users_takes_the_place_of_the_operators_under_load(e
         etcd.wait_told("AuthorityRefused", "put one there that lasts longer; the members keep the authority")
         assert etcd.secret("peer-ca")["tls.crt"] == old
         assert uids(etcd) == pods
-        keep(etcd, "ours", ours)
+        keep(etcd, "ours", provided_ca)
         with Restarts(etcd=etcd) as restarts:
             provide(etcd, "peer", "ours")
             etcd.wait_event("Deleting", "the peer authority is rotated")
@@ -195,7 +195,7 @@ def test_an_authority_of_the_users_takes_the_place_of_the_operators_under_load(e
             wait_rotated(etcd, "peer", old)
         assert len(restarts.order) == 6, restarts.order
         assert restarts.most_down == 1
-    assert split_bundle(etcd.secret("peer-ca")["tls.crt"]) == split_bundle(ours.cert_pem)
-    assert signed_by(etcd.secret("peer")["tls.crt"], ours.cert_pem)
+    assert split_bundle(etcd.secret("peer-ca")["tls.crt"]) == split_bundle(provided_ca.cert_pem)
+    assert signed_by(etcd.secret("peer")["tls.crt"], provided_ca.cert_pem)
     wait_shown(etcd, PEER, inspect(etcd.secret("peer")["tls.crt"]).fingerprint)
     check_unharmed(etcd, writers, before)

@@ -1,4 +1,4 @@
-"""Volumes outlive the EtcdCluster, are adopted again as they were, and are never mistaken for others."""
+"""Volumes outlive their EtcdCluster and are adopted when it is recreated. Foreign volumes are never adopted."""
 
 import json
 
@@ -14,14 +14,14 @@ OWNED = ("statefulsets", "configmaps", "services", "poddisruptionbudgets", "netw
 
 
 def delete_all(etcd: Etcd) -> None:
-    """Delete the EtcdCluster and wait until all that it owned is gone; the tests' own etcdctl pod goes too."""
+    """Delete the etcdctl pod and the EtcdCluster, and wait until all owned objects are gone."""
     etcd.forget_client()
     etcd.delete()
     for plural in OWNED:
         etcd.cluster.wait_until_gone(plural, etcd.namespace, labels=etcd.labels)
 
 
-def test_deleting_removes_everything_but_the_volumes_and_applying_again_adopts_them(etcd: Etcd) -> None:
+def test_recreated_cluster_adopts_retained_volumes(etcd: Etcd) -> None:
     before = etcd.create()["status"]["clusterID"]
     etcd.put("kept", "yes")
     ids = etcd.member_ids()
@@ -30,7 +30,7 @@ def test_deleting_removes_everything_but_the_volumes_and_applying_again_adopts_t
     assert {name: claim["metadata"]["uid"] for name, claim in etcd.claims().items()} == claims
     etcd.apply(members=5)
     etcd.wait_status(
-        lambda told: [member.get("healthy") for member in told.get("members", [])] == [True] * 3,
+        lambda current: [member.get("healthy") for member in current.get("members", [])] == [True] * 3,
         what="the recorded three before there are five",
         timeout=90,
     )
@@ -39,11 +39,11 @@ def test_deleting_removes_everything_but_the_volumes_and_applying_again_adopts_t
     assert etcd.read("kept") == "yes"
     now = etcd.member_ids()
     assert {name: now[name] for name in ids} == ids
-    kept = etcd.claims()
-    assert {name: kept[name]["metadata"]["uid"] for name in claims} == claims
+    current_claims = etcd.claims()
+    assert {name: current_claims[name]["metadata"]["uid"] for name in claims} == claims
 
 
-def test_more_members_than_the_new_spec_wants_are_adopted_before_some_of_them_go(etcd: Etcd) -> None:
+def test_all_members_are_adopted_before_scale_down(etcd: Etcd) -> None:
     before = etcd.create()["status"]["clusterID"]
     etcd.put("kept", "yes")
     first = etcd.member_ids()["a-0"]
@@ -55,27 +55,29 @@ def test_more_members_than_the_new_spec_wants_are_adopted_before_some_of_them_go
     assert set(etcd.claims()) == {"data-a-0", "data-a-1", "data-a-2"}
 
 
-def test_it_may_be_applied_again_before_the_old_one_is_gone(etcd: Etcd) -> None:
+def test_cluster_can_be_recreated_before_cleanup_finishes(etcd: Etcd) -> None:
     before = etcd.create(members=1)["status"]["clusterID"]
     etcd.put("kept", "yes")
     old = etcd.get()["metadata"]["uid"]
     etcd.delete(wait=False)
     etcd.apply(members=1)
-    etcd.wait(lambda seen: seen["metadata"]["uid"] != old and environment.is_available(seen), timeout=90)
+    etcd.wait(lambda observed: observed["metadata"]["uid"] != old and environment.is_available(observed), timeout=90)
     assert etcd.status()["clusterID"] == before
-    # The pod that asked before trusts the authority of the EtcdCluster that is gone.
+    # The existing etcdctl pod trusts the deleted cluster's CA.
     etcd.forget_client()
     assert etcd.read("kept") == "yes"
 
 
-def test_kept_volumes_decide_how_many_members_start_whatever_the_new_spec_says(etcd: Etcd) -> None:
+def test_retained_volumes_determine_initial_size(etcd: Etcd) -> None:
     before = etcd.create(members=1)["status"]["clusterID"]
     etcd.put("kept", "yes")
     first = etcd.member_ids()["a-0"]
     delete_all(etcd)
     etcd.apply(members=3)
     etcd.wait_status(
-        lambda told: told.get("quorum") == "1/1" and told.get("clusterID") == before, what="1/1 as it was", timeout=90
+        lambda current: current.get("quorum") == "1/1" and current.get("clusterID") == before,
+        what="1/1 as it was",
+        timeout=90,
     )
     assert etcd.wait_settled()["status"]["clusterID"] == before
     assert etcd.voters() == {"a-0", "a-1", "a-2"}
@@ -83,7 +85,7 @@ def test_kept_volumes_decide_how_many_members_start_whatever_the_new_spec_says(e
     assert etcd.read("kept") == "yes"
 
 
-def test_the_deletion_policy_decides_at_last_whether_the_volumes_go(etcd: Etcd) -> None:
+def test_latest_deletion_policy_applies_to_volumes(etcd: Etcd) -> None:
     etcd.create(members=1, storage={"size": "1Gi", "deletionPolicy": "Delete"})
     etcd.apply(members=1)
     etcd.cluster.wait_for(
@@ -107,8 +109,8 @@ def test_the_deletion_policy_decides_at_last_whether_the_volumes_go(etcd: Etcd) 
     etcd.cluster.wait_until_gone("persistentvolumeclaims", etcd.namespace)
 
 
-def test_volumes_that_nobody_vouches_for_are_not_served(etcd: Etcd) -> None:
-    """The record of whose data a volume holds is gone: the name alone must not make it this cluster's."""
+def test_data_on_unannotated_volumes_is_not_served(etcd: Etcd) -> None:
+    """Without the operator's annotations, a claim's name does not prove that its data belongs to this cluster."""
     before = etcd.create(members=1)["status"]["clusterID"]
     etcd.put("foreign", "yes")
     delete_all(etcd)
@@ -123,7 +125,7 @@ def test_volumes_that_nobody_vouches_for_are_not_served(etcd: Etcd) -> None:
     assert etcd.read("foreign") == ""
 
 
-def test_one_volume_of_another_cluster_among_the_kept_ones_is_not_served(etcd: Etcd) -> None:
+def test_volume_of_another_cluster_blocks_adoption(etcd: Etcd) -> None:
     before = etcd.create()["status"]["clusterID"]
     delete_all(etcd)
     tell(etcd, "data-a-1", "badc0ffee0ddf00d")
@@ -137,40 +139,40 @@ def test_one_volume_of_another_cluster_among_the_kept_ones_is_not_served(etcd: E
 
 
 def tell(etcd: Etcd, claim: str, cluster_id: str) -> None:
-    """Write on a volume whose data it holds."""
+    """Set the cluster ID annotation on a claim."""
     patch = json.dumps({"metadata": {"annotations": {"externaletcd.io/cluster-id": cluster_id}}})
     etcd.cluster.kubectl("-n", etcd.namespace, "patch", "pvc", claim, "--type=merge", "-p", patch)
 
 
 def pinned(local: LocalCluster) -> dict[str, object]:
-    """A pod overlay for the last node, so that volumes of two clusters lie on the same disk."""
+    """Return a pod template pinned to the last node, so that the volumes of two clusters share a disk."""
     return {"spec": {"nodeSelector": {"kubernetes.io/hostname": local.nodes[-1].name}}}
 
 
 def run(local: LocalCluster, script: str) -> None:
     """Run a shell script on the last node."""
-    done = local.exec(local.nodes[-1].name, ["sh", "-ec", script])
-    assert done.returncode == 0, done
+    result = local.exec(local.nodes[-1].name, ["sh", "-ec", script])
+    assert result.returncode == 0, result
 
 
-def test_the_data_of_another_cluster_put_into_place_is_not_served(etcd: Etcd, local: LocalCluster) -> None:
-    """First the other's volume as it is, then its data under the very name of this cluster's directory."""
+def test_data_copied_from_another_cluster_is_not_served(etcd: Etcd, local: LocalCluster) -> None:
+    """Copies the foreign data first under its own directory name, then under this cluster's directory name."""
     other = Etcd(cluster=etcd.cluster, namespace=etcd.namespace, name="other")
-    for each in (etcd, other):
-        each.apply(members=1, podTemplate=pinned(local))
-    for each in (etcd, other):
-        each.wait_available()
-        each.put("whose", each.name)
+    for item in (etcd, other):
+        item.apply(members=1, podTemplate=pinned(local))
+    for item in (etcd, other):
+        item.wait_available()
+        item.put("whose", item.name)
     own, foreign = etcd.volume_folder("a-0"), other.volume_folder("other-0")
-    incarnation = etcd.status()["bootstrap"]["incarnation"]
+    bootstrap_id = etcd.status()["bootstrap"]["incarnation"]
     delete_all(other)
-    run(local, f"mkdir {own}/aside; mv {own}/{incarnation} {own}/aside; cp -a {foreign}/* {own}/")
+    run(local, f"mkdir {own}/aside; mv {own}/{bootstrap_id} {own}/aside; cp -a {foreign}/* {own}/")
     etcd.kill("a-0", grace=0)
     etcd.wait_told("a-0", "the data directory is empty", timeout=30)
     assert etcd.condition("Available")["status"] == "False"
 
     # etcd left an empty directory behind when it exited.
-    run(local, f"rm -r {own}/{incarnation}; mv {own}/{other_incarnation(local, foreign)} {own}/{incarnation}")
+    run(local, f"rm -r {own}/{bootstrap_id}; mv {own}/{other_incarnation(local, foreign)} {own}/{bootstrap_id}")
     etcd.kill("a-0", grace=0)
     etcd.wait_told("a-0", "data of another etcd cluster", timeout=60)
     assert etcd.condition("Available")["status"] != "True"
@@ -178,7 +180,7 @@ def test_the_data_of_another_cluster_put_into_place_is_not_served(etcd: Etcd, lo
         lambda _: not etcd.ready_addresses(), "endpointslices", etcd.namespace, timeout=15, what="nothing behind a"
     )
 
-    run(local, f"rm -r {own}/{incarnation}; mv {own}/aside/{incarnation} {own}/")
+    run(local, f"rm -r {own}/{bootstrap_id}; mv {own}/aside/{bootstrap_id} {own}/")
     etcd.kill("a-0", grace=0)
     etcd.wait_available()
     assert etcd.read("whose") == "a"

@@ -1,6 +1,6 @@
-"""What only shows later becomes a condition that names the object and the reason, and heals when it is corrected.
+"""An error found after admission produces a condition with the object and the reason, and clears once it is fixed.
 
-All mistakes are made at once, in one namespace, and corrected at once: so none may hide or delay another.
+All errors are introduced together in one namespace and fixed together, so none may hide or delay another.
 """
 
 from collections.abc import Callable, Iterator
@@ -14,17 +14,17 @@ from e2e.framework.cluster import SMALL, Cluster, Etcd, Manifest, fresh_namespac
 
 pytestmark = pytest.mark.slow
 
-#: Seconds within which a mistake is told.
+#: Time for an error to appear in the status.
 TOLD = 15.0
-#: Seconds within which everything stands once it was corrected, containers' back-off of Kubernetes included.
+#: Time for all clusters to become available after the fixes, including container restart backoff.
 HEALED = 90.0
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Mistake:
-    """A spec that cannot work, or surroundings in which it cannot, and what the user is told.
+    """An invalid spec or environment, and the words expected in the resulting condition.
 
-    `relief` makes the surroundings right; without it the spec itself is corrected.
+    If `fix_environment` is None, the test fixes the spec instead.
     """
 
     told: tuple[str, ...]
@@ -35,8 +35,10 @@ class Mistake:
 def make_class(cluster: Cluster, namespace: str) -> None:
     stock = cluster.get("storageclasses", None, "local-path")
     assert stock is not None
-    kept = {key: stock[key] for key in ("provisioner", "reclaimPolicy", "volumeBindingMode")}
-    cluster.apply({"apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "metadata": {"name": namespace}, **kept})
+    fields = {key: stock[key] for key in ("provisioner", "reclaimPolicy", "volumeBindingMode")}
+    cluster.apply(
+        {"apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "metadata": {"name": namespace}, **fields}
+    )
 
 
 def make_account(cluster: Cluster, namespace: str) -> None:
@@ -65,7 +67,7 @@ def mounting(config_map: str) -> dict[str, Any]:
 
 
 def mistakes(namespace: str) -> dict[str, Mistake]:
-    """By the name of the EtcdCluster that makes it."""
+    """Return the test cases by EtcdCluster name."""
     privileged = {"name": "etcd", "securityContext": {"privileged": True, "allowPrivilegeEscalation": True}}
     return {
         "image": Mistake(
@@ -119,7 +121,7 @@ def mistakes(namespace: str) -> dict[str, Mistake]:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Made:
-    """All mistakes, and the sentence by which each was told in time, by name."""
+    """The misconfigured clusters and the condition texts that they reported in time, by name."""
 
     etcds: dict[str, Etcd]
     mistakes: dict[str, Mistake]
@@ -132,17 +134,17 @@ def made(installed: Cluster) -> Iterator[Made]:
     with fresh_namespace(installed) as namespace:
         wrong = mistakes(namespace)
         etcds = {name: Etcd(cluster=installed, namespace=namespace, name=name) for name in wrong}
-        manifests = [etcds[name].manifest(**{**base(), **each.spec}) for name, each in wrong.items()]
+        manifests = [etcds[name].manifest(**{**base(), **item.spec}) for name, item in wrong.items()]
         installed.apply(*manifests)
-        told: dict[str, str] = {}
-        # Twice the time of a mistake made alone: a dozen pods start at once, and on two cores they wait for each other.
-        for seen in installed.snapshots("etcdclusters", namespace, timeout=2 * TOLD):
-            for name, etcd in seen.items():
-                if name not in told and (words := sentence(etcd, *wrong[name].told)):
-                    told[name] = words
-            if len(told) == len(wrong):
+        messages: dict[str, str] = {}
+        # Double the timeout, because a dozen pods start at once and compete for two cores.
+        for observed in installed.snapshots("etcdclusters", namespace, timeout=2 * TOLD):
+            for name, etcd in observed.items():
+                if name not in messages and (words := sentence(etcd, *wrong[name].told)):
+                    messages[name] = words
+            if len(messages) == len(wrong):
                 break
-        yield Made(etcds=etcds, mistakes=wrong, told=told)
+        yield Made(etcds=etcds, mistakes=wrong, told=messages)
         installed.delete("storageclasses", None, namespace)
 
 
@@ -151,14 +153,14 @@ def base() -> dict[str, Any]:
 
 
 @pytest.mark.parametrize("name", mistakes("any"))
-def test_it_is_told_with_the_object_and_the_reason(made: Made, name: str) -> None:
+def test_error_is_reported_with_object_and_reason(made: Made, name: str) -> None:
     assert name in made.told, made.etcds[name].status().get("conditions")
     assert made.etcds[name].condition("Available").get("status") == "False"
 
 
 @pytest.fixture(scope="module")
 def corrected(made: Made) -> dict[str, Manifest]:
-    """The EtcdClusters that stand within their time after every mistake was corrected, by name."""
+    """Fix every error, and return the EtcdClusters that become available in time, by name."""
     for name, mistake in made.mistakes.items():
         etcd = made.etcds[name]
         if mistake.relief:
@@ -166,19 +168,19 @@ def corrected(made: Made) -> dict[str, Manifest]:
         else:
             etcd.apply(members=1)
     some = next(iter(made.etcds.values()))
-    seen: dict[str, Manifest] = {}
-    for seen in some.cluster.snapshots("etcdclusters", some.namespace, timeout=HEALED):
-        if all(map(environment.is_available, seen.values())):
+    observed: dict[str, Manifest] = {}
+    for observed in some.cluster.snapshots("etcdclusters", some.namespace, timeout=HEALED):
+        if all(map(environment.is_available, observed.values())):
             break
-    return {name: etcd for name, etcd in seen.items() if environment.is_available(etcd)}
+    return {name: etcd for name, etcd in observed.items() if environment.is_available(etcd)}
 
 
 @pytest.mark.parametrize("name", mistakes("any"))
-def test_it_heals_by_itself_when_it_is_corrected(made: Made, corrected: dict[str, Manifest], name: str) -> None:
+def test_cluster_becomes_available_after_fix(made: Made, corrected: dict[str, Manifest], name: str) -> None:
     assert name in corrected, made.etcds[name].status().get("conditions")
 
 
-def test_a_quota_that_forbids_pods(etcd: Etcd) -> None:
+def test_exceeded_pod_quota_is_reported_until_removed(etcd: Etcd) -> None:
     forbid_pods(etcd.cluster, etcd.namespace)
     etcd.apply(members=1)
     etcd.wait_told("PodsRefused", "StatefulSet a", "exceeded quota", timeout=TOLD)
@@ -186,7 +188,7 @@ def test_a_quota_that_forbids_pods(etcd: Etcd) -> None:
     etcd.wait_available()
 
 
-def test_a_mistake_in_a_cluster_that_serves_changes_nothing_but_what_is_told(etcd: Etcd) -> None:
+def test_invalid_edit_is_reported_without_outage(etcd: Etcd) -> None:
     etcd.create(members=1)
     etcd.put("kept", "yes")
     etcd.apply(members=1, options={"extra": {"max-reqest-bytes": 1}})

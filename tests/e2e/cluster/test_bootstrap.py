@@ -1,7 +1,7 @@
-"""A bootstrap that is disturbed at any moment ends in a healthy cluster; once recorded, in the very same one.
+"""A bootstrap that is interrupted at any stage ends in a healthy cluster. A recorded cluster ID never changes.
 
-One cluster for each moment, side by side in one namespace: what kills the operator for one disturbs the others
-at moments of chance.
+Each stage has its own cluster in a shared namespace. Killing the operator for one cluster therefore also
+interrupts the others at random points.
 """
 
 from collections.abc import Callable
@@ -19,15 +19,15 @@ def is_running(pod: Manifest) -> bool:
     return any("running" in status["state"] for status in pod["status"].get("containerStatuses", []))
 
 
-def recorded(seen: feed.Picture) -> str:
+def recorded(observed: feed.Picture) -> str:
     """The cluster ID on the StatefulSet; empty before bootstrap was recorded there."""
-    for item in seen.get("statefulsets", {}).values():
+    for item in observed.get("statefulsets", {}).values():
         if cluster_id := item["metadata"].get("annotations", {}).get("externaletcd.io/cluster-id"):
             return str(cluster_id)
     return ""
 
 
-#: The moments of a bootstrap, each by what a watch shows when it has come; names are those of the clusters.
+#: Predicates that detect each bootstrap stage. The keys are also the cluster names.
 MOMENTS: dict[str, Callable[[feed.Picture], bool]] = {
     "files-made": lambda seen: bool(seen.get("configmaps")),
     "pods-wanted": lambda seen: bool(seen.get("statefulsets")),
@@ -44,9 +44,9 @@ def kill_pods(etcd: Etcd, _: LocalCluster) -> None:
 
 
 def kill_processes(etcd: Etcd, local: LocalCluster) -> None:
-    """SIGKILL every etcd where it stands: the containers restart in their pods, on whatever they had written."""
-    for pod, found in etcd.pods().items():
-        if is_running(found):
+    """Send SIGKILL to every etcd process. The containers restart in the same pods with the data written so far."""
+    for pod, manifest in etcd.pods().items():
+        if is_running(manifest):
             node, container = etcd.container(pod)
             local.exec(node, ["ctr", "-n", "k8s.io", "tasks", "kill", "-s", "SIGKILL", container])
 
@@ -60,7 +60,7 @@ def delete_objects(etcd: Etcd, _: LocalCluster) -> None:
 def delete_status(etcd: Etcd) -> None:
     patch = '[{"op": "remove", "path": "/status"}]'
     subject = f"etcd/{etcd.name}"
-    # It may have none yet, which is as good.
+    # The patch fails if there is no status yet, which is fine.
     etcd.cluster.try_kubectl("-n", etcd.namespace, "patch", subject, "--subresource=status", "--type=json", "-p", patch)
 
 
@@ -77,8 +77,8 @@ FAULTS: dict[str, Callable[[Etcd, LocalCluster], None]] = {
     "objects and status deleted": delete_objects,
     "everything at once": everything,
 }
-#: Where not every moment is worth its time: without pods there is nothing to kill, and a cluster that clients use
-#: is struck in test_objects.
+#: Faults that are injected only at some stages. Early stages have no pods to kill, and test_objects covers
+#: clusters that already serve clients.
 STRUCK_AT = {
     "pods killed": ("first-pod-runs", "all-pods-run", "recorded"),
     "processes killed": ("first-pod-runs", "all-pods-run", "recorded"),
@@ -87,16 +87,16 @@ STRUCK_AT = {
 
 
 @pytest.mark.parametrize("fault", FAULTS)
-def test_a_bootstrap_that_is_disturbed_ends_in_a_healthy_cluster(
+def test_interrupted_bootstrap_ends_in_healthy_cluster(
     cluster: Cluster, namespace: str, local: LocalCluster, fault: str
 ) -> None:
-    moments = STRUCK_AT.get(fault, tuple(MOMENTS))
-    etcds = [Etcd(cluster=cluster, namespace=namespace, name=moment) for moment in moments]
-    proven = {etcd.name: disturb(etcd, FAULTS[fault], local) for etcd in etcds}
+    stages = STRUCK_AT.get(fault, tuple(MOMENTS))
+    etcds = [Etcd(cluster=cluster, namespace=namespace, name=stage) for stage in stages]
+    recorded_ids = {etcd.name: disturb(etcd, FAULTS[fault], local) for etcd in etcds}
     environment.wait_for_operator(cluster)
     for etcd in etcds:
         status = etcd.wait_whole()["status"]
-        assert proven[etcd.name] in ("", status["clusterID"]), f"{etcd.name}: another etcd than was recorded"
+        assert recorded_ids[etcd.name] in ("", status["clusterID"]), f"{etcd.name}: another etcd than was recorded"
         assert {member["name"] for member in status["members"]} == {f"{etcd.name}-{number}" for number in range(3)}
     written = etcds[0]
     written.put("greeting", "hello")
@@ -104,18 +104,18 @@ def test_a_bootstrap_that_is_disturbed_ends_in_a_healthy_cluster(
 
 
 def disturb(etcd: Etcd, fault: Callable[[Etcd, LocalCluster], None], local: LocalCluster) -> str:
-    """Apply the cluster and strike at the moment of its name; returns the cluster ID that was recorded by then."""
+    """Apply the cluster and inject the fault at the stage it is named after. Return the recorded cluster ID, or ""."""
     etcd.apply(resources=SMALL)
     kinds = ["configmaps", "statefulsets", "pods", "secrets"]
     labels = f"{etcd.labels},app.kubernetes.io/name=etcd"
-    for picture in feed.follow(etcd.cluster.kubeconfig, kinds, etcd.namespace, labels=labels, timeout=240):
-        if MOMENTS[etcd.name](picture):
+    for live in feed.follow(etcd.cluster.kubeconfig, kinds, etcd.namespace, labels=labels, timeout=240):
+        if MOMENTS[etcd.name](live):
             fault(etcd, local)
-            return recorded(picture)
+            return recorded(live)
     raise AssertionError(f"never seen: {etcd.name}")
 
 
-def test_an_operator_that_comes_only_later_finds_the_cluster_and_makes_it(cluster: Cluster, etcd: Etcd) -> None:
+def test_cluster_applied_before_operator_starts_is_created(cluster: Cluster, etcd: Etcd) -> None:
     def scale(replicas: int) -> None:
         cluster.kubectl("scale", "-n", OPERATOR, f"deployment/{OPERATOR}", f"--replicas={replicas}")
 

@@ -1,4 +1,4 @@
-"""Whatever befalls the operator or one cluster, the others come up and are watched as ever."""
+"""A failure of an operator replica or of one cluster does not block other clusters."""
 
 import time
 
@@ -13,21 +13,21 @@ pytestmark = pytest.mark.slow
 
 def kill_leader(cluster: Cluster, local: LocalCluster) -> None:
     """SIGKILL the leading operator's process on its node, so that its Lease is not released."""
-    found = cluster.get("pods", OPERATOR, environment.leader_pod(cluster))
-    assert found is not None
-    (container,) = found["status"]["containerStatuses"]
+    manifest = cluster.get("pods", OPERATOR, environment.leader_pod(cluster))
+    assert manifest is not None
+    (container,) = manifest["status"]["containerStatuses"]
     identity = container["containerID"].removeprefix("containerd://")
-    done = local.exec(
-        found["spec"]["nodeName"], ["ctr", "-n", "k8s.io", "tasks", "kill", "--all", "-s", "SIGKILL", identity]
+    result = local.exec(
+        manifest["spec"]["nodeName"], ["ctr", "-n", "k8s.io", "tasks", "kill", "--all", "-s", "SIGKILL", identity]
     )
-    assert done.returncode == 0, done
+    assert result.returncode == 0, result
 
 
 @pytest.mark.parametrize(("killed", "limit"), [(True, 20.0), (False, 2.0)], ids=["kill", "orderly stop"])
-def test_a_cluster_that_is_created_while_the_leader_goes_comes_up(
+def test_standby_creates_cluster_applied_during_failover(
     etcd: Etcd, local: LocalCluster, killed: bool, limit: float
 ) -> None:
-    """The standby takes over within `limit` seconds and does what the one before left undone."""
+    """The standby takes over within `limit` seconds and finishes the old leader's work."""
     cluster = etcd.cluster
     before = holder(cluster)
     if killed:
@@ -36,10 +36,12 @@ def test_a_cluster_that_is_created_while_the_leader_goes_comes_up(
         cluster.delete("pods", OPERATOR, environment.leader_pod(cluster))
     gone = time.monotonic()
     etcd.apply(members=1)
-    etcd.wait(lambda seen: bool(seen.get("status", {}).get("conditions")), timeout=limit + 10, what="taken care of")
-    # Beyond the limit: `kubectl apply`, and in an orderly stop the time until the process hears of it.
+    etcd.wait(
+        lambda observed: bool(observed.get("status", {}).get("conditions")), timeout=limit + 10, what="taken care of"
+    )
+    # The extra 2 s cover `kubectl apply` and, in a graceful shutdown, the delivery of the signal.
     assert time.monotonic() - gone <= (limit + 2.0) * cluster.patience()
-    # One that is asked to stop may have begun with it before it heard of that.
+    # The old leader may have written the status before it received the signal, so check the Lease too.
     cluster.wait_for_one(
         lambda lease: lease["spec"].get("holderIdentity") not in (None, "", before),
         "leases",
@@ -52,13 +54,13 @@ def test_a_cluster_that_is_created_while_the_leader_goes_comes_up(
 
 
 def holder(cluster: Cluster) -> str:
-    """Who leads, as the Lease says; empty where nobody does."""
+    """Return the holder of the operator's Lease, or "" if there is none."""
     lease = cluster.get("leases", OPERATOR, OPERATOR) or {"spec": {}}
     return str(lease["spec"].get("holderIdentity") or "")
 
 
-def test_clusters_that_crash_do_not_keep_another_from_coming_up(cluster: Cluster, namespace: str) -> None:
-    """How fast it comes up beside them: `hack/bench create --crashing`."""
+def test_crashing_clusters_do_not_block_new_cluster(cluster: Cluster, namespace: str) -> None:
+    """`hack/bench create --crashing` measures the creation time in this situation."""
     crashing = [Etcd(cluster=cluster, namespace=namespace, name=f"crashing-{number}") for number in range(4)]
     for etcd in crashing:
         etcd.apply(members=1, options={"extra": {"log-level": "loud"}})

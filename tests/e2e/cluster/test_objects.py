@@ -1,4 +1,4 @@
-"""The objects of a cluster are owned, put right when somebody changes or deletes them, and the data never suffers."""
+"""The operator owns a cluster's objects, and restores changed or deleted ones without losing data."""
 
 import json
 from collections.abc import Callable, Iterator
@@ -48,7 +48,7 @@ def shared(installed: Cluster) -> Iterator[Etcd]:
 
 @pytest.fixture
 def made(shared: Etcd) -> Iterator[Etcd]:
-    """The shared EtcdCluster, which must be the same etcd with the same data after the test as before."""
+    """The shared EtcdCluster. Teardown asserts that its identity and data are unchanged."""
     shared.wait_available()
     before = identity(shared)
     yield shared
@@ -61,12 +61,12 @@ def made(shared: Etcd) -> Iterator[Etcd]:
 
 
 def get(etcd: Etcd, plural: str, name: str) -> Manifest:
-    found = etcd.cluster.get(plural, etcd.namespace, name)
-    assert found is not None, f"{plural}/{name}"
-    return found
+    manifest = etcd.cluster.get(plural, etcd.namespace, name)
+    assert manifest is not None, f"{plural}/{name}"
+    return manifest
 
 
-def test_each_belongs_to_the_etcd_cluster_and_carries_its_labels(shared: Etcd) -> None:
+def test_objects_have_owner_reference_and_labels(shared: Etcd) -> None:
     for plural, name in OBJECTS:
         metadata = get(shared, plural, name)["metadata"]
         (owner,) = metadata["ownerReferences"]
@@ -76,16 +76,16 @@ def test_each_belongs_to_the_etcd_cluster_and_carries_its_labels(shared: Etcd) -
 
 
 @pytest.mark.parametrize(("plural", "name"), OBJECTS[:-1], ids=IDS[:-1])
-def test_it_is_made_again_when_it_is_deleted(made: Etcd, plural: str, name: str) -> None:
+def test_deleted_object_is_recreated(made: Etcd, plural: str, name: str) -> None:
     delete_and_wait(made, plural, name)
 
 
 def delete_and_wait(etcd: Etcd, plural: str, name: str) -> None:
-    """Delete an object and wait for another one of its name."""
+    """Delete an object, and wait until it is recreated."""
     before = get(etcd, plural, name)["metadata"]["uid"]
     etcd.cluster.delete(plural, etcd.namespace, name)
     etcd.cluster.wait_for_one(
-        lambda seen: bool(seen["metadata"]["uid"] != before),
+        lambda observed: bool(observed["metadata"]["uid"] != before),
         plural,
         etcd.namespace,
         name,
@@ -94,27 +94,27 @@ def delete_and_wait(etcd: Etcd, plural: str, name: str) -> None:
     )
 
 
-def test_an_authority_that_is_deleted_comes_back_with_the_key_that_everybody_trusts(made: Etcd) -> None:
+def test_deleted_ca_secret_is_restored_with_same_key(made: Etcd) -> None:
     for side in ("peer-ca", "client-ca"):
         before = made.secret(side)
         delete_and_wait(made, "secrets", f"a-{side}")
         assert made.secret(side) == before
 
 
-def test_all_secrets_deleted_at_once(made: Etcd) -> None:
-    authorities = {side: made.secret(side) for side in ("peer-ca", "client-ca")}
+def test_deleting_all_secrets_preserves_cas(made: Etcd) -> None:
+    cas = {side: made.secret(side) for side in ("peer-ca", "client-ca")}
     made.cluster.kubectl("-n", made.namespace, "delete", "secrets", "-l", made.labels)
     made.cluster.wait_for(
-        lambda seen: {name for plural, name in OBJECTS if plural == "secrets"} <= set(seen),
+        lambda observed: {name for plural, name in OBJECTS if plural == "secrets"} <= set(observed),
         "secrets",
         made.namespace,
         timeout=15,
         what="all Secrets back",
     )
-    assert {side: made.secret(side) for side in ("peer-ca", "client-ca")} == authorities
+    assert {side: made.secret(side) for side in ("peer-ca", "client-ca")} == cas
 
 
-#: A JSON pointer into each object, and what somebody writes there.
+#: A JSON pointer into each object, and the value that the test writes there.
 CHANGES: dict[tuple[str, str], tuple[str, Any]] = {
     ("configmaps", "a-config"): ("/data/a-0.yaml", "name: somebody-else"),
     ("services", "a"): ("/spec/selector/app.kubernetes.io~1instance", "b"),
@@ -128,13 +128,13 @@ CHANGES: dict[tuple[str, str], tuple[str, Any]] = {
 
 
 @pytest.mark.parametrize(("plural", "name"), CHANGES, ids=[f"{plural}/{name}" for plural, name in CHANGES])
-def test_it_is_put_right_when_it_is_changed(made: Etcd, plural: str, name: str) -> None:
+def test_changed_object_is_reverted(made: Etcd, plural: str, name: str) -> None:
     pointer, value = CHANGES[plural, name]
     before = pointed_at(get(made, plural, name), pointer)
     patch = json.dumps([{"op": "replace", "path": pointer, "value": value}])
     made.cluster.kubectl("-n", made.namespace, "patch", plural, name, "--type=json", "-p", patch)
     made.cluster.wait_for_one(
-        lambda seen: bool(pointed_at(seen, pointer) == before),
+        lambda observed: bool(pointed_at(observed, pointer) == before),
         plural,
         made.namespace,
         name,
@@ -144,13 +144,13 @@ def test_it_is_put_right_when_it_is_changed(made: Etcd, plural: str, name: str) 
 
 
 def pointed_at(manifest: Manifest, pointer: str) -> Any:
-    place: Any = manifest
+    target: Any = manifest
     for part in pointer.split("/")[1:]:
-        place = place[int(part)] if isinstance(place, list) else place.get(part.replace("~1", "/"))
-    return place
+        target = target[int(part)] if isinstance(target, list) else target.get(part.replace("~1", "/"))
+    return target
 
 
-def test_the_certificates_are_issued_again_when_somebody_spoils_them(made: Etcd) -> None:
+def test_corrupt_certificate_is_reissued(made: Etcd) -> None:
     made.cluster.kubectl(
         "-n",
         made.namespace,
@@ -166,20 +166,20 @@ def test_the_certificates_are_issued_again_when_somebody_spoils_them(made: Etcd)
     )
 
 
-def test_what_others_add_beside_ours_stays(made: Etcd) -> None:
+def test_drift_correction_keeps_foreign_annotations(made: Etcd) -> None:
     made.cluster.kubectl("-n", made.namespace, "annotate", "service", "a", "example.com/note=ours-too")
     made.cluster.kubectl(
         "-n", made.namespace, "label", "service", "a", "app.kubernetes.io/managed-by=me", "--overwrite"
     )
-    seen = made.cluster.wait_for_one(
-        lambda seen: seen["metadata"]["labels"]["app.kubernetes.io/managed-by"] == "external-etcd-operator",
+    observed = made.cluster.wait_for_one(
+        lambda observed: observed["metadata"]["labels"]["app.kubernetes.io/managed-by"] == "external-etcd-operator",
         "services",
         made.namespace,
         "a",
         timeout=15,
         what="our label back",
     )
-    assert seen["metadata"]["annotations"]["example.com/note"] == "ours-too"
+    assert observed["metadata"]["annotations"]["example.com/note"] == "ours-too"
 
 
 def test_only_ready_members_are_behind_the_service(made: Etcd) -> None:
@@ -200,7 +200,7 @@ def test_only_ready_members_are_behind_the_service(made: Etcd) -> None:
     )
 
 
-# --- faults; the fixture proves that the same etcd comes out of each
+# --- Faults. The `made` fixture verifies the cluster's identity and data after each one.
 
 
 def kill_pods(*pods: str) -> Callable[[Etcd], None]:
@@ -240,7 +240,7 @@ def scale_stateful_set(replicas: int) -> Callable[[Etcd], None]:
 
 
 def strip_proof(etcd: Etcd) -> None:
-    """Take the record of the bootstrap off the objects that a person can edit."""
+    """Remove the cluster ID annotation from the StatefulSet and the ConfigMap."""
     for plural, name in (("statefulset", "a"), ("configmap", "a-config")):
         etcd.cluster.kubectl("-n", etcd.namespace, "annotate", plural, name, "externaletcd.io/cluster-id-")
 
@@ -271,7 +271,7 @@ FAULTS: dict[str, Callable[[Etcd], None]] = {
 
 
 @pytest.mark.parametrize("fault", FAULTS)
-def test_the_same_etcd_comes_out_of(made: Etcd, fault: str) -> None:
+def test_identity_and_data_survive_fault(made: Etcd, fault: str) -> None:
     FAULTS[fault](made)
 
 

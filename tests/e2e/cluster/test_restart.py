@@ -1,4 +1,4 @@
-"""Changes that need a restart reach the members one after another, the leader last, and clients hardly notice."""
+"""Rolling restarts replace one member pod at a time, the leader last, with little client disruption."""
 
 import threading
 from dataclasses import dataclass, field
@@ -22,16 +22,16 @@ IMAGE = "gcr.io/etcd-development/etcd:v"
 
 @dataclass(kw_only=True, slots=True)
 class Restarts:
-    """How the members' pods are replaced, watched between `with` and its end."""
+    """Records how member pods are replaced during a `with` block."""
 
     etcd: Etcd
-    #: The members in the order in which they got another pod.
+    #: Member names in the order in which their pods were replaced.
     order: list[str] = field(default_factory=list)
-    #: The most members whose etcd did not run at the same time. Not those that Kubernetes has as not ready: on a slow
-    #: machine a member that runs misses a kubelet's probe.
+    #: Highest number of members that were not running at the same time. Readiness is ignored, because a running
+    #: member can miss a probe on a slow machine.
     most_down: int = 0
     _seen: set[str] = field(default_factory=set)
-    #: Versions of the events that tell of leaders that were moved before.
+    #: Resource versions of the MovingLeader events from before the block.
     _old_moves: set[str] = field(default_factory=set)
     _changed: threading.Condition = field(default_factory=threading.Condition)
 
@@ -60,15 +60,15 @@ class Restarts:
                 self._changed.notify_all()
 
     def _moves(self) -> dict[str, str]:
-        """Why the operator had leaders moved, by the version of the event that tells it."""
+        """Return the messages of the MovingLeader events, by resource version."""
         events = self.etcd.cluster.list("events", self.etcd.namespace)
         moves = (event for event in events if event["reason"] == "MovingLeader")
         return {event["metadata"]["resourceVersion"]: event["message"] for event in moves}
 
     def check(self) -> None:
-        """Every member once, never two at a time, and the leader last, moved away once.
+        """Assert that each member restarted once, one at a time, with the leader last after one leadership transfer.
 
-        An etcd on a starved machine elects another one by itself meanwhile, perhaps one that was restarted already.
+        On a CPU-starved machine, etcd may elect another leader by itself, possibly one that has already restarted.
         """
         assert sorted(self.order) == sorted(MEMBERS), self.order
         assert self.most_down == 1
@@ -78,13 +78,13 @@ class Restarts:
 
 
 def is_running(pod: Manifest) -> bool:
-    """Whether its etcd runs and nobody has asked it to stop."""
+    """Whether the pod has a running container and is not terminating."""
     statuses = pod["status"].get("containerStatuses", [])
     return "deletionTimestamp" not in pod["metadata"] and any("running" in status["state"] for status in statuses)
 
 
 def create(etcd: Etcd, **spec: object) -> None:
-    """Make it with some data."""
+    """Create the cluster and write one key."""
     etcd.create(**spec)
     etcd.put("kept", "yes")
 
@@ -94,11 +94,11 @@ def images(etcd: Etcd) -> dict[str, str]:
 
 
 def quotas(etcd: Etcd) -> set[float]:
-    """The quotas that the members run with, as they say themselves."""
+    """Return the backend quotas from the members' metrics, in bytes."""
     return {etcd.metrics(name)["etcd_server_quota_backend_bytes"] for name in MEMBERS}
 
 
-def test_an_option_reaches_all_members_one_after_another(etcd: Etcd) -> None:
+def test_option_change_triggers_rolling_restart(etcd: Etcd) -> None:
     create(etcd)
     before = identity(etcd)
     with writing(etcd) as writers, Restarts(etcd=etcd) as restarts:
@@ -115,19 +115,19 @@ def test_an_option_reaches_all_members_one_after_another(etcd: Etcd) -> None:
     assert etcd.read("kept") == "yes"
 
 
-def test_an_image_that_does_not_exist_stops_at_the_first_member(etcd: Etcd) -> None:
+def test_rollout_of_missing_image_stops_at_first_member(etcd: Etcd) -> None:
     create(etcd)
     before, old = identity(etcd), images(etcd)
     etcd.apply(image={"repository": "registry.invalid/etcd"})
-    told = etcd.wait_told("ImageUnavailable", "registry.invalid/etcd", timeout=60)
+    message = etcd.wait_told("ImageUnavailable", "registry.invalid/etcd", timeout=60)
     (stopped,) = (name for name, image in images(etcd).items() if image != old[name])
-    assert stopped in told
-    etcd.wait(lambda seen: unhealthy(seen, stopped), what=f"only {stopped} down")
+    assert stopped in message
+    etcd.wait(lambda observed: unhealthy(observed, stopped), what=f"only {stopped} down")
     assert etcd.condition("Available")["status"] == "True"
     assert etcd.condition("Progressing")["status"] == "False"
     etcd.put("meanwhile", "written")
     etcd.cluster.wait_for_one(
-        lambda seen: seen["spec"]["template"]["spec"]["containers"][0]["image"] == old[stopped],
+        lambda observed: observed["spec"]["template"]["spec"]["containers"][0]["image"] == old[stopped],
         "statefulsets",
         etcd.namespace,
         "a",
@@ -136,7 +136,7 @@ def test_an_image_that_does_not_exist_stops_at_the_first_member(etcd: Etcd) -> N
     other = min(MEMBERS - {stopped})
     back = etcd.wait_replaced(other, etcd.kill(other, grace=0))
     assert back["spec"]["containers"][0]["image"] == old[other]
-    etcd.wait(lambda seen: unhealthy(seen, stopped), what=f"only {stopped} down again")
+    etcd.wait(lambda observed: unhealthy(observed, stopped), what=f"only {stopped} down again")
     etcd.apply()
     etcd.wait_settled()
     assert images(etcd) == old
@@ -149,13 +149,13 @@ def ask_for_restart(etcd: Etcd, value: str) -> None:
 
 
 def wait_restarted(etcd: Etcd, before: set[str]) -> None:
-    """Wait until all pods are other ones, and all members healthy."""
+    """Wait until all pods are replaced and all members are healthy."""
 
-    def other_ones(pods: dict[str, Manifest]) -> bool:
+    def are_replaced(pods: dict[str, Manifest]) -> bool:
         uids = {pod["metadata"]["uid"] for pod in pods.values()}
         return set(pods) == MEMBERS and not uids & before and all(map(is_ready_pod, pods.values()))
 
-    etcd.cluster.wait_for(other_ones, "pods", etcd.namespace, labels=etcd.labels, timeout=90, what="other pods")
+    etcd.cluster.wait_for(are_replaced, "pods", etcd.namespace, labels=etcd.labels, timeout=90, what="other pods")
     etcd.wait_settled()
 
 
@@ -184,19 +184,19 @@ def test_the_annotation_restarts_all_members_once(cluster: Cluster, etcd: Etcd) 
 
 
 def upgrade(etcd: Etcd, version: str, *, rounds: int = 1, killed: bool = False) -> None:
-    """Upgrade, and check that all members restarted in order, so many times, also when the operator is killed."""
+    """Upgrade, and assert that it takes `rounds` rolling restarts. With `killed`, kill the operator midway."""
     with Restarts(etcd=etcd) as restarts:
         etcd.apply(version=version)
         if killed:
             etcd.wait_event("Deleting", "it restarts")
             kill_operator(etcd.cluster)
-        seen = etcd.wait_settled()
+        observed = etcd.wait_settled()
     if rounds == 1:
         restarts.check()
     assert sorted(restarts.order) == sorted([*MEMBERS] * rounds), restarts.order
     assert restarts.most_down == 1
-    assert seen["status"]["version"] == version
-    assert {member["version"] for member in seen["status"]["members"]} == {version}
+    assert observed["status"]["version"] == version
+    assert {member["version"] for member in observed["status"]["members"]} == {version}
     assert set(images(etcd).values()) == {IMAGE + version}
 
 
@@ -204,11 +204,11 @@ def upgrade(etcd: Etcd, version: str, *, rounds: int = 1, killed: bool = False) 
     ("old", "rounds"),
     [
         ("3.6.16", {"3.7.3": 1}),
-        # What 3.5 logged is in no snapshot yet; 3.7 ends with a panic when it finds that (seen).
+        # The log entries from 3.5 are not in a snapshot yet. 3.7 panics on them (observed in an experiment).
         ("3.5.35", {"3.6.16": 1, "3.7.3": 2}),
     ],
 )
-def test_upgrades_one_right_after_the_other(
+def test_consecutive_upgrades_lose_no_writes(
     etcd: Etcd, old_etcd_images: None, old: str, rounds: dict[str, int]
 ) -> None:
     create(etcd, version=old)
@@ -221,13 +221,13 @@ def test_upgrades_one_right_after_the_other(
     assert etcd.read("kept") == "yes"
 
 
-def test_an_etcd_whose_snapshots_are_old_is_upgraded_as_well(etcd: Etcd, old_etcd_images: None) -> None:
-    """There 3.6 does not see that the version was lower before, and saves no snapshot of what 3.5 logged by itself."""
+def test_cluster_with_old_snapshots_is_upgraded(etcd: Etcd, old_etcd_images: None) -> None:
+    """In this case, 3.6 does not detect the upgrade, so it does not snapshot the log entries from 3.5 by itself."""
     create(etcd, version="3.5.35", options={"snapshotCount": 10})
     for number in range(15):
         etcd.put(f"k{number}", "x")
     before = identity(etcd)
-    etcd.apply(version="3.5.35")  # its members say in the log once more who they are
+    etcd.apply(version="3.5.35")  # The members restart and publish their attributes to the log again.
     etcd.wait_settled()
     upgrade(etcd, "3.6.16")
     upgrade(etcd, "3.7.3", rounds=2)
@@ -235,24 +235,25 @@ def test_an_etcd_whose_snapshots_are_old_is_upgraded_as_well(etcd: Etcd, old_etc
     assert etcd.read("kept") == "yes"
 
 
-def test_going_back_half_way_through_an_upgrade(etcd: Etcd, old_etcd_images: None) -> None:
+def test_partial_upgrade_can_be_reverted(etcd: Etcd, old_etcd_images: None) -> None:
     create(etcd, version="3.6.16")
     before = identity(etcd)
     with writing(etcd) as writers:
         etcd.apply(version="3.7.3")
         etcd.wait_status(
-            lambda told: any(member.get("version") == "3.7.3" for member in told["members"]), what="the first upgraded"
+            lambda current: any(member.get("version") == "3.7.3" for member in current["members"]),
+            what="the first upgraded",
         )
         etcd.apply(version="3.6.16")
-        seen = etcd.wait_settled()
+        observed = etcd.wait_settled()
     writers.check()
-    assert {member["version"] for member in seen["status"]["members"]} == {"3.6.16"}
+    assert {member["version"] for member in observed["status"]["members"]} == {"3.6.16"}
     assert set(images(etcd).values()) == {IMAGE + "3.6.16"}
     assert identity(etcd) == before
     assert etcd.read("kept") == "yes"
 
 
-def test_going_back_after_an_upgrade_takes_etcds_own_downgrade(etcd: Etcd, old_etcd_images: None) -> None:
+def test_downgrade_requires_etcd_downgrade_enable(etcd: Etcd, old_etcd_images: None) -> None:
     create(etcd, version="3.7.3")
     before = identity(etcd)
     with writing(etcd) as writers:
@@ -261,20 +262,20 @@ def test_going_back_after_an_upgrade_takes_etcds_own_downgrade(etcd: Etcd, old_e
         etcd.etcdctl("downgrade", "enable", "3.6")
         etcd.wait_event("Deleting", "it restarts")
         kill_operator(etcd.cluster)
-        seen = etcd.wait_settled()
+        observed = etcd.wait_settled()
     writers.check()
-    assert {member["version"] for member in seen["status"]["members"]} == {"3.6.16"}
+    assert {member["version"] for member in observed["status"]["members"]} == {"3.6.16"}
     assert identity(etcd) == before
     assert etcd.read("kept") == "yes"
 
 
-def test_a_member_that_hangs_since_its_restart_gets_another_process(etcd: Etcd, local: LocalCluster) -> None:
-    """It hears no peer, so it answers nobody but its liveness probe: the restart would wait for it for ever."""
-    hasty: dict[str, object] = {"healing": {"replaceAfter": "20s"}}
-    create(etcd, **hasty)
+def test_member_that_hangs_after_restart_is_restarted_again(etcd: Etcd, local: LocalCluster) -> None:
+    """Without its peers, the member answers only its liveness probe. It would block the rolling restart forever."""
+    fast_healing: dict[str, object] = {"healing": {"replaceAfter": "20s"}}
+    create(etcd, **fast_healing)
     before, old = identity(etcd), {pod["metadata"]["uid"] for pod in etcd.pods().values()}
     with writing(etcd) as writers:
-        etcd.apply(options={"quotaBackendBytes": "1Gi"}, **hasty)
+        etcd.apply(options={"quotaBackendBytes": "1Gi"}, **fast_healing)
         pods = etcd.cluster.wait_for(
             lambda pods: any(pod["metadata"]["uid"] not in old and is_running(pod) for pod in pods.values()),
             "pods",
@@ -292,7 +293,7 @@ def test_a_member_that_hangs_since_its_restart_gets_another_process(etcd: Etcd, 
     assert quotas(etcd) == {1024**3}
 
 
-def test_an_operator_killed_in_the_middle_of_a_restart(cluster: Cluster, etcd: Etcd) -> None:
+def test_rolling_restart_survives_operator_crash(cluster: Cluster, etcd: Etcd) -> None:
     create(etcd)
     before = identity(etcd)
     with writing(etcd) as writers, Restarts(etcd=etcd) as restarts:

@@ -1,4 +1,4 @@
-"""Every field of the spec is really applied, also by an edit; what cannot be is refused or told as pending."""
+"""Every spec field takes effect on creation and on edit. Unsupported changes are rejected or reported as pending."""
 
 import json
 from collections.abc import Iterator
@@ -18,7 +18,7 @@ MI = 1024 * 1024
 
 @pytest.fixture(scope="module")
 def told(installed: Cluster) -> Iterator[Etcd]:
-    """A member with a say on every field."""
+    """A single-member cluster with a fully customized spec."""
     with fresh_namespace(installed) as namespace:
         etcd = Etcd(cluster=installed, namespace=namespace, name="a")
         priority = {"apiVersion": "scheduling.k8s.io/v1", "kind": "PriorityClass", "value": 1000}
@@ -32,7 +32,7 @@ def told(installed: Cluster) -> Iterator[Etcd]:
 
 
 def everything(namespace: str) -> dict[str, Any]:
-    """A spec that sets each field to what is not its default."""
+    """Return a spec that sets each field to a non-default value."""
     sidecar = {
         "name": "sidecar",
         "image": versions.BUSYBOX_IMAGE,
@@ -78,7 +78,7 @@ def everything(namespace: str) -> dict[str, Any]:
     }
 
 
-def test_the_overlay_is_on_the_pods_beside_what_is_the_operators(told: Etcd) -> None:
+def test_pod_template_is_merged_into_pods(told: Etcd) -> None:
     pod = told.pods()["a-0"]
     etcd, sidecar = pod["spec"]["containers"]
     assert etcd["resources"]["limits"] == {"memory": "512Mi"}
@@ -93,12 +93,12 @@ def test_the_overlay_is_on_the_pods_beside_what_is_the_operators(told: Etcd) -> 
     assert "etcd" in {toleration.get("key") for toleration in pod["spec"]["tolerations"]}
 
 
-def test_the_volumes_are_as_asked(told: Etcd) -> None:
+def test_claims_match_storage_spec(told: Etcd) -> None:
     assert {claim["spec"]["resources"]["requests"]["storage"] for claim in told.claims().values()} == {"2Gi"}
     assert {claim["spec"]["storageClassName"] for claim in told.claims().values()} == {"local-path"}
 
 
-def test_etcd_itself_runs_with_the_options(told: Etcd) -> None:
+def test_etcd_runs_with_configured_options(told: Etcd) -> None:
     logs = told.cluster.kubectl("-n", told.namespace, "logs", "a-0", "-c", "etcd")
     for setting in (
         '"quota-backend-bytes":268435456',
@@ -112,8 +112,8 @@ def test_etcd_itself_runs_with_the_options(told: Etcd) -> None:
     assert told.metrics("a-0")["etcd_server_quota_backend_bytes"] == 256 * MI
 
 
-def test_an_extra_option_has_its_effect(told: Etcd) -> None:
-    """By default etcd takes requests of 1.5 MiB."""
+def test_extra_option_takes_effect(told: Etcd) -> None:
+    """By default, etcd limits requests to 1.5 MiB."""
     large = "x" * (18 * MI // 10)
     assert told.etcdctl("put", "large", stdin=large) == "OK"
 
@@ -128,7 +128,7 @@ def test_the_server_certificate_has_the_extra_names(told: Etcd) -> None:
 
 @pytest.fixture(scope="module")
 def single(installed: Cluster) -> Iterator[Etcd]:
-    """One member; every edit tried on it is refused."""
+    """A single-member cluster for edits that are expected to be rejected."""
     with fresh_namespace(installed) as namespace:
         etcd = Etcd(cluster=installed, namespace=namespace, name="a")
         etcd.create(members=1)
@@ -136,16 +136,16 @@ def single(installed: Cluster) -> Iterator[Etcd]:
 
 
 @pytest.mark.parametrize("members", [0, 2, 4, 6, 8, 9])
-def test_a_number_of_members_that_makes_no_sense_is_refused_however_one_asks(single: Etcd, members: int) -> None:
+def test_invalid_size_is_rejected_by_scale_patch_and_apply(single: Etcd, members: int) -> None:
     patch = json.dumps({"spec": {"members": members}})
     for command in (
         ["scale", "etcd/a", f"--replicas={members}"],
         ["patch", "etcd/a", "--type=merge", "-p", patch],
         ["patch", "etcd/a", "--type=json", "-p", f'[{{"op":"replace","path":"/spec/members","value":{members}}}]'],
     ):
-        done = single.cluster.try_kubectl("-n", single.namespace, *command)
-        assert done.returncode
-        assert "must be 1, 3, 5 or 7: " in done.stderr
+        result = single.cluster.try_kubectl("-n", single.namespace, *command)
+        assert result.returncode
+        assert "must be 1, 3, 5 or 7: " in result.stderr
     with pytest.raises(KubectlError, match="must be 1, 3, 5 or 7: "):
         single.apply(members=members)
     fresh = Etcd(cluster=single.cluster, namespace=single.namespace, name="fresh")
@@ -153,9 +153,9 @@ def test_a_number_of_members_that_makes_no_sense_is_refused_however_one_asks(sin
         fresh.apply(members=members)
 
 
-def test_the_refusal_of_an_even_number_tells_why(single: Etcd) -> None:
-    done = single.cluster.try_kubectl("-n", single.namespace, "scale", "etcd/a", "--replicas=4")
-    assert "tolerates no more failures than one fewer" in done.stderr
+def test_even_size_error_explains_reason(single: Etcd) -> None:
+    result = single.cluster.try_kubectl("-n", single.namespace, "scale", "etcd/a", "--replicas=4")
+    assert "tolerates no more failures than one fewer" in result.stderr
 
 
 REFUSED: dict[str, tuple[Manifest, str]] = {
@@ -172,9 +172,9 @@ REFUSED: dict[str, tuple[Manifest, str]] = {
 
 
 @pytest.mark.parametrize("case", REFUSED)
-def test_what_cannot_be_is_refused_with_a_sentence(single: Etcd, case: str) -> None:
-    spec, sentence = REFUSED[case]
-    with pytest.raises(KubectlError, match=sentence):
+def test_invalid_edit_is_rejected_with_message(single: Etcd, case: str) -> None:
+    spec, message = REFUSED[case]
+    with pytest.raises(KubectlError, match=message):
         single.apply(**{"members": 1, **spec})
     assert single.get()["metadata"]["generation"] == 1
 
@@ -190,8 +190,8 @@ def test_an_edit_of_many_fields_reaches_every_member(etcd: Etcd) -> None:
         "podTemplate": {"metadata": {"labels": {"team": "shop"}}},
     }
     etcd.apply(**edited)
-    seen = etcd.wait_settled(timeout=180)
-    assert not seen["status"].get("pending")
+    observed = etcd.wait_settled(timeout=180)
+    assert not observed["status"].get("pending")
     uid = etcd.kill("a-1", grace=0)
     etcd.wait_replaced("a-1", uid)
     etcd.wait_settled()
@@ -218,7 +218,7 @@ def test_an_edit_of_many_fields_reaches_every_member(etcd: Etcd) -> None:
     ],
     ids=["an older one", "one that skips a minor version"],
 )
-def test_a_version_that_cannot_follow_is_refused_and_reaches_nothing(
+def test_unsupported_version_change_is_not_applied(
     etcd: Etcd, old_etcd_images: None, running: str, wanted: str, why: str
 ) -> None:
     etcd.create(members=1, version=running)
@@ -235,14 +235,14 @@ def test_a_version_that_cannot_follow_is_refused_and_reaches_nothing(
     etcd.wait(environment.is_available)
     assert settings(etcd) == before
     etcd.apply(members=1, version=running)
-    seen = etcd.wait_settled()
-    assert not seen["status"].get("pending")
+    observed = etcd.wait_settled()
+    assert not observed["status"].get("pending")
     assert settings(etcd) == before
     assert etcd.read("kept") == "yes"
 
 
 def settings(etcd: Etcd) -> Manifest:
-    """What the members run with: their files, and what their pods were made from."""
+    """Return the members' configuration files, pod template, images and resources."""
     files = etcd.cluster.get("configmaps", etcd.namespace, "a-config")
     assert files is not None
     pods = {

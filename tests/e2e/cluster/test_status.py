@@ -1,4 +1,4 @@
-"""The status tells the truth within seconds, when members die and when they are back."""
+"""The status reflects member failures and recoveries within seconds."""
 
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -11,7 +11,7 @@ from localcluster.cluster import Cluster as LocalCluster
 
 pytestmark = pytest.mark.slow
 
-#: Seconds within which the status follows what Kubernetes or etcd know, and an etcd that hangs without a sign.
+#: Time for the status to reflect a failure that Kubernetes or etcd reports, and to reflect a silent hang.
 PROMPT, HUNG = 5.0, 10.0
 
 
@@ -31,34 +31,36 @@ def watched(shared: Etcd, cluster: Cluster) -> Etcd:
     return shared
 
 
-def test_a_killed_pod_is_told_and_told_as_back(watched: Etcd) -> None:
+def test_killed_pod_and_its_recovery_are_reported(watched: Etcd) -> None:
     uid = watched.kill("a-1", grace=0)
-    seen = watched.wait(lambda told: unhealthy(told, "a-1"), what="a-1 told as down", timeout=PROMPT)
-    assert seen["status"]["quorum"] == "2/3"
-    assert (seen["status"]["readyMembers"], seen["status"]["toleratedFailures"]) == (2, 0)
-    assert kube.is_true(seen, "Available")
-    assert condition_of(seen, "Degraded")["status"] == "True"
-    assert seen["status"]["summary"] == "Available; a-1 down"
+    observed = watched.wait(lambda current: unhealthy(current, "a-1"), what="a-1 told as down", timeout=PROMPT)
+    assert observed["status"]["quorum"] == "2/3"
+    assert (observed["status"]["readyMembers"], observed["status"]["toleratedFailures"]) == (2, 0)
+    assert kube.is_true(observed, "Available")
+    assert condition_of(observed, "Degraded")["status"] == "True"
+    assert observed["status"]["summary"] == "Available; a-1 down"
     watched.wait_replaced("a-1", uid)
     watched.wait(environment.is_available, what="told as healthy again", timeout=PROMPT)
     assert "MembersUnhealthy" in watched.event_reasons()
 
 
-def test_the_killed_leader_is_told_and_who_leads_instead(watched: Etcd) -> None:
+def test_new_leader_is_reported_after_leader_is_killed(watched: Etcd) -> None:
     leader = watched.status()["leader"]
     watched.kill(leader, grace=0)
-    watched.wait_status(lambda told: told.get("leader") not in (None, leader), what="another leader", timeout=HUNG)
+    watched.wait_status(
+        lambda current: current.get("leader") not in (None, leader), what="another leader", timeout=HUNG
+    )
     watched.wait_available()
 
 
-def test_all_pods_killed_is_quorum_lost_and_then_back(watched: Etcd) -> None:
-    # In one stroke: killed one after the other, the first is back before the last is gone on a busy machine.
-    with ThreadPoolExecutor() as hands:
-        list(hands.map(lambda pod: watched.kill(pod, grace=0), watched.pods()))
-    seen = watched.wait(
-        lambda told: condition_of(told, "Available").get("status") != "True", what="not available", timeout=PROMPT
+def test_killing_all_pods_is_reported_as_unavailable(watched: Etcd) -> None:
+    # Kill the pods concurrently. Otherwise, on a busy machine, the first returns before the last is gone.
+    with ThreadPoolExecutor() as executor:
+        list(executor.map(lambda pod: watched.kill(pod, grace=0), watched.pods()))
+    observed = watched.wait(
+        lambda current: condition_of(current, "Available").get("status") != "True", what="not available", timeout=PROMPT
     )
-    assert seen["status"]["toleratedFailures"] == 0
+    assert observed["status"]["toleratedFailures"] == 0
     watched.wait_available(timeout=60)
 
 
@@ -66,35 +68,35 @@ def signal(local: LocalCluster, etcd: Etcd, pods: list[str], name: str) -> None:
     """Send a signal to the etcd of each pod."""
     for pod in pods:
         node, container = etcd.container(pod)
-        done = local.exec(node, ["ctr", "-n", "k8s.io", "tasks", "kill", "-s", name, container])
+        result = local.exec(node, ["ctr", "-n", "k8s.io", "tasks", "kill", "-s", name, container])
         # The kubelet's liveness probe may have replaced a stopped container by now; then there is nothing to wake.
-        assert done.returncode == 0 or name == "SIGCONT", done
+        assert result.returncode == 0 or name == "SIGCONT", result
 
 
-def test_a_hanging_etcd_is_told(watched: Etcd, local: LocalCluster) -> None:
+def test_hung_member_is_reported(watched: Etcd, local: LocalCluster) -> None:
     signal(local, watched, ["a-2"], "SIGSTOP")
-    watched.wait(lambda told: unhealthy(told, "a-2"), what="a-2 told as silent", timeout=HUNG)
+    watched.wait(lambda current: unhealthy(current, "a-2"), what="a-2 told as silent", timeout=HUNG)
     signal(local, watched, ["a-2"], "SIGCONT")
     watched.wait_available()
 
 
-def test_every_etcd_hanging_is_told_as_unknown_or_lost_not_as_available(watched: Etcd, local: LocalCluster) -> None:
+def test_cluster_with_all_members_hung_is_not_available(watched: Etcd, local: LocalCluster) -> None:
     pods = sorted(watched.pods())
     signal(local, watched, pods, "SIGSTOP")
-    seen = watched.wait(
-        lambda told: condition_of(told, "Available").get("status") in ("Unknown", "False"),
+    observed = watched.wait(
+        lambda current: condition_of(current, "Available").get("status") in ("Unknown", "False"),
         what="told as not answering",
         timeout=HUNG,
     )
-    assert condition_of(seen, "Available")["reason"] in ("NoAnswer", "QuorumUnknown", "QuorumLost")
-    watched.wait_status(lambda told: told["readyMembers"] == 0, what="no member told as ready", timeout=HUNG)
+    assert condition_of(observed, "Available")["reason"] in ("NoAnswer", "QuorumUnknown", "QuorumLost")
+    watched.wait_status(lambda current: current["readyMembers"] == 0, what="no member told as ready", timeout=HUNG)
     signal(local, watched, pods, "SIGCONT")
     watched.wait_available()
 
 
 @pytest.fixture
 def victim(cluster: Cluster, local: LocalCluster) -> Iterator[str]:
-    """A worker node without the leading operator; as it was afterwards."""
+    """A worker node that does not run the leading operator. It is restored after the test."""
     leader = cluster.get("pods", OPERATOR, environment.leader_pod(cluster))
     assert leader is not None
     workers = (node.name for node in local.nodes[1:])
@@ -103,7 +105,7 @@ def victim(cluster: Cluster, local: LocalCluster) -> Iterator[str]:
     local.heal(chosen)
     local.start_node(chosen)
     cluster.wait_for_one(lambda node: kube.is_true(node, "Ready"), "nodes", None, chosen, timeout=90)
-    # The other replica may have been there.
+    # The standby operator may have run on that node.
     cluster.wait_for(lambda pods: all(map(kube.is_ready_pod, pods.values())), "pods", OPERATOR, labels=OPERATOR_PODS)
 
 
@@ -111,23 +113,23 @@ def member_on(etcd: Etcd, node: str) -> str:
     return next(name for name, pod in etcd.pods().items() if pod["spec"]["nodeName"] == node)
 
 
-def test_a_stopped_node_is_told_and_its_return(watched: Etcd, local: LocalCluster, victim: str) -> None:
+def test_stopped_node_and_its_recovery_are_reported(watched: Etcd, local: LocalCluster, victim: str) -> None:
     name = member_on(watched, victim)
     local.stop_node(victim)
-    seen = watched.wait(lambda told: unhealthy(told, name), what=f"{name} told as silent", timeout=HUNG)
-    assert (seen["status"]["quorum"], seen["status"]["toleratedFailures"]) == ("2/3", 0)
-    assert kube.is_true(seen, "Available")
+    observed = watched.wait(lambda current: unhealthy(current, name), what=f"{name} told as silent", timeout=HUNG)
+    assert (observed["status"]["quorum"], observed["status"]["toleratedFailures"]) == ("2/3", 0)
+    assert kube.is_true(observed, "Available")
     local.start_node(victim)
     watched.wait_available()
 
 
-def test_a_node_that_is_cut_off_is_told_and_its_return(watched: Etcd, local: LocalCluster, victim: str) -> None:
+def test_partitioned_node_and_its_recovery_are_reported(watched: Etcd, local: LocalCluster, victim: str) -> None:
     name = member_on(watched, victim)
     local.partition(victim)
-    seen = watched.wait(lambda told: unhealthy(told, name), what=f"{name} told as silent", timeout=HUNG)
-    assert seen["status"]["quorum"] == "2/3"
-    assert kube.is_true(seen, "Available")
-    member = next(member for member in seen["status"]["members"] if member["name"] == name)
+    observed = watched.wait(lambda current: unhealthy(current, name), what=f"{name} told as silent", timeout=HUNG)
+    assert observed["status"]["quorum"] == "2/3"
+    assert kube.is_true(observed, "Available")
+    member = next(member for member in observed["status"]["members"] if member["name"] == name)
     assert member["reason"], "why it is not healthy"
     local.heal(victim)
     watched.wait(environment.is_available, what="healthy again", timeout=30)

@@ -1,6 +1,6 @@
-"""Larger volumes: grown where they are if their StorageClass can, and otherwise by members that move to new ones.
+"""Volumes are expanded in place if the StorageClass allows it. Otherwise, members are replaced onto larger volumes.
 
-And data in memory, which goes with its pod: a member whose pod goes is another member afterwards.
+In-memory data is lost with its pod, so a member is replaced whenever its pod is deleted.
 """
 
 import json
@@ -15,7 +15,7 @@ from localcluster.cluster import Cluster as LocalCluster
 
 pytestmark = pytest.mark.slow
 
-#: A class like the local one, which says of itself that it can expand; a test stands in for the driver that would.
+#: A local-path class that claims to support expansion. The tests simulate the storage driver.
 EXPANDABLE = {
     "apiVersion": "storage.k8s.io/v1",
     "kind": "StorageClass",
@@ -44,7 +44,7 @@ def grow(etcd: Etcd) -> None:
 
 
 def asked(etcd: Etcd) -> dict[str, str]:
-    """What each claim asks for."""
+    """Return the requested size of each claim, by member name."""
     return {
         name.removeprefix("data-"): claim["spec"]["resources"]["requests"]["storage"]
         for name, claim in etcd.claims().items()
@@ -52,13 +52,13 @@ def asked(etcd: Etcd) -> dict[str, str]:
 
 
 def template(etcd: Etcd) -> str:
-    """What new claims will ask for."""
+    """Return the size in the StatefulSet's claim template."""
     (claim,) = etcd.stateful_set()["spec"]["volumeClaimTemplates"]
     return str(claim["spec"]["resources"]["requests"]["storage"])
 
 
 def pods(etcd: Etcd) -> dict[str, tuple[str, int]]:
-    """Each pod's UID and how often its etcd was started again."""
+    """Return each pod's UID and restart count."""
     return {
         name: (pod["metadata"]["uid"], pod["status"]["containerStatuses"][0]["restartCount"])
         for name, pod in etcd.pods().items()
@@ -66,41 +66,46 @@ def pods(etcd: Etcd) -> dict[str, tuple[str, int]]:
 
 
 def set_status(etcd: Etcd, member: str, status: Manifest) -> None:
-    """Tell of a claim what a storage driver and the kubelet would."""
+    """Patch a claim's status as a storage driver and the kubelet would."""
     path = f"{kube.path_of('persistentvolumeclaims', etcd.namespace, f'data-{member}')}/status"
     headers = {"Content-Type": "application/merge-patch+json"}
     etcd.cluster.request("PATCH", path, data=json.dumps({"status": status}), headers=headers).raise_for_status()
 
 
 def wait_grown(etcd: Etcd) -> None:
-    """Wait until every volume has 2Gi and the cluster is as its spec asks."""
-    done = {f"data-{member}": "2Gi" for member in MEMBERS}
+    """Wait until every volume has 2Gi and the cluster matches its spec."""
+    expected_sizes = {f"data-{member}": "2Gi" for member in MEMBERS}
     etcd.cluster.wait_for(
         lambda claims: (
-            {name: each.get("status", {}).get("capacity", {}).get("storage") for name, each in claims.items()} == done
+            {name: item.get("status", {}).get("capacity", {}).get("storage") for name, item in claims.items()}
+            == expected_sizes
         ),
         "persistentvolumeclaims",
         etcd.namespace,
         timeout=300,
         what="volumes of 2Gi",
     )
-    seen = etcd.wait_settled()
-    assert not seen["status"].get("pending")
-    assert seen["status"]["quorum"] == "3/3"
+    observed = etcd.wait_settled()
+    assert not observed["status"].get("pending")
+    assert observed["status"]["quorum"] == "3/3"
     assert etcd.voters() == set(MEMBERS)
     assert template(etcd) == "2Gi"
     assert etcd.read("kept") == "yes"
 
 
-def test_volumes_grow_under_their_members(etcd: Etcd, expandable: str) -> None:
+def test_volumes_expand_without_restarting_members(etcd: Etcd, expandable: str) -> None:
     create(etcd, storageClassName=expandable)
-    before, ran, made = identity(etcd), pods(etcd), etcd.stateful_set()["metadata"]["uid"]
+    before, original_pods, original_uid = identity(etcd), pods(etcd), etcd.stateful_set()["metadata"]["uid"]
     with writing(etcd) as writers:
         grow(etcd)
         etcd.wait_told("GrowingVolumes", "0 of 3 done", "data-a-0: waiting for its StorageClass's driver")
         assert set(asked(etcd).values()) == {"2Gi"}
         etcd.cluster.wait_for_one(
-            lambda found: found["metadata"]["uid"] != made, "statefulsets", etcd.namespace, "a", what="another one"
+            lambda observed: observed["metadata"]["uid"] != original_uid,
+            "statefulsets",
+            etcd.namespace,
+            "a",
+            what="another one",
         )
         set_status(etcd, "a-0", {"capacity": {"storage": "2Gi"}})
         etcd.wait_told("GrowingVolumes", "1 of 3 done")
@@ -112,14 +117,14 @@ def test_volumes_grow_under_their_members(etcd: Etcd, expandable: str) -> None:
             set_status(etcd, member, {"capacity": {"storage": "2Gi"}, "conditions": []})
         wait_grown(etcd)
     writers.check()
-    assert (identity(etcd), pods(etcd)) == (before, ran)
+    assert (identity(etcd), pods(etcd)) == (before, original_pods)
     controllers = {pod["metadata"]["ownerReferences"][0]["uid"] for pod in etcd.pods().values()}
     assert controllers == {etcd.stateful_set()["metadata"]["uid"]}
 
 
-def test_an_operator_killed_when_the_stateful_set_is_away(etcd: Etcd, expandable: str) -> None:
+def test_expansion_survives_operator_crash_while_stateful_set_is_deleted(etcd: Etcd, expandable: str) -> None:
     create(etcd, storageClassName=expandable)
-    before, ran = identity(etcd), pods(etcd)
+    before, original_pods = identity(etcd), pods(etcd)
     grow(etcd)
     etcd.wait_event("Deleting", "StatefulSet a")
     kill_operator(etcd.cluster)
@@ -128,12 +133,12 @@ def test_an_operator_killed_when_the_stateful_set_is_away(etcd: Etcd, expandable
         set_status(etcd, member, {"capacity": {"storage": "2Gi"}})
     wait_grown(etcd)
     assert identity(etcd) == before
-    assert {name: told for name, told in pods(etcd).items() if name != "a-1"} == {
-        name: told for name, told in ran.items() if name != "a-1"
+    assert {name: pod for name, pod in pods(etcd).items() if name != "a-1"} == {
+        name: pod for name, pod in original_pods.items() if name != "a-1"
     }
 
 
-def test_volumes_that_cannot_grow_are_replaced_with_their_members(etcd: Etcd) -> None:
+def test_members_are_replaced_if_volumes_cannot_expand(etcd: Etcd) -> None:
     create(etcd)
     status, before = etcd.status(), etcd.member_ids()
     old = {claim["spec"]["volumeName"] for claim in etcd.claims().values()}
@@ -153,14 +158,14 @@ def test_volumes_that_cannot_grow_are_replaced_with_their_members(etcd: Etcd) ->
     etcd.wait_event("MovingLeader", "its volume is to have 2Gi", timeout=10)
 
 
-def test_the_only_member_waits_for_others_and_then_moves(etcd: Etcd) -> None:
+def test_single_member_volume_is_replaced_only_after_scale_up(etcd: Etcd) -> None:
     create(etcd, 1)
-    ran = pods(etcd)
+    original_pods = pods(etcd)
     grow(etcd)
     etcd.wait_told("VolumesNotGrown", "set spec.members to 3")
     assert any("spec.storage.size" in line for line in etcd.status()["pending"])
     assert asked(etcd) == {"a-0": "1Gi"}
-    assert pods(etcd) == ran
+    assert pods(etcd) == original_pods
     etcd.scale(3)
     wait_grown(etcd)
 
@@ -169,7 +174,7 @@ def test_the_only_member_waits_for_others_and_then_moves(etcd: Etcd) -> None:
 
 
 def create_in_memory(etcd: Etcd, **spec: object) -> dict[str, str]:
-    """Three members without volumes; returns their IDs."""
+    """Create three in-memory members, and return their IDs."""
     etcd.create(storage={"medium": "Memory", "size": "256Mi"}, **spec)
     assert not etcd.claims()
     etcd.put("kept", "yes")
@@ -177,10 +182,10 @@ def create_in_memory(etcd: Etcd, **spec: object) -> dict[str, str]:
 
 
 def wait_replaced(etcd: Etcd, before: dict[str, str], *members: str) -> None:
-    """Wait until just these members are new ones, and all have the data."""
+    """Wait until exactly these members are replaced, and assert that all members have the data."""
 
-    def replaced(told: Manifest) -> bool:
-        now = {each["name"]: each.get("id") for each in told.get("members", []) if each.get("role") == "Voter"}
+    def replaced(current: Manifest) -> bool:
+        now = {item["name"]: item.get("id") for item in current.get("members", []) if item.get("role") == "Voter"}
         return now.keys() == before.keys() and {name for name in now if now[name] != before[name]} == set(members)
 
     etcd.wait_status(replaced, what=f"{members} replaced", timeout=120)
@@ -191,7 +196,7 @@ def wait_replaced(etcd: Etcd, before: dict[str, str], *members: str) -> None:
 
 
 @pytest.mark.parametrize("killed", [False, True])
-def test_a_member_in_memory_is_replaced_when_its_pod_goes(etcd: Etcd, killed: bool) -> None:
+def test_in_memory_member_is_replaced_when_pod_is_deleted(etcd: Etcd, killed: bool) -> None:
     before = create_in_memory(etcd)
     leader = str(etcd.status()["leader"])
     with writing(etcd) as writers:
@@ -203,7 +208,7 @@ def test_a_member_in_memory_is_replaced_when_its_pod_goes(etcd: Etcd, killed: bo
     writers.check()
 
 
-def test_members_in_memory_restart_in_order_by_being_replaced(etcd: Etcd) -> None:
+def test_rolling_restart_replaces_in_memory_members(etcd: Etcd) -> None:
     before = create_in_memory(etcd)
     with writing(etcd) as writers:
         etcd.patch({"spec": {"options": {"snapshotCount": 5000}}})
@@ -214,7 +219,7 @@ def test_members_in_memory_restart_in_order_by_being_replaced(etcd: Etcd) -> Non
     etcd.wait_event("MovingLeader", "it restarts", timeout=10)
 
 
-def test_a_container_in_memory_that_is_started_again_has_its_data(etcd: Etcd, local: LocalCluster) -> None:
+def test_in_memory_data_survives_container_restart(etcd: Etcd, local: LocalCluster) -> None:
     before = create_in_memory(etcd)
     node, container = etcd.container("a-1")
     local.exec(node, ["ctr", "-n", "k8s.io", "tasks", "kill", "-s", "SIGKILL", container])
@@ -230,7 +235,7 @@ def test_a_container_in_memory_that_is_started_again_has_its_data(etcd: Etcd, lo
     assert etcd.read_from("a-1", "kept") == "yes"
 
 
-def test_all_data_in_memory_lost_at_once_is_told_and_nothing_is_founded_anew(etcd: Etcd) -> None:
+def test_losing_all_in_memory_data_is_reported_without_new_bootstrap(etcd: Etcd) -> None:
     create_in_memory(etcd)
     before = etcd.status()
     for member in MEMBERS:
@@ -238,7 +243,9 @@ def test_all_data_in_memory_lost_at_once_is_told_and_nothing_is_founded_anew(etc
     etcd.wait_told("DataLost", "all of it is lost", timeout=60)
     kill_operator(etcd.cluster)
     etcd.cluster.wait_for(
-        lambda found: {pod["status"]["containerStatuses"][0]["restartCount"] > 1 for pod in found.values()} == {True},
+        lambda observed: (
+            {pod["status"]["containerStatuses"][0]["restartCount"] > 1 for pod in observed.values()} == {True}
+        ),
         "pods",
         etcd.namespace,
         labels=etcd.labels,

@@ -1,4 +1,4 @@
-"""Backups as a user makes them: applied, watched, found in the store, deleted."""
+"""The lifecycle of an EtcdBackup: creation, status, stored files and deletion."""
 
 import json
 from pathlib import Path
@@ -26,33 +26,33 @@ def backup(etcd: Etcd, name: str, store: Manifest, **spec: Any) -> None:
 
 
 def secrets(etcd: Etcd, s3: S3Server) -> None:
-    """What opens the server, as a user applies it."""
+    """Apply the Secrets with the S3 server's credentials and CA."""
     for name, content in (("s3", s3.keys), ("s3-ca", {"ca.crt": s3.authority.cert_pem.decode()})):
         metadata = {"name": name, "namespace": etcd.namespace}
         etcd.cluster.apply({"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "stringData": content})
 
 
-def in_bucket(s3: S3Server, **differs: Any) -> Manifest:
+def in_bucket(s3: S3Server, **overrides: Any) -> Manifest:
     refs = {"credentialsRef": {"name": "s3"}, "caRef": {"name": "s3-ca"}}
-    return {"s3": {"bucket": BUCKET, "prefix": "tenant-a/", "endpoint": s3.url, **refs, **differs}}
+    return {"s3": {"bucket": BUCKET, "prefix": "tenant-a/", "endpoint": s3.url, **refs, **overrides}}
 
 
 def wait_state(etcd: Etcd, name: str, state: str, *, timeout: float = 60.0) -> Manifest:
     """The EtcdBackup's status once it is in that state."""
-    found = etcd.cluster.wait_for_one(
-        lambda seen: seen.get("status", {}).get("state") == state,
+    manifest = etcd.cluster.wait_for_one(
+        lambda observed: observed.get("status", {}).get("state") == state,
         "etcdbackups",
         etcd.namespace,
         name,
         what=f"backup {name} {state}",
         timeout=timeout,
     )
-    status: Manifest = found["status"]
+    status: Manifest = manifest["status"]
     return status
 
 
 def wait_trial(etcd: Etcd) -> None:
-    """Wait until a backup is saved and its trial restore is under way."""
+    """Wait until a backup is saved and its test restore is running."""
 
     def under_way(pods: dict[str, Manifest]) -> bool:
         return any(stage(pod) not in ("", CONTAINER) for pod in pods.values())
@@ -65,8 +65,8 @@ def stored(s3: S3Server) -> dict[str, Path]:
     return {path.name: path for path in (s3.data / BUCKET).rglob("*") if path.is_file()}
 
 
-def test_a_backup_lies_in_a_bucket_and_goes_when_it_is_to(etcd: Etcd, s3: S3Server) -> None:
-    backup(etcd, "early", in_bucket(s3), verify="Restore", deletionPolicy="Delete")  # before there is an etcd, or keys
+def test_backup_is_stored_in_bucket_and_deleted_by_policy(etcd: Etcd, s3: S3Server) -> None:
+    backup(etcd, "early", in_bucket(s3), verify="Restore", deletionPolicy="Delete")  # No cluster or credentials yet.
     assert "EtcdCluster a" in wait_state(etcd, "early", "Waiting")["summary"]
     etcd.create(members=1)
     etcd.put("greeting", "hello")
@@ -74,23 +74,23 @@ def test_a_backup_lies_in_a_bucket_and_goes_when_it_is_to(etcd: Etcd, s3: S3Serv
     wait_trial(etcd)
     kill_operator(etcd.cluster)
 
-    done = wait_state(etcd, "early", "Complete", timeout=90)
-    assert (done["verified"], done["member"], done["clusterID"]) == ("Restore", "a-0", etcd.status()["clusterID"])
-    assert json.loads(stored(s3)["early.json"].read_text())["stored_sha256"] == done["storedSHA256"]
-    told = etcd.cluster.kubectl("-n", etcd.namespace, "get", "etcdbak", "early")
-    assert "Complete" in told
+    status = wait_state(etcd, "early", "Complete", timeout=90)
+    assert (status["verified"], status["member"], status["clusterID"]) == ("Restore", "a-0", etcd.status()["clusterID"])
+    assert json.loads(stored(s3)["early.json"].read_text())["stored_sha256"] == status["storedSHA256"]
+    output = etcd.cluster.kubectl("-n", etcd.namespace, "get", "etcdbak", "early")
+    assert "Complete" in output
 
     etcd.cluster.delete("etcdbackups", etcd.namespace, "early")
     etcd.cluster.wait_until_gone("etcdbackups", etcd.namespace, name="early", timeout=60)
     assert not stored(s3)
 
 
-def test_what_a_store_refuses_is_told_and_tried_again_once_it_is_mended(etcd: Etcd, s3: S3Server) -> None:
+def test_missing_bucket_is_reported_and_backup_is_retried(etcd: Etcd, s3: S3Server) -> None:
     etcd.create(members=1)
     secrets(etcd, s3)
     backup(etcd, "late", in_bucket(s3, bucket="not-yet"))
     etcd.cluster.wait_for_one(
-        lambda seen: "bucket does not exist" in seen.get("status", {}).get("summary", ""),
+        lambda observed: "bucket does not exist" in observed.get("status", {}).get("summary", ""),
         "etcdbackups",
         etcd.namespace,
         "late",

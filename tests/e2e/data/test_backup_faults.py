@@ -1,4 +1,4 @@
-"""Backups while something goes wrong: each is whole in the end, or tells what is to be mended and then goes on."""
+"""A backup that hits a fault either completes, or reports the problem and continues after it is fixed."""
 
 import secrets as random
 import time
@@ -17,14 +17,16 @@ pytestmark = pytest.mark.slow
 
 
 def pod_of_backup(etcd: Etcd) -> str:
-    """The pod that makes the backup, once it runs."""
+    """Wait for a running backup pod, and return its name."""
 
     def running(pods: dict[str, Manifest]) -> bool:
         return any(pod["status"].get("phase") == "Running" for pod in pods.values())
 
     labels = "app.kubernetes.io/name=etcd-backup-save"
-    seen = etcd.cluster.wait_for(running, "pods", etcd.namespace, labels=labels, what="a pod that saves", timeout=60)
-    return next(name for name, pod in seen.items() if pod["status"].get("phase") == "Running")
+    observed = etcd.cluster.wait_for(
+        running, "pods", etcd.namespace, labels=labels, what="a pod that saves", timeout=60
+    )
+    return next(name for name, pod in observed.items() if pod["status"].get("phase") == "Running")
 
 
 def evict(etcd: Etcd) -> None:
@@ -35,7 +37,7 @@ def evict(etcd: Etcd) -> None:
 
 
 def kill_members(etcd: Etcd) -> None:
-    """All of them: whichever the backup is read from is gone when the store answers."""
+    """Kill all members, so that the backup's source is gone when the store responds."""
     etcd.cluster.kubectl("-n", etcd.namespace, "delete", "pod", *etcd.pods(), "--grace-period=0", "--force")
 
 
@@ -44,14 +46,12 @@ def kill_members(etcd: Etcd) -> None:
     [lambda etcd: None, evict, kill_members, lambda etcd: kill_operator(etcd.cluster)],
     ids=["nothing else", "its pod evicted", "members killed", "operator killed"],
 )
-def test_a_store_that_hangs_holds_a_backup_up_and_no_more(
-    etcd: Etcd, s3: S3Server, meanwhile: Callable[[Etcd], None]
-) -> None:
+def test_backup_completes_after_store_hangs(etcd: Etcd, s3: S3Server, meanwhile: Callable[[Etcd], None]) -> None:
     etcd.create()
     etcd.put("greeting", "hello")
     secrets(etcd, s3)
     with s3.hangs():
-        backup(etcd, etcd.namespace, in_bucket(s3))  # a name that no other has in the bucket
+        backup(etcd, etcd.namespace, in_bucket(s3))  # The name must be unique in the bucket.
         pod_of_backup(etcd)
         meanwhile(etcd)
     assert wait_state(etcd, etcd.namespace, "Complete", timeout=120)["verified"] == "Checksum"
@@ -59,20 +59,20 @@ def test_a_store_that_hangs_holds_a_backup_up_and_no_more(
 
 
 async def write_much(client: EtcdClient, endpoint: Endpoint) -> None:
-    """What takes far more parts of an upload than are on their way at once."""
+    """Write enough data that the upload has far more parts than it sends concurrently."""
     for number in range(120):
         await client.put(endpoint, f"big-{number}".encode(), random.token_bytes(2**20))
 
 
 def wait_for_part(s3: S3Server) -> None:
-    """Until the server has a part of an upload: files are all that it tells."""
+    """Poll the S3 server's data directory until it contains a part of a multipart upload."""
     deadline = time.monotonic() + 90
     while not any(path.is_file() for path in s3.data.rglob("*/multipart/**/*")):
         assert time.monotonic() < deadline, list(s3.data.rglob("*"))
         time.sleep(0.01)
 
 
-def test_members_killed_while_their_snapshot_is_on_its_way(etcd: Etcd, s3: S3Server) -> None:
+def test_backup_completes_if_members_are_killed_during_upload(etcd: Etcd, s3: S3Server) -> None:
     etcd.create()
     secrets(etcd, s3)
     etcd.ask("a-0", write_much)
@@ -85,7 +85,7 @@ def test_members_killed_while_their_snapshot_is_on_its_way(etcd: Etcd, s3: S3Ser
     assert wait_state(etcd, etcd.namespace, "Complete", timeout=180)["verified"] == "Checksum"
 
 
-def test_keys_that_are_no_longer_good_are_told_and_the_backup_goes_on_with_new_ones(etcd: Etcd, s3: S3Server) -> None:
+def test_invalid_credentials_are_reported_and_backup_is_retried(etcd: Etcd, s3: S3Server) -> None:
     etcd.create(members=1)
     secrets(etcd, s3)
     etcd.cluster.kubectl(
@@ -98,9 +98,9 @@ def test_keys_that_are_no_longer_good_are_told_and_the_backup_goes_on_with_new_o
 
 
 def wait_summary(etcd: Etcd, name: str, words: str) -> None:
-    """Wait until the EtcdBackup says so."""
+    """Wait until the EtcdBackup's summary contains `words`."""
     etcd.cluster.wait_for_one(
-        lambda seen: words in seen.get("status", {}).get("summary", ""),
+        lambda observed: words in observed.get("status", {}).get("summary", ""),
         "etcdbackups",
         etcd.namespace,
         name,
@@ -111,7 +111,7 @@ def wait_summary(etcd: Etcd, name: str, words: str) -> None:
 
 @pytest.fixture
 def small_volume(cluster: Cluster, local: LocalCluster, namespace: str) -> Iterator[tuple[str, str]]:
-    """A claim whose volume has room for 2 MiB; its node and its folder there."""
+    """Create a claim with a 2 MiB volume, and yield the volume's node and directory."""
     node, folder = local.nodes[-1].name, f"/var/lib/{namespace}"
     local.exec(node, ["sh", "-ec", f"mkdir {folder}; mount -t tmpfs -o size=2m,mode=0777 tmpfs {folder}"])
     values = {"key": "kubernetes.io/hostname", "operator": "In", "values": [node]}
@@ -137,11 +137,11 @@ def small_volume(cluster: Cluster, local: LocalCluster, namespace: str) -> Itera
     local.exec(node, ["umount", "-l", folder])
 
 
-def test_a_volume_that_is_full_is_told_and_the_backup_goes_on_when_it_is_not(
+def test_full_volume_is_reported_and_backup_is_retried(
     etcd: Etcd, local: LocalCluster, small_volume: tuple[str, str]
 ) -> None:
     etcd.create(members=1)
-    for number in range(6):  # what is random cannot be compressed, and hexadecimal digits only by half
+    for number in range(6):  # Random hexadecimal digits compress only by half.
         etcd.etcdctl("put", f"big-{number}", stdin=random.token_hex(500_000))
     backup(etcd, "big", {"volume": {"claimName": "small"}})
     wait_summary(etcd, "big", "the volume is full")

@@ -1,4 +1,4 @@
-"""The drill: somebody deletes a namespace of a hosted control plane, and the last backup brings it back."""
+"""Disaster recovery drills for a hosted control plane: restoring a deleted namespace, and quorum recovery."""
 
 import contextlib
 import json
@@ -26,9 +26,7 @@ DEPLOYMENTS = "/apis/apps/v1/namespaces/shop/deployments"
 
 @dataclass(kw_only=True, slots=True)
 class Informer:
-    """Knows the ConfigMaps of a namespace as every controller does: it lists, then watches, and lists again only when
-    the API server ends the watch or says that it is too old.
-    """
+    """Caches a namespace's ConfigMap names like a controller. It relists only when its watch ends or expires."""
 
     hosted: Hosted
     names: set[str] = field(default_factory=set)
@@ -45,7 +43,7 @@ class Informer:
 
     def _follow(self, address: str) -> None:
         listed = self.hosted.request(address, "GET", CONFIG_MAPS).json()
-        self._know({each["metadata"]["name"] for each in listed["items"]})
+        self._know({item["metadata"]["name"] for item in listed["items"]})
         self.lists += 1
         query = {"watch": "1", "resourceVersion": listed["metadata"]["resourceVersion"], "allowWatchBookmarks": "true"}
         with self.hosted.stream(address, CONFIG_MAPS, query) as lines:
@@ -62,9 +60,9 @@ class Informer:
             self.names = names
             self.changed.notify_all()
 
-    def wait(self, wanted: Callable[[set[str]], bool], timeout: float) -> None:
+    def wait(self, predicate: Callable[[set[str]], bool], timeout: float) -> None:
         with self.changed:
-            assert self.changed.wait_for(lambda: wanted(self.names), timeout), self.names
+            assert self.changed.wait_for(lambda: predicate(self.names), timeout), self.names
 
     def stop(self) -> None:
         self._stop.set()
@@ -72,11 +70,11 @@ class Informer:
 
 @contextmanager
 def informed(hosted: Hosted) -> Iterator[Informer]:
-    made = Informer(hosted=Hosted(cluster=hosted.cluster.apart(), namespace=hosted.namespace, token=hosted.token))
-    thread = threading.Thread(target=made.run, daemon=True, name="informer")
+    informer = Informer(hosted=Hosted(cluster=hosted.cluster.apart(), namespace=hosted.namespace, token=hosted.token))
+    thread = threading.Thread(target=informer.run, daemon=True, name="informer")
     thread.start()
-    yield made
-    made.stop()
+    yield informer
+    informer.stop()
     thread.join(30)
 
 
@@ -84,39 +82,41 @@ def informed(hosted: Hosted) -> Iterator[Informer]:
 def hosted(etcd: Etcd, endpoints: str) -> Hosted:
     """A control plane of two API servers on EtcdCluster `a`, with a namespace in use."""
     etcd.apply(proxy={"resources": {"requests": {"cpu": "20m", "memory": "32Mi"}}})
-    made = Hosted(cluster=etcd.cluster, namespace=etcd.namespace)
-    etcd.cluster.apply(*made.manifests())
+    server = Hosted(cluster=etcd.cluster, namespace=etcd.namespace)
+    etcd.cluster.apply(*server.manifests())
     binding = Binding(cluster=etcd.cluster, namespace=etcd.namespace)
     binding.apply(endpoints=endpoints)
     binding.wait_reason("Bound", "all 2 instances", timeout=240)
-    etcd.cluster.apply(*made.controllers())
+    etcd.cluster.apply(*server.controllers())
     for name in CONTROLLERS:
-        place = ("deployments", etcd.namespace, name)
-        etcd.cluster.wait_for_one(lambda seen: seen.get("status", {}).get("readyReplicas") == 1, *place, timeout=120)
-    ask(made, "POST", "/api/v1/namespaces", metadata={"name": "shop"})
+        target = ("deployments", etcd.namespace, name)
+        etcd.cluster.wait_for_one(
+            lambda observed: observed.get("status", {}).get("readyReplicas") == 1, *target, timeout=120
+        )
+    ask(server, "POST", "/api/v1/namespaces", metadata={"name": "shop"})
     for number in range(20):
-        ask(made, "POST", CONFIG_MAPS, metadata={"name": f"order-{number:02}"})
-    return made
+        ask(server, "POST", CONFIG_MAPS, metadata={"name": f"order-{number:02}"})
+    return server
 
 
 def ask(hosted: Hosted, method: str, path: str, **body: object) -> Manifest:
-    """One request through whichever API server is there; raises requests' errors."""
-    answer = hosted.request(next(iter(hosted.pods().values())), method, path, json=body or None)
-    answer.raise_for_status()
-    told: Manifest = answer.json()
-    return told
+    """Send a request to any ready API server. Raises requests.RequestException."""
+    response = hosted.request(next(iter(hosted.pods().values())), method, path, json=body or None)
+    response.raise_for_status()
+    manifest: Manifest = response.json()
+    return manifest
 
 
 def starts(hosted: Hosted) -> dict[str, int]:
-    """How often each API server was started."""
+    """Return the restart count of each API server, by pod UID."""
     return {
-        pod["metadata"]["uid"]: sum(each["restartCount"] for each in pod["status"]["containerStatuses"])
+        pod["metadata"]["uid"]: sum(item["restartCount"] for item in pod["status"]["containerStatuses"])
         for pod in hosted.cluster.list("pods", hosted.namespace, labels=f"app={NAME}")
     }
 
 
 def wait_for_controllers(hosted: Hosted, name: str) -> None:
-    """Until the controller manager has acted on a Deployment; it may have to win its election again first."""
+    """Wait until the controller manager has observed a Deployment. It may have to regain leadership first."""
     deadline = time.monotonic() + 60 * hosted.cluster.patience()
     query = {"watch": "1", "fieldSelector": f"metadata.name={name}"}
     while time.monotonic() < deadline:
@@ -136,9 +136,7 @@ def deployment(name: str) -> Manifest:
 
 
 @pytest.mark.parametrize("endpoints", ["Proxy", "Members"])
-def test_a_namespace_that_was_deleted_by_mistake_comes_back(
-    hosted: Hosted, etcd: Etcd, s3: S3Server, endpoints: str
-) -> None:
+def test_restore_recovers_deleted_namespace(hosted: Hosted, etcd: Etcd, s3: S3Server, endpoints: str) -> None:
     secrets(etcd, s3)
     last = f"under-{endpoints.lower()}"
     backup(etcd, last, in_bucket(s3))
@@ -153,13 +151,13 @@ def test_a_namespace_that_was_deleted_by_mistake_comes_back(
         metadata = {"name": "back", "namespace": etcd.namespace}
         spec = {"clusterRef": {"name": "a"}, "from": {"backupRef": {"name": last}}}
         etcd.cluster.apply({**head, "metadata": metadata, "spec": spec})
-        place = ("etcdrestores", etcd.namespace, "back")
+        target = ("etcdrestores", etcd.namespace, "back")
         etcd.cluster.wait_for_one(
-            lambda seen: seen.get("status", {}).get("state") == "Done", *place, what="restored", timeout=240
+            lambda observed: observed.get("status", {}).get("state") == "Done", *target, what="restored", timeout=240
         )
         informer.wait(lambda names: names == everything, timeout=60)
 
-        # What its controllers know is the restored state as well: they act on what is new.
+        # The controllers must also have picked up the restored state, so they react to new objects.
         ask(hosted, "POST", DEPLOYMENTS, **deployment("after"))
         wait_for_controllers(hosted, "after")
         assert starts(hosted) == before, "an API server had to be restarted"

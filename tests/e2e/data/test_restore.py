@@ -1,4 +1,4 @@
-"""An etcd goes back to a backup in place, and back again, and another one begins with it."""
+"""Restoring a backup in place, rolling the restore back, and restoring into a new cluster."""
 
 import json
 import re
@@ -13,17 +13,17 @@ from etcd_operator.api import RESTORE_ANNOTATION
 
 pytestmark = pytest.mark.slow
 
-#: Seconds for filling, a restart of all members, and the operator's own death in between.
+#: Time for staging, a restart of all members, and an operator crash in between.
 RESTORED = 120.0
 
 
 def store_of(etcd: Etcd, s3: S3Server) -> Manifest:
-    """A folder of its own for each test's etcd: a name is taken once in each."""
+    """Return a store with a separate prefix for this test, because backup names must be unique within a prefix."""
     return in_bucket(s3, prefix=f"{etcd.namespace}/")
 
 
 def saved(etcd: Etcd, s3: S3Server, **spec: Any) -> None:
-    """A backup `old`, and a write that came after it."""
+    """Create the cluster, take the backup `old`, and then overwrite the key."""
     etcd.create(members=3, **spec)
     secrets(etcd, s3)
     etcd.put("greeting", "old")
@@ -33,40 +33,40 @@ def saved(etcd: Etcd, s3: S3Server, **spec: Any) -> None:
 
 
 def ask(etcd: Etcd, request: str, **more: Any) -> None:
-    """What an EtcdRestore writes on the EtcdCluster."""
+    """Set the restore annotation on the EtcdCluster, as an EtcdRestore would."""
     text = json.dumps({"id": request, **more})
     etcd.patch({"metadata": {"annotations": {RESTORE_ANNOTATION: text}}})
 
 
 def wait_restore(etcd: Etcd, state: str) -> Manifest:
-    told = etcd.wait_status(
+    current = etcd.wait_status(
         lambda status: status.get("restore", {}).get("state") == state, what=f"restore {state}", timeout=RESTORED
     )
-    found: Manifest = told["restore"]
-    return found
+    restore_status: Manifest = current["restore"]
+    return restore_status
 
 
-def test_a_backup_comes_back_in_place_although_the_operator_dies(etcd: Etcd, s3: S3Server) -> None:
+def test_in_place_restore_survives_operator_crash(etcd: Etcd, s3: S3Server) -> None:
     saved(etcd, s3)
-    before, around = etcd.status()["clusterID"], what_clients_know(etcd)
+    before, client_view = etcd.status()["clusterID"], what_clients_know(etcd)
     ask(etcd, "one", location={"store": store_of(etcd, s3), "name": "old"})
     wait_restore(etcd, "Stopping")
     kill_operator(etcd.cluster)
-    done = wait_restore(etcd, "Done")
+    result = wait_restore(etcd, "Done")
     assert etcd.read("greeting") == "old"
-    assert 10**9 < done["revision"] < 10**14
-    assert etcd.status()["clusterID"] == done["clusterID"] != before
-    assert what_clients_know(etcd) == around
+    assert 10**9 < result["revision"] < 10**14
+    assert etcd.status()["clusterID"] == result["clusterID"] != before
+    assert what_clients_know(etcd) == client_view
     etcd.put("greeting", "after")
 
 
 def what_clients_know(etcd: Etcd) -> dict[str, str]:
-    """The addresses of its Services and the very certificates, by name."""
-    found = {
-        each["metadata"]["name"]: each["spec"]["clusterIP"]
-        for each in etcd.cluster.list("services", etcd.namespace, labels=etcd.labels)
+    """Return the Service IPs and the client Secret's data, by name."""
+    addresses = {
+        item["metadata"]["name"]: item["spec"]["clusterIP"]
+        for item in etcd.cluster.list("services", etcd.namespace, labels=etcd.labels)
     }
-    return {**found, **{name: value.hex() for name, value in etcd.secret("client").items()}}
+    return {**addresses, **{name: value.hex() for name, value in etcd.secret("client").items()}}
 
 
 def restore(etcd: Etcd, name: str, **spec: Any) -> None:
@@ -77,20 +77,20 @@ def restore(etcd: Etcd, name: str, **spec: Any) -> None:
 
 def wait_told(etcd: Etcd, name: str, state: str) -> Manifest:
     """The EtcdRestore's status once it is in that state."""
-    found = etcd.cluster.wait_for_one(
-        lambda seen: seen.get("status", {}).get("state") == state,
+    manifest = etcd.cluster.wait_for_one(
+        lambda observed: observed.get("status", {}).get("state") == state,
         "etcdrestores",
         etcd.namespace,
         name,
         what=f"EtcdRestore {name} {state}",
         timeout=RESTORED,
     )
-    status: Manifest = found["status"]
+    status: Manifest = manifest["status"]
     return status
 
 
 @pytest.mark.parametrize("quorum", ["there", "lost"])
-def test_a_restore_is_rolled_back_and_another_etcd_begins_with_the_backup(
+def test_restore_rolls_back_and_backup_seeds_new_cluster(
     etcd: Etcd, s3: S3Server, old_etcd_images: None, quorum: str
 ) -> None:
     saved(etcd, s3, version="3.6.16")
@@ -104,8 +104,8 @@ def test_a_restore_is_rolled_back_and_another_etcd_begins_with_the_backup(
     restore(etcd, "back", **back)
     wait_told(etcd, "back", "Snapshotting")
     kill_operator(etcd.cluster)
-    done = wait_told(etcd, "back", "Done")
-    before, of_old = (wait_state(etcd, name, "Complete")["revision"] for name in (done["safetySnapshot"], "old"))
+    result = wait_told(etcd, "back", "Done")
+    before, of_old = (wait_state(etcd, name, "Complete")["revision"] for name in (result["safetySnapshot"], "old"))
     assert before > of_old
     assert etcd.read("greeting") == "old"
 
@@ -116,8 +116,10 @@ def test_a_restore_is_rolled_back_and_another_etcd_begins_with_the_backup(
     assert etcd.read("greeting") == "new"
     etcd.wait_settled()
 
-    with fresh_namespace(etcd.cluster) as elsewhere:  # and of the next minor version, from the place in the store alone
-        other = Etcd(cluster=etcd.cluster, namespace=elsewhere, name="b")
+    with fresh_namespace(
+        etcd.cluster
+    ) as other_namespace:  # Restore to the next minor version, using only the location.
+        other = Etcd(cluster=etcd.cluster, namespace=other_namespace, name="b")
         secrets(other, s3)
         new = {"version": "3.7.3", "members": 1, "storage": {"size": "1Gi"}, "proxy": {"enabled": False}}
         restore(other, "copy", newCluster={"name": "b", "spec": new}, **{"from": source})
@@ -127,7 +129,7 @@ def test_a_restore_is_rolled_back_and_another_etcd_begins_with_the_backup(
         assert other.read("greeting") == "old"
 
 
-def test_a_backup_on_a_volume_of_one_node_comes_back_to_members_on_all(etcd: Etcd) -> None:
+def test_node_local_backup_is_restored_to_members_on_other_nodes(etcd: Etcd) -> None:
     etcd.create(members=3)
     assert len({pod["spec"]["nodeName"] for pod in etcd.pods().values()}) > 1
     etcd.put("greeting", "old")
@@ -139,8 +141,8 @@ def test_a_backup_on_a_volume_of_one_node_comes_back_to_members_on_all(etcd: Etc
     metadata = {"name": "backups", "namespace": etcd.namespace}
     etcd.cluster.apply({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata, "spec": claim})
     backup(etcd, "old", {"volume": {"claimName": "backups", "path": "tenant-a"}})
-    done = wait_state(etcd, "old", "Complete", timeout=90)
-    assert re.fullmatch(r"volume://backups/tenant-a/old\.[0-9a-f]{8}\.db\.zst", done["url"])
+    result = wait_state(etcd, "old", "Complete", timeout=90)
+    assert re.fullmatch(r"volume://backups/tenant-a/old\.[0-9a-f]{8}\.db\.zst", result["url"])
     etcd.put("greeting", "new")
 
     restore(etcd, "back", clusterRef={"name": "a"}, **{"from": {"backupRef": {"name": "old"}}})

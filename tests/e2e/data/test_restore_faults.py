@@ -1,4 +1,4 @@
-"""Restores while something is wrong: each tells it, the etcd serves on, and what can be mended is gone on with."""
+"""A restore that hits a fault reports it while etcd keeps serving, and continues if the fault can be fixed."""
 
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -13,31 +13,31 @@ from localcluster.cluster import Cluster as LocalCluster
 
 pytestmark = pytest.mark.slow
 
-#: Nothing of what was written last is to be kept: these tests are about the way there.
+#: These tests do not need the pre-restore data, so they skip the safety snapshot.
 AT_ONCE = {"clusterRef": {"name": "a"}, "safetySnapshot": False}
 
 
 def source_of(etcd: Etcd, s3: S3Server, name: str = "old") -> Manifest:
-    """A backup by its place alone: what it is, only the program learns that fetches it."""
+    """Refer to a backup by location only, so that its metadata is unknown until the download."""
     return {"location": {"store": store_of(etcd, s3), "name": name}}
 
 
 def wait_says(etcd: Etcd, name: str, *words: str) -> str:
-    """Wait until a condition of the EtcdRestore says all these words; which sentence that is. Raises Timeout."""
-    seen = etcd.cluster.wait_for_one(
-        lambda seen: bool(sentence(seen, *words)), "etcdrestores", etcd.namespace, name, what=f"{name}: {words}"
+    """Wait for an EtcdRestore condition that contains all `words`, and return its text. Raises Timeout."""
+    observed = etcd.cluster.wait_for_one(
+        lambda observed: bool(sentence(observed, *words)), "etcdrestores", etcd.namespace, name, what=f"{name}: {words}"
     )
-    return sentence(seen, *words)
+    return sentence(observed, *words)
 
 
-def test_two_at_once_come_one_after_the_other(etcd: Etcd, s3: S3Server) -> None:
+def test_concurrent_restores_run_sequentially(etcd: Etcd, s3: S3Server) -> None:
     saved(etcd, s3)
     backup(etcd, "newer", store_of(etcd, s3))
     wait_state(etcd, "newer", "Complete", timeout=90)
     restore(etcd, "one", **AT_ONCE, **{"from": {"backupRef": {"name": "old"}}})
     restore(etcd, "two", **AT_ONCE, **{"from": {"backupRef": {"name": "newer"}}})
     ended = etcd.cluster.wait_for(
-        lambda seen: {each.get("status", {}).get("state") for each in seen.values()} == {"Done"},
+        lambda observed: {item.get("status", {}).get("state") for item in observed.values()} == {"Done"},
         "etcdrestores",
         etcd.namespace,
         what="both are done",
@@ -48,7 +48,7 @@ def test_two_at_once_come_one_after_the_other(etcd: Etcd, s3: S3Server) -> None:
     etcd.wait_settled()
 
 
-def test_members_that_are_to_join_do_so_after_it(etcd: Etcd, s3: S3Server) -> None:
+def test_scale_up_completes_after_restore(etcd: Etcd, s3: S3Server) -> None:
     saved(etcd, s3)
     etcd.scale(5)
     restore(etcd, "back", **AT_ONCE, **{"from": source_of(etcd, s3)})
@@ -58,9 +58,7 @@ def test_members_that_are_to_join_do_so_after_it(etcd: Etcd, s3: S3Server) -> No
     assert etcd.read("greeting") == "old"
 
 
-def test_what_an_older_etcd_cannot_read_is_refused_and_it_serves_on(
-    etcd: Etcd, s3: S3Server, old_etcd_images: None
-) -> None:
+def test_backup_from_newer_etcd_is_rejected_without_outage(etcd: Etcd, s3: S3Server, old_etcd_images: None) -> None:
     saved(etcd, s3, version="3.7.3")
     older = Etcd(cluster=etcd.cluster, namespace=etcd.namespace, name="older")
     older.create(members=1, version="3.6.16")
@@ -71,7 +69,7 @@ def test_what_an_older_etcd_cannot_read_is_refused_and_it_serves_on(
     assert older.read("greeting") == "of 3.6"
 
 
-def test_damaged_bytes_are_noticed_before_anything_changes(etcd: Etcd, s3: S3Server) -> None:
+def test_corrupt_backup_is_rejected_before_cutover(etcd: Etcd, s3: S3Server) -> None:
     saved(etcd, s3)
     (path,) = (s3.data / BUCKET / etcd.namespace).glob("old.*.zst")
     content = bytearray(path.read_bytes())
@@ -82,10 +80,10 @@ def test_damaged_bytes_are_noticed_before_anything_changes(etcd: Etcd, s3: S3Ser
     wait_told(etcd, "back", "Failed")
     wait_says(etcd, "back", "backup old is damaged", "restore another one")
     assert (etcd.read("greeting"), etcd.status()["clusterID"]) == ("new", before)
-    wait_state(etcd, "old", "Failed")  # no schedule counts it as good any more
+    wait_state(etcd, "old", "Failed")  # Schedules no longer count it as a valid backup.
 
 
-def test_a_store_that_is_away_is_waited_for_while_the_etcd_serves(etcd: Etcd, s3: S3Server) -> None:
+def test_restore_waits_for_unreachable_store_while_etcd_serves(etcd: Etcd, s3: S3Server) -> None:
     saved(etcd, s3)
     s3.stop()
     try:
@@ -100,7 +98,7 @@ def test_a_store_that_is_away_is_waited_for_while_the_etcd_serves(etcd: Etcd, s3
 
 @contextmanager
 def little_room(etcd: Etcd, local: LocalCluster, member: str) -> Iterator[None]:
-    """Whatever is started meanwhile finds another volume of 64 MiB there; the member keeps the one that it has."""
+    """Mount a 64 MiB tmpfs over a member's data. New pods see the tmpfs, but the running member does not."""
     node, folder = etcd.pods()[member]["spec"]["nodeName"], etcd.volume_folder(member)
     assert local.exec(node, ["mount", "-t", "tmpfs", "-o", "size=64m,mode=0777", "tmpfs", folder]).returncode == 0
     try:
@@ -109,9 +107,7 @@ def little_room(etcd: Etcd, local: LocalCluster, member: str) -> Iterator[None]:
         local.exec(node, ["umount", "-l", folder])
 
 
-def test_a_member_without_room_for_it_is_named_and_filled_once_it_has(
-    etcd: Etcd, s3: S3Server, local: LocalCluster
-) -> None:
+def test_insufficient_space_is_reported_and_staging_is_retried(etcd: Etcd, s3: S3Server, local: LocalCluster) -> None:
     saved(etcd, s3)
     with little_room(etcd, local, "a-1"):
         restore(etcd, "back", **AT_ONCE, **{"from": source_of(etcd, s3)})

@@ -1,4 +1,4 @@
-"""Backups that make themselves, and go when they have had their time."""
+"""Scheduled backups and their retention."""
 
 import pytest
 
@@ -12,7 +12,7 @@ OLD = "a-20260101-0000"
 
 
 def schedule(etcd: Etcd, store: Manifest, **spec: object) -> Manifest:
-    """An EtcdBackupSchedule named as the etcd, every minute."""
+    """Build an EtcdBackupSchedule that has the cluster's name and runs every minute."""
     return {
         "apiVersion": "externaletcd.io/v1alpha1",
         "kind": "EtcdBackupSchedule",
@@ -21,7 +21,7 @@ def schedule(etcd: Etcd, store: Manifest, **spec: object) -> Manifest:
     }
 
 
-def test_a_schedule_backs_up_by_itself_and_lets_the_old_one_go(etcd: Etcd, s3: S3Server) -> None:
+def test_schedule_creates_backup_and_prunes_old_one(etcd: Etcd, s3: S3Server) -> None:
     etcd.create(members=1)
     secrets(etcd, s3)
     backup(etcd, OLD, in_bucket(s3))
@@ -30,18 +30,18 @@ def test_a_schedule_backs_up_by_itself_and_lets_the_old_one_go(etcd: Etcd, s3: S
     etcd.cluster.apply(schedule(etcd, in_bucket(s3), retention={"keepLast": 1}))
 
     def runs(backups: dict[str, Manifest]) -> bool:
-        return any(each.get("status", {}).get("state") == "Running" for each in backups.values())
+        return any(item.get("status", {}).get("state") == "Running" for item in backups.values())
 
     etcd.cluster.wait_for(runs, "etcdbackups", etcd.namespace, what="the first run", timeout=150)
     kill_operator(etcd.cluster)
 
-    def made_another(seen: Manifest) -> bool:
-        return bool(seen.get("status", {}).get("lastBackup", {}).get("name", OLD) != OLD)
+    def has_new_backup(observed: Manifest) -> bool:
+        return bool(observed.get("status", {}).get("lastBackup", {}).get("name", OLD) != OLD)
 
-    place = ("etcdbackupschedules", etcd.namespace, etcd.name)
-    status = etcd.cluster.wait_for_one(made_another, *place, what="a backup of its own", timeout=150)["status"]
+    target = ("etcdbackupschedules", etcd.namespace, etcd.name)
+    status = etcd.cluster.wait_for_one(has_new_backup, *target, what="a backup of its own", timeout=150)["status"]
     etcd.cluster.apply(schedule(etcd, in_bucket(s3), retention={"keepLast": 1}, suspend=True))
-    assert {each["type"]: each["status"] for each in status["conditions"]} == {"UpToDate": "True", "Degraded": "False"}
+    assert {item["type"]: item["status"] for item in status["conditions"]} == {"UpToDate": "True", "Degraded": "False"}
     etcd.cluster.wait_until_gone("etcdbackups", etcd.namespace, name=OLD, timeout=60)
     left = stored(s3)
     assert f"{status['lastBackup']['name']}.json" in left

@@ -1,4 +1,4 @@
-"""A member whose data is gone or corrupt is never served as it is; where the others have it all, it is replaced."""
+"""A member with missing or corrupt data never serves clients. It is replaced if the other members have the data."""
 
 from collections.abc import Callable
 
@@ -15,12 +15,12 @@ pytestmark = pytest.mark.slow
 
 
 def corrupt(etcd: Etcd, local: LocalCluster, member: str) -> None:
-    """Spoil a member's database under it, and kill its etcd before it can notice."""
+    """Kill a member's etcd process and corrupt its database."""
     node, container = etcd.container(member)
     database = f"{etcd.volume_folder(member)}/*/member/snap/db"
-    spoil = f"for db in {database}; do dd if=/dev/urandom of=$db bs=16384 count=1 conv=notrunc; done"
-    done = local.exec(node, ["sh", "-ec", f"ctr -n k8s.io tasks kill -s SIGKILL {container}; {spoil}"])
-    assert done.returncode == 0, done
+    overwrite = f"for db in {database}; do dd if=/dev/urandom of=$db bs=16384 count=1 conv=notrunc; done"
+    result = local.exec(node, ["sh", "-ec", f"ctr -n k8s.io tasks kill -s SIGKILL {container}; {overwrite}"])
+    assert result.returncode == 0, result
 
 
 @pytest.mark.parametrize("operator", ["lives", "is killed"])
@@ -37,32 +37,35 @@ def test_one_damaged_member_of_three_is_replaced(
     etcd.wait_event("RemovingMember", "a-1", why)
     if operator == "is killed":
         kill_operator(etcd.cluster)
-    seen = etcd.wait_settled()
-    assert seen["status"]["quorum"] == "3/3"
+    observed = etcd.wait_settled()
+    assert observed["status"]["quorum"] == "3/3"
     assert etcd.voters() == set(ids)
     now = etcd.member_ids()
     assert {name for name in ids if now[name] != ids[name]} == {"a-1"}
     assert etcd.read_from("a-1", "kept") == "yes"
-    assert (seen["status"]["clusterID"], seen["status"]["bootstrap"]) == (before["clusterID"], before["bootstrap"])
+    assert (observed["status"]["clusterID"], observed["status"]["bootstrap"]) == (
+        before["clusterID"],
+        before["bootstrap"],
+    )
 
 
 def directories(etcd: Etcd, local: LocalCluster, member: str) -> set[str]:
-    """What is on a member's volume now."""
+    """List the data directories on a member's volume."""
     node, _ = etcd.container(member)
     return listed(local, node, etcd.volume_folder(member))
 
 
-def test_old_data_stays_until_the_user_wants_it_deleted(etcd: Etcd, local: LocalCluster) -> None:
+def test_old_data_is_kept_until_retention_expires(etcd: Etcd, local: LocalCluster) -> None:
     etcd.create()
     etcd.put("kept", "yes")
-    (founded,) = directories(etcd, local, "a-1")
+    (initial_directory,) = directories(etcd, local, "a-1")
     corrupt(etcd, local, "a-1")
-    etcd.wait_event("RemovingMember", "a-1", f"its old directory {founded} stays on data-a-1")
+    etcd.wait_event("RemovingMember", "a-1", f"its old directory {initial_directory} stays on data-a-1")
     etcd.wait_settled()
-    kept, pods = directories(etcd, local, "a-1"), uids(etcd)
-    assert len(kept) == 2
+    all_directories, pods = directories(etcd, local, "a-1"), uids(etcd)
+    assert len(all_directories) == 2
     etcd.patch({"spec": {"healing": {"keepOldData": "0s"}}})
-    etcd.wait_event("DeletingOldData", "a-1", founded)
+    etcd.wait_event("DeletingOldData", "a-1", initial_directory)
     etcd.cluster.wait_for_one(
         lambda claim: not claim["metadata"]["annotations"]["externaletcd.io/old-data"],
         "persistentvolumeclaims",
@@ -71,15 +74,15 @@ def test_old_data_stays_until_the_user_wants_it_deleted(etcd: Etcd, local: Local
         what="the old data is told as deleted",
         timeout=60,
     )
-    assert directories(etcd, local, "a-1") == kept - {founded}
+    assert directories(etcd, local, "a-1") == all_directories - {initial_directory}
     etcd.cluster.wait_until_gone("pods", etcd.namespace, name="a-1-cleaning")
     assert uids(etcd) == pods
     assert etcd.status()["quorum"] == "3/3"
     assert etcd.read_from("a-1", "kept") == "yes"
 
 
-def test_all_members_emptied_while_the_operator_is_away(etcd: Etcd, local: LocalCluster) -> None:
-    """The fuse is in the members' own files and needs nobody to watch."""
+def test_wiped_member_does_not_start_while_operator_is_down(etcd: Etcd, local: LocalCluster) -> None:
+    """The bootstrap guard is part of the members' configuration, so it works without the operator."""
     etcd.create(members=1)
     etcd.put("kept", "yes")
     before = etcd.status()["clusterID"]

@@ -1,4 +1,4 @@
-"""Members whose node dies, is cut off or is deleted, and members whose data differs, are replaced by new ones."""
+"""Members are replaced if their node is stopped, partitioned or deleted, or if their data is inconsistent."""
 
 from collections.abc import Callable, Iterator
 from datetime import datetime, timedelta
@@ -21,19 +21,19 @@ from etcd_operator.core.etcd.model import KeyHash
 from localcluster.cluster import Cluster as LocalCluster
 
 REPLACE_AFTER = timedelta(seconds=20)
-#: Seconds: a node that died is told as not ready after 16 s, then replaceAfter, then a new member starts.
+#: Covers 16 s until the node is reported as not ready, then replaceAfter, then the new member's startup.
 REPLACED = 150.0
 
 
 @pytest.fixture
 def victim(cluster: Cluster, local: LocalCluster) -> Iterator[str]:
-    """A worker node without the leading operator; as it was afterwards."""
+    """A worker node that does not run the leading operator. It is restored after the test."""
     leader = cluster.get("pods", OPERATOR, environment.leader_pod(cluster))
     assert leader is not None
     workers = (node.name for node in local.nodes[1:])
     chosen = next(node for node in workers if node != leader["spec"]["nodeName"])
     yield chosen
-    local.start_node(chosen)  # first: one that is stopped has no cable to plug in
+    local.start_node(chosen)  # A stopped node has no network link to reconnect, so start it first.
     local.heal(chosen)
     cluster.wait_for_one(lambda node: kube.is_true(node, "Ready"), "nodes", None, chosen, timeout=90)
     cluster.wait_for(lambda pods: all(map(kube.is_ready_pod, pods.values())), "pods", OPERATOR, labels=OPERATOR_PODS)
@@ -49,11 +49,11 @@ def member_on(etcd: Etcd, node: str) -> str:
 
 
 def wait_replaced(etcd: Etcd, member: str, before: dict[str, str]) -> None:
-    """Wait until another member stands in for this one, alone; the rest, and the data, are as they were."""
+    """Wait until the member is replaced. Assert that the other members and the data are unchanged."""
 
-    def replaced(told: Manifest) -> bool:
-        ids = {each["name"]: each.get("id") for each in told.get("members", [])}
-        return ids.get(member) not in (None, before[member]) and told.get("quorum") == "3/3"
+    def replaced(current: Manifest) -> bool:
+        ids = {item["name"]: item.get("id") for item in current.get("members", [])}
+        return ids.get(member) not in (None, before[member]) and current.get("quorum") == "3/3"
 
     etcd.wait_status(replaced, what=f"{member} replaced", timeout=REPLACED)
     etcd.wait_settled()
@@ -65,12 +65,12 @@ def wait_replaced(etcd: Etcd, member: str, before: dict[str, str]) -> None:
 
 
 def check_kept(etcd: Etcd, volume: str) -> None:
-    """The old volume is there, belongs to nobody, and an event names it; then it is deleted."""
+    """Assert that the old volume is released, retained and named in an event. Then delete it."""
     cluster = etcd.cluster
-    kept = cluster.wait_for_one(
-        lambda seen: seen["status"]["phase"] == "Released", "persistentvolumes", None, volume, what="released"
+    retained_volume = cluster.wait_for_one(
+        lambda observed: observed["status"]["phase"] == "Released", "persistentvolumes", None, volume, what="released"
     )
-    assert kept["spec"]["persistentVolumeReclaimPolicy"] == "Retain"
+    assert retained_volume["spec"]["persistentVolumeReclaimPolicy"] == "Retain"
     etcd.wait_event("KeepingVolume", volume, timeout=10)
     cluster.delete("persistentvolumes", None, volume)
 
@@ -83,7 +83,7 @@ Harm = Callable[[LocalCluster, str], None]
     [LocalCluster.stop_node, pytest.param(LocalCluster.partition, marks=pytest.mark.slow)],
     ids=["stopped", "cut off"],
 )
-def test_a_member_whose_node_stays_away_is_replaced_on_another(
+def test_member_on_unreachable_node_is_replaced_on_another_node(
     etcd: Etcd, local: LocalCluster, victim: str, harm: Harm
 ) -> None:
     create(etcd)
@@ -91,17 +91,17 @@ def test_a_member_whose_node_stays_away_is_replaced_on_another(
     volume = etcd.claims()[f"data-{member}"]["spec"]["volumeName"]
     with writing(etcd) as writers:
         harm(local, victim)
-        etcd.wait(lambda told: unhealthy(told, member), what=f"{member} told as unwell")
-        seen = etcd.wait(lambda told: "unwellSince" in entry(told, member), what="counted")
-        since = datetime.fromisoformat(entry(seen, member)["unwellSince"])
+        etcd.wait(lambda current: unhealthy(current, member), what=f"{member} told as unwell")
+        observed = etcd.wait(lambda current: "unwellSince" in entry(current, member), what="counted")
+        since = datetime.fromisoformat(entry(observed, member)["unwellSince"])
         wait_replaced(etcd, member, before)
     writers.check()
-    removed = [each for each in etcd.cluster.list("events", etcd.namespace) if each["reason"] == "RemovingMember"]
+    removed = [item for item in etcd.cluster.list("events", etcd.namespace) if item["reason"] == "RemovingMember"]
     assert datetime.fromisoformat(removed[0]["firstTimestamp"]) - since >= REPLACE_AFTER
     assert etcd.pods()[member]["spec"]["nodeName"] != victim
     assert etcd.status()["clusterID"] == cluster_id
     check_kept(etcd, volume)
-    # What still ran of the old member, and its pod, end when the node is back; nothing else changes.
+    # When the node returns, the old member's process and pod terminate. Nothing else changes.
     now = etcd.member_ids()
     local.start_node(victim)
     local.heal(victim)
@@ -111,35 +111,35 @@ def test_a_member_whose_node_stays_away_is_replaced_on_another(
     assert etcd.read("kept") == "yes"
 
 
-def entry(told: Manifest, member: str) -> Manifest:
-    """What the status tells of a member."""
-    found: Manifest = next((each for each in told["status"]["members"] if each["name"] == member), {})
-    return found
+def entry(current: Manifest, member: str) -> Manifest:
+    """Return the member's status entry, or {} if there is none."""
+    member_status: Manifest = next((item for item in current["status"]["members"] if item["name"] == member), {})
+    return member_status
 
 
 @pytest.mark.slow
-def test_a_node_that_comes_back_in_time_keeps_its_member(etcd: Etcd, local: LocalCluster, victim: str) -> None:
+def test_member_is_kept_if_node_returns_within_grace_period(etcd: Etcd, local: LocalCluster, victim: str) -> None:
     create(etcd, "3m")
     member, before = member_on(etcd, victim), etcd.member_ids()
     local.stop_node(victim)
-    seen = etcd.wait(lambda told: "unwellSince" in entry(told, member), what="counted")
-    assert "a new member takes its place unless it is back by" in condition_of(seen, "Degraded")["message"]
+    observed = etcd.wait(lambda current: "unwellSince" in entry(current, member), what="counted")
+    assert "a new member takes its place unless it is back by" in condition_of(observed, "Degraded")["message"]
     local.start_node(victim)
-    seen = etcd.wait_settled()
-    assert "unwellSince" not in entry(seen, member)
+    observed = etcd.wait_settled()
+    assert "unwellSince" not in entry(observed, member)
     assert etcd.member_ids() == before
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("operator", ["lives", "is killed"])
-def test_a_member_whose_node_object_is_deleted_is_replaced_at_once(
+def test_member_on_deleted_node_is_replaced_immediately(
     etcd: Etcd, local: LocalCluster, victim: str, operator: str
 ) -> None:
     create(etcd, "Never")
     member, before = member_on(etcd, victim), etcd.member_ids()
     volume = etcd.claims()[f"data-{member}"]["spec"]["volumeName"]
     local.stop_node(victim)
-    etcd.wait(lambda told: unhealthy(told, member), what=f"{member} told as unwell")
+    etcd.wait(lambda current: unhealthy(current, member), what=f"{member} told as unwell")
     etcd.cluster.wait_for_one(lambda node: not kube.is_true(node, "Ready"), "nodes", None, victim, timeout=60)
     etcd.cluster.delete("nodes", None, victim)
     etcd.wait_event("RemovingMember", member, "no node of this Kubernetes any more", timeout=10)
@@ -150,12 +150,12 @@ def test_a_member_whose_node_object_is_deleted_is_replaced_at_once(
 
 
 @pytest.mark.slow
-def test_an_operator_killed_while_it_moves_a_member(etcd: Etcd, local: LocalCluster, victim: str) -> None:
+def test_replacement_on_another_node_survives_operator_crashes(etcd: Etcd, local: LocalCluster, victim: str) -> None:
     create(etcd)
     member, before = member_on(etcd, victim), etcd.member_ids()
     volume = etcd.claims()[f"data-{member}"]["spec"]["volumeName"]
     local.stop_node(victim)
-    etcd.wait(lambda told: "unwellSince" in entry(told, member), what="counted")
+    etcd.wait(lambda current: "unwellSince" in entry(current, member), what="counted")
     kill_operator(etcd.cluster)
     etcd.wait_event("KeepingVolume", volume, timeout=REPLACED)
     kill_operator(etcd.cluster)
@@ -163,18 +163,18 @@ def test_an_operator_killed_while_it_moves_a_member(etcd: Etcd, local: LocalClus
     check_kept(etcd, volume)
 
 
-# --- data that differs ------------------------------------------------------------------------------------------------
+# --- Inconsistent data
 
 RIGHT, WRONG = "differs-RIGHT-RIGHT", "differs-WRONG-WRONG"
 
 
 def falsify(etcd: Etcd, local: LocalCluster, member: str) -> None:
-    """Change a value in a member's database behind its back: its pages bear no checksums."""
+    """Change a value directly in a member's database file. Its pages have no checksums."""
     node, _ = etcd.container(member)
     script = f"sed -i 's/{RIGHT}/{WRONG}/g' $db.new && cat $db.new 1<>$db >$db && rm $db.new"
     program = f"for db in {etcd.volume_folder(member)}/*/member/snap/db; do cp $db $db.new && {script}; done"
-    done = local.exec(node, ["sh", "-ec", program])
-    assert done.returncode == 0, done
+    result = local.exec(node, ["sh", "-ec", program])
+    assert result.returncode == 0, result
 
 
 @pytest.mark.slow
@@ -184,7 +184,7 @@ def falsify(etcd: Etcd, local: LocalCluster, member: str) -> None:
     [(None, "compact-hash-check-time"), ("3.5.35", "experimental-compact-hash-check-time")],
     ids=["names it", "3.5 names nobody"],
 )
-def test_a_member_whose_data_differs_is_replaced_and_the_alarm_taken_back(
+def test_inconsistent_member_is_replaced_and_alarm_disarmed(
     etcd: Etcd, local: LocalCluster, version: str | None, option: str
 ) -> None:
     given = {"version": version} if version else {}
@@ -202,7 +202,7 @@ def test_a_member_whose_data_differs_is_replaced_and_the_alarm_taken_back(
     etcd.put("more", "1")
     etcd.etcdctl("compaction", "3")
     etcd.wait_event("RemovingMember", victim, "its data differs", timeout=60)
-    if version is None:  # it follows at once, and an operator that dies between doing and telling cannot tell it
+    if version is None:  # Disarming follows immediately. Killing the operator now could lose the event.
         etcd.wait_event("DisarmingAlarm", before[victim])
     kill_operator(etcd.cluster)
     if version is not None:

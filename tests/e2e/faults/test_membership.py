@@ -1,4 +1,4 @@
-"""Scaling and replacing members: etcd's own list ends up as the spec says, and no acknowledged write is ever lost."""
+"""After scaling or replacing members, etcd's member list matches the spec and no acknowledged write is lost."""
 
 import pytest
 
@@ -16,15 +16,15 @@ def names(count: int) -> set[str]:
 
 
 def check(etcd: Etcd, size: int) -> None:
-    """That exactly so many members stand, in etcd, in Kubernetes and in the status, and that the data is there."""
-    seen = etcd.wait_settled()
+    """Assert that etcd, Kubernetes and the status all show `size` members, and that the data is intact."""
+    observed = etcd.wait_settled()
     assert etcd.voters() == names(size)
     assert etcd.stateful_set()["spec"]["replicas"] == size
     without_proxies = f"{etcd.labels},app.kubernetes.io/name!=etcd-proxy"
     etcd.cluster.wait_for(
         lambda pods: set(pods) == names(size), "pods", etcd.namespace, labels=without_proxies, what="just the pods"
     )
-    status = seen["status"]
+    status = observed["status"]
     assert status["quorum"] == f"{size}/{size}"
     assert status["toleratedFailures"] == (size - 1) // 2
     assert {member["name"] for member in status["members"]} == names(size)
@@ -40,7 +40,7 @@ def create(etcd: Etcd, members: int = 3, *, policy: str = "Retain") -> None:
 
 
 def wait_for_removed_volumes(etcd: Etcd, policy: str, *ordinals: int) -> None:
-    """Wait until the volumes of members that were scaled away are gone, or say that they are such."""
+    """Wait until the claims of removed members are deleted or marked as removed, depending on `policy`."""
     removed = {f"data-a-{ordinal}" for ordinal in ordinals}
 
     def retired(claims: dict[str, Manifest]) -> bool:
@@ -52,7 +52,7 @@ def wait_for_removed_volumes(etcd: Etcd, policy: str, *ordinals: int) -> None:
     etcd.cluster.wait_for(retired, "persistentvolumeclaims", etcd.namespace, timeout=60, what=f"{removed}: {policy}")
 
 
-def test_three_to_five_and_back_under_load(etcd: Etcd) -> None:
+def test_scaling_to_five_and_back_loses_no_writes(etcd: Etcd) -> None:
     create(etcd)
     before = identity(etcd)
     with writing(etcd) as writers:
@@ -69,7 +69,7 @@ def test_three_to_five_and_back_under_load(etcd: Etcd) -> None:
 
 
 @pytest.mark.parametrize("policy", ["Retain", "Delete"])
-def test_up_down_and_up_at_once_and_down_at_last(etcd: Etcd, policy: str) -> None:
+def test_rapid_size_changes_converge(etcd: Etcd, policy: str) -> None:
     create(etcd, policy=policy)
     before = identity(etcd)
     for size in (5, 3, 5):
@@ -82,7 +82,7 @@ def test_up_down_and_up_at_once_and_down_at_last(etcd: Etcd, policy: str) -> Non
 
 
 @pytest.mark.parametrize("policy", ["Retain", "Delete"])
-def test_members_that_come_back_are_new_ones_over_old_volumes_or_new(etcd: Etcd, policy: str) -> None:
+def test_readded_members_get_new_ids(etcd: Etcd, policy: str) -> None:
     create(etcd, policy=policy)
     etcd.scale(5)
     check(etcd, 5)
@@ -101,7 +101,7 @@ def test_members_that_come_back_are_new_ones_over_old_volumes_or_new(etcd: Etcd,
         assert claim["metadata"]["annotations"]["externaletcd.io/member-id"] == again[name.removeprefix("data-")]
 
 
-def test_one_to_three_to_seven_and_back(etcd: Etcd) -> None:
+def test_scaling_from_one_to_seven_and_back_loses_no_writes(etcd: Etcd) -> None:
     create(etcd, 1)
     before = identity(etcd)
     with writing(etcd) as writers:
@@ -112,19 +112,19 @@ def test_one_to_three_to_seven_and_back(etcd: Etcd) -> None:
     assert identity(etcd) == before
 
 
-def test_a_change_of_mind_while_learners_join(etcd: Etcd) -> None:
+def test_scale_up_can_be_reverted_while_learners_join(etcd: Etcd) -> None:
     create(etcd)
     before = identity(etcd)
     etcd.scale(5)
     etcd.wait_status(
-        lambda told: any(member.get("role") == "Learner" for member in told.get("members", [])), what="a learner"
+        lambda current: any(member.get("role") == "Learner" for member in current.get("members", [])), what="a learner"
     )
     etcd.scale(3)
     check(etcd, 3)
     assert identity(etcd) == before
 
 
-def test_the_leader_is_among_the_members_to_go(etcd: Etcd) -> None:
+def test_leadership_is_transferred_before_leader_is_removed(etcd: Etcd) -> None:
     create(etcd)
     etcd.scale(5)
     check(etcd, 5)
@@ -143,11 +143,11 @@ def lose(etcd: Etcd, member: str) -> None:
 
 
 def check_replaced(etcd: Etcd, member: str, before: dict[str, str], cluster_id: str) -> None:
-    """That another member stands in for one that lost its data, and that the others are who they were."""
+    """Assert that the member that lost its data is replaced, and that the other members keep their IDs."""
 
-    def replaced(told: Manifest) -> bool:
-        ids = {each["name"]: each.get("id") for each in told.get("members", [])}
-        return ids.get(member) not in (None, before[member]) and told.get("quorum") == f"{len(before)}/{len(before)}"
+    def replaced(current: Manifest) -> bool:
+        ids = {item["name"]: item.get("id") for item in current.get("members", [])}
+        return ids.get(member) not in (None, before[member]) and current.get("quorum") == f"{len(before)}/{len(before)}"
 
     etcd.wait_status(replaced, what=f"{member} replaced", timeout=90)
     check(etcd, len(before))
@@ -159,7 +159,7 @@ def check_replaced(etcd: Etcd, member: str, before: dict[str, str], cluster_id: 
 
 
 @pytest.mark.parametrize("who", ["follower", "leader"])
-def test_a_lost_volume(etcd: Etcd, who: str) -> None:
+def test_member_with_lost_volume_is_replaced(etcd: Etcd, who: str) -> None:
     create(etcd)
     status, before = etcd.status(), etcd.member_ids()
     leader = status["leader"]
@@ -170,8 +170,8 @@ def test_a_lost_volume(etcd: Etcd, who: str) -> None:
     writers.check()
 
 
-def test_a_volume_that_is_to_go_under_a_member_that_runs(etcd: Etcd) -> None:
-    """Kubernetes keeps such a volume until its pod is gone, so nothing is lost yet and nobody has to hurry."""
+def test_running_member_with_deleted_claim_is_replaced(etcd: Etcd) -> None:
+    """Kubernetes keeps a deleted claim until its pod is gone, so no data is lost yet."""
     create(etcd)
     status, before = etcd.status(), etcd.member_ids()
     with writing(etcd) as writers:
@@ -180,7 +180,7 @@ def test_a_volume_that_is_to_go_under_a_member_that_runs(etcd: Etcd) -> None:
     writers.check()
 
 
-def test_the_only_volume_lost_is_told_and_nothing_is_founded_anew(etcd: Etcd) -> None:
+def test_losing_only_volume_is_reported_without_new_bootstrap(etcd: Etcd) -> None:
     create(etcd, 1)
     before = etcd.status()
     lose(etcd, "a-0")
@@ -205,7 +205,7 @@ def kill_at(reason: str, etcd: Etcd) -> None:
     kill_operator(etcd.cluster)
 
 
-def test_an_operator_killed_again_and_again_while_members_join(etcd: Etcd) -> None:
+def test_scale_up_survives_operator_crashes(etcd: Etcd) -> None:
     create(etcd)
     before = identity(etcd)
     etcd.scale(5)
@@ -218,7 +218,7 @@ def test_an_operator_killed_again_and_again_while_members_join(etcd: Etcd) -> No
 
 
 @pytest.mark.parametrize("policy", ["Retain", "Delete"])
-def test_an_operator_killed_while_members_leave(cluster: Cluster, etcd: Etcd, policy: str) -> None:
+def test_scale_down_survives_operator_crash(cluster: Cluster, etcd: Etcd, policy: str) -> None:
     create(etcd, 5, policy=policy)
     etcd.scale(3)
     kill_at("RemovingMember", etcd)
@@ -227,7 +227,7 @@ def test_an_operator_killed_while_members_leave(cluster: Cluster, etcd: Etcd, po
     environment.wait_for_operator(cluster)
 
 
-def test_an_operator_killed_while_a_member_is_replaced(etcd: Etcd) -> None:
+def test_member_replacement_survives_operator_crash(etcd: Etcd) -> None:
     create(etcd)
     status, before = etcd.status(), etcd.member_ids()
     lose(etcd, "a-1")

@@ -1,6 +1,6 @@
-"""Nodes that are cut off or drained: nobody is removed, no acknowledged write is lost, the status is true.
+"""When nodes are partitioned or drained, no member is removed, no acknowledged write is lost, and status is accurate.
 
-The first node has the API server, so it is the one that stays: what is cut off from it cannot be told by Kubernetes.
+The first node runs the API server, so these tests never partition it.
 """
 
 import subprocess
@@ -28,28 +28,28 @@ from localcluster.cluster import Cluster as LocalCluster
 
 pytestmark = pytest.mark.slow
 
-#: Seconds until the status tells what can be known, also where the replica of the operator that acts is cut off.
+#: Time for the status to reflect a failure, even if the leading operator is partitioned.
 TOLD = 15.0
-#: Seconds for Kubernetes to notice that a node is cut off, or back, on a busy machine.
+#: Time for Kubernetes to detect that a node is unreachable or has returned, on a busy machine.
 NOTICE = 60.0
-#: Seconds for the drain of one node, with what it waits for.
+#: Time to drain one node, including blocked evictions.
 DRAIN = 180.0
 
 
 @pytest.fixture
 def reachable(cluster: Cluster, local: LocalCluster) -> Iterator[LocalCluster]:
-    """The local cluster, whose nodes are all reachable and in use again afterwards."""
+    """The local cluster. All nodes are reconnected and uncordoned after the test."""
     yield local
     for node in local.nodes:
         local.heal(node.name)
     for node in local.nodes:
         cluster.kubectl("uncordon", node.name)
-        cluster.wait_for_one(lambda seen: kube.is_true(seen, "Ready"), "nodes", None, node.name, timeout=90)
+        cluster.wait_for_one(lambda observed: kube.is_true(observed, "Ready"), "nodes", None, node.name, timeout=90)
     cluster.wait_for(lambda pods: all(map(kube.is_ready_pod, pods.values())), "pods", OPERATOR, labels=OPERATOR_PODS)
 
 
 def operator_nodes(cluster: Cluster) -> dict[str, str]:
-    """The node of each of the operator's pods that is not on its way out."""
+    """Return the node of each ready operator pod, by pod name."""
     pods = cluster.list("pods", OPERATOR, labels=OPERATOR_PODS)
     return {pod["metadata"]["name"]: pod["spec"]["nodeName"] for pod in pods if kube.is_ready_pod(pod)}
 
@@ -62,7 +62,7 @@ def standby(cluster: Cluster) -> str:
 
 @contextmanager
 def cordoned(cluster: Cluster, nodes: Sequence[str]) -> Iterator[None]:
-    """New pods go to none of these nodes."""
+    """Cordon the nodes for the duration of the block."""
     if nodes:
         cluster.kubectl("cordon", *nodes)
     try:
@@ -73,27 +73,27 @@ def cordoned(cluster: Cluster, nodes: Sequence[str]) -> Iterator[None]:
 
 
 def lead_operator_from(cluster: Cluster, local: LocalCluster, node: str, *, standby_on: str = "") -> None:
-    """Have the operator lead from this node, and stand by on another one, or on just that one."""
-    others = [each.name for each in local.nodes if each.name != node]
+    """Move the leading operator to `node`, and the standby to `standby_on` or any other node."""
+    others = [item.name for item in local.nodes if item.name != node]
     leader = environment.leader_pod(cluster)
     if node not in operator_nodes(cluster).values():
         replace_operator(cluster, standby(cluster), without=others)
     if operator_nodes(cluster)[leader] != node:
         replace_operator(cluster, leader)
-    if set(operator_nodes(cluster).values()) == {node}:  # as after a test in which no other node was to be had
+    if set(operator_nodes(cluster).values()) == {node}:  # An earlier test may have left only this node available.
         replace_operator(cluster, standby(cluster), without=[node])
     if standby_on and standby_on not in operator_nodes(cluster).values():
-        replace_operator(cluster, standby(cluster), without=[each for each in others if each != standby_on] + [node])
-    places = operator_nodes(cluster)
-    assert set(places.values()) > {node}, f"nobody stands by elsewhere: {places}"
-    here = tuple(pod for pod, on in places.items() if on == node)
+        replace_operator(cluster, standby(cluster), without=[item for item in others if item != standby_on] + [node])
+    placement = operator_nodes(cluster)
+    assert set(placement.values()) > {node}, f"nobody stands by elsewhere: {placement}"
+    here = tuple(pod for pod, on in placement.items() if on == node)
     cluster.wait_for_one(
         lambda lease: str(lease["spec"].get("holderIdentity")).startswith(here), "leases", OPERATOR, OPERATOR
     )
 
 
 def replace_operator(cluster: Cluster, pod: str, *, without: Sequence[str] = ()) -> None:
-    """Have another pod of the operator in the place of this one, on none of these nodes."""
+    """Replace an operator pod, keeping the new pod off the nodes in `without`."""
     with cordoned(cluster, without):
         cluster.delete("pods", OPERATOR, pod)
         cluster.wait_for(
@@ -110,12 +110,12 @@ def member_on(etcd: Etcd, node: str) -> str:
 
 
 def wait_not_ready(cluster: Cluster, node: str) -> None:
-    """Wait until Kubernetes itself has given the node up for now."""
-    cluster.wait_for_one(lambda seen: not kube.is_true(seen, "Ready"), "nodes", None, node, timeout=NOTICE)
+    """Wait until Kubernetes reports the node as not ready."""
+    cluster.wait_for_one(lambda observed: not kube.is_true(observed, "Ready"), "nodes", None, node, timeout=NOTICE)
 
 
 def check_same(etcd: Etcd, before: object) -> None:
-    """That everybody is back, and is who they were."""
+    """Assert that all members recover with their original IDs and data."""
     etcd.wait(environment.is_available, what="all healthy again", timeout=NOTICE)
     assert identity(etcd) == before
     assert not {"AddingMember", "RemovingMember"} & etcd.event_reasons()
@@ -128,73 +128,77 @@ def create(etcd: Etcd) -> tuple[str, dict[str, str], dict[str, str]]:
     return identity(etcd)
 
 
-def is_judged(seen: Manifest) -> bool:
-    """Whether the status is about the spec as it is now."""
-    return bool(seen["metadata"]["generation"] == seen["status"].get("observedGeneration"))
+def is_judged(observed: Manifest) -> bool:
+    """Whether the status describes the current generation."""
+    return bool(observed["metadata"]["generation"] == observed["status"].get("observedGeneration"))
 
 
-def test_the_leaders_node_is_cut_off(etcd: Etcd, cluster: Cluster, reachable: LocalCluster) -> None:
+def test_cluster_stays_available_when_leader_is_partitioned(
+    etcd: Etcd, cluster: Cluster, reachable: LocalCluster
+) -> None:
     before = create(etcd)
-    control_plane, node, _ = (each.name for each in reachable.nodes)
+    control_plane, node, _ = (item.name for item in reachable.nodes)
     lead_operator_from(cluster, reachable, control_plane)
     victim = member_on(etcd, node)
     move_lead(etcd, victim)
     with writing(etcd) as writers:
         reachable.partition(node)
-        seen = etcd.wait(
-            lambda told: unhealthy(told, victim) and told["status"].get("leader") not in (None, victim),
+        observed = etcd.wait(
+            lambda current: unhealthy(current, victim) and current["status"].get("leader") not in (None, victim),
             what=f"{victim} silent, and who leads instead",
             timeout=TOLD,
         )
-        assert (seen["status"]["quorum"], seen["status"]["toleratedFailures"]) == ("2/3", 0)
-        assert kube.is_true(seen, "Available")
+        assert (observed["status"]["quorum"], observed["status"]["toleratedFailures"]) == ("2/3", 0)
+        assert kube.is_true(observed, "Available")
         wait_not_ready(cluster, node)
         kill_operator(cluster)
         etcd.patch({"spec": {"healing": {"keepOldData": "1h"}}})
-        seen = etcd.wait(is_judged, what="judged by an operator that never saw it whole")
-        assert unhealthy(seen, victim)
-        assert seen["status"]["quorum"] == "2/3"
+        observed = etcd.wait(is_judged, what="judged by an operator that never saw it whole")
+        assert unhealthy(observed, victim)
+        assert observed["status"]["quorum"] == "2/3"
         reachable.heal(node)
         check_same(etcd, before)
     writers.check()
 
 
-def test_the_operators_node_is_cut_off(etcd: Etcd, cluster: Cluster, reachable: LocalCluster) -> None:
-    """The standby takes over when the Lease runs out; the one that is cut off does nothing when it is back."""
+def test_standby_takes_over_when_operator_is_partitioned(etcd: Etcd, cluster: Cluster, reachable: LocalCluster) -> None:
+    """The standby takes over when the Lease expires. The old leader changes nothing after it reconnects."""
     before = create(etcd)
-    _, node, _ = (each.name for each in reachable.nodes)
+    _, node, _ = (item.name for item in reachable.nodes)
     lead_operator_from(cluster, reachable, node)
-    victim, away = member_on(etcd, node), environment.leader_pod(cluster)
+    victim, old_leader = member_on(etcd, node), environment.leader_pod(cluster)
     with writing(etcd) as writers:
         reachable.partition(node)
-        seen = etcd.wait(lambda told: unhealthy(told, victim), what=f"{victim} told as silent", timeout=TOLD)
-        assert seen["status"]["quorum"] == "2/3"
-        assert kube.is_true(seen, "Available")
-        assert environment.leader_pod(cluster) != away
+        observed = etcd.wait(lambda current: unhealthy(current, victim), what=f"{victim} told as silent", timeout=TOLD)
+        assert observed["status"]["quorum"] == "2/3"
+        assert kube.is_true(observed, "Available")
+        assert environment.leader_pod(cluster) != old_leader
         wait_not_ready(cluster, node)
         reachable.heal(node)
         check_same(etcd, before)
     writers.check()
 
 
-def test_two_of_three_nodes_are_cut_off(etcd: Etcd, cluster: Cluster, reachable: LocalCluster) -> None:
-    """With the replica of the operator that acts: the standby is on the node that stays."""
+def test_majority_partition_reports_quorum_loss_and_recovers(
+    etcd: Etcd, cluster: Cluster, reachable: LocalCluster
+) -> None:
+    """The leading operator is on a partitioned node, and the standby is on the remaining one."""
     before = create(etcd)
-    control_plane, *others = (each.name for each in reachable.nodes)
+    control_plane, *others = (item.name for item in reachable.nodes)
     lead_operator_from(cluster, reachable, others[0], standby_on=control_plane)
     victims = [member_on(etcd, node) for node in others]
     with writing(etcd) as writers:
         for node in others:
             reachable.partition(node)
         etcd.wait(
-            lambda told: condition_of(told, "Available").get("status") in ("Unknown", "False"),
+            lambda current: condition_of(current, "Available").get("status") in ("Unknown", "False"),
             what="told as not available",
             timeout=TOLD,
         )
         for node in others:
             wait_not_ready(cluster, node)
-        told = etcd.wait_told("QuorumLost", *victims, timeout=TOLD)
-        assert "2 of 3 voters are needed" in told
+        current = etcd.wait_told("QuorumLost", *victims, timeout=TOLD)
+        assert "2 of 3 voters are needed" in current
         assert etcd.status()["quorum"] == "0/3"
         for node in others:
             reachable.heal(node)
@@ -204,12 +208,12 @@ def test_two_of_three_nodes_are_cut_off(etcd: Etcd, cluster: Cluster, reachable:
 
 
 def wait_away(etcd: Etcd, member: str) -> None:
-    """Wait until just this member is told as not healthy."""
-    etcd.wait(lambda told: unhealthy(told, member), what=f"only {member} is away", timeout=NOTICE)
+    """Wait until the status reports only this member as unhealthy."""
+    etcd.wait(lambda current: unhealthy(current, member), what=f"only {member} is away", timeout=NOTICE)
 
 
 class Drain:
-    """`kubectl drain` of one node, as a person starts it; it ends by itself."""
+    """Runs `kubectl drain` for one node in the background, with a timeout."""
 
     def __init__(self, cluster: Cluster, node: str) -> None:
         command = ["kubectl", "--kubeconfig", str(cluster.kubeconfig), "drain", node, f"--timeout={DRAIN:g}s"]
@@ -218,7 +222,7 @@ class Drain:
         self._process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
 
     def wait_for(self, words: str) -> None:
-        """Read what it says until it says that. Raises AssertionError when it ends without."""
+        """Read the output until a line contains `words`. Raises AssertionError if the process exits first."""
         assert self._process.stdout is not None
         for line in self._process.stdout:
             self._said.append(line)
@@ -227,17 +231,17 @@ class Drain:
         raise AssertionError(f"drain did not say {words!r}: {''.join(self._said)}")
 
     def finish(self) -> None:
-        """Wait until it ends, and see that it drained its node."""
-        said, _ = self._process.communicate(timeout=DRAIN + 10)
-        assert self._process.returncode == 0, "".join([*self._said, said])
+        """Wait for the process to exit, and assert that it succeeded."""
+        output, _ = self._process.communicate(timeout=DRAIN + 10)
+        assert self._process.returncode == 0, "".join([*self._said, output])
 
 
-def test_every_node_is_drained_in_turn_under_load(etcd: Etcd, cluster: Cluster, reachable: LocalCluster) -> None:
-    """The volumes stay on their nodes, so a drained member waits for its node; the next drain waits for the member."""
+def test_draining_each_node_keeps_quorum(etcd: Etcd, cluster: Cluster, reachable: LocalCluster) -> None:
+    """Volumes are node-local, so an evicted member waits for its node. The next drain waits for that member."""
     before = create(etcd)
     with writing(etcd) as writers:
         drained = ""
-        for node in (each.name for each in reachable.nodes):
+        for node in (item.name for item in reachable.nodes):
             member = member_on(etcd, node)
             uid = etcd.pods()[member]["metadata"]["uid"]
             drain = Drain(cluster, node)
@@ -256,20 +260,20 @@ def test_every_node_is_drained_in_turn_under_load(etcd: Etcd, cluster: Cluster, 
     assert "QuorumLost" not in etcd.event_reasons()
 
 
-def test_a_node_with_two_of_five_members_is_drained(etcd: Etcd, cluster: Cluster, reachable: LocalCluster) -> None:
-    """Both wait for it on their volumes, and the three that are left are a quorum."""
+def test_draining_two_of_five_members_keeps_quorum(etcd: Etcd, cluster: Cluster, reachable: LocalCluster) -> None:
+    """Both evicted members wait for the node that has their volumes. The other three form a quorum."""
     etcd.create(members=5)
     etcd.put("kept", "yes")
     before = identity(etcd)
-    places = Counter(pod["spec"]["nodeName"] for pod in etcd.pods().values())
-    (node, shared), *_ = places.most_common()
+    placement = Counter(pod["spec"]["nodeName"] for pod in etcd.pods().values())
+    (node, shared), *_ = placement.most_common()
     assert shared == 2
     cluster.wait_for_one(
         lambda budget: budget["spec"]["maxUnavailable"] == 2, "poddisruptionbudgets", etcd.namespace, "a"
     )
     with writing(etcd) as writers:
         Drain(cluster, node).finish()
-        etcd.wait_status(lambda told: told["quorum"] == "3/5", what="two are away", timeout=NOTICE)
+        etcd.wait_status(lambda current: current["quorum"] == "3/5", what="two are away", timeout=NOTICE)
         cluster.kubectl("uncordon", node)
         check_same(etcd, before)
     writers.check()

@@ -1,4 +1,4 @@
-"""An etcd whose quota is used up: told, and over as soon as there is room."""
+"""An exhausted backend quota is reported, and writes resume as soon as space is available."""
 
 import time
 
@@ -15,9 +15,9 @@ IN_USE = ("NoSpaceAlarm", "raise spec.options.quotaBackendBytes")
 
 
 def fill(etcd: Etcd, *, keys: int) -> int:
-    """Write to these keys in turn until all that the quota allows is in use; the last revision.
+    """Write to `keys` keys in turn until the quota is exhausted, and return the last revision.
 
-    What the members can give back they do meanwhile, and there is room for a little more.
+    The members release unused space in the meantime, so this can take several attempts.
     """
     deadline, last = time.monotonic() + 60, 0
     while not sentence(etcd.get(), *IN_USE):
@@ -27,7 +27,7 @@ def fill(etcd: Etcd, *, keys: int) -> int:
 
 
 async def write(client: EtcdClient, endpoint: Endpoint, keys: int) -> int:
-    """Write until etcd refuses; the last revision, 0 where it refuses at once."""
+    """Write until etcd has no space. Return the last revision, or 0 if the first write fails."""
     revision, number = 0, 0
     while True:
         try:
@@ -39,7 +39,7 @@ async def write(client: EtcdClient, endpoint: Endpoint, keys: int) -> int:
         number += 1
 
 
-def test_writes_go_on_once_there_is_room_again(etcd: Etcd) -> None:
+def test_writes_resume_after_compaction_or_quota_increase(etcd: Etcd) -> None:
     etcd.create(options={"quotaBackendBytes": "16Mi"})
     last = fill(etcd, keys=1)
     assert etcd.status()["summary"] == "No writes: the quota of 16Mi is used up"

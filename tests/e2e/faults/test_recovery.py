@@ -1,4 +1,4 @@
-"""A quorum that is lost for good: named, left alone, and rebuilt from the member that a person names, once."""
+"""Permanent quorum loss is reported. Quorum recovery runs only when a user requests it, and only once."""
 
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -16,13 +16,13 @@ from localcluster.cluster import Cluster as LocalCluster
 
 pytestmark = pytest.mark.slow
 
-#: Seconds for a rebuild with everything that follows it, the operator killed on the way included.
+#: Time for a complete quorum recovery, including operator crashes.
 REBUILT = 240.0
 
 
 @contextmanager
 def operator_away(cluster: Cluster) -> Iterator[None]:
-    """Nobody heals what happens meanwhile."""
+    """Scale the operator to zero for the duration of the block."""
     cluster.kubectl("scale", "-n", OPERATOR, f"deployment/{OPERATOR}", "--replicas=0")
     try:
         cluster.wait_until_gone("pods", OPERATOR, labels=OPERATOR_PODS)
@@ -33,7 +33,7 @@ def operator_away(cluster: Cluster) -> Iterator[None]:
 
 
 def lose(etcd: Etcd, *members: str) -> None:
-    """Delete volumes and pods at one stroke."""
+    """Delete the members' claims and pods while the operator is stopped."""
     with operator_away(etcd.cluster):
         old = {name: claim["metadata"]["uid"] for name, claim in etcd.claims().items()}
         for member in members:
@@ -42,8 +42,8 @@ def lose(etcd: Etcd, *members: str) -> None:
             etcd.kill(member, grace=0)
 
         def replaced(claims: dict[str, Manifest]) -> bool:
-            found = {name: claim["metadata"]["uid"] for name, claim in claims.items()}
-            return all(found.get(f"data-{member}") not in (None, old[f"data-{member}"]) for member in members)
+            claim_uids = {name: claim["metadata"]["uid"] for name, claim in claims.items()}
+            return all(claim_uids.get(f"data-{member}") not in (None, old[f"data-{member}"]) for member in members)
 
         etcd.cluster.wait_for(
             replaced, "persistentvolumeclaims", etcd.namespace, labels=etcd.labels, what="new volumes"
@@ -70,8 +70,8 @@ def create(etcd: Etcd, **spec: Any) -> dict[str, str]:
 
 def check_rebuilt(etcd: Etcd, survivor: str, before: dict[str, str], cluster_id: str) -> None:
     """Check that a new etcd cluster serves the survivor's data at a bumped revision."""
-    seen = etcd.wait_settled(timeout=REBUILT)
-    status = seen["status"]
+    observed = etcd.wait_settled(timeout=REBUILT)
+    status = observed["status"]
     assert (status["recovery"]["forceFrom"], status["recovery"]["state"]) == (survivor, "Rebuilt")
     assert status["quorum"] == f"{len(before)}/{len(before)}"
     assert f"{cluster_id}/replaced" in status["restoreHistory"]
@@ -92,7 +92,7 @@ def check_rebuilt(etcd: Etcd, survivor: str, before: dict[str, str], cluster_id:
 
 
 def wait_refused_again(etcd: Etcd, member: str) -> None:
-    """Wait until a member without data has been refused more than once: nobody has helped it meanwhile."""
+    """Wait until a member without data has failed to start repeatedly, which shows that nothing intervened."""
     etcd.cluster.wait_for_one(
         lambda pod: any(status["restartCount"] > 1 for status in pod["status"].get("containerStatuses", [])),
         "pods",
@@ -102,12 +102,12 @@ def wait_refused_again(etcd: Etcd, member: str) -> None:
     )
 
 
-def test_two_of_three_volumes_lost_twice_and_rebuilt_only_when_asked(etcd: Etcd) -> None:
+def test_each_quorum_loss_needs_a_new_recovery_request(etcd: Etcd) -> None:
     before = create(etcd)
     cluster_id = etcd.status()["clusterID"]
     lose(etcd, "a-0", "a-1")
     etcd.wait_told("QuorumLost", "a-0", "a-1", "only if they are lost for good: spec.recovery.forceFrom: a-2")
-    first = etcd.wait_status(lambda told: "quorumLost" in told, what="the loss named")["quorumLost"]
+    first = etcd.wait_status(lambda current: "quorumLost" in current, what="the loss named")["quorumLost"]
     wait_refused_again(etcd, "a-0")
     assert not {"Rebuilding", "AddingMember", "RemovingMember"} & etcd.event_reasons()
 
@@ -125,13 +125,13 @@ def test_two_of_three_volumes_lost_twice_and_rebuilt_only_when_asked(etcd: Etcd)
     assert etcd.status()["recovery"]["loss"] == first["since"]
     assert etcd.stateful_set()["spec"]["replicas"] == 3
     ask(etcd, forceFrom=None)
-    etcd.wait_status(lambda told: "ignoredForceFrom" not in told["quorumLost"], what="the old request forgotten")
+    etcd.wait_status(lambda current: "ignoredForceFrom" not in current["quorumLost"], what="the old request forgotten")
     ask(etcd, forceFrom="a-2")
-    etcd.wait_status(lambda told: told["recovery"]["loss"] != first["since"], what="rebuilding once more")
+    etcd.wait_status(lambda current: current["recovery"]["loss"] != first["since"], what="rebuilding once more")
     check_rebuilt(etcd, "a-2", again, cluster_id)
 
 
-def test_the_operator_is_killed_at_every_stage_of_a_rebuild(etcd: Etcd) -> None:
+def test_quorum_recovery_survives_operator_crash_at_every_stage(etcd: Etcd) -> None:
     before = create(etcd)
     cluster_id = etcd.status()["clusterID"]
     lose(etcd, "a-1", "a-2")
@@ -150,21 +150,21 @@ def test_the_operator_is_killed_at_every_stage_of_a_rebuild(etcd: Etcd) -> None:
     environment.wait_for_operator(etcd.cluster)
 
 
-def test_of_two_that_are_left_of_five_the_one_whose_log_goes_furthest_is_taken(etcd: Etcd) -> None:
+def test_quorum_recovery_compares_logs_of_two_survivors(etcd: Etcd) -> None:
     before = create(etcd, members=5)
     cluster_id = etcd.status()["clusterID"]
     lose(etcd, "a-0", "a-1", "a-2")
     etcd.wait_told("QuorumLost", "3 of 5 voters are needed", "never reached a-3 or a-4 is lost", timeout=30)
     ask(etcd, forceFrom="a-3")
     etcd.wait_event("Rebuilding", "the log of a-", timeout=REBUILT)
-    taken = etcd.status()["recovery"]["forceFrom"]
-    assert taken in ("a-3", "a-4")
-    check_rebuilt(etcd, taken, before, cluster_id)
+    source = etcd.status()["recovery"]["forceFrom"]
+    assert source in ("a-3", "a-4")
+    check_rebuilt(etcd, source, before, cluster_id)
 
 
 @pytest.fixture
 def uncordoned(cluster: Cluster, local: LocalCluster) -> Iterator[list[str]]:
-    """The nodes, all in use again afterwards."""
+    """The node names. All nodes are uncordoned after the test."""
     names = [node.name for node in local.nodes]
     yield names
     cluster.kubectl("uncordon", *names)
@@ -172,19 +172,19 @@ def uncordoned(cluster: Cluster, local: LocalCluster) -> Iterator[list[str]]:
 
 @pytest.mark.usefixtures("old_etcd_images")
 @pytest.mark.parametrize("version", ["3.5.35", "3.6.16", DEFAULT_VERSION])
-def test_members_that_cannot_be_asked_are_left_aside_only_when_that_is_accepted(
+def test_recovery_with_unreachable_members_requires_accept_data_loss(
     etcd: Etcd, local: LocalCluster, uncordoned: list[str], version: str
 ) -> None:
-    """Their old data could still form the old quorum; it stays on their volumes, and nobody ever starts on it again."""
+    """Their old data could still form the old quorum. It stays on their volumes but is never started again."""
     before = create(etcd, version=version)
     cluster_id, pods = etcd.status()["clusterID"], etcd.pods()
-    away = ["a-0", "a-2"]
-    folders = {member: etcd.volume_folder(member) for member in away}
-    nodes = {member: pods[member]["spec"]["nodeName"] for member in away}
-    directories = {member: listed(local, nodes[member], folders[member]) for member in away}
+    unreachable = ["a-0", "a-2"]
+    folders = {member: etcd.volume_folder(member) for member in unreachable}
+    nodes = {member: pods[member]["spec"]["nodeName"] for member in unreachable}
+    directories = {member: listed(local, nodes[member], folders[member]) for member in unreachable}
     with operator_away(etcd.cluster):
         etcd.cluster.kubectl("cordon", *set(nodes.values()))
-        for member in away:
+        for member in unreachable:
             etcd.kill(member, grace=0)
         etcd.cluster.kubectl("uncordon", next(node for node in uncordoned if node not in nodes.values()))
     etcd.wait_told("QuorumLost", "a-0", "a-2", timeout=30)
@@ -196,14 +196,14 @@ def test_members_that_cannot_be_asked_are_left_aside_only_when_that_is_accepted(
     etcd.wait_event("Rebuilding", "a-1 is the only member now", timeout=REBUILT)
     etcd.cluster.kubectl("uncordon", *set(nodes.values()))
     check_rebuilt(etcd, "a-1", before, cluster_id)
-    for member in away:
-        kept, now = directories[member], listed(local, nodes[member], folders[member])
-        assert kept < now, "the old directory is beside the new one"
-        assert etcd.member_ids()[member] in now - kept
+    for member in unreachable:
+        old_directories, now = directories[member], listed(local, nodes[member], folders[member])
+        assert old_directories < now, "the old directory is beside the new one"
+        assert etcd.member_ids()[member] in now - old_directories
 
 
 def listed(local: LocalCluster, node: str, folder: str) -> set[str]:
     """The data directories on a volume."""
-    done = local.exec(node, ["ls", folder])
-    assert done.returncode == 0, done
-    return set(done.stdout.split())
+    result = local.exec(node, ["ls", folder])
+    assert result.returncode == 0, result
+    return set(result.stdout.split())

@@ -1,7 +1,7 @@
-"""Clients that read, write and compare-and-swap through a storm of failures and changes see one etcd, always.
+"""Reads, writes and compare-and-swap operations stay linearizable during a storm of random failures and changes.
 
-What they saw is judged by an established checker (tests/linearizability). Three minutes, or as long as `hack/test soak`
-asks; its seed is printed, and the same seed deals out the same faults, though what they meet is never the same twice.
+An established checker (tests/linearizability) verifies the history. The storm lasts three minutes unless
+`hack/test soak` sets another duration. The printed seed reproduces the faults, but not the state that they hit.
 """
 
 import os
@@ -22,18 +22,18 @@ from linearizability.history import Recorder
 from localcluster.cluster import Cluster as LocalCluster
 from localcluster.progress import Progress
 
-#: Minutes of a storm that nobody asked to be longer; what `hack/test soak` sets.
+#: Duration of the storm. `hack/test soak` sets the variable.
 MINUTES = float(os.environ.get("STORM_MINUTES", "3"))
 SEED = os.environ.get("STORM_SEED") or uuid.uuid4().hex[:8]
-#: Answered operations that a run must have to count, for each minute, and of each kind.
+#: Acknowledged operations that a valid run needs per minute: in total, and of each kind.
 LEAST, LEAST_OF_A_KIND = 1000, 100
-#: Seconds until the cluster is as its spec asks, once the faults have ended.
+#: Time for the cluster to match its spec after the last fault.
 RECOVERY = 180.0
 
 
 @pytest.fixture
 def whole(local: LocalCluster, cluster: Cluster) -> Iterator[LocalCluster]:
-    """The local cluster; its nodes, and the operator on them, as they were afterwards."""
+    """The local cluster. After the test, all nodes are reconnected and the operator is ready."""
     yield local
     for node in local.nodes:
         local.heal(node.name)
@@ -62,42 +62,44 @@ def check_storm(
         history = folder / "history.jsonl"
         endpoints = Endpoints(cluster=etcd.cluster, namespace=etcd.namespace, name=etcd.name)
         endpoints.follow()
-        scene = Scene(etcd=etcd, local=whole, endpoints=endpoints)
-        scene.until(lambda reports: len(reports) == 3, "three members answering", SOON)
-        storm = Storm(scene=scene, seed=SEED, log=folder / "faults.log", failures=failures, changes=changes)
+        context = Scene(etcd=etcd, local=whole, endpoints=endpoints)
+        context.until(lambda reports: len(reports) == 3, "three members answering", SOON)
+        storm = Storm(scene=context, seed=SEED, log=folder / "faults.log", failures=failures, changes=changes)
         with Recorder(path=history) as recorder:
             clients = Clients(endpoints=lambda: endpoints.now, recorder=recorder, seed=SEED)
             with clients:
                 storm.rage(minutes * 60)
                 etcd.scale(3)
                 recovered(etcd, whole)
-            silent = clients.read_all()
+            unread_keys = clients.read_all()
         endpoints.stop()
         print(f"Operations: {recorder}\nFaults: {storm}", flush=True)
         verdict = checker.judge(program, history, pictures=folder)
         print(verdict, flush=True)
         assert verdict.linearizable, verdict
-        assert not silent, f"no member told these keys: {silent}"
-        check_members(etcd, created, set(scene.bereft.values()))
+        assert not unread_keys, f"no member told these keys: {unread_keys}"
+        check_members(etcd, created, set(context.bereft.values()))
         check_hashes(etcd)
         check_worth(recorder, storm, minutes)
 
 
 def recovered(etcd: Etcd, local: LocalCluster) -> None:
-    """Wait until nodes, operator and EtcdCluster are as they should be, now that nothing is broken on purpose."""
+    """Wait until the nodes, the operator and the EtcdCluster are healthy again."""
     for node in local.nodes:
-        etcd.cluster.wait_for_one(lambda seen: is_true(seen, "Ready"), "nodes", None, node.name, timeout=RECOVERY)
+        etcd.cluster.wait_for_one(
+            lambda observed: is_true(observed, "Ready"), "nodes", None, node.name, timeout=RECOVERY
+        )
     environment.wait_for_operator(etcd.cluster, timeout=RECOVERY)
     etcd.wait_settled(timeout=RECOVERY)
 
 
-def check_members(etcd: Etcd, created: Manifest, bereft: set[str]) -> None:
-    """It is the same etcd, and no member was replaced that had its data."""
-    status, before = etcd.status(), {each["name"]: each["id"] for each in created["status"]["members"]}
+def check_members(etcd: Etcd, created: Manifest, wiped_members: set[str]) -> None:
+    """Assert that the cluster ID is unchanged, and that only members that lost their data were replaced."""
+    status, before = etcd.status(), {item["name"]: item["id"] for item in created["status"]["members"]}
     assert status["clusterID"] == created["status"]["clusterID"]
     now = etcd.member_ids()
     assert set(now) == set(before)
-    assert {name for name in before if now[name] != before[name]} <= bereft, (before, now, bereft)
+    assert {name for name in before if now[name] != before[name]} <= wiped_members, (before, now, wiped_members)
     assert etcd.voters() == set(before)
 
 
@@ -105,14 +107,16 @@ def check_hashes(etcd: Etcd) -> None:
     """All members have the same keys, values and revisions: the hashes at one revision agree."""
     members = sorted(etcd.pods())
     revision = max(etcd.ask(member, lambda client, endpoint: client.status(endpoint)).revision for member in members)
-    told = {member: etcd.ask(member, lambda client, endpoint: client.hash_kv(endpoint, revision)) for member in members}
-    print(f"HashKV at revision {revision}: {told}", flush=True)
-    assert len(told) == 3
-    assert len({(one.hash, one.compact_revision, one.hash_revision) for one in told.values()}) == 1, told
+    hashes = {
+        member: etcd.ask(member, lambda client, endpoint: client.hash_kv(endpoint, revision)) for member in members
+    }
+    print(f"HashKV at revision {revision}: {hashes}", flush=True)
+    assert len(hashes) == 3
+    assert len({(one.hash, one.compact_revision, one.hash_revision) for one in hashes.values()}) == 1, hashes
 
 
 def check_worth(recorder: Recorder, storm: Storm, minutes: float) -> None:
-    """Enough was asked, and every kind of fault took effect; else the run proves nothing."""
+    """Assert that the run is meaningful: enough operations completed, and every kind of fault took effect."""
     assert recorder.acknowledged >= LEAST * minutes, str(recorder)
     for kind in ("put", "get", "cas"):
         assert recorder.counts[kind, "done"] >= LEAST_OF_A_KIND * minutes, str(recorder)

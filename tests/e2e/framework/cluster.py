@@ -1,7 +1,7 @@
-"""What e2e tests share: an EtcdCluster as a user handles it, and keys written and read the way clients do.
+"""Helpers that manage an EtcdCluster as a user would, and read and write keys as a client would.
 
-Waiting goes through watches (`devtools.kube.Cluster`); nothing here sleeps or polls. Data goes through a pod that
-mounts the client Secret (docs/etcdctl.yaml), so every read also proves the Secret and the Service.
+All waits use watches (`devtools.kube.Cluster`), and timeouts are in seconds. etcdctl runs in a pod that mounts the
+client Secret (docs/etcdctl.yaml), so every call also tests the Secret and the Service.
 """
 
 import asyncio
@@ -44,10 +44,10 @@ __all__ = [
 ]
 
 T = TypeVar("T")
-#: What selects the operator's own pods.
+#: Label selector for the operator's pods.
 OPERATOR_PODS = f"app.kubernetes.io/name={OPERATOR}"
 
-#: Seconds for a three-member cluster to stand on a slow machine with everything else going on.
+#: Time for a three-member cluster to become available on a slow, busy machine.
 AVAILABLE_TIMEOUT = 120.0
 #: Small enough for many clusters on one machine.
 SMALL = {"requests": {"cpu": "20m", "memory": "48Mi"}}
@@ -55,7 +55,7 @@ SMALL = {"requests": {"cpu": "20m", "memory": "48Mi"}}
 
 @contextmanager
 def fresh_namespace(cluster: Cluster) -> Iterator[str]:
-    """A namespace that enforces restricted Pod Security; afterwards its deletion is asked for, not waited for."""
+    """Create a namespace that enforces restricted Pod Security. Delete it on exit without waiting."""
     name = f"e2e-{uuid.uuid4().hex[:8]}"
     labels = {"pod-security.kubernetes.io/enforce": "restricted"}
     cluster.apply({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name, "labels": labels}})
@@ -74,18 +74,18 @@ class Etcd:
 
     @property
     def labels(self) -> str:
-        """What selects everything that belongs to it."""
+        """Label selector for all objects of this cluster."""
         return f"externaletcd.io/cluster={self.name}"
 
-    # --- what the user says
+    # --- Changing the EtcdCluster
 
     def manifest(self, **spec: Any) -> Manifest:
-        """The EtcdCluster with just that spec."""
+        """Build the EtcdCluster manifest with exactly this spec."""
         head = {"apiVersion": "externaletcd.io/v1alpha1", "kind": "EtcdCluster"}
         return {**head, "metadata": {"name": self.name, "namespace": self.namespace}, "spec": spec}
 
     def apply(self, **spec: Any) -> None:
-        """`kubectl apply` the EtcdCluster with small requests, 1Gi volumes and no proxy unless told otherwise."""
+        """Apply the EtcdCluster. The defaults are three members, small requests, 1Gi volumes and no proxy."""
         small = {"members": 3, "storage": {"size": "1Gi"}, "resources": SMALL, "proxy": {"enabled": False}}
         self.cluster.apply(self.manifest(**{**small, **spec}))
 
@@ -95,7 +95,7 @@ class Etcd:
         return self.wait_available()
 
     def patch(self, patch: Manifest, *, subresource: str | None = None) -> Manifest:
-        """A JSON merge patch of the EtcdCluster, or of its status. Raises requests.HTTPError when refused."""
+        """Merge-patch the EtcdCluster or a subresource. Raises requests.HTTPError if the patch is rejected."""
         path = kube.path_of("etcdclusters", self.namespace, self.name) + (f"/{subresource}" if subresource else "")
         response = self.cluster.request(
             "PATCH", path, data=json.dumps(patch), headers={"Content-Type": "application/merge-patch+json"}
@@ -109,52 +109,52 @@ class Etcd:
         self.cluster.kubectl("-n", self.namespace, "scale", f"etcd/{self.name}", f"--replicas={members}")
 
     def delete(self, *, wait: bool = True) -> None:
-        """Delete the EtcdCluster; with `wait`, until its pods are gone too."""
+        """Delete the EtcdCluster. With `wait`, block until it and its pods are gone."""
         self.cluster.delete("etcdclusters", self.namespace, self.name)
         if wait:
             self.cluster.wait_until_gone("etcdclusters", self.namespace, name=self.name)
             self.cluster.wait_until_gone("pods", self.namespace, labels=self.labels)
 
-    # --- what the user sees
+    # --- Status and events
 
     def get(self) -> Manifest:
-        """The EtcdCluster now. Raises AssertionError where there is none."""
-        found = self.cluster.get("etcdclusters", self.namespace, self.name)
-        assert found is not None, f"no EtcdCluster {self.name}"
-        return found
+        """Return the EtcdCluster. Raises AssertionError if it does not exist."""
+        manifest = self.cluster.get("etcdclusters", self.namespace, self.name)
+        assert manifest is not None, f"no EtcdCluster {self.name}"
+        return manifest
 
     def status(self) -> Manifest:
-        """Its status now; {} where there is none yet."""
+        """Return the status, or {} if there is none yet."""
         status: Manifest = self.get().get("status", {})
         return status
 
     def wait(self, condition: Callable[[Manifest], bool], *, what: str = "", timeout: float = 60.0) -> Manifest:
-        """The EtcdCluster as soon as the condition holds for it, within `timeout` seconds. Raises Timeout."""
+        """Wait until the EtcdCluster satisfies `condition`, and return it. Raises Timeout."""
         return self.cluster.wait_for_one(
             condition, "etcdclusters", self.namespace, self.name, what=what, timeout=timeout
         )
 
     def wait_status(self, condition: Callable[[Manifest], bool], *, what: str = "", timeout: float = 60.0) -> Manifest:
-        """The status as soon as the condition holds for it. Raises Timeout."""
-        found = self.wait(lambda etcd: condition(etcd.get("status", {})), what=what, timeout=timeout)
-        status: Manifest = found["status"]
+        """Wait until the status satisfies `condition`, and return it. Raises Timeout."""
+        manifest = self.wait(lambda etcd: condition(etcd.get("status", {})), what=what, timeout=timeout)
+        status: Manifest = manifest["status"]
         return status
 
     def wait_available(self, *, timeout: float = AVAILABLE_TIMEOUT) -> Manifest:
-        """The EtcdCluster as soon as all members are healthy and the client Secret is published."""
-        found = self.wait(environment.is_available, what=f"{self.name} available", timeout=timeout)
+        """Return the EtcdCluster once all members are healthy and the client Secret is published."""
+        manifest = self.wait(environment.is_available, what=f"{self.name} available", timeout=timeout)
         self.cluster.wait_for_one(bool, "secrets", self.namespace, f"{self.name}-client", timeout=30)
-        return found
+        return manifest
 
     def wait_whole(self, *, timeout: float = AVAILABLE_TIMEOUT) -> Manifest:
-        """The EtcdCluster once three members are healthy in pods that stay.
+        """Return the EtcdCluster once three members are healthy and none of their pods is terminating.
 
-        Members that are being deleted answer for a moment yet, and count as ready in the StatefulSet as well.
+        A terminating member still responds briefly, and the StatefulSet counts it as ready.
         """
-        place = ("statefulsets", self.namespace, self.name)
-        self.cluster.wait_for_one(_is_complete, *place, what=f"StatefulSet {self.name} complete", timeout=timeout)
+        target = ("statefulsets", self.namespace, self.name)
+        self.cluster.wait_for_one(_is_complete, *target, what=f"StatefulSet {self.name} complete", timeout=timeout)
         self.cluster.wait_for(
-            lambda seen: sum(is_ready_pod(pod) for pod in seen.values()) == len(seen) == 3,
+            lambda pods: sum(is_ready_pod(pod) for pod in pods.values()) == len(pods) == 3,
             "pods",
             self.namespace,
             labels=f"{self.labels},app.kubernetes.io/name=etcd",
@@ -164,16 +164,16 @@ class Etcd:
         return self.wait_available(timeout=timeout)
 
     def condition(self, type_: str) -> Manifest:
-        """One of its conditions now; {} where it is not told."""
+        """Return the condition of this type, or {} if it is not set."""
         return condition_of(self.get(), type_)
 
     def wait_told(self, *words: str, timeout: float = 15.0) -> str:
-        """The first condition that says all these words in its reason and message. Raises Timeout."""
-        told = self.wait(lambda seen: bool(sentence(seen, *words)), what=f"told: {words}", timeout=timeout)
-        return sentence(told, *words)
+        """Wait for a condition whose "reason: message" contains all `words`, and return that text. Raises Timeout."""
+        manifest = self.wait(lambda observed: bool(sentence(observed, *words)), what=f"told: {words}", timeout=timeout)
+        return sentence(manifest, *words)
 
     def event_reasons(self) -> set[str]:
-        """The reasons of the events told about it so far."""
+        """Return the reasons of all events recorded for the EtcdCluster."""
         return {
             event["reason"]
             for event in self.cluster.list("events", self.namespace)
@@ -181,7 +181,7 @@ class Etcd:
         }
 
     def wait_event(self, reason: str, *words: str, timeout: float = 60.0) -> None:
-        """Wait for an event about it of that reason whose message has all the words. Raises Timeout."""
+        """Wait for an EtcdCluster event with this reason whose message contains all `words`. Raises Timeout."""
         self.cluster.wait_for(
             lambda events: any(all(word in event["message"] for word in words) for event in events.values()),
             "events",
@@ -192,42 +192,42 @@ class Etcd:
         )
 
     def wait_settled(self, *, timeout: float = AVAILABLE_TIMEOUT) -> Manifest:
-        """The EtcdCluster as soon as it is as its spec asks, with every member healthy. Raises Timeout."""
+        """Return the EtcdCluster once it matches its spec and all members are healthy. Raises Timeout."""
         return self.wait(
-            lambda seen: environment.is_available(seen) and bool(sentence(seen, "AsSpecified")),
+            lambda observed: environment.is_available(observed) and bool(sentence(observed, "AsSpecified")),
             what=f"{self.name} as specified",
             timeout=timeout,
         )
 
-    # --- its parts
+    # --- Owned objects
 
     def stateful_set(self) -> Manifest:
-        """Its StatefulSet now. Raises AssertionError where there is none."""
-        found = self.cluster.get("statefulsets", self.namespace, self.name)
-        assert found is not None, f"no StatefulSet {self.name}"
-        return found
+        """Return the StatefulSet. Raises AssertionError if it does not exist."""
+        stateful_set = self.cluster.get("statefulsets", self.namespace, self.name)
+        assert stateful_set is not None, f"no StatefulSet {self.name}"
+        return stateful_set
 
     def pods(self) -> dict[str, Manifest]:
-        """Its members' pods now, by name."""
+        """Return the member pods by name."""
         labels = f"app.kubernetes.io/name=etcd,{self.labels}"
         return {pod["metadata"]["name"]: pod for pod in self.cluster.list("pods", self.namespace, labels=labels)}
 
     def claims(self) -> dict[str, Manifest]:
-        """Its volume claims now, by name."""
-        found = self.cluster.list("persistentvolumeclaims", self.namespace, labels=self.labels)
-        return {claim["metadata"]["name"]: claim for claim in found}
+        """Return the PersistentVolumeClaims by name."""
+        claims = self.cluster.list("persistentvolumeclaims", self.namespace, labels=self.labels)
+        return {claim["metadata"]["name"]: claim for claim in claims}
 
     def kill(self, pod: str, *, grace: int | None = None) -> str:
-        """Delete a pod (`grace` seconds, 0: at once) without waiting; returns its uid."""
+        """Delete a pod without waiting, and return its UID. `grace` is in seconds; None uses the pod's default."""
         uid: str = self.pods()[pod]["metadata"]["uid"]
         options = {} if grace is None else {"gracePeriodSeconds": grace}
         self.cluster.delete("pods", self.namespace, pod, **options)
         return uid
 
     def wait_replaced(self, pod: str, uid: str, *, timeout: float = 90.0) -> Manifest:
-        """The pod of that name once it is another one than `uid` and ready. Raises Timeout."""
+        """Return the pod once it is ready and has a UID other than `uid`. Raises Timeout."""
         return self.cluster.wait_for_one(
-            lambda seen: seen["metadata"]["uid"] != uid and is_ready_pod(seen),
+            lambda observed: observed["metadata"]["uid"] != uid and is_ready_pod(observed),
             "pods",
             self.namespace,
             pod,
@@ -236,7 +236,7 @@ class Etcd:
         )
 
     def metrics(self, pod: str) -> dict[str, float]:
-        """What etcd itself says of a member on its metrics port, by name with labels."""
+        """Return a member's metrics, keyed by metric name including labels."""
         response = self.cluster.request("GET", f"{kube.path_of('pods', self.namespace)}/{pod}:2381/proxy/metrics")
         response.raise_for_status()
         lines = (line.rsplit(" ", 1) for line in response.text.splitlines() if not line.startswith("#"))
@@ -244,9 +244,9 @@ class Etcd:
 
     def container(self, pod: str) -> tuple[str, str]:
         """The node and the container ID of a member's etcd."""
-        found = self.pods()[pod]
-        status = next(status for status in found["status"]["containerStatuses"] if status["name"] == "etcd")
-        return found["spec"]["nodeName"], status["containerID"].removeprefix("containerd://")
+        manifest = self.pods()[pod]
+        status = next(status for status in manifest["status"]["containerStatuses"] if status["name"] == "etcd")
+        return manifest["spec"]["nodeName"], status["containerID"].removeprefix("containerd://")
 
     def volume_folder(self, member: str) -> str:
         """The directory on the member's node that contains its data directories."""
@@ -256,20 +256,20 @@ class Etcd:
         return f"{source['path']}/{self.name}-peers.{self.namespace}.svc.cluster.local"
 
     def ready_addresses(self) -> set[str]:
-        """The addresses behind the client Service now."""
+        """Return the ready endpoint addresses of the client Service."""
         slices = self.cluster.list("endpointslices", self.namespace, labels=f"kubernetes.io/service-name={self.name}")
         return addresses_in({item["metadata"]["name"]: item for item in slices})
 
     def secret(self, suffix: str) -> dict[str, bytes]:
-        """The content of the Secret NAME-SUFFIX. Raises AssertionError where there is none."""
-        found = self.cluster.get("secrets", self.namespace, f"{self.name}-{suffix}")
-        assert found is not None, f"no Secret {self.name}-{suffix}"
-        return {key: base64.b64decode(value) for key, value in found["data"].items()}
+        """Return the decoded data of the Secret NAME-SUFFIX. Raises AssertionError if it does not exist."""
+        secret = self.cluster.get("secrets", self.namespace, f"{self.name}-{suffix}")
+        assert secret is not None, f"no Secret {self.name}-{suffix}"
+        return {key: base64.b64decode(value) for key, value in secret["data"].items()}
 
-    # --- its data
+    # --- etcd data
 
     def etcdctl(self, *arguments: str, timeout: float = 60.0, stdin: str | None = None) -> str:
-        """Run etcdctl in a pod that mounts the client Secret; made at the first call, kept for later ones."""
+        """Run etcdctl in a pod that mounts the client Secret. The first call creates the pod."""
         pod = f"{self.name}-etcdctl"
         if self.cluster.get("pods", self.namespace, pod) is None:
             self.cluster.apply(lasting_pod(self.name), namespace=self.namespace)
@@ -280,43 +280,43 @@ class Etcd:
         except KubectlError as error:
             if "closed all streams" not in str(error):
                 raise
-            # kubectl's own connection broke, which says nothing of etcd; all that is asked here may be asked twice.
+            # kubectl lost its connection, which is not an etcd failure. The tests' commands are safe to repeat.
             return self.cluster.kubectl(*exec_, *arguments, timeout=timeout, stdin=stdin).strip()
 
     def forget_client(self) -> None:
-        """Take etcdctl's pod away: the Secret that it mounts is another one after the EtcdCluster was made anew."""
+        """Delete the etcdctl pod. Its mounted client Secret is stale after the EtcdCluster is recreated."""
         pod = f"{self.name}-etcdctl"
         self.cluster.delete("pods", self.namespace, pod, gracePeriodSeconds=0)
         self.cluster.wait_until_gone("pods", self.namespace, name=pod)
 
     def endpoint(self, address: str) -> Endpoint:
-        """A member by its pod's address, as a client with the client Secret reaches it."""
+        """Build an endpoint for the member at this pod IP, with credentials from the client Secret."""
         access = self.secret("client")
-        who = TLSIdentity(ca=access["ca.crt"], cert=access["tls.crt"], key=access["tls.key"])
-        return Endpoint(address=f"{address}:2379", server_name=f"{self.name}.{self.namespace}.svc", tls=who)
+        tls = TLSIdentity(ca=access["ca.crt"], cert=access["tls.crt"], key=access["tls.key"])
+        return Endpoint(address=f"{address}:2379", server_name=f"{self.name}.{self.namespace}.svc", tls=tls)
 
     def ask(self, member: str, question: Callable[[EtcdClient, Endpoint], Awaitable[T]]) -> T:
-        """Ask one member itself, past the Service. Raises EtcdError."""
+        """Send a request directly to one member, bypassing the Service. Raises EtcdError."""
         endpoint = self.endpoint(self.pods()[member]["status"]["podIP"])
 
-        async def asked() -> T:
+        async def send() -> T:
             async with EtcdClient() as client:
                 return await question(client, endpoint)
 
-        return asyncio.run(asked())
+        return asyncio.run(send())
 
     def put(self, key: str, value: str) -> None:
         """Write a key. Raises KubectlError when etcd did not acknowledge it."""
         assert self.etcdctl("put", key, value) == "OK"
 
     def read(self, key: str) -> str:
-        """The value of a key, linearizably; empty where there is none."""
+        """Read a key linearizably. Return "" if it does not exist."""
         return self.etcdctl("get", key, "--print-value-only")
 
     def read_from(self, member: str, key: str) -> str:
-        """The value of a key as that member itself has it; empty where there is none."""
-        found = self.ask(member, lambda client, endpoint: client.get(endpoint, key.encode(), serializable=True))
-        return (found or b"").decode()
+        """Read a key from one member's local data. Return "" if it does not exist."""
+        value = self.ask(member, lambda client, endpoint: client.get(endpoint, key.encode(), serializable=True))
+        return (value or b"").decode()
 
     def member_ids(self) -> dict[str, str]:
         """Member IDs by name, as etcd itself lists them."""
@@ -324,45 +324,45 @@ class Etcd:
         return {name: id_ for id_, _, name, *_ in lines}
 
     def voters(self) -> set[str]:
-        """The voters' names, as etcd itself lists them. Raises AssertionError where there is anybody else."""
-        listed = self.etcdctl("member", "list").splitlines()
-        assert all(", started, " in line and line.endswith(", false") for line in listed), listed
-        return {line.split(", ")[2] for line in listed}
+        """Return the names in etcd's member list. Raises AssertionError if a member is a learner or unstarted."""
+        lines = self.etcdctl("member", "list").splitlines()
+        assert all(", started, " in line and line.endswith(", false") for line in lines), lines
+        return {line.split(", ")[2] for line in lines}
 
 
 def lasting_pod(etcd: str) -> Manifest:
-    """The pod of docs/etcdctl.yaml, on the control plane: the node that no test stops or cuts off."""
+    """Build the pod from docs/etcdctl.yaml, pinned to the control plane node, which stays up in node failure tests."""
     pod: Manifest = yaml.safe_load(environment.etcdctl_pod(etcd))
     container = pod["spec"]["containers"][0]
-    # Of its own, etcdctl gives up after 5 s; kube-proxy may take that long on a busy node to learn of other endpoints.
+    # etcdctl's default timeout is 5 s. On a busy node, kube-proxy can take that long to pick up new endpoints.
     container["env"] = [*container.get("env", []), {"name": "ETCDCTL_COMMAND_TIMEOUT", "value": "40s"}]
     pod["spec"]["nodeSelector"] = {"node-role.kubernetes.io/control-plane": ""}
     return pod
 
 
 def _is_complete(stateful_set: Manifest) -> bool:
-    """Whether a StatefulSet has seen that it should have three pods, has them, and stays."""
-    status, wanted = stateful_set.get("status", {}), stateful_set["spec"]["replicas"]
+    """Whether the StatefulSet is up to date, has exactly three ready pods, and is not being deleted."""
+    status, replicas = stateful_set.get("status", {}), stateful_set["spec"]["replicas"]
     return (
         "deletionTimestamp" not in stateful_set["metadata"]
         and status.get("observedGeneration") == stateful_set["metadata"]["generation"]
-        and status.get("replicas") == status.get("readyReplicas") == wanted == 3
+        and status.get("replicas") == status.get("readyReplicas") == replicas == 3
     )
 
 
-def sentence(seen: Manifest, *words: str) -> str:
-    """The first of an EtcdCluster's conditions about its newest spec that says all these words; empty if none does."""
-    for condition in seen.get("status", {}).get("conditions", []):
-        told = f"{condition.get('reason')}: {condition.get('message')}"
-        newest = condition.get("observedGeneration") == seen["metadata"]["generation"]
-        if newest and all(word in told for word in words):
-            return told
+def sentence(observed: Manifest, *words: str) -> str:
+    """Return "reason: message" of the first current-generation condition that contains all `words`, or ""."""
+    for condition in observed.get("status", {}).get("conditions", []):
+        text = f"{condition.get('reason')}: {condition.get('message')}"
+        is_current = condition.get("observedGeneration") == observed["metadata"]["generation"]
+        if is_current and all(word in text for word in words):
+            return text
     return ""
 
 
-def unhealthy(seen: Manifest, *names: str) -> bool:
-    """Whether just these members are told as not healthy."""
-    members = seen.get("status", {}).get("members", [])
+def unhealthy(observed: Manifest, *names: str) -> bool:
+    """Whether the status reports exactly these members as unhealthy."""
+    members = observed.get("status", {}).get("members", [])
     return {member["name"] for member in members if not member.get("healthy")} == set(names)
 
 
@@ -378,24 +378,24 @@ def addresses_in(slices: Snapshot) -> set[str]:
 
 
 def identity(etcd: Etcd) -> tuple[str, dict[str, str], dict[str, str]]:
-    """What must never change once bootstrap was recorded: the cluster ID, the member IDs, the volumes with the data."""
+    """Return the cluster ID, member IDs and volume names, which must not change after bootstrap is recorded."""
     ids, claims = etcd.member_ids(), etcd.claims()
     volumes = {name: claims[f"data-{name}"]["spec"]["volumeName"] for name in ids}
     return etcd.status()["clusterID"], ids, volumes
 
 
 def kill_operator(cluster: Cluster) -> None:
-    """Kill all replicas at once, without warning."""
+    """Delete all operator pods without a grace period."""
     for pod in cluster.list("pods", OPERATOR, labels=OPERATOR_PODS):
         cluster.delete("pods", OPERATOR, pod["metadata"]["name"], gracePeriodSeconds=0)
 
 
 def move_lead(etcd: Etcd, member: str) -> None:
-    """Have a member lead, and wait until the operator has seen it."""
+    """Transfer leadership to a member, and wait until the status reports it."""
     leader, target = etcd.status()["leader"], int(etcd.member_ids()[member], 16)
     if leader != member:
         etcd.ask(leader, lambda client, endpoint: client.move_leader(endpoint, target))
-    etcd.wait_status(lambda told: told.get("leader") == member, what=f"{member} leads")
+    etcd.wait_status(lambda status: status.get("leader") == member, what=f"{member} leads")
 
 
 @dataclass(kw_only=True, slots=True)

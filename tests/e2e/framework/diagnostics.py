@@ -1,6 +1,6 @@
-"""What a failed test leaves for the person who looks into it: logs as they were written, and the last state.
+"""Collects logs and the final cluster state for debugging failed tests.
 
-Logs are followed, as those of a pod that was killed go with it. Must not judge anything.
+Logs are streamed during the test, because deleting a pod also deletes its logs. This module must not assert anything.
 """
 
 import json
@@ -19,23 +19,23 @@ from devtools.kube import Cluster, KubectlError
 from e2e.framework.cluster import OPERATOR, OPERATOR_PODS, Etcd, is_ready_pod
 from localcluster.build.cache import cache_dir
 
-#: Lines of the operators' logs that a failure shows by itself.
+#: Number of operator log lines in a failure report.
 STORY = 100
-#: Lines of an etcd's log that it shows.
+#: Number of lines in each excerpt of a member's log.
 COMPLAINTS = 20
-#: What a line of the log says of itself and not of what happened.
+#: Log fields that reports omit.
 ENVELOPE = ("kind", "level", "logger", "timestamp")
 
 
 @contextmanager
 def evidence(etcd: Etcd, name: str, *, keep: bool) -> Iterator[Path]:
-    """A folder for a test's files, with the logs of operators and members; it goes when all went well, unless kept."""
+    """Yield a directory that collects operator and member logs. Delete it on success unless `keep` is set."""
     folder = cache_dir() / "evidence" / f"{time.strftime('%Y%m%d-%H%M%S')}-{name}"
     (folder / "log").mkdir(parents=True)
-    over = threading.Event()
+    stop = threading.Event()
     for namespace, labels in ((OPERATOR, OPERATOR_PODS), (etcd.namespace, etcd.labels)):
         threading.Thread(
-            target=_follow, args=(etcd.cluster.apart(), namespace, labels, folder / "log", over), daemon=True
+            target=_follow, args=(etcd.cluster.apart(), namespace, labels, folder / "log", stop), daemon=True
         ).start()
     try:
         yield folder
@@ -44,7 +44,7 @@ def evidence(etcd: Etcd, name: str, *, keep: bool) -> Iterator[Path]:
         print(f"Everything about this run is in {folder}", flush=True)
         raise
     finally:
-        over.set()
+        stop.set()
     if keep:
         print(f"Everything about this run is in {folder}", flush=True)
     else:
@@ -52,7 +52,7 @@ def evidence(etcd: Etcd, name: str, *, keep: bool) -> Iterator[Path]:
 
 
 class OperatorLogs:
-    """All that the operators say from now on, as files in a folder; until `close`."""
+    """Streams the logs of all operator pods to files until `close` is called."""
 
     def __init__(self, cluster: Cluster, folder: Path) -> None:
         self._cluster, self._folder, self._over = cluster, folder, threading.Event()
@@ -61,34 +61,34 @@ class OperatorLogs:
         ).start()
 
     def close(self) -> None:
-        """Follow no further containers."""
+        """Stop following new containers."""
         self._over.set()
 
     def report(self, namespace: str) -> str:
-        """What happened in a namespace, and what the operators said of it or of no cluster, shortened."""
-        about = ("-n", namespace, "get")
+        """Summarize a namespace's objects, events and logs, including operator log lines that name no cluster."""
+        get_command = ("-n", namespace, "get")
         columns = "AT:.lastTimestamp,ABOUT:.involvedObject.name,REASON:.reason,MESSAGE:.message"
         parts = [
-            _ask(self._cluster, *about, "etcd,pods,persistentvolumeclaims", "-o", "wide"),
-            _ask(self._cluster, *about, "etcd", "-o", "jsonpath={range .items[*]}{.status}{'\\n'}{end}"),
-            _ask(self._cluster, *about, "events", "--sort-by=.lastTimestamp", "-o", f"custom-columns={columns}"),
+            _ask(self._cluster, *get_command, "etcd,pods,persistentvolumeclaims", "-o", "wide"),
+            _ask(self._cluster, *get_command, "etcd", "-o", "jsonpath={range .items[*]}{.status}{'\\n'}{end}"),
+            _ask(self._cluster, *get_command, "events", "--sort-by=.lastTimestamp", "-o", f"custom-columns={columns}"),
             self._story(namespace),
             *_complaints(self._cluster, namespace),
         ]
         return "\n\n".join(parts)
 
     def _story(self, namespace: str) -> str:
-        told = []
+        lines = []
         for path in self._folder.glob("*.log"):
             for line in path.read_text(errors="replace").splitlines():
                 time_, _, text = line.partition(" ")
                 if f'"{namespace}/' in text or '"cluster":' not in text:
-                    told.append(f"{time_[11:23]} {path.stem[-18:-13]} {_shortened(text)}")
-        return "\n".join(sorted(told)[-STORY:])
+                    lines.append(f"{time_[11:23]} {path.stem[-18:-13]} {_shortened(text)}")
+        return "\n".join(sorted(lines)[-STORY:])
 
 
 def _complaints(cluster: Cluster, namespace: str) -> Iterator[str]:
-    """Where a member is not ready: what each of them says above level info, and the end of what that one says."""
+    """If any member is not ready, yield each member's warnings and errors, and the log tail of unready members."""
     try:
         pods = cluster.list("pods", namespace, labels="app.kubernetes.io/name=etcd")
     except requests.RequestException as error:
@@ -99,43 +99,43 @@ def _complaints(cluster: Cluster, namespace: str) -> Iterator[str]:
     for pod in pods:
         name = pod["metadata"]["name"]
         lines = _ask(cluster, "-n", namespace, "logs", name, "--tail=1000").splitlines()
-        grave = [line for line in lines if '"level":"info"' not in line]
+        warnings = [line for line in lines if '"level":"info"' not in line]
         end = [] if is_ready_pod(pod) else ["...", *lines[-COMPLAINTS:]]
-        yield "\n".join([f"{name}:", *grave[-COMPLAINTS:], *end])
+        yield "\n".join([f"{name}:", *warnings[-COMPLAINTS:], *end])
 
 
-def _ask(cluster: Cluster, *question: str) -> str:
-    """What kubectl says, or why it says nothing."""
+def _ask(cluster: Cluster, *arguments: str) -> str:
+    """Return kubectl's output, or the error text if it fails."""
     try:
-        return cluster.kubectl(*question)
+        return cluster.kubectl(*arguments)
     except (KubectlError, OSError, subprocess.TimeoutExpired) as error:
         return str(error)
 
 
 def _shortened(line: str) -> str:
-    """A line of the log without its envelope; as it is where it is no JSON."""
+    """Strip the metadata fields from a JSON log line. Return other lines unchanged."""
     try:
-        said = json.loads(line)
+        entry = json.loads(line)
     except ValueError:
         return line
-    return f"{said.pop('event', '')} " + json.dumps({key: said[key] for key in said if key not in ENVELOPE})
+    return f"{entry.pop('event', '')} " + json.dumps({key: entry[key] for key in entry if key not in ENVELOPE})
 
 
-def _follow(cluster: Cluster, namespace: str, labels: str, folder: Path, over: threading.Event) -> None:
+def _follow(cluster: Cluster, namespace: str, labels: str, folder: Path, stop: threading.Event) -> None:
     """Follow the log of every container that runs in these pods."""
-    seen = set[str]()
-    while not over.is_set():
+    followed_ids = set[str]()
+    while not stop.is_set():
         for pods in cluster.snapshots("pods", namespace, labels=labels, timeout=600):
             for name, pod in pods.items():
                 for status in pod["status"].get("containerStatuses", []):
                     container = status.get("containerID", "")
-                    if "running" in status["state"] and container not in seen:
-                        seen.add(container)
+                    if "running" in status["state"] and container not in followed_ids:
+                        followed_ids.add(container)
                         path = folder / f"{name}-{container[-12:]}.log"
                         threading.Thread(
                             target=_copy, args=(cluster.apart(), namespace, name, path), daemon=True
                         ).start()
-            if over.is_set():
+            if stop.is_set():
                 return
 
 
@@ -153,12 +153,12 @@ def _copy(cluster: Cluster, namespace: str, pod: str, path: Path) -> None:
 
 
 def _last_state(etcd: Etcd, folder: Path) -> None:
-    """What Kubernetes has of the EtcdCluster now; as much of it as can be had."""
-    questions = {
+    """Save the EtcdCluster and its related objects to files, on a best-effort basis."""
+    commands = {
         "etcdcluster.yaml": ("get", f"etcd/{etcd.name}", "-o", "yaml"),
         "objects.yaml": ("get", "statefulsets,configmaps,pods,persistentvolumeclaims", "-o", "yaml"),
         "objects.txt": ("get", "etcd,pods,persistentvolumeclaims", "-o", "wide"),
         "events.txt": ("get", "events", "--sort-by=.lastTimestamp"),
     }
-    for file, question in questions.items():
-        (folder / file).write_text(_ask(etcd.cluster, "-n", etcd.namespace, *question))
+    for file, arguments in commands.items():
+        (folder / file).write_text(_ask(etcd.cluster, "-n", etcd.namespace, *arguments))

@@ -1,7 +1,6 @@
-"""Which tests may run side by side: all but those marked `alone`, beside which nobody else's runs.
+"""A lock that prevents tests marked `alone` from overlapping with tests of other workers.
 
-Those judge for how long clients go without their etcd. Where two workers' tests starve each other, that tells of the
-machine instead.
+These tests measure how long etcd is unavailable to clients. Competing for CPU would distort the result.
 """
 
 import fcntl
@@ -12,9 +11,9 @@ from pathlib import Path
 
 @contextmanager
 def turn(folder: Path, *, alone: bool) -> Iterator[None]:
-    """Wait until a test may run beside those that do; `folder` is shared by all workers."""
+    """Hold the lock, exclusively if `alone` is set. All workers must use the same `folder`."""
     with (folder / "running").open("w") as running:
-        # Whoever waits keeps those that come later out, or a test that is to run alone would wait for all of them.
+        # A waiting test blocks later arrivals. Otherwise they could starve a test that needs the exclusive lock.
         with (folder / "next").open("w") as queue:
             fcntl.flock(queue, fcntl.LOCK_EX)
             fcntl.flock(running, fcntl.LOCK_EX if alone else fcntl.LOCK_SH)

@@ -1,8 +1,8 @@
-"""What a storm does to an EtcdCluster: each fault is done, and proved to have taken effect, before it counts.
+"""Faults that can be injected into an EtcdCluster. Each fault verifies that it took effect.
 
-A fault takes a scene and dice, and returns a sentence about what it did; whatever it cut off is whole again when it
-returns. It raises NoEffect, or what the tools that it uses raise, when it was not seen to take effect: in a storm that
-happens, as another fault may have been quicker.
+A fault takes a FaultContext and a random generator, and returns a description of what it did. It restores
+connectivity before it returns. If the effect is not observed, it raises one of NO_EFFECT_ERRORS. This is expected
+occasionally, because concurrent faults interfere with each other.
 """
 
 import asyncio
@@ -25,13 +25,13 @@ from etcd_operator.core.kube.names import REVISION
 from localcluster.cluster import Cluster as LocalCluster
 from localcluster.errors import ClusterError
 
-#: Seconds for a member to say something of itself.
+#: Timeout of a status request to one member.
 GLANCE = 0.8
-#: Seconds between two looks at what no watch tells: etcd itself.
+#: Interval for polling member status, which cannot be watched.
 LOOK = 0.3
-#: Seconds for what one failure leads to, and for what is asked of the operator while others fail.
+#: Time for a failure to take effect, and for the operator to complete a change during failures.
 SOON, PATIENCE = 60.0, 90.0
-#: A table of packet filter rules in a member's pod: peers' packets come and go no more.
+#: nftables rules that drop all peer traffic in a member's pod.
 CUT = """
 table inet storm {
   chain incoming { type filter hook input priority 0; tcp dport 2380 drop; tcp sport 2380 drop; }
@@ -40,12 +40,12 @@ table inet storm {
 """
 
 
-class NoEffect(Exception):  # noqa: N818 - not an error: it does not count, that is all
-    """The fault was not seen to take effect; the text is why."""
+class NoEffect(Exception):  # noqa: N818 - an expected outcome, not an error
+    """The fault had no observable effect. The message gives the reason."""
 
 
-#: What a fault may raise that did not take effect. AssertionError is what `support` and `kube` say of things that are
-#: not there (any more), or not in time.
+#: Exceptions that mean a fault had no effect. The cluster helpers raise AssertionError for missing objects
+#: and timeouts.
 MISSES = (
     NoEffect,
     AssertionError,
@@ -60,7 +60,7 @@ MISSES = (
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Scene:
-    """Where the faults happen. bereft: the members that were made to lose their data, by the ID that they had then."""
+    """The target of the faults. `wiped_members` maps the old ID of each member whose data was deleted to its name."""
 
     etcd: Etcd
     local: LocalCluster
@@ -68,20 +68,20 @@ class Scene:
     bereft: dict[int, str] = field(default_factory=dict)
 
     def reports(self) -> dict[str, MemberReport]:
-        """What members say of themselves now; those that do not answer are missing."""
+        """Return the status of each member that responds, by name."""
         return asyncio.run(_reports(dict(self.endpoints.now)))
 
     def run(self, node: str, script: str) -> str:
         """Run a shell script in a node. Raises NoEffect when it fails."""
-        done = self.local.exec(node, ["sh", "-ec", script])
-        if done.returncode:
-            raise NoEffect(f"on {node}: {(done.stderr or done.stdout).strip()}")
-        return done.stdout.strip()
+        result = self.local.exec(node, ["sh", "-ec", script])
+        if result.returncode:
+            raise NoEffect(f"on {node}: {(result.stderr or result.stdout).strip()}")
+        return result.stdout.strip()
 
-    def until(self, holds: Callable[[dict[str, MemberReport]], bool], what: str, seconds: float) -> None:
-        """Ask the members until it holds for their reports. Raises NoEffect when it does not in time."""
+    def until(self, predicate: Callable[[dict[str, MemberReport]], bool], what: str, seconds: float) -> None:
+        """Poll the members until their reports satisfy `predicate`. Raises NoEffect on timeout."""
         deadline = time.monotonic() + seconds
-        while not holds(self.reports()):
+        while not predicate(self.reports()):
             if time.monotonic() > deadline:
                 raise NoEffect(f"after {seconds:.0f} s: not {what}")
             time.sleep(LOOK)
@@ -96,8 +96,8 @@ async def _reports(endpoints: dict[str, Endpoint]) -> dict[str, MemberReport]:
             except EtcdError:
                 return None
 
-        said = await asyncio.gather(*map(report, endpoints.values()))
-    return {name: each for name, each in zip(endpoints, said, strict=True) if each is not None}
+        responses = await asyncio.gather(*map(report, endpoints.values()))
+    return {name: response for name, response in zip(endpoints, responses, strict=True) if response is not None}
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -109,51 +109,56 @@ class Fault:
 
 
 def leader_of(reports: dict[str, MemberReport]) -> tuple[str, int]:
-    """Who leads in the newest term, and that term. Raises NoEffect where nobody does."""
-    leading = {name: report.raft_term for name, report in reports.items() if report.is_leader}
-    if not leading:
+    """Return the leader with the highest term, and that term. Raises NoEffect if there is no leader."""
+    leader_terms = {name: report.raft_term for name, report in reports.items() if report.is_leader}
+    if not leader_terms:
         raise NoEffect("nobody leads just now")
-    name = max(leading, key=lambda each: leading[each])
-    return name, leading[name]
+    name = max(leader_terms, key=lambda candidate: leader_terms[candidate])
+    return name, leader_terms[name]
 
 
-def leader_or_any(scene: Scene, dice: Random) -> str:
-    """The leader in half of the cases, else any member."""
-    if dice.random() < 0.5:
-        return leader_of(scene.reports())[0]
-    return dice.choice(sorted(scene.etcd.pods()))
+def leader_or_any(context: Scene, rng: Random) -> str:
+    """Pick the leader half of the time, and a random member otherwise."""
+    if rng.random() < 0.5:
+        return leader_of(context.reports())[0]
+    return rng.choice(sorted(context.etcd.pods()))
 
 
-# --- failures: what breaks by itself
+# --- Failures: crashes, hangs and partitions
 
 
-def kill_pod(scene: Scene, dice: Random) -> str:
-    """Delete a member's pod at once, as when a node evicts it without a word."""
-    member = dice.choice(sorted(scene.etcd.pods()))
-    uid = scene.etcd.kill(member, grace=0)
+def kill_pod(context: Scene, rng: Random) -> str:
+    """Delete a member's pod without a grace period."""
+    member = rng.choice(sorted(context.etcd.pods()))
+    uid = context.etcd.kill(member, grace=0)
 
-    def replaced(pods: Snapshot) -> bool:
+    def is_replaced(pods: Snapshot) -> bool:
         return member not in pods or pods[member]["metadata"]["uid"] != uid
 
-    scene.etcd.cluster.wait_for(
-        replaced, "pods", scene.etcd.namespace, labels=scene.etcd.labels, timeout=SOON, what=f"{member}'s old pod gone"
+    context.etcd.cluster.wait_for(
+        is_replaced,
+        "pods",
+        context.etcd.namespace,
+        labels=context.etcd.labels,
+        timeout=SOON,
+        what=f"{member}'s old pod gone",
     )
     return f"{member}'s pod"
 
 
-def kill_process(scene: Scene, dice: Random) -> str:
-    """Kill a member's etcd; of those that died least often, as Kubernetes makes the others wait ever longer."""
-    deaths = {name: _restarts(pod) for name, pod in scene.etcd.pods().items() if is_ready_pod(pod)}
-    member = dice.choice(sorted(name for name, count in deaths.items() if count == min(deaths.values())))
-    _kill_etcd(scene, member)
+def kill_process(context: Scene, rng: Random) -> str:
+    """Kill the etcd process of a member with the fewest restarts, to limit the kubelet's restart backoff."""
+    restart_counts = {name: _restarts(pod) for name, pod in context.etcd.pods().items() if is_ready_pod(pod)}
+    member = rng.choice(sorted(name for name, count in restart_counts.items() if count == min(restart_counts.values())))
+    _kill_etcd(context, member)
     return f"{member}'s etcd"
 
 
-def kill_leader(scene: Scene, dice: Random) -> str:
-    """Kill the etcd that leads; another one is elected, or the same again in a later term."""
-    member, term = leader_of(scene.reports())
-    _kill_etcd(scene, member)
-    scene.until(lambda reports: _elected_since(reports, term), "another election", SOON)
+def kill_leader(context: Scene, rng: Random) -> str:
+    """Kill the leader's etcd process, and wait for a leader in a later term."""
+    member, term = leader_of(context.reports())
+    _kill_etcd(context, member)
+    context.until(lambda reports: _elected_since(reports, term), "another election", SOON)
     return f"{member}, which led in term {term}"
 
 
@@ -165,50 +170,55 @@ def _restarts(pod: Manifest) -> int:
     return sum(status["restartCount"] for status in pod["status"].get("containerStatuses", []))
 
 
-def _kill_etcd(scene: Scene, member: str) -> None:
-    """SIGKILL; returns when Kubernetes has another container, or another pod, in its place, or the member is gone."""
-    node, container = scene.etcd.container(member)
-    scene.run(node, f"ctr -n k8s.io tasks kill -s SIGKILL {container}")
+def _kill_etcd(context: Scene, member: str) -> None:
+    """Send SIGKILL, and wait until a new container runs or the pod is gone."""
+    node, container = context.etcd.container(member)
+    context.run(node, f"ctr -n k8s.io tasks kill -s SIGKILL {container}")
 
-    def another(pods: Snapshot) -> bool:
+    def is_restarted(pods: Snapshot) -> bool:
         statuses = pods.get(member, {}).get("status", {}).get("containerStatuses", [])
         running = [status for status in statuses if "running" in status["state"]]
         return member not in pods or any(container not in status.get("containerID", "") for status in running)
 
-    scene.etcd.cluster.wait_for(
-        another, "pods", scene.etcd.namespace, labels=scene.etcd.labels, timeout=SOON, what=f"{member} started again"
+    context.etcd.cluster.wait_for(
+        is_restarted,
+        "pods",
+        context.etcd.namespace,
+        labels=context.etcd.labels,
+        timeout=SOON,
+        what=f"{member} started again",
     )
 
 
-def hang(scene: Scene, dice: Random) -> str:
-    """Stop a member's etcd in the middle of whatever it does, and let it go on later as if no time had passed."""
-    member = leader_or_any(scene, dice)
-    node, container = scene.etcd.container(member)
-    with _after_all(lambda: scene.run(node, f"ctr -n k8s.io tasks kill -s SIGCONT {container}")):
-        scene.run(node, f"ctr -n k8s.io tasks kill -s SIGSTOP {container}")
-        seconds = _hold(scene, dice, 4, 9, lambda reports: member not in reports, f"{member} silent")
+def hang(context: Scene, rng: Random) -> str:
+    """Suspend a member's etcd process for a few seconds."""
+    member = leader_or_any(context, rng)
+    node, container = context.etcd.container(member)
+    with _after_all(lambda: context.run(node, f"ctr -n k8s.io tasks kill -s SIGCONT {container}")):
+        context.run(node, f"ctr -n k8s.io tasks kill -s SIGSTOP {container}")
+        seconds = _hold(context, rng, 4, 9, lambda reports: member not in reports, f"{member} silent")
     return f"{member} for {seconds:.0f} s"
 
 
-def cut_off_node(scene: Scene, dice: Random) -> str:
-    """Pull the network cable of a node with a member, and put it back."""
-    member = leader_or_any(scene, dice)
-    node = scene.etcd.pods()[member]["spec"]["nodeName"]
-    with _after_all(lambda: scene.local.heal(node)):
-        scene.local.partition(node)
-        seconds = _hold(scene, dice, 6, 14, lambda reports: member not in reports, f"{member} silent")
-    # Where the API server is on that node, nothing can be asked before it is back.
-    scene.etcd.cluster.wait_for_one(bool, "nodes", None, node, timeout=SOON)
+def cut_off_node(context: Scene, rng: Random) -> str:
+    """Disconnect a member's node from the network for a few seconds."""
+    member = leader_or_any(context, rng)
+    node = context.etcd.pods()[member]["spec"]["nodeName"]
+    with _after_all(lambda: context.local.heal(node)):
+        context.local.partition(node)
+        seconds = _hold(context, rng, 6, 14, lambda reports: member not in reports, f"{member} silent")
+    # The API server may run on that node, so wait until it responds again.
+    context.etcd.cluster.wait_for_one(bool, "nodes", None, node, timeout=SOON)
     return f"{node} with {member} for {seconds:.0f} s"
 
 
-def cut_off_peers(scene: Scene, dice: Random) -> str:
-    """Cut a member off from its peers alone: clients still reach it, so it must know by itself what it may not tell."""
-    member = leader_or_any(scene, dice)
-    with without_peers(scene, scene.etcd.pods()[member]):
+def cut_off_peers(context: Scene, rng: Random) -> str:
+    """Partition a member from its peers. Clients still reach it, so it must avoid serving stale data."""
+    member = leader_or_any(context, rng)
+    with without_peers(context, context.etcd.pods()[member]):
         seconds = _hold(
-            scene,
-            dice,
+            context,
+            rng,
             5,
             10,
             lambda reports: member in reports and reports[member].leader_id == 0,
@@ -218,62 +228,62 @@ def cut_off_peers(scene: Scene, dice: Random) -> str:
 
 
 @contextmanager
-def without_peers(scene: Scene, pod: Manifest) -> Iterator[None]:
-    """No packet passes between a member's pod and its peers."""
-    node, sandbox = pod["spec"]["nodeName"], _sandbox(scene, pod)
-    with _after_all(lambda: scene.run(node, f"{sandbox}nsenter -t $pid -n nft delete table inet storm")):
-        scene.run(node, f"{sandbox}nsenter -t $pid -n nft -f - <<'RULES'\n{CUT}RULES\n")
+def without_peers(context: Scene, pod: Manifest) -> Iterator[None]:
+    """Drop all traffic between a member's pod and its peers."""
+    node, sandbox = pod["spec"]["nodeName"], _sandbox(context, pod)
+    with _after_all(lambda: context.run(node, f"{sandbox}nsenter -t $pid -n nft delete table inet storm")):
+        context.run(node, f"{sandbox}nsenter -t $pid -n nft -f - <<'RULES'\n{CUT}RULES\n")
         yield
 
 
-def _sandbox(scene: Scene, pod: Manifest) -> str:
-    """A script's beginning that sets $pid to the process that holds the pod's network."""
+def _sandbox(context: Scene, pod: Manifest) -> str:
+    """Return a script prefix that sets $pid to the process that holds the pod's network namespace."""
     node, uid = pod["spec"]["nodeName"], pod["metadata"]["uid"]
-    own = f'labels."io.kubernetes.pod.uid"=={uid},labels."io.cri-containerd.kind"==sandbox'
-    found = scene.run(node, f"ctr -n k8s.io containers ls -q '{own}'")
-    return f'pid=$(ctr -n k8s.io tasks ls | awk \'$1 == "{found}" {{ print $2 }}\'); test -n "$pid"; '
+    selector = f'labels."io.kubernetes.pod.uid"=={uid},labels."io.cri-containerd.kind"==sandbox'
+    sandbox_id = context.run(node, f"ctr -n k8s.io containers ls -q '{selector}'")
+    return f'pid=$(ctr -n k8s.io tasks ls | awk \'$1 == "{sandbox_id}" {{ print $2 }}\'); test -n "$pid"; '
 
 
 @contextmanager
 def _after_all(repair: Callable[[], object]) -> Iterator[None]:
-    """Repair at the end, whatever happened; what has gone meanwhile needs no repair."""
+    """Always call `repair` on exit. Tolerate NoEffect, because the target may no longer exist."""
     try:
         yield
     finally:
         try:
             repair()
-        except NoEffect as gone:
-            print(f"nothing to repair: {gone}")
+        except NoEffect as error:
+            print(f"nothing to repair: {error}")
 
 
 def _hold(
-    scene: Scene,
-    dice: Random,
-    least: float,
-    most: float,
-    shows: Callable[[dict[str, MemberReport]], bool],
+    context: Scene,
+    rng: Random,
+    min_seconds: float,
+    max_seconds: float,
+    is_visible: Callable[[dict[str, MemberReport]], bool],
     what: str,
 ) -> float:
-    """Let a fault last, at least until it shows; how long it did, in seconds. Raises NoEffect when it never shows."""
-    began, seconds = time.monotonic(), dice.uniform(least, most)
-    scene.until(shows, what, most)
-    time.sleep(max(0.0, began + seconds - time.monotonic()))
-    return time.monotonic() - began
+    """Wait for a random time, at least until the fault is visible. Return the elapsed seconds, or raise NoEffect."""
+    start, seconds = time.monotonic(), rng.uniform(min_seconds, max_seconds)
+    context.until(is_visible, what, max_seconds)
+    time.sleep(max(0.0, start + seconds - time.monotonic()))
+    return time.monotonic() - start
 
 
-def kill_operators(scene: Scene, dice: Random) -> str:
-    """Kill the process of the operator that leads, or delete all operators; another leads in the end."""
-    cluster = scene.etcd.cluster
+def kill_operators(context: Scene, rng: Random) -> str:
+    """Kill the leading operator process or delete all operator pods, then wait for a new leader."""
+    cluster = context.etcd.cluster
     old = _holder(cluster.get("leases", OPERATOR, OPERATOR) or {})
     leader = cluster.get("pods", OPERATOR, environment.leader_pod(cluster) or "none")
     if leader is None:
         raise NoEffect("no operator leads just now")
-    if all_ := dice.random() < 0.4:
+    if all_ := rng.random() < 0.4:
         kill_operator(cluster)
-    else:  # so that it cannot even give up its Lease
+    else:  # SIGKILL prevents the operator from releasing its Lease.
         (container,) = (status["containerID"] for status in leader["status"]["containerStatuses"])
         kill = f"ctr -n k8s.io tasks kill --all -s SIGKILL {container.removeprefix('containerd://')}"
-        scene.run(leader["spec"]["nodeName"], kill)
+        context.run(leader["spec"]["nodeName"], kill)
     cluster.wait_for_one(
         lambda lease: _holder(lease) not in ("", old), "leases", OPERATOR, OPERATOR, timeout=SOON, what="another leader"
     )
@@ -284,93 +294,95 @@ def _holder(lease: Manifest) -> str:
     return str(lease.get("spec", {}).get("holderIdentity") or "")
 
 
-# --- changes: what is asked of the operator, and data that it must replace
+# --- Changes: scaling, rolling restarts and data loss
 
 
-def scale(scene: Scene, size: int) -> str:
-    """Ask for that many members, and wait until just those vote."""
-    if scene.etcd.get()["spec"]["members"] == size:
+def scale(context: Scene, size: int) -> str:
+    """Scale the cluster, and wait until it has exactly `size` members, all of them voters."""
+    if context.etcd.get()["spec"]["members"] == size:
         raise NoEffect(f"it has {size} already")
-    scene.etcd.scale(size)
-    wanted = {f"{scene.etcd.name}-{number}" for number in range(size)}
+    context.etcd.scale(size)
+    expected_names = {f"{context.etcd.name}-{number}" for number in range(size)}
 
-    def voting(status: Manifest) -> bool:
+    def is_scaled(status: Manifest) -> bool:
         members = status.get("members", [])
-        return {each["name"] for each in members if each.get("role") == "Voter"} == wanted and len(members) == size
+        return {entry["name"] for entry in members if entry.get("role") == "Voter"} == expected_names and len(
+            members
+        ) == size
 
-    scene.etcd.wait_status(voting, what=f"{size} voters", timeout=PATIENCE)
+    context.etcd.wait_status(is_scaled, what=f"{size} voters", timeout=PATIENCE)
     return f"{size} voters"
 
 
-def restart(scene: Scene, dice: Random) -> str:
-    """Ask for a restart in order, and wait until every pod is made anew for it."""
-    etcd = scene.etcd
+def restart(context: Scene, rng: Random) -> str:
+    """Request a rolling restart, and wait until every pod has the new revision."""
+    etcd = context.etcd
     old = {pod["metadata"]["annotations"].get(REVISION) for pod in etcd.pods().values()}
     etcd.cluster.kubectl(
         *("-n", etcd.namespace, "annotate", f"etcd/{etcd.name}", "--overwrite"),
-        f"externaletcd.io/restart={dice.getrandbits(32):08x}",
+        f"externaletcd.io/restart={rng.getrandbits(32):08x}",
     )
 
-    def anew(pods: Snapshot) -> bool:
-        now = {pod["metadata"]["annotations"].get(REVISION) for pod in pods.values()}
-        return len(pods) >= 3 and len(now) == 1 and not now & old
+    def is_rolled_out(pods: Snapshot) -> bool:
+        revisions = {pod["metadata"]["annotations"].get(REVISION) for pod in pods.values()}
+        return len(pods) >= 3 and len(revisions) == 1 and not revisions & old
 
     pods = etcd.cluster.wait_for(
-        anew, "pods", etcd.namespace, labels=etcd.labels, timeout=PATIENCE, what="all pods of another revision"
+        is_rolled_out, "pods", etcd.namespace, labels=etcd.labels, timeout=PATIENCE, what="all pods of another revision"
     )
     return f"{len(pods)} pods"
 
 
-def lose_volume(scene: Scene, dice: Random) -> str:
+def lose_volume(context: Scene, rng: Random) -> str:
     """Delete a member's volume and its pod."""
 
-    def strike(member: str) -> None:
-        scene.etcd.cluster.delete("persistentvolumeclaims", scene.etcd.namespace, f"data-{member}")
-        scene.etcd.kill(member, grace=0)
+    def destroy_data(member: str) -> None:
+        context.etcd.cluster.delete("persistentvolumeclaims", context.etcd.namespace, f"data-{member}")
+        context.etcd.kill(member, grace=0)
 
-    return _lose_data(scene, dice, strike)
+    return _lose_data(context, rng, destroy_data)
 
 
-def lose_directory(scene: Scene, dice: Random) -> str:
-    """Empty a member's data directory under it, and kill its etcd."""
-    return _lose_data(scene, dice, lambda member: empty(scene.etcd, scene.local, member))
+def lose_directory(context: Scene, rng: Random) -> str:
+    """Delete a running member's data directory, and kill its etcd process."""
+    return _lose_data(context, rng, lambda member: empty(context.etcd, context.local, member))
 
 
 def empty(etcd: Etcd, local: LocalCluster, member: str) -> None:
-    """Empty a member's volume under it, and kill its etcd before it can notice."""
+    """Delete a running member's data, and kill its etcd process before it can notice."""
     node, container = etcd.container(member)
     folder = etcd.volume_folder(member)
     script = f"rm -rf {folder}/*; ctr -n k8s.io tasks kill -s SIGKILL {container}"
-    done = local.exec(node, ["sh", "-ec", script])
-    assert done.returncode == 0, done
+    result = local.exec(node, ["sh", "-ec", script])
+    assert result.returncode == 0, result
 
 
-def _lose_data(scene: Scene, dice: Random, strike: Callable[[str], None]) -> str:
-    """Make one member lose its data, while all others have theirs, and wait until another votes in its place."""
-    etcd, deadline = scene.etcd, time.monotonic() + SOON
-    while not (ids := _intact(scene)):
+def _lose_data(context: Scene, rng: Random, destroy_data: Callable[[str], None]) -> str:
+    """Wait until all members have their data, destroy the data of one, and wait until its replacement is a voter."""
+    etcd, deadline = context.etcd, time.monotonic() + SOON
+    while not (ids := _intact(context)):
         if time.monotonic() > deadline:
             raise NoEffect("not every member has its data: two losses at once would be more than three can bear")
         time.sleep(LOOK)
-    member = dice.choice(sorted(ids))
-    scene.bereft[ids[member]] = member
-    strike(member)
+    member = rng.choice(sorted(ids))
+    context.bereft[ids[member]] = member
+    destroy_data(member)
 
-    def replaced(status: Manifest) -> bool:
+    def is_replaced(status: Manifest) -> bool:
         return any(
-            each["name"] == member and each.get("id") != hex_id(ids[member]) and each.get("role") == "Voter"
-            for each in status.get("members", [])
+            entry["name"] == member and entry.get("id") != hex_id(ids[member]) and entry.get("role") == "Voter"
+            for entry in status.get("members", [])
         )
 
-    etcd.wait_status(replaced, what=f"{member} replaced", timeout=PATIENCE)
+    etcd.wait_status(is_replaced, what=f"{member} replaced", timeout=PATIENCE)
     return f"{member}, which was {hex_id(ids[member])}"
 
 
-def _intact(scene: Scene) -> dict[str, int]:
-    """The member IDs by name, where all that are wanted vote and have their data; empty where that is not so."""
-    size, reports = scene.etcd.get()["spec"]["members"], scene.reports()
-    voting = {name: report.member_id for name, report in reports.items() if report.leader_id and not report.is_learner}
-    return voting if len(voting) == size and not scene.bereft.keys() & set(voting.values()) else {}
+def _intact(context: Scene) -> dict[str, int]:
+    """Return member IDs by name if all desired members are voters with intact data, or {} otherwise."""
+    size, reports = context.etcd.get()["spec"]["members"], context.reports()
+    voters = {name: report.member_id for name, report in reports.items() if report.leader_id and not report.is_learner}
+    return voters if len(voters) == size and not context.bereft.keys() & set(voters.values()) else {}
 
 
 FAILURES = (

@@ -1,6 +1,6 @@
-"""A hosted control plane's kube-apiserver: a Deployment that knows of no etcd until it is bound to one.
+"""A hosted kube-apiserver Deployment that has no etcd configuration until an ApiServerBinding adds it.
 
-Real kube-apiservers of the local cluster's own image. Requests go to the pods themselves, with a bearer token.
+It runs the local cluster's kube-apiserver image. Requests go directly to the pods and use a bearer token.
 """
 
 import base64
@@ -18,10 +18,10 @@ from cryptography.hazmat.primitives.asymmetric import rsa
 from e2e.framework.cluster import Cluster, Manifest, Snapshot, is_ready_pod
 from localcluster.versions import kubernetes_image
 
-#: Its name, and what selects its pods.
+#: Name of the Deployment.
 NAME = "kube-apiserver"
 LABELS = f"app={NAME}"
-#: What runs beside it, and elects leaders by Leases of the same names.
+#: Controllers that use the API server. Each elects its leader through a Lease of the same name.
 CONTROLLERS = ("kube-controller-manager", "kube-scheduler")
 _OWN = {
     "service-account-issuer": "https://hosted.test",
@@ -45,7 +45,7 @@ class Hosted:
     token: str = field(default_factory=lambda: secrets.token_hex(16))
 
     def manifests(self, *, replicas: int = 2, arguments: tuple[str, ...] = ()) -> list[Manifest]:
-        """Its Secret and its Deployment; `arguments` beside those that every API server needs."""
+        """Build the Secret and the Deployment. `arguments` are appended to the required flags."""
         head = {"namespace": self.namespace}
         keys = {name: base64.b64encode(data).decode() for name, data in self._keys().items()}
         secret = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": f"{NAME}-keys", **head}, "data": keys}
@@ -63,7 +63,7 @@ class Hosted:
         return [secret, deployment]
 
     def controllers(self) -> list[Manifest]:
-        """A Service before it, and the controller manager and the scheduler that use it."""
+        """Build a Service for the API server, and a controller manager and a scheduler that use it."""
         head = {"namespace": self.namespace}
         port = {"port": 443, "targetPort": 6443}
         service = {"metadata": {"name": NAME, **head}, "spec": {"selector": {"app": NAME}, "ports": [port]}}
@@ -81,7 +81,7 @@ class Hosted:
 
     def _kubeconfig(self) -> str:
         server = {"server": f"https://{NAME}.{self.namespace}.svc", "insecure-skip-tls-verify": True}
-        told = {
+        config = {
             "apiVersion": "v1",
             "kind": "Config",
             "clusters": [{"name": "hosted", "cluster": server}],
@@ -89,18 +89,18 @@ class Hosted:
             "contexts": [{"name": "hosted", "context": {"cluster": "hosted", "user": "tester"}}],
             "current-context": "hosted",
         }
-        return json.dumps(told)
+        return json.dumps(config)
 
     def deployment(self) -> Manifest:
-        """The Deployment now."""
-        found = self.cluster.get("deployments", self.namespace, NAME)
-        assert found is not None
-        return found
+        """Fetch the live Deployment."""
+        deployment = self.cluster.get("deployments", self.namespace, NAME)
+        assert deployment is not None
+        return deployment
 
     def arguments(self) -> list[str]:
-        """The container's arguments in the Deployment now."""
-        told: list[str] = self.deployment()["spec"]["template"]["spec"]["containers"][0]["args"]
-        return told
+        """Return the container arguments of the live Deployment."""
+        arguments: list[str] = self.deployment()["spec"]["template"]["spec"]["containers"][0]["args"]
+        return arguments
 
     def pods(self) -> dict[str, str]:
         """The addresses of the pods that are ready, by name."""
@@ -111,7 +111,7 @@ class Hosted:
         }
 
     def request(self, address: str, method: str, path: str, **options: Any) -> requests.Response:
-        """One request to the API server in the pod of that address."""
+        """Send a request to the API server at this pod IP."""
         headers = {"Authorization": f"Bearer {self.token}", "Connection": "close"}
         with requests.Session() as session:
             session.trust_env = False
@@ -122,26 +122,26 @@ class Hosted:
 
     @contextmanager
     def stream(self, address: str, path: str, query: dict[str, str]) -> Iterator[Iterator[bytes]]:
-        """The lines of a watch, as they come; silence of 10 s ends it."""
+        """Stream the lines of a watch response. Reading times out after 10 s without data."""
         with requests.Session() as session:
             session.trust_env = False
             headers = {"Authorization": f"Bearer {self.token}"}
             url = f"https://{address}:6443{path}"
-            with session.get(url, params=query, headers=headers, verify=False, timeout=10, stream=True) as answer:
-                answer.raise_for_status()
-                yield answer.iter_lines()
+            with session.get(url, params=query, headers=headers, verify=False, timeout=10, stream=True) as response:
+                response.raise_for_status()
+                yield response.iter_lines()
 
     def put(self, name: str) -> None:
-        """Create a ConfigMap through whichever pod is there. Raises requests' errors."""
+        """Create a ConfigMap through a random ready pod. Raises requests.RequestException."""
         address = secrets.choice(sorted(self.pods().values()))
         body = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}}
         self.request(address, "POST", "/api/v1/namespaces/default/configmaps", json=body).raise_for_status()
 
     def names(self) -> set[str]:
-        """The names of all ConfigMaps there."""
+        """Return the names of all ConfigMaps in the default namespace."""
         address = next(iter(self.pods().values()))
-        told = self.request(address, "GET", "/api/v1/namespaces/default/configmaps").json()
-        return {item["metadata"]["name"] for item in told["items"]}
+        body = self.request(address, "GET", "/api/v1/namespaces/default/configmaps").json()
+        return {item["metadata"]["name"] for item in body["items"]}
 
     def _keys(self) -> dict[str, bytes]:
         key = rsa.generate_private_key(public_exponent=65537, key_size=2048)
@@ -155,7 +155,7 @@ class Hosted:
 
 
 def _pod(image: str, arguments: tuple[str, ...]) -> Manifest:
-    own = tuple(f"--{name}={value}" for name, value in _OWN.items())
+    base_flags = tuple(f"--{name}={value}" for name, value in _OWN.items())
     probe = {"path": "/readyz", "port": 6443, "scheme": "HTTPS"}
     return {
         "securityContext": {"runAsNonRoot": True, "runAsUser": 65532, "seccompProfile": {"type": "RuntimeDefault"}},
@@ -166,7 +166,7 @@ def _pod(image: str, arguments: tuple[str, ...]) -> Manifest:
                 "name": NAME,
                 "image": image,
                 "command": ["kube-apiserver"],
-                "args": [*own, *arguments],
+                "args": [*base_flags, *arguments],
                 "resources": {"requests": {"cpu": "50m", "memory": "256Mi"}},
                 "securityContext": {"allowPrivilegeEscalation": False, "capabilities": {"drop": ["ALL"]}},
                 "readinessProbe": {"httpGet": probe, "periodSeconds": 1, "failureThreshold": 3, "timeoutSeconds": 5},
@@ -228,25 +228,25 @@ class Binding:
     name: str = "hosted"
 
     def manifest(self, **spec: Any) -> Manifest:
-        """It, of EtcdCluster `a` and the Deployment unless told otherwise."""
-        wanted = {"clusterRef": {"name": "a"}, "target": {"deployment": {"name": NAME}}, **spec}
+        """Build the manifest. By default, it binds the Deployment to EtcdCluster `a`."""
+        full_spec = {"clusterRef": {"name": "a"}, "target": {"deployment": {"name": NAME}}, **spec}
         head = {"apiVersion": "externaletcd.io/v1alpha1", "kind": "ApiServerBinding"}
-        return {**head, "metadata": {"name": self.name, "namespace": self.namespace}, "spec": wanted}
+        return {**head, "metadata": {"name": self.name, "namespace": self.namespace}, "spec": full_spec}
 
     def apply(self, **spec: Any) -> None:
         self.cluster.apply(self.manifest(**spec))
 
     def wait_reason(self, reason: str, *words: str, timeout: float = 60.0) -> Manifest:
-        """It, as soon as its condition Bound has that reason for the newest spec, and its message those words."""
+        """Return the binding once its current-generation Bound condition has this reason and contains all `words`."""
 
-        def told(seen: Manifest) -> bool:
-            conditions = seen.get("status", {}).get("conditions", ())
-            bound: Manifest = next((each for each in conditions if each["type"] == "Bound"), {})
-            newest = bound.get("observedGeneration") == seen["metadata"]["generation"]
-            return newest and bound["reason"] == reason and all(word in bound["message"] for word in words)
+        def matches(binding: Manifest) -> bool:
+            conditions = binding.get("status", {}).get("conditions", ())
+            bound: Manifest = next((condition for condition in conditions if condition["type"] == "Bound"), {})
+            is_current = bound.get("observedGeneration") == binding["metadata"]["generation"]
+            return is_current and bound["reason"] == reason and all(word in bound["message"] for word in words)
 
         return self.cluster.wait_for_one(
-            told,
+            matches,
             "apiserverbindings",
             self.namespace,
             self.name,

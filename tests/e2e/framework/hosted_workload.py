@@ -1,7 +1,7 @@
-"""Clients of a hosted API server while its etcd, or its wiring, changes: one that writes, one that watches, and the
-leader elections of its controllers.
+"""A workload that runs against a hosted API server while its etcd or its etcd client configuration changes.
 
-They go on to another of its pods when one refuses them, as clients behind a Service do.
+It consists of a writer, a watcher and a leader election monitor. After a failed request, each picks a pod again,
+like a client behind a Service.
 """
 
 import json
@@ -21,45 +21,45 @@ from e2e.framework.elections import LEASES, Elections
 from e2e.framework.hosted import Hosted
 
 CONFIG_MAPS = "/api/v1/namespaces/default/configmaps"
-#: Seconds between two writes in which a lead may pass: two election timeouts of etcd, and one second.
+#: Longest allowed interval between writes. It covers a leader change: two etcd election timeouts plus one second.
 GAP = 3.0
-#: Seconds for the watch to tell the rest once nobody writes any more: as long as an API server may take to start.
+#: Time for the watch to catch up after the last write. It covers the startup of an API server.
 TOLD_WITHIN = 60.0
 
 
 class _ExpiredError(Exception):
-    """The API server cannot tell what happened since that version."""
+    """The watch's resource version is too old (HTTP 410)."""
 
 
 @dataclass(kw_only=True, slots=True)
 class Use:
-    """What the clients saw."""
+    """The workload's clients and their results."""
 
     hosted: Hosted
-    #: Of the ConfigMaps, from which on and up to which the watch has told everything.
+    #: The watch has delivered all events between the resource versions `since` and `version`.
     since: int
     version: str
     created: set[str] = field(default_factory=set)
-    #: How often a watch told of each ConfigMap's creation.
+    #: Number of times that each ConfigMap's creation was delivered.
     told: Counter[str] = field(default_factory=Counter)
-    #: What it should have told before it told of later ones.
+    #: ConfigMaps that the watch skipped although it delivered later events.
     missed: list[str] = field(default_factory=list)
-    #: How often no API server knew the version any more from which the watch was to go on.
+    #: Number of relists caused by an expired resource version.
     listed_anew: int = 0
-    #: When a write was refused, and why.
+    #: Time and error of each failed write.
     refused: list[str] = field(default_factory=list)
-    #: Seconds between two writes that were acknowledged, the longest.
+    #: Longest interval between two acknowledged writes, in seconds.
     longest_gap: float = 0.0
     elections: Elections = field(default_factory=Elections)
-    #: The cluster's patience when a write took long, the most.
+    #: Highest timeout factor of the cluster at the time of a slow write.
     patience: float = 1.0
-    #: What ended one of these clients before its time.
+    #: Exceptions that terminated a client.
     broken: list[str] = field(default_factory=list)
     _stop: threading.Event = field(default_factory=threading.Event)
     _written: threading.Event = field(default_factory=threading.Event)
 
     def check(self) -> None:
-        """Nothing that was acknowledged is lost, and the watch told of every object once."""
+        """Assert that no acknowledged write is lost, and that the watch delivered every object exactly once."""
         assert not self.broken
         assert len(self.created) > 20
         assert self.created <= self.hosted.names()
@@ -68,7 +68,7 @@ class Use:
         assert not self.missed
 
     def check_gap(self) -> None:
-        """Writes went on all the while; only where no API server restarted, as clients wait for the next one then."""
+        """Assert that writes never stalled. Use this only if no API server restarted, because restarts delay writes."""
         assert self.longest_gap < GAP * self.patience, self.refused
 
     def write(self) -> None:
@@ -87,20 +87,20 @@ class Use:
             if now - last > GAP / 2:
                 self.patience = max(self.patience, self.hosted.cluster.patience())
             self.longest_gap, last = max(self.longest_gap, now - last), now
-        self.longest_gap = max(self.longest_gap, time.monotonic() - last)  # whoever was refused to the end counts
+        self.longest_gap = max(self.longest_gap, time.monotonic() - last)  # Include failures that lasted to the end.
         self._written.set()
 
     def watch(self) -> None:
-        """Follow all ConfigMaps from `version` on, and go on where that ended, until all is told or it takes too long.
+        """Watch ConfigMaps from `version`, reconnecting until all writes are delivered or the timeout expires.
 
-        An API server knows no version from before it started, or lost its own watch: then all are listed anew, as every
-        informer does, and what the watch had not told is told by that.
+        An API server cannot serve versions from before it started or lost its own watch. In that case, relist like
+        an informer, and count the newly listed objects as delivered.
         """
-        until: float | None = None
+        deadline: float | None = None
         while not self._has_all():
             if self._written.is_set():
-                until = until or time.monotonic() + TOLD_WITHIN * self.hosted.cluster.patience()
-                if time.monotonic() > until:
+                deadline = deadline or time.monotonic() + TOLD_WITHIN * self.hosted.cluster.patience()
+                if time.monotonic() > deadline:
                     return
             with suppress(requests.RequestException, IndexError):
                 try:
@@ -110,11 +110,11 @@ class Use:
             time.sleep(0.05)
 
     def _has_all(self) -> bool:
-        """Whether everything is written, and told."""
+        """Whether the writer has finished and all its writes were delivered."""
         return self._written.is_set() and self.created <= set(self.told)
 
     def _address(self) -> str:
-        """Of any pod that is ready; raises IndexError where none is."""
+        """Return the IP of a random ready pod. Raises IndexError if there is none."""
         return secrets.choice(sorted(self.hosted.pods().values()))
 
     def _follow(self) -> None:
@@ -133,21 +133,21 @@ class Use:
                     return
 
     def _list_anew(self) -> None:
-        answer = self.hosted.request(self._address(), "GET", CONFIG_MAPS)
-        answer.raise_for_status()
-        found = answer.json()
-        untold = {
+        response = self.hosted.request(self._address(), "GET", CONFIG_MAPS)
+        response.raise_for_status()
+        body = response.json()
+        undelivered = {
             item["metadata"]["name"]: int(item["metadata"]["resourceVersion"])
-            for item in found["items"]
+            for item in body["items"]
             if item["metadata"]["name"] not in self.told
         }
-        self.missed += [name for name, version in untold.items() if self.since < version <= int(self.version)]
-        self.told.update(untold.keys())
-        self.version = found["metadata"]["resourceVersion"]
+        self.missed += [name for name, version in undelivered.items() if self.since < version <= int(self.version)]
+        self.told.update(undelivered.keys())
+        self.version = body["metadata"]["resourceVersion"]
         self.listed_anew += 1
 
     def watch_leases(self) -> None:
-        """Follow the leader elections of its controllers."""
+        """Monitor the controllers' leader elections."""
         self.elections.watch(self._leases, self.hosted.cluster.patience, self._stop)
 
     def _leases(self) -> list[Manifest]:
@@ -155,7 +155,7 @@ class Use:
         return items
 
     def run(self, work: Callable[[], None]) -> None:
-        """One of these clients, whose end by an error is told by `check`."""
+        """Run one client, and record any exception for `check`."""
         try:
             work()
         except Exception as error:
@@ -164,33 +164,36 @@ class Use:
             raise
 
     def stop(self) -> None:
-        """Let all of them end."""
+        """Signal all clients to stop."""
         self._stop.set()
 
 
 @contextmanager
 def using(hosted: Hosted) -> Iterator[Use]:
-    """Use it until the end of the `with`."""
-    own = Hosted(cluster=hosted.cluster.apart(), namespace=hosted.namespace, token=hosted.token)
-    first = own.request(next(iter(own.pods().values())), "GET", CONFIG_MAPS).json()
+    """Run the workload for the duration of the `with` block."""
+    server = Hosted(cluster=hosted.cluster.apart(), namespace=hosted.namespace, token=hosted.token)
+    first = server.request(next(iter(server.pods().values())), "GET", CONFIG_MAPS).json()
     version = first["metadata"]["resourceVersion"]
-    use = Use(hosted=own, since=int(version), version=version)
+    workload = Use(hosted=server, since=int(version), version=version)
     threads = [
-        threading.Thread(target=use.run, args=(work,), daemon=True, name="hosted API server's client")
-        for work in (use.write, use.watch, use.watch_leases)
+        threading.Thread(target=workload.run, args=(work,), daemon=True, name="hosted API server's client")
+        for work in (workload.write, workload.watch, workload.watch_leases)
     ]
     for thread in threads:
         thread.start()
     try:
-        yield use
+        yield workload
     finally:
-        use.stop()
+        workload.stop()
         for thread in threads:
             thread.join()
         print(
-            f"{len(use.created)} objects, {len(use.created - set(use.told))} not told by the watch, which began anew "
-            f"{use.listed_anew} times; {len(use.refused)} requests refused, longest gap {use.longest_gap:.2f} s; "
-            f"Leases renewed at least every {use.elections.gaps} s; patience {use.patience:.1f}",
-            *use.refused,
+            f"{len(workload.created)} objects, {len(workload.created - set(workload.told))} "
+            f"not told by the watch, which began anew "
+            f"{workload.listed_anew} times; {len(workload.refused)} requests refused, "
+            f"longest gap {workload.longest_gap:.2f} s; "
+            f"Leases renewed at least every {workload.elections.gaps} s; "
+            f"patience {workload.patience:.1f}",
+            *workload.refused,
             sep="\n",
         )

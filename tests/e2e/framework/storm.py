@@ -1,7 +1,7 @@
-"""A storm: failures and changes of an EtcdCluster at the same time, at random from a seed, until every kind occurred.
+"""Runs a storm: concurrent failures and changes in seeded random order, until every kind has occurred.
 
-Failures (faults.FAILURES) and changes (faults.CHANGES) come in two threads, each shuffled anew when it is through, with
-pauses in which the operator can act. `faults` says what they do; this module only deals them out and keeps the record.
+One thread injects faults.FAILURES and another injects faults.CHANGES. Each thread reshuffles its list after every
+pass, and pauses between faults so that the operator can react.
 """
 
 import threading
@@ -15,17 +15,19 @@ from random import Random
 from e2e.framework.cluster import Etcd
 from e2e.framework.faults import CHANGES, FAILURES, MISSES, Fault, Scene
 
-#: Seconds between two faults of a thread, at the least and at the most.
+#: Minimum and maximum seconds between two faults of one thread.
 PAUSE = (3.0, 8.0)
-#: Seconds that the storm may go on beyond its time, while a kind of fault has not occurred yet.
+#: Seconds by which the storm may be extended while a kind of fault has not occurred yet.
 OVERTIME = 300.0
 
 
 @dataclass(kw_only=True, slots=True)
 class Storm:
-    """Faults by a seed, and the record of them.
+    """Schedules faults from a seed and logs them.
 
-    counts: how often each kind took effect. missed: how often one did not, and so does not count.
+    Attributes:
+        counts: Number of injections that took effect, by fault name.
+        missed: Number of injections without effect, by fault name.
     """
 
     scene: Scene
@@ -40,7 +42,7 @@ class Storm:
     _failure: BaseException | None = None
 
     def rage(self, seconds: float) -> None:
-        """Strike for that long, and longer while kinds are missing; returns when all faults have ended."""
+        """Inject faults for `seconds`, or longer if some kinds have not occurred. Return when all faults have ended."""
         self._began = time.monotonic()
         threads = [
             threading.Thread(target=self._strike_all, args=(faults, seconds), name=faults[0].name, daemon=True)
@@ -59,46 +61,46 @@ class Storm:
         return [fault.name for fault in (*self.failures, *self.changes) if not self.counts[fault.name]]
 
     def __str__(self) -> str:
-        told = ", ".join(f"{fault.name} {self.counts[fault.name]}" for fault in (*self.failures, *self.changes))
-        return f"{told}; without effect: {dict(self.missed)}"
+        summary = ", ".join(f"{fault.name} {self.counts[fault.name]}" for fault in (*self.failures, *self.changes))
+        return f"{summary}; without effect: {dict(self.missed)}"
 
     def _strike_all(self, faults: Sequence[Fault], seconds: float) -> None:
         try:
-            own = self._own_scene()
-            dice = Random(f"{self.seed} {faults[0].name}")
-            for fault in endless(faults, dice):
-                late = time.monotonic() - self._began - seconds
+            context = self._own_scene()
+            rng = Random(f"{self.seed} {faults[0].name}")
+            for fault in endless(faults, rng):
+                overtime = time.monotonic() - self._began - seconds
                 if (
                     self._failure
-                    or late > OVERTIME
-                    or (late > 0 and not {each.name for each in faults} & {*self.lacking})
+                    or overtime > OVERTIME
+                    or (overtime > 0 and not {candidate.name for candidate in faults} & {*self.lacking})
                 ):
                     return
-                if late <= 0 or fault.name in self.lacking:
-                    self._strike(fault, own, dice)
-                    time.sleep(dice.uniform(*PAUSE))
-        except BaseException as error:  # noqa: BLE001 - raised by `rage`, in the thread of the test
+                if overtime <= 0 or fault.name in self.lacking:
+                    self._strike(fault, context, rng)
+                    time.sleep(rng.uniform(*PAUSE))
+        except BaseException as error:  # noqa: BLE001 - `run` raises it in the test's thread
             self._failure = error
 
     def _own_scene(self) -> Scene:
-        """The scene with a connection to Kubernetes that no other thread uses."""
-        seen = self.scene
-        cluster = seen.etcd.cluster.apart()
-        etcd = Etcd(cluster=cluster, namespace=seen.etcd.namespace, name=seen.etcd.name)
-        return Scene(etcd=etcd, local=seen.local, endpoints=seen.endpoints, bereft=seen.bereft)
+        """Copy the fault context with a separate Kubernetes connection for this thread."""
+        original = self.scene
+        cluster = original.etcd.cluster.apart()
+        etcd = Etcd(cluster=cluster, namespace=original.etcd.namespace, name=original.etcd.name)
+        return Scene(etcd=etcd, local=original.local, endpoints=original.endpoints, bereft=original.bereft)
 
-    def _strike(self, fault: Fault, scene: Scene, dice: Random) -> None:
-        began = time.monotonic()
+    def _strike(self, fault: Fault, context: Scene, rng: Random) -> None:
+        start = time.monotonic()
         self._note(f"{fault.name} ...")
         try:
-            told = fault.strike(scene, dice)
+            summary = fault.strike(context, rng)
         except MISSES as error:
             self.missed[fault.name] += 1
-            why = f"{type(error).__name__}: {error}".splitlines()[0][:300]
-            self._note(f"{fault.name}: NOT SEEN TO TAKE EFFECT: {why}")
+            reason = f"{type(error).__name__}: {error}".splitlines()[0][:300]
+            self._note(f"{fault.name}: NOT SEEN TO TAKE EFFECT: {reason}")
         else:
             self.counts[fault.name] += 1
-            self._note(f"{fault.name}: {told} ({time.monotonic() - began:.1f} s)")
+            self._note(f"{fault.name}: {summary} ({time.monotonic() - start:.1f} s)")
 
     def _note(self, text: str) -> None:
         line = f"{time.strftime('%H:%M:%S')} {time.monotonic() - self._began:6.1f} s  {text}"
@@ -107,11 +109,11 @@ class Storm:
             file.write(line + "\n")
 
 
-def endless(faults: Sequence[Fault], dice: Random) -> Iterator[Fault]:
-    """All faults, shuffled, again and again; one that scales up always comes before the next that scales down."""
+def endless(faults: Sequence[Fault], rng: Random) -> Iterator[Fault]:
+    """Yield the faults forever, reshuffled on each pass. Within a pass, scaling up precedes scaling down."""
     while True:
-        deck = dice.sample(faults, len(faults))
-        scales = [place for place, fault in enumerate(deck) if fault.name.startswith("scaled")]
-        for place, name in zip(scales, ("scaled up", "scaled down"), strict=False):
-            deck[place] = next(fault for fault in faults if fault.name == name)
-        yield from deck
+        order = rng.sample(faults, len(faults))
+        scales = [index for index, fault in enumerate(order) if fault.name.startswith("scaled")]
+        for index, name in zip(scales, ("scaled up", "scaled down"), strict=False):
+            order[index] = next(fault for fault in faults if fault.name == name)
+        yield from order

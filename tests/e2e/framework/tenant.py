@@ -1,4 +1,4 @@
-"""Another cluster of this machine, whose API servers use an EtcdCluster of the first one; and who writes there."""
+"""A second local cluster whose API servers use an EtcdCluster in the first one, and a write workload for it."""
 
 import base64
 import secrets
@@ -23,14 +23,14 @@ from localcluster.cluster import Cluster as LocalCluster
 from localcluster.progress import Progress
 
 CONFIG_MAPS = "/api/v1/namespaces/default/configmaps"
-#: Seconds for twenty writes on a busy machine, after whatever happened to the etcd.
+#: Time for twenty writes to succeed on a busy machine after an etcd disruption.
 WRITES_AGAIN = 120.0
 FLAGS = ("--etcd-servers", "--etcd-cafile", "--etcd-certfile", "--etcd-keyfile", "--etcd-prefix")
 
 
 @dataclass(kw_only=True, slots=True)
 class Tenant:
-    """A cluster that kubeadm made, with three control planes and a worker."""
+    """A kubeadm cluster with three control plane nodes and a worker."""
 
     local: LocalCluster
     folder: Path
@@ -44,20 +44,20 @@ class Tenant:
 
     @classmethod
     def up(cls, name: str, etcd: Etcd, folder: Path) -> "Tenant":
-        """Set up as docs/kube-apiserver.md has it: the addresses from the status, the files from the client Secret."""
+        """Create the cluster as in docs/kube-apiserver.md, using the status endpoints and the client Secret."""
         certificates = folder / "etcd-client"
         certificates.mkdir()
         for file, content in etcd.secret("client").items():
             (certificates / file).write_bytes(content)
         servers = ",".join(etcd.get()["status"]["endpoints"]["external"])
-        outside = external_etcd.read(servers, certificates)
-        made = cls(local=LocalCluster.up(name, 4, Progress(), control_planes=3, etcd=outside), folder=folder)
-        made.local.load(artifacts.ensure_operator_image(Progress())[1])
-        made.sign_in()
-        return made
+        etcd_config = external_etcd.read(servers, certificates)
+        tenant = cls(local=LocalCluster.up(name, 4, Progress(), control_planes=3, etcd=etcd_config), folder=folder)
+        tenant.local.load(artifacts.ensure_operator_image(Progress())[1])
+        tenant.sign_in()
+        return tenant
 
     def sign_in(self) -> None:
-        """As the administrator of its kubeconfig."""
+        """Configure the HTTP session with the admin credentials from the kubeconfig."""
         config = yaml.safe_load(self.local.kubeconfig.read_text())
         cluster, user = config["clusters"][0]["cluster"], config["users"][0]["user"]
         paths = {}
@@ -73,7 +73,7 @@ class Tenant:
         self._server = cluster["server"]
 
     def cluster(self) -> Cluster:
-        """As Kubernetes."""
+        """Return a Kubernetes client for the tenant cluster."""
         return Cluster(self.local.kubeconfig, patience=Patience())
 
     def put(self, name: str) -> None:
@@ -82,25 +82,25 @@ class Tenant:
         self._session.post(f"{self._server}{CONFIG_MAPS}", json=body, timeout=10).raise_for_status()
 
     def names(self) -> set[str]:
-        """All ConfigMaps that there are."""
-        told = self._session.get(f"{self._server}{CONFIG_MAPS}", timeout=60)
-        told.raise_for_status()
-        return {each["metadata"]["name"] for each in told.json()["items"]}
+        """Return the names of all ConfigMaps in the default namespace."""
+        response = self._session.get(f"{self._server}{CONFIG_MAPS}", timeout=60)
+        response.raise_for_status()
+        return {item["metadata"]["name"] for item in response.json()["items"]}
 
     def arguments(self) -> dict[str, list[str]]:
-        """The etcd arguments of each node's API server, by what its pod says."""
-        found: dict[str, list[str]] = {}
+        """Return the etcd flags of each API server pod, by node name."""
+        flags: dict[str, list[str]] = {}
         for pod in self.cluster().list("pods", "kube-system", labels="component=kube-apiserver"):
             command = pod["spec"]["containers"][0]["command"]
-            found[pod["spec"]["nodeName"]] = [word for word in command if word.startswith(FLAGS)]
-        return found
+            flags[pod["spec"]["nodeName"]] = [word for word in command if word.startswith(FLAGS)]
+        return flags
 
     def configuration(self) -> dict[str, Any]:
-        """What kubeadm knows."""
-        found = self.cluster().get("configmaps", "kube-system", "kubeadm-config")
-        assert found is not None
-        told: dict[str, Any] = yaml.safe_load(found["data"]["ClusterConfiguration"])
-        return told
+        """Return kubeadm's ClusterConfiguration."""
+        config_map = self.cluster().get("configmaps", "kube-system", "kubeadm-config")
+        assert config_map is not None
+        config: dict[str, Any] = yaml.safe_load(config_map["data"]["ClusterConfiguration"])
+        return config
 
     def _write(self) -> None:
         last = time.monotonic()
@@ -117,7 +117,7 @@ class Tenant:
 
     @contextmanager
     def in_use(self) -> Iterator[None]:
-        """Somebody writes all the while, before and after it too; at the end all that was acknowledged is there."""
+        """Write before, during and after the block, then assert that no acknowledged write is lost."""
         self._stop.clear()
         writer = threading.Thread(target=self._write)
         writer.start()
@@ -133,42 +133,42 @@ class Tenant:
 
     @contextmanager
     def two_always_serve(self) -> Iterator[None]:
-        """Meanwhile each of the three API servers is asked on its own node: one at a time may be away, no more."""
+        """Probe the three API servers during the block, and assert that the lowest ready count is exactly two."""
         nodes = self.cluster().list("nodes", None, labels="node-role.kubernetes.io/control-plane")
         servers = [f"https://{node['status']['addresses'][0]['address']}:6443" for node in nodes]
         counts: list[int] = []
-        over = threading.Event()
+        stop = threading.Event()
 
-        def ask(pool: ThreadPoolExecutor) -> None:
-            while not over.wait(0.2):
+        def probe(pool: ThreadPoolExecutor) -> None:
+            while not stop.wait(0.2):
                 counts.append(sum(pool.map(self._is_ready, servers)))
 
         with ThreadPoolExecutor(len(servers) + 1) as pool:
-            asking = pool.submit(ask, pool)
+            future = pool.submit(probe, pool)
             try:
                 yield
             finally:
-                over.set()
-            asking.result()
+                stop.set()
+            future.result()
         assert min(counts) == len(servers) - 1 == 2, counts
 
     @contextmanager
     def always_led(self) -> Iterator[None]:
-        """Meanwhile its controllers have a leader, but for as long as another one needs to take over."""
-        elections, over, other = Elections(), threading.Event(), self.cluster()
+        """Assert that the controllers have a leader during the block, except for the duration of a failover."""
+        elections, stop, other = Elections(), threading.Event(), self.cluster()
 
         def leases() -> list[Manifest]:
-            """Soon or not at all: what is renewed while an answer is awaited is not seen, and looks like a gap."""
+            """List the Leases with a short timeout. Renewals missed during a slow request would look like a gap."""
             items: list[Manifest] = other.request("GET", LEASES, timeout=2).json()["items"]
             return items
 
         with ThreadPoolExecutor(1) as pool:
-            watching = pool.submit(elections.watch, leases, other.patience, over)
+            future = pool.submit(elections.watch, leases, other.patience, stop)
             try:
                 yield
             finally:
-                over.set()
-            watching.result()
+                stop.set()
+            future.result()
         print(f"Leases renewed at least every {elections.gaps} s by {elections.holders}")
         elections.check_led()
 
@@ -179,8 +179,8 @@ class Tenant:
         return False
 
     def _await_writes(self) -> None:
-        """Until some more are acknowledged."""
-        before, until = len(self.created), time.monotonic() + WRITES_AGAIN
+        """Wait for twenty more acknowledged writes."""
+        before, deadline = len(self.created), time.monotonic() + WRITES_AGAIN
         while len(self.created) < before + 20:
-            assert time.monotonic() < until, f"nobody can write: {self.last_error}"
+            assert time.monotonic() < deadline, f"nobody can write: {self.last_error}"
             time.sleep(0.1)

@@ -1,4 +1,4 @@
-"""Many idle watches on one proxy, through etcd's JSON gateway: a connection each, as kube-apiservers hold them."""
+"""Idle watches through a proxy and etcd's JSON gateway. Each has its own connection, as with kube-apiservers."""
 
 import asyncio
 import base64
@@ -11,15 +11,15 @@ import aiohttp
 
 from e2e.framework.cluster import Etcd
 
-#: Watches that are opened side by side: each costs a TLS handshake on this machine.
+#: Limits concurrent connection attempts, because each needs a TLS handshake.
 AT_ONCE = 50
 
 
 class Watches:
-    """Watches of one key, each of which goes on at another address when its connection ends."""
+    """Watches on one key. Each fails over to the next address when its connection closes."""
 
     def __init__(self, etcd: Etcd, key: str, folder: Path) -> None:
-        """`folder` is for the client's certificate."""
+        """Write the client certificate to `folder` and load it."""
         self._host = f"{etcd.name}.{etcd.namespace}.svc"
         self._key = base64.b64encode(key.encode()).decode()
         for name, content in etcd.secret("client").items():
@@ -33,7 +33,7 @@ class Watches:
         self._places = asyncio.Semaphore(AT_ONCE)
 
     async def watch(self, session: aiohttp.ClientSession, *addresses: str) -> None:
-        """Watch at the first address, when that connection ends at the next, until there is an event."""
+        """Watch until an event arrives, moving to the next address whenever the connection closes."""
         for address in addresses:
             with suppress(aiohttp.ClientError, ConnectionError):
                 if await self._watch(session, address):
@@ -44,18 +44,18 @@ class Watches:
         """Whether the watch saw an event before its connection ended."""
         async with self._places:
             try:
-                answer = await session.post(
+                response = await session.post(
                     f"https://{address}:2382/v3/watch",
                     json={"create_request": {"key": self._key}},
                     ssl=self._tls,
                     server_hostname=self._host,
                 )
-                created = json.loads(await answer.content.readline())
+                created = json.loads(await response.content.readline())
             except (aiohttp.ClientError, ConnectionError):
                 self.failed += 1
                 raise
         assert created["result"]["created"], created
         self.opened += 1
-        async with answer:
-            line = await answer.content.readline()
+        async with response:
+            line = await response.content.readline()
         return bool(line) and "events" in json.loads(line)["result"]

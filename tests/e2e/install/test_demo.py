@@ -1,4 +1,4 @@
-"""hack/demo on a cluster that one has already, as its reader would run it."""
+"""Runs hack/demo against an existing cluster."""
 
 import re
 import subprocess
@@ -8,18 +8,20 @@ from devtools.demo.main import NAMESPACE
 from devtools.project import OPERATOR, ROOT
 
 
-def test_the_demo_plays_on_a_cluster_and_with_an_image_of_ones_own(cluster: kube.Cluster, operator_image: str) -> None:
+def test_demo_runs_with_existing_cluster_and_custom_image(cluster: kube.Cluster, operator_image: str) -> None:
     command = [str(ROOT / "hack" / "demo"), "--kubeconfig", str(cluster.kubeconfig), "--image", operator_image]
     try:
-        done = subprocess.run(
+        result = subprocess.run(
             command, capture_output=True, text=True, timeout=300 * cluster.patience(), check=False, cwd=ROOT
         )
-        assert done.returncode == 0, done.stdout + done.stderr
-        # In this order: the sample stands, a key is read, four members are refused, and the key outlives the leader.
-        shown = r"All members healthy.*\bgreeting\n\W*hello\b.*an even number.*the leader.*Back, all members.*\bhello\b"
-        assert re.search(shown, done.stdout, re.DOTALL), done.stdout
-        assert "\033" not in done.stdout, "colours are for terminals"
-        # The operator that it leaves is the one that was asked for.
+        assert result.returncode == 0, result.stdout + result.stderr
+        # Expected order: the cluster is healthy, a key is read, size 4 is rejected, and the key survives leader loss.
+        pattern = (
+            r"All members healthy.*\bgreeting\n\W*hello\b.*an even number.*the leader.*Back, all members.*\bhello\b"
+        )
+        assert re.search(pattern, result.stdout, re.DOTALL), result.stdout
+        assert "\033" not in result.stdout, "colours are for terminals"
+        # The installed operator uses the requested image.
         pods = cluster.list("pods", OPERATOR)
         assert {pod["spec"]["containers"][0]["image"] for pod in pods} == {operator_image}
     finally:

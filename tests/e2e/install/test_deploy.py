@@ -1,4 +1,4 @@
-"""deploy/: what it grants is enough, no more, and works under restricted Pod Security; failover between replicas."""
+"""The manifests in deploy/ grant exactly the required RBAC permissions and work under restricted Pod Security."""
 
 import re
 from collections.abc import Iterator
@@ -15,15 +15,15 @@ ACCOUNT = f"system:serviceaccount:{OPERATOR}:{OPERATOR}"
 
 
 def refusals(cluster: kube.Cluster, namespace: str = OPERATOR) -> list[str]:
-    """The lines of the operator's logs that tell of a missing right.
+    """Return the operator log lines that report a missing RBAC permission.
 
-    In RBAC's own words: a write into a namespace that is going is forbidden too, and nobody's fault.
+    This matches RBAC's wording, because a write to a terminating namespace is also Forbidden but is harmless.
     """
     logs = cluster.kubectl("logs", "-n", namespace, "-l", OPERATOR_PODS, "--tail=-1", "--prefix")
     return [line for line in logs.splitlines() if re.search(r"cannot [a-z]+ resource", line)]
 
 
-def test_an_etcd_is_created_and_deleted_without_one_refusal(etcd: Etcd) -> None:
+def test_create_and_delete_cause_no_rbac_denials(etcd: Etcd) -> None:
     etcd.create()
     etcd.put("greeting", "hello")
     assert etcd.read("greeting") == "hello"
@@ -39,7 +39,7 @@ def test_an_etcd_is_created_and_deleted_without_one_refusal(etcd: Etcd) -> None:
         ("create", "persistentvolumeclaims"),
         ("delete", "persistentvolumes"),
         ("delete", "etcdclusters"),
-        ("update", "etcdclusters"),  # patch it may, for a finalizer alone: RBAC knows no right for that
+        ("update", "etcdclusters"),  # Patch is allowed for the finalizer, because RBAC has no narrower permission.
         ("list", "namespaces"),
         ("patch", "nodes"),
         ("create", "clusterroles"),
@@ -49,13 +49,13 @@ def test_an_etcd_is_created_and_deleted_without_one_refusal(etcd: Etcd) -> None:
     ],
     ids=" ".join,
 )
-def test_what_it_does_not_need_it_may_not(cluster: kube.Cluster, right: tuple[str, ...]) -> None:
-    done = cluster.try_kubectl("auth", "can-i", *right, "--as", ACCOUNT, "-n", "default")
-    assert done.stdout.strip() == "no"
+def test_unneeded_permission_is_denied(cluster: kube.Cluster, right: tuple[str, ...]) -> None:
+    result = cluster.try_kubectl("auth", "can-i", *right, "--as", ACCOUNT, "-n", "default")
+    assert result.stdout.strip() == "no"
 
 
-def test_the_two_replicas_stand_on_different_nodes(cluster: kube.Cluster) -> None:
-    """Both placed anew: one that was killed while a node was away may stand beside the other."""
+def test_operator_replicas_run_on_different_nodes(cluster: kube.Cluster) -> None:
+    """Recreates both pods first, because an earlier node failure may have put them on the same node."""
     cluster.kubectl("scale", "-n", OPERATOR, f"deployment/{OPERATOR}", "--replicas=0")
     cluster.wait_until_gone("pods", OPERATOR, labels=OPERATOR_PODS)
     cluster.kubectl("scale", "-n", OPERATOR, f"deployment/{OPERATOR}", "--replicas=2")
@@ -66,7 +66,7 @@ def test_the_two_replicas_stand_on_different_nodes(cluster: kube.Cluster) -> Non
 
 @pytest.fixture
 def operator_in_namespace(installed: kube.Cluster, operator_image: str, namespace: str) -> Iterator[str]:
-    """A namespaced install in the test's namespace, the cluster-wide operator asleep meanwhile."""
+    """A namespaced installation in the test's namespace. The cluster-wide operator is scaled to zero meanwhile."""
 
     def scale(replicas: int) -> None:
         installed.kubectl("scale", "-n", OPERATOR, f"deployment/{OPERATOR}", f"--replicas={replicas}")
@@ -83,7 +83,7 @@ def operator_in_namespace(installed: kube.Cluster, operator_image: str, namespac
         environment.wait_for_operator(installed)
 
 
-def test_a_namespaced_install_serves_its_namespace_with_rights_in_it_alone(
+def test_namespaced_install_needs_only_namespace_permissions(
     installed: kube.Cluster, operator_in_namespace: str
 ) -> None:
     etcd = Etcd(cluster=installed, namespace=operator_in_namespace, name="own")
@@ -92,36 +92,36 @@ def test_a_namespaced_install_serves_its_namespace_with_rights_in_it_alone(
     assert etcd.read("greeting") == "hello"
     assert not refusals(installed, operator_in_namespace)
     account = f"system:serviceaccount:{operator_in_namespace}:{OPERATOR}"
-    done = installed.try_kubectl("auth", "can-i", "list", "secrets", "--as", account, "-n", "default")
-    assert done.stdout.strip() == "no"
+    result = installed.try_kubectl("auth", "can-i", "list", "secrets", "--as", account, "-n", "default")
+    assert result.stdout.strip() == "no"
 
 
-def test_an_operator_serves_each_further_namespace_that_lets_it_in(
-    installed: kube.Cluster, operator_in_namespace: str
-) -> None:
-    """One that does not, yet or any more, keeps it from nothing: what was lost meanwhile elsewhere is made anew."""
-    home = operator_in_namespace
+def test_operator_serves_each_namespace_that_grants_access(installed: kube.Cluster, operator_in_namespace: str) -> None:
+    """A namespace without RBAC permissions does not block reconciling in the other namespaces."""
+    operator_namespace = operator_in_namespace
     with fresh_namespace(installed) as open_, fresh_namespace(installed) as closed:
-        resting = Etcd(cluster=installed, namespace=home, name="resting")
-        resting.create(members=1)
-        let_in(installed, home, open_)
-        installed.kubectl("scale", "-n", home, f"deployment/{OPERATOR}", "--replicas=0")
-        installed.wait_until_gone("pods", home, labels=OPERATOR_PODS)
-        installed.kubectl("delete", "service", "-n", home, "resting")
-        watched = f"WATCH_NAMESPACES={home},{open_},{closed}"
-        installed.kubectl("set", "env", "-n", home, f"deployment/{OPERATOR}", watched)
-        installed.kubectl("scale", "-n", home, f"deployment/{OPERATOR}", "--replicas=1")
+        idle_cluster = Etcd(cluster=installed, namespace=operator_namespace, name="resting")
+        idle_cluster.create(members=1)
+        let_in(installed, operator_namespace, open_)
+        installed.kubectl("scale", "-n", operator_namespace, f"deployment/{OPERATOR}", "--replicas=0")
+        installed.wait_until_gone("pods", operator_namespace, labels=OPERATOR_PODS)
+        installed.kubectl("delete", "service", "-n", operator_namespace, "resting")
+        watched = f"WATCH_NAMESPACES={operator_namespace},{open_},{closed}"
+        installed.kubectl("set", "env", "-n", operator_namespace, f"deployment/{OPERATOR}", watched)
+        installed.kubectl("scale", "-n", operator_namespace, f"deployment/{OPERATOR}", "--replicas=1")
 
-        installed.wait_for_one(bool, "services", home, "resting", timeout=60, what="the lost Service made anew")
+        installed.wait_for_one(
+            bool, "services", operator_namespace, "resting", timeout=60, what="the lost Service made anew"
+        )
         Etcd(cluster=installed, namespace=open_, name="further").create(members=1)
-        assert all(f'in the namespace \\"{closed}\\"' in line for line in refusals(installed, home))
+        assert all(f'in the namespace \\"{closed}\\"' in line for line in refusals(installed, operator_namespace))
         late = Etcd(cluster=installed, namespace=closed, name="late")
         late.apply(members=1)
-        let_in(installed, home, closed)
+        let_in(installed, operator_namespace, closed)
         late.wait_available()
 
 
 def let_in(cluster: kube.Cluster, operators: str, namespace: str) -> None:
-    """Give the operator in the namespace `operators` its rights in another one, as docs/operations.md says."""
+    """Grant the operator in namespace `operators` access to another namespace, as in docs/operations.md."""
     roles = cluster.kubectl("kustomize", "deploy/watched-namespace")
     cluster.apply(roles.replace(f"namespace: {OPERATOR}\n", f"namespace: {operators}\n"), namespace=namespace)

@@ -1,7 +1,7 @@
-"""The local cluster itself: up, repair, stop, partition, load and down, on real nodes.
+"""Tests the local cluster on real nodes: up, repair, stop, partition, load and down.
 
-Uses clusters of its own (`lab` and `other`), so that what happens here hurts nobody else. The last test takes them
-down and compares the machine with what it was before.
+The tests use separate clusters (`lab` and `other`) to avoid disrupting other tests. The last test removes them
+and compares the host with its initial state.
 """
 
 import os
@@ -25,10 +25,10 @@ from localcluster.progress import Progress
 pytestmark = pytest.mark.slow
 
 ROOT = Path(__file__).parents[3]
-#: Seconds for Kubernetes to notice that a node is gone: its grace period, and some for a busy machine.
+#: Time for Kubernetes to detect a lost node: the grace period plus a margin for a busy machine.
 NOTICE = 60
 
-#: How a cluster's name stands in paths of its folder, in names of namespaces and in paths of cgroups.
+#: Prefix and suffix around a cluster's name in directory paths, network namespace names and cgroup paths.
 PLACES = (("clusters/", "/"), ("external-etcd-", "-"), ("external-etcd/", "-"))
 
 WEB = """
@@ -78,9 +78,9 @@ class Machine:
 
     @classmethod
     def now(cls) -> "Machine":
-        # Others may work on this machine at the same time, so what counts is what bears our names. Processes in a
-        # node's containers do not; they are in its cgroups, which can only be removed when they are empty.
-        ours = tuple(f"{place}{name}{end}" for name in ("lab", "other") for place, end in PLACES)
+        # The machine may be shared, so count only resources with our clusters' names. Processes in a node's
+        # containers lack these names, but the cgroup check covers them: only empty cgroups can be removed.
+        ours = tuple(f"{prefix}{name}{end}" for name in ("lab", "other") for prefix, end in PLACES)
         lines = subprocess.run(["ps", "-eo", "args"], capture_output=True, text=True, check=True).stdout.splitlines()
         mounts = Path("/proc/self/mountinfo").read_text().splitlines()
         names = ("kernel/panic", "kernel/panic_on_oops", "vm/overcommit_memory", "fs/inotify/max_user_instances")
@@ -102,9 +102,11 @@ class Machine:
 
 def kubectl(on: Cluster, *words: str, text: str | None = None) -> str:
     """Run kubectl; fails the test when kubectl fails."""
-    done = subprocess.run(on.kubectl.argv(*words), input=text, capture_output=True, text=True, timeout=150, check=False)
-    assert done.returncode == 0, f"kubectl {' '.join(words)}: {done.stderr}"
-    return done.stdout
+    result = subprocess.run(
+        on.kubectl.argv(*words), input=text, capture_output=True, text=True, timeout=150, check=False
+    )
+    assert result.returncode == 0, f"kubectl {' '.join(words)}: {result.stderr}"
+    return result.stdout
 
 
 def nodes_are(on: Cluster, name: str, ready: str) -> None:
@@ -114,7 +116,7 @@ def nodes_are(on: Cluster, name: str, ready: str) -> None:
 def reaches(on: Cluster, node: str, address: str, *, again: bool = False) -> bool:
     """Whether a TCP connection can be made from inside the node.
 
-    again: the cable was put back just now; a search for the neighbour that began before still fails ("no route").
+    Set `again` to retry right after a reconnect, when an earlier neighbor lookup can still fail ("no route").
     """
     host, port = address.rsplit(":", 1)
     script = f"exec 3<>/dev/tcp/{host}/{port}"
@@ -124,19 +126,19 @@ def reaches(on: Cluster, node: str, address: str, *, again: bool = False) -> boo
 
 
 def the_file(on: Cluster, url: str) -> str:
-    """What the web server answers, asked from inside the control plane's node."""
+    """Fetch the test file from the web server, from inside the control plane node."""
     host = url.removeprefix("http://").split("/")[0]
     address, _, port = host.partition(":")
     script = f"exec 3<>/dev/tcp/{address}/{port or 80}; printf 'GET /first HTTP/1.0\\r\\n\\r\\n' >&3; cat <&3"
-    done = on.exec(on.nodes[0].name, ["timeout", "10", "bash", "-c", script])
-    return done.stdout.splitlines()[-1] if done.returncode == 0 and done.stdout else f"nothing ({done.stderr})"
+    result = on.exec(on.nodes[0].name, ["timeout", "10", "bash", "-c", script])
+    return result.stdout.splitlines()[-1] if result.returncode == 0 and result.stdout else f"nothing ({result.stderr})"
 
 
 def serves_again(on: Cluster, url: str) -> bool:
-    """Whether the web server is back, once every node has heard of its new address."""
-    until = time.monotonic() + 60
+    """Whether the web server responds within 60 s. The nodes need time to learn its new address."""
+    deadline = time.monotonic() + 60
     while the_file(on, url) != "web-0":
-        if time.monotonic() > until:
+        if time.monotonic() > deadline:
             return False
         time.sleep(0.5)
     return True
@@ -157,23 +159,23 @@ def lab(before: Machine) -> Iterator[Cluster]:
 
 @pytest.fixture(scope="module")
 def web(lab: Cluster) -> str:
-    """A web server on lab-2 with a volume; gives its Service's address."""
+    """Start a web server with a volume on lab-2, and return its Service IP."""
     kubectl(lab, "apply", "-f", "-", text=WEB.replace("@IMAGE@", versions.BUSYBOX_IMAGE))
     served(lab)
     return kubectl(lab, "get", "service", "web", "-o", "jsonpath={.spec.clusterIP}")
 
 
 def served(on: Cluster) -> None:
-    """Wait until the web server's pod of now is ready."""
+    """Wait until the current web server pod is ready."""
     kubectl(on, "rollout", "status", "statefulset/web", "--timeout=120s")
     kubectl(on, "wait", "pod/web-0", "--for=condition=Ready", "--timeout=120s")
 
 
-def test_up_on_a_healthy_cluster_changes_nothing_and_is_little_work(lab: Cluster) -> None:
+def test_up_on_healthy_cluster_is_a_fast_no_op(lab: Cluster) -> None:
     pids = [running_pid(node) for node in lab.nodes]
     started = os.times()
     again = Cluster.up("lab", None, Progress())
-    # A second on an idle machine. Time spent, not passed: other tests may keep this machine busy.
+    # This takes a second on an idle machine. Measure CPU time, because other tests may keep the machine busy.
     assert sum(os.times()[:4]) - sum(started[:4]) < 1.5
     assert again.ailments() == []
     assert [running_pid(node) for node in again.nodes] == pids
@@ -190,11 +192,11 @@ def test_commands_run_inside_the_node(lab: Cluster) -> None:
     assert "kubelet" in lab.exec("lab-2", ["ps", "-eo", "args"]).stdout
     assert "lab-1" not in lab.exec("lab-2", ["ps", "-eo", "args"]).stdout
     assert lab.exec("lab-2", ["sh", "-c", "exit 3"]).returncode == 3
-    # A node that held the others' network namespaces would keep them when these are gone.
+    # A node that mounted other nodes' network namespaces would keep them alive after their removal.
     assert f" {network.NETNS_FOLDER} " not in lab.exec("lab-2", ["cat", "/proc/self/mountinfo"]).stdout
 
 
-def test_pods_services_names_and_volumes_work_across_nodes(lab: Cluster, web: str) -> None:
+def test_pods_services_dns_and_volumes_work_across_nodes(lab: Cluster, web: str) -> None:
     assert the_file(lab, f"http://{web}") == "web-0"
     pod = kubectl(lab, "get", "pod", "web-0", "-o", "jsonpath={.status.podIP}")
     assert the_file(lab, f"http://{pod}:8080") == "web-0"
@@ -202,31 +204,31 @@ def test_pods_services_names_and_volumes_work_across_nodes(lab: Cluster, web: st
     assert kubectl(lab, *inside) == "web-0\n"
 
 
-def test_services_work_on_after_kube_proxy_has_read_its_rules_back(lab: Cluster, web: str) -> None:
-    kubectl(lab, "-n", "kube-system", "rollout", "restart", "daemonset/kube-proxy")  # else it does so once an hour
+def test_services_work_after_kube_proxy_resync(lab: Cluster, web: str) -> None:
+    kubectl(lab, "-n", "kube-system", "rollout", "restart", "daemonset/kube-proxy")  # Force the hourly resync.
     kubectl(lab, "-n", "kube-system", "rollout", "status", "daemonset/kube-proxy", "--timeout=120s")
     kubectl(lab, "expose", "service/web", "--name=newer", "--port=80", "--target-port=8080")
     newer = kubectl(lab, "get", "service", "newer", "-o", "jsonpath={.spec.clusterIP}")
-    assert serves_again(lab, f"http://{newer}")  # so the rules were written since
+    assert serves_again(lab, f"http://{newer}")  # This proves that the rules were rewritten.
     assert the_file(lab, f"http://{web}") == "web-0"
 
 
-def test_names_outside_the_cluster_do_not_exist_and_no_packet_has_a_way_out(lab: Cluster, web: str) -> None:
-    asked = subprocess.run(
+def test_cluster_has_no_external_dns_or_route(lab: Cluster, web: str) -> None:
+    lookup = subprocess.run(
         lab.kubectl.argv("exec", "web-0", "--", "nslookup", "example.com"), capture_output=True, text=True, check=False
     )
-    assert "NXDOMAIN" in asked.stdout + asked.stderr
-    way = ["ip", "-n", network.SWITCH_NETNS, "route", "get", "203.0.113.1"]
-    assert subprocess.run(way, capture_output=True, check=False).returncode != 0
+    assert "NXDOMAIN" in lookup.stdout + lookup.stderr
+    route_command = ["ip", "-n", network.SWITCH_NETNS, "route", "get", "203.0.113.1"]
+    assert subprocess.run(route_command, capture_output=True, check=False).returncode != 0
 
 
-def test_an_image_that_is_loaded_is_on_all_nodes(lab: Cluster) -> None:
+def test_loaded_image_is_on_all_nodes(lab: Cluster) -> None:
     lab.load(artifacts.ensure_haproxy_image(Progress()))
     for node in lab.nodes:
         assert versions.HAPROXY_IMAGE in lab.exec(node.name, ["ctr", "-n", "k8s.io", "images", "ls", "-q"]).stdout
 
 
-def test_a_partitioned_node_runs_on_reaches_nobody_and_comes_back(lab: Cluster) -> None:
+def test_partitioned_node_is_isolated_until_healed(lab: Cluster) -> None:
     api = f"{lab.nodes[0].address}:6443"
     assert reaches(lab, "lab-2", api)
     lab.partition("lab-2")
@@ -238,7 +240,7 @@ def test_a_partitioned_node_runs_on_reaches_nobody_and_comes_back(lab: Cluster) 
     nodes_are(lab, "lab-2", "True")
 
 
-def test_a_stopped_node_is_gone_at_once_and_its_volumes_outlive_it(lab: Cluster, web: str) -> None:
+def test_stopped_node_keeps_its_volumes(lab: Cluster, web: str) -> None:
     lab.stop_node("lab-2")
     assert not cgroups.exists("lab-2")
     assert lab.ailments() == ["node lab-2 is stopped"]
@@ -249,7 +251,7 @@ def test_a_stopped_node_is_gone_at_once_and_its_volumes_outlive_it(lab: Cluster,
     assert Cluster.up("lab", None, Progress()).ailments() == []
 
 
-def test_the_control_planes_node_is_stopped_and_started(lab: Cluster) -> None:
+def test_control_plane_node_can_be_restarted(lab: Cluster) -> None:
     lab.stop_node("lab-1")
     assert "node lab-1 is stopped" in lab.ailments()
     lab.start_node("lab-1")
@@ -257,7 +259,7 @@ def test_the_control_planes_node_is_stopped_and_started(lab: Cluster) -> None:
     served(lab)
 
 
-def test_up_after_a_crash_of_everything_repairs_and_keeps_the_data(lab: Cluster, web: str) -> None:
+def test_up_repairs_crashed_cluster_and_keeps_data(lab: Cluster, web: str) -> None:
     kubectl(lab, "create", "configmap", "kept", "--from-literal=key=value")
     for node in lab.nodes:
         pid = running_pid(node)
@@ -271,7 +273,7 @@ def test_up_after_a_crash_of_everything_repairs_and_keeps_the_data(lab: Cluster,
     assert the_file(lab, f"http://{web}") == "web-0"
 
 
-def test_an_interrupted_up_goes_on_when_called_again_and_clusters_reach_each_other(lab: Cluster) -> None:
+def test_interrupted_up_resumes_and_clusters_reach_each_other(lab: Cluster) -> None:
     argv = [str(ROOT / "hack" / "cluster"), "up", "--name", "other"]
     process = subprocess.Popen(argv, stderr=subprocess.PIPE, stdout=subprocess.DEVNULL, text=True)
     assert process.stderr is not None

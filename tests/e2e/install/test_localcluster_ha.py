@@ -1,6 +1,6 @@
-"""A local cluster with three control planes behind a balancer: any one of them may go.
+"""A local cluster with three control plane nodes behind a load balancer tolerates the loss of any one.
 
-Uses a cluster of its own (`ha`), which the last test takes down.
+The tests use a separate cluster (`ha`), which the last test removes.
 """
 
 import os
@@ -22,8 +22,8 @@ from localcluster.progress import Progress
 pytestmark = pytest.mark.slow
 
 NAME = "ha"
-#: Seconds for kubectl to be served again after a control plane died: until the balancer has noticed, a good two, until
-#: etcd has another leader, and some for a busy machine.
+#: Time until kubectl works again after a control plane node fails. It covers detection by the load balancer (just
+#: over 2 s), an etcd election, and a margin for a busy machine.
 TAKEN_OVER = 20.0
 
 POD = """
@@ -43,26 +43,28 @@ spec:
 
 def kubectl(on: Cluster, *words: str, text: str | None = None) -> str:
     """Run kubectl; fails the test when kubectl fails."""
-    done = subprocess.run(on.kubectl.argv(*words), input=text, capture_output=True, text=True, timeout=150, check=False)
-    assert done.returncode == 0, f"kubectl {' '.join(words)}: {done.stderr}"
-    return done.stdout
+    result = subprocess.run(
+        on.kubectl.argv(*words), input=text, capture_output=True, text=True, timeout=150, check=False
+    )
+    assert result.returncode == 0, f"kubectl {' '.join(words)}: {result.stderr}"
+    return result.stdout
 
 
 def balancer_of(on: Cluster) -> Balancer:
-    found = balancer.of(on.state)
-    assert found is not None
-    return found
+    load_balancer = balancer.of(on.state)
+    assert load_balancer is not None
+    return load_balancer
 
 
 def links() -> set[str]:
-    """Names of the cables at the switch, cut or not."""
+    """Return the names of the switch's network links, whether up or down."""
     listed = ["ip", "-n", network.SWITCH_NETNS, "-br", "link"]
     out = subprocess.run(listed, capture_output=True, text=True, check=False).stdout
     return {line.split("@")[0].split()[0] for line in out.splitlines()}
 
 
 def etcd_members(on: Cluster, node: str) -> list[str]:
-    """Names of the voters of the control planes' etcd, told by the one on that node."""
+    """Return the voters of the stacked etcd, as reported by the member on `node`."""
     pki = "/etc/kubernetes/pki/etcd"
     files = [f"--cacert={pki}/ca.crt", f"--cert={pki}/server.crt", f"--key={pki}/server.key"]
     argv = ["etcdctl", "--endpoints=https://127.0.0.1:2379", *files, "member", "list"]
@@ -96,18 +98,18 @@ def test_up_on_healthy_control_planes_changes_nothing(ha: Cluster) -> None:
         Cluster.up(NAME, None, Progress(), control_planes=1)
 
 
-def test_the_cluster_works_on_without_its_first_control_plane_until_that_is_back(ha: Cluster) -> None:
+def test_cluster_tolerates_loss_of_first_control_plane(ha: Cluster) -> None:
     ha.stop_node("ha-1")
     assert ha.ailments() == ["node ha-1 is stopped"]
     assert ha.kubectl.answers(TAKEN_OVER)
     kubectl(ha, "apply", "-f", "-", text=POD.replace("@IMAGE@", versions.BUSYBOX_IMAGE))
-    kubectl(ha, "wait", "pod/later", "--for=condition=Ready", "--timeout=120s")  # as told by a scheduler, and by DNS
+    kubectl(ha, "wait", "pod/later", "--for=condition=Ready", "--timeout=120s")  # Requires the scheduler and DNS.
     ha.start_node("ha-1")
     assert Cluster.up(NAME, None, Progress()).ailments() == []
     assert etcd_members(ha, "ha-1") == ["ha-1", "ha-2", "ha-3"]
 
 
-def test_up_brings_a_balancer_back_that_was_killed(ha: Cluster) -> None:
+def test_up_restarts_killed_balancer(ha: Cluster) -> None:
     pid = processes.running(balancer_of(ha).record, "the balancer")
     assert pid is not None
     os.kill(pid, signal.SIGKILL)
@@ -117,10 +119,10 @@ def test_up_brings_a_balancer_back_that_was_killed(ha: Cluster) -> None:
 
 
 def test_down_leaves_no_balancer_behind(ha: Cluster) -> None:
-    balanced = balancer_of(ha)
-    assert processes.rooted_in(balanced.root) != []
+    load_balancer = balancer_of(ha)
+    assert processes.rooted_in(load_balancer.root) != []
     assert cluster.remove(NAME)
     assert cluster.leftovers(NAME) == []
-    assert processes.rooted_in(balanced.root) == []
-    assert not Path(network.NETNS_FOLDER, balanced.netns).exists()
-    assert balanced.link not in links()
+    assert processes.rooted_in(load_balancer.root) == []
+    assert not Path(network.NETNS_FOLDER, load_balancer.netns).exists()
+    assert load_balancer.link not in links()

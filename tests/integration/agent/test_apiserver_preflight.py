@@ -1,4 +1,4 @@
-"""Before a node's API server is sent to another etcd, both are asked: two real ones, with TLS."""
+"""Tests the data comparison that precedes switching a node's API server, using two real etcd clusters with TLS."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -17,30 +17,30 @@ from support.node import NEW_FLAGS, OLD_FLAGS, Node, plan, pod
 async def present(tmp_path: Path) -> AsyncIterator[Lab]:
     folder = tmp_path / "present"
     folder.mkdir()
-    async with lab(folder) as opened:
-        await opened.bootstrap(1)
+    async with lab(folder) as etcd:
+        await etcd.bootstrap(1)
         for number in range(3):
-            await opened.client.put(opened.endpoint("m0"), f"/registry/pods/{number}".encode(), b"x")
-        yield opened
+            await etcd.client.put(etcd.endpoint("m0"), f"/registry/pods/{number}".encode(), b"x")
+        yield etcd
 
 
 @pytest.fixture
 async def wanted(tmp_path: Path) -> AsyncIterator[Lab]:
     folder = tmp_path / "wanted"
     folder.mkdir()
-    async with lab(folder) as opened:
-        await opened.bootstrap(1)
-        yield opened
+    async with lab(folder) as etcd:
+        await etcd.bootstrap(1)
+        yield etcd
 
 
 @pytest.fixture
 def node(tmp_path: Path, present: Lab) -> Node:
-    made = Node(folder=tmp_path / "node")
-    held = certificate(present)
+    fake_node = Node(folder=tmp_path / "node")
+    tls_files = certificate(present)
     for flag, file in (("etcd-cafile", "ca.crt"), ("etcd-certfile", "tls.crt"), ("etcd-keyfile", "tls.key")):
-        made.files.path(OLD_FLAGS[flag]).write_bytes(held[file])
-    made.run_with(pod(old_flags(present)))
-    return made
+        fake_node.files.path(OLD_FLAGS[flag]).write_bytes(tls_files[file])
+    fake_node.run_with(pod(old_flags(present)))
+    return fake_node
 
 
 def certificate(etcd: Lab) -> dict[str, bytes]:
@@ -55,43 +55,43 @@ def old_flags(present: Lab) -> dict[str, str]:
     return OLD_FLAGS | {"etcd-servers": present.members["m0"].client_url}
 
 
-async def switched(node: Node, present: Lab, servers: str, held: dict[str, bytes]) -> Result:
-    told = plan(flags=NEW_FLAGS | {"etcd-servers": servers}, before=old_flags(present))
-    run = Switch(plan=told, certificate=held, files=node.files, watch=node.watch).run
+async def switched(node: Node, present: Lab, servers: str, tls_files: dict[str, bytes]) -> Result:
+    task = plan(flags=NEW_FLAGS | {"etcd-servers": servers}, before=old_flags(present))
+    run = Switch(plan=task, certificate=tls_files, files=node.files, watch=node.watch).run
     return await asyncio.to_thread(run)
 
 
-async def test_other_data_is_told_with_its_size(node: Node, present: Lab, wanted: Lab) -> None:
+async def test_different_data_is_refused_with_key_counts(node: Node, present: Lab, wanted: Lab) -> None:
     former = node.manifest
     await wanted.client.put(wanted.endpoint("m0"), b"/registry/pods/0", b"x")
-    ended = await switched(node, present, wanted.members["m0"].client_url, certificate(wanted))
-    assert (ended.result, ended.reason) == ("Refused", "DifferentData")
-    assert ended.before
-    assert ended.wanted
-    assert (ended.before.keys, ended.wanted.keys) == (3, 1)
+    result = await switched(node, present, wanted.members["m0"].client_url, certificate(wanted))
+    assert (result.result, result.reason) == ("Refused", "DifferentData")
+    assert result.before
+    assert result.wanted
+    assert (result.before.keys, result.wanted.keys) == (3, 1)
     assert node.files.read(MANIFEST) == former
 
 
-async def test_the_same_data_in_another_etcd_is_refused_as_it_is_written_to(
+async def test_identical_data_in_another_cluster_is_refused_unless_writes_are_stopped(
     node: Node, present: Lab, wanted: Lab
 ) -> None:
     for number in range(3):
         await wanted.client.put(wanted.endpoint("m0"), f"/registry/pods/{number}".encode(), b"x")
-    ended = await switched(node, present, wanted.members["m0"].client_url, certificate(wanted))
-    assert (ended.result, ended.reason) == ("Refused", "WritesNotStopped")
+    result = await switched(node, present, wanted.members["m0"].client_url, certificate(wanted))
+    assert (result.result, result.reason) == ("Refused", "WritesNotStopped")
 
 
-async def test_the_same_keys_with_an_older_value_are_other_data(node: Node, present: Lab, wanted: Lab) -> None:
+async def test_same_keys_with_a_stale_value_count_as_different_data(node: Node, present: Lab, wanted: Lab) -> None:
     for number, value in enumerate((b"x", b"older", b"x")):
         await wanted.client.put(wanted.endpoint("m0"), f"/registry/pods/{number}".encode(), value)
-    ended = await switched(node, present, wanted.members["m0"].client_url, certificate(wanted))
-    assert ended.reason == "DifferentData"
-    assert ended.before
-    assert ended.wanted
-    assert ended.before.keys == ended.wanted.keys == 3
+    result = await switched(node, present, wanted.members["m0"].client_url, certificate(wanted))
+    assert result.reason == "DifferentData"
+    assert result.before
+    assert result.wanted
+    assert result.before.keys == result.wanted.keys == 3
 
 
-async def test_more_than_one_page_is_compared_to_its_end(node: Node, present: Lab, wanted: Lab) -> None:
+async def test_comparison_covers_all_pages(node: Node, present: Lab, wanted: Lab) -> None:
     keys = [f"/registry/pods/{number:04}".encode() for number in range(PAGE + 1)]
     for etcd in (present, wanted):
         for number in range(3):
@@ -99,14 +99,14 @@ async def test_more_than_one_page_is_compared_to_its_end(node: Node, present: La
         await asyncio.gather(*(etcd.client.put(etcd.endpoint("m0"), key, b"x") for key in keys))
     server = wanted.members["m0"].client_url
     assert (await switched(node, present, server, certificate(wanted))).reason == "WritesNotStopped"
-    await wanted.client.put(wanted.endpoint("m0"), b"/registry/pods/2", b"older")  # the last one
-    ended = await switched(node, present, server, certificate(wanted))
-    assert ended.reason == "DifferentData"
-    assert ended.wanted
-    assert ended.wanted.keys == len(keys) + 3
+    await wanted.client.put(wanted.endpoint("m0"), b"/registry/pods/2", b"older")  # This key sorts last.
+    result = await switched(node, present, server, certificate(wanted))
+    assert result.reason == "DifferentData"
+    assert result.wanted
+    assert result.wanted.keys == len(keys) + 3
 
 
-async def test_the_same_etcd_by_another_address_is_taken(node: Node, present: Lab) -> None:
+async def test_same_cluster_at_another_address_is_accepted(node: Node, present: Lab) -> None:
     servers = present.members["m0"].client_url.replace("127.0.0.1", "localhost")
     assert await switched(node, present, servers, certificate(present)) == Result(
         result="Applied", message=f"kube-apiserver is ready with --etcd-servers={servers}"
@@ -114,16 +114,16 @@ async def test_the_same_etcd_by_another_address_is_taken(node: Node, present: La
     assert node.flags["etcd-servers"] == servers
 
 
-async def test_a_certificate_that_the_etcd_refuses_is_told(node: Node, present: Lab, wanted: Lab) -> None:
+async def test_rejected_client_certificate_is_reported(node: Node, present: Lab, wanted: Lab) -> None:
     server = wanted.members["m0"].client_url
-    stranger = certificate(present) | {"ca.crt": certificate(wanted)["ca.crt"]}
-    ended = await switched(node, present, server, stranger)
-    assert ended.reason == "EndpointUnreachable"
-    assert f"{server}: the member refused the certificate" in ended.message
+    untrusted = certificate(present) | {"ca.crt": certificate(wanted)["ca.crt"]}
+    result = await switched(node, present, server, untrusted)
+    assert result.reason == "EndpointUnreachable"
+    assert f"{server}: the member refused the certificate" in result.message
 
 
-async def test_a_present_etcd_that_is_silent_leaves_its_data_unknown(node: Node, present: Lab, wanted: Lab) -> None:
+async def test_unreachable_current_cluster_is_reported_as_data_unknown(node: Node, present: Lab, wanted: Lab) -> None:
     await present.members["m0"].stop()
-    ended = await switched(node, present, wanted.members["m0"].client_url, certificate(wanted))
-    assert ended.reason == "DataUnknown"
-    assert "connection refused" in ended.message
+    result = await switched(node, present, wanted.members["m0"].client_url, certificate(wanted))
+    assert result.reason == "DataUnknown"
+    assert "connection refused" in result.message

@@ -1,4 +1,4 @@
-"""The programs that save and fetch backups, against real etcds and a real S3 server."""
+"""Tests the backup save and fetch programs against real etcd clusters and a real S3 server."""
 
 import asyncio
 import contextlib
@@ -41,7 +41,7 @@ def s3(tmp_path_factory: pytest.TempPathFactory) -> Iterator[S3Server]:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Program:
-    """How a program ended."""
+    """Exit code, result file content, and peak memory of a finished program."""
 
     code: int
     said: dict[str, Any]
@@ -50,24 +50,26 @@ class Program:
     @property
     def done(self) -> dict[str, Any]:
         assert self.code == 0, self.said
-        told: dict[str, Any] = self.said["done"]
-        return told
+        result: dict[str, Any] = self.said["done"]
+        return result
 
 
 def environment(
     store: Mapping[str, Any], name: str, folder: Path, keys: Mapping[str, str], ca: bytes
 ) -> dict[str, str]:
-    """What the pod's container would have, with its files in a folder."""
+    """Return the backup container's environment, with its mounted files redirected to `folder`."""
     access = store_access(Store.model_validate(store), name)
     (folder / "ca.crt").write_bytes(ca)
-    told = {
-        each["name"]: str(each["value"]).replace("/store/ca", str(folder)) for each in access.env if "value" in each
+    variables = {
+        variable["name"]: str(variable["value"]).replace("/store/ca", str(folder))
+        for variable in access.env
+        if "value" in variable
     }
-    return {**os.environ, **told, **keys}
+    return {**os.environ, **variables, **keys}
 
 
 async def run(program: str, environ: Mapping[str, str], result: Path, *arguments: str) -> Program:
-    """Run it as its container would."""
+    """Run an agent program in a subprocess, as its container does."""
     return await asyncio.to_thread(_run, program, environ, result, arguments)
 
 
@@ -85,7 +87,7 @@ def _run(program: str, environ: Mapping[str, str], result: Path, arguments: Sequ
 
 @dataclass(slots=True)
 class Bench:
-    """An etcd, a bucket, and the programs between them."""
+    """Runs the backup programs between one etcd cluster and one bucket."""
 
     etcd: Lab
     s3: S3Server
@@ -104,17 +106,17 @@ class Bench:
             "backup": uid,
             "cluster": "a",
             "cluster_id": await self.cluster_id(),
-            "endpoints": {each: member.client_address for each, member in self.etcd.members.items()},
+            "endpoints": {member_name: member.client_address for member_name, member in self.etcd.members.items()},
             "certificate": str(certificate),
             "verify": self.verify,
         }
-        told = {"bucket": BUCKET, "prefix": "tenant-a/", "endpoint": self.s3.url, "caRef": {"name": "ca"}, **differs}
-        environ = environment({"s3": told}, name, self.folder, self.s3.keys, self.s3.authority.cert_pem)
+        s3_spec = {"bucket": BUCKET, "prefix": "tenant-a/", "endpoint": self.s3.url, "caRef": {"name": "ca"}, **differs}
+        environ = environment({"s3": s3_spec}, name, self.folder, self.s3.keys, self.s3.authority.cert_pem)
         return {**environ, TASK_VARIABLE: json.dumps(task)}
 
     async def cluster_id(self) -> str:
         for endpoint in self.etcd.endpoints().values():
-            with contextlib.suppress(EtcdError):  # one that was killed
+            with contextlib.suppress(EtcdError):  # The test may have killed this member.
                 return hex_id((await self.etcd.client.status(endpoint)).cluster_id)
         raise AssertionError("no member runs")
 
@@ -129,7 +131,7 @@ class Bench:
         return self.s3.data / BUCKET / "tenant-a" / name
 
     async def fill(self, count: int, size: int = 1000) -> None:
-        """Keys of so many random bytes each."""
+        """Write `count` keys, each with a value of `size` random bytes."""
         leader = self.etcd.endpoint(await self.etcd.leader())
         for number in range(count):
             await self.etcd.client.put(leader, f"{number:08}".encode(), os.urandom(size), timeout=20)
@@ -143,14 +145,14 @@ async def bench(tmp_path: Path, s3: S3Server) -> AsyncIterator[Bench]:
 
 
 def status_of(snapshot: Path, version: str = NEWEST) -> dict[str, Any]:
-    """What etcd's own tool says of a snapshot."""
+    """Return the output of `etcdutl snapshot status`."""
     program = etcd_program(version, "etcdutl")
-    told = subprocess.run([program, "snapshot", "status", snapshot, "-w", "json"], capture_output=True, check=True)
-    found: dict[str, Any] = json.loads(told.stdout)
-    return found
+    result = subprocess.run([program, "snapshot", "status", snapshot, "-w", "json"], capture_output=True, check=True)
+    status: dict[str, Any] = json.loads(result.stdout)
+    return status
 
 
-async def test_a_backup_comes_back_as_a_snapshot_that_etcd_takes(bench: Bench) -> None:
+async def test_saved_backup_is_fetched_as_a_valid_snapshot(bench: Bench) -> None:
     await bench.fill(30)
     done = (await bench.save("whole")).done
     assert (done["keys"], done["revision"], done["confirmed"], done["verified"]) == (30, 31, True, "Checksum")
@@ -162,7 +164,7 @@ async def test_a_backup_comes_back_as_a_snapshot_that_etcd_takes(bench: Bench) -
     assert status_of(bench.folder / "snapshot.db")["revision"] == 31
 
 
-async def test_a_program_that_is_run_again_finds_its_work_done_and_leaves_that_of_others(bench: Bench) -> None:
+async def test_save_is_idempotent_and_does_not_overwrite_another_backup(bench: Bench) -> None:
     first = (await bench.save("again")).done
     await bench.fill(1)
     assert (await bench.save("again")).done == first
@@ -175,16 +177,18 @@ async def test_a_program_that_is_run_again_finds_its_work_done_and_leaves_that_o
     assert (await bench.fetch("again", bench.folder / "s.db")).done == first
 
 
-async def test_a_name_in_a_bucket_is_given_once(s3: S3Server, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_create_does_not_overwrite_an_existing_object(
+    s3: S3Server, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     for key, value in s3.keys.items():
         monkeypatch.setenv(key, value)
-    told = {"bucket": BUCKET, "endpoint": s3.url, "caRef": {"name": "ca"}}
-    store = open_store(environment({"s3": told}, "taken", tmp_path, s3.keys, s3.authority.cert_pem))
+    s3_spec = {"bucket": BUCKET, "endpoint": s3.url, "caRef": {"name": "ca"}}
+    store = open_store(environment({"s3": s3_spec}, "taken", tmp_path, s3.keys, s3.authority.cert_pem))
     assert [await store.create("taken.json", content) for content in (b"first", b"second")] == [True, False]
     assert await store.get("taken.json") == b"first"
 
 
-async def test_an_etcd_without_a_quorum_is_saved_all_the_same_and_that_is_told(bench: Bench) -> None:
+async def test_backup_without_quorum_is_saved_as_unconfirmed(bench: Bench) -> None:
     await bench.fill(5)
     environ = await bench.environ("rescue")
     for name in ("m0", "m1"):
@@ -201,22 +205,22 @@ async def test_an_etcd_without_a_quorum_is_saved_all_the_same_and_that_is_told(b
         ({}, {"AWS_ACCESS_KEY_ID": "wrong"}, "No user exists"),
     ],
 )
-async def test_what_a_store_refuses_is_told_in_plain_words(
+async def test_store_errors_have_short_messages(
     bench: Bench, differs: dict[str, str], keys: dict[str, str], words: str
 ) -> None:
     environ = await bench.environ("refused", **differs)
-    told = await run("save", {**environ, **keys}, bench.folder / "save.json")
-    assert told.code == AGAIN
-    assert words in told.said["error"]
-    assert len(told.said["error"]) < 200
+    result = await run("save", {**environ, **keys}, bench.folder / "save.json")
+    assert result.code == AGAIN
+    assert words in result.said["error"]
+    assert len(result.said["error"]) < 200
 
 
-async def test_a_server_that_nobody_vouches_for_is_not_trusted(bench: Bench) -> None:
+async def test_untrusted_s3_certificate_is_rejected(bench: Bench) -> None:
     environ = await bench.environ("refused")
     environ["BACKUP_STORE"] = re.sub(r'"ca": "[^"]*", ', "", environ["BACKUP_STORE"])
-    told = await run("save", environ, bench.folder / "save.json")
-    assert told.code == AGAIN
-    assert "signed by nobody who is trusted" in told.said["error"]
+    result = await run("save", environ, bench.folder / "save.json")
+    assert result.code == AGAIN
+    assert "signed by nobody who is trusted" in result.said["error"]
 
 
 @pytest.mark.parametrize(
@@ -227,7 +231,7 @@ async def test_a_server_that_nobody_vouches_for_is_not_trusted(bench: Bench) -> 
         ("gone", "there is no tenant-a/gone.uid.db.zst"),
     ],
 )
-async def test_a_stored_object_that_is_damaged_is_never_fetched(bench: Bench, damage: str, words: str) -> None:
+async def test_fetch_rejects_a_damaged_object(bench: Bench, damage: str, words: str) -> None:
     await bench.fill(50)
     await bench.save(damage)
     data = bench.stored(f"{damage}.uid.db.zst")
@@ -237,26 +241,26 @@ async def test_a_stored_object_that_is_damaged_is_never_fetched(bench: Bench, da
     else:
         content[len(content) // 2] ^= 1
         data.write_bytes(content if damage == "flipped" else content[:-100])
-    told = await bench.fetch(damage, bench.folder / "s.db")
-    assert told.code in (AGAIN, FINAL)
-    assert words in told.said["error"]
+    result = await bench.fetch(damage, bench.folder / "s.db")
+    assert result.code in (AGAIN, FINAL)
+    assert words in result.said["error"]
     assert not (bench.folder / "s.db").exists()
 
 
-async def test_a_member_that_is_killed_in_mid_stream_leaves_nothing_visible(bench: Bench) -> None:
+async def test_member_killed_during_snapshot_leaves_no_partial_backup(bench: Bench) -> None:
     await bench.fill(60, MIB)
     saving = asyncio.create_task(bench.save("torn"))
     follower = await _who_sends(bench)
     await bench.etcd.members[follower].stop()
-    told = await saving
-    assert told.code == AGAIN
-    assert told.said["error"].startswith(follower)
+    result = await saving
+    assert result.code == AGAIN
+    assert result.said["error"].startswith(follower)
     assert not bench.stored("torn.json").exists()
     assert not bench.stored("torn.uid.db.zst").exists()
     assert (await bench.save("torn")).done["member"] != follower
 
 
-async def test_a_member_that_hangs_in_mid_stream_does_not_hold_who_gives_it_up(bench: Bench) -> None:
+async def test_snapshot_from_a_hung_member_can_be_canceled(bench: Bench) -> None:
     await bench.fill(60, MIB)
 
     async def read() -> None:
@@ -266,13 +270,13 @@ async def test_a_member_that_hangs_in_mid_stream_does_not_hold_who_gives_it_up(b
             async for _ in pieces:
                 pass
 
-    async with asyncio.timeout(20):  # `asyncio.run` returns once the thread that reads has ended
+    async with asyncio.timeout(20):  # `asyncio.run` returns only after the reader thread exits.
         with pytest.raises(TimeoutError):
             await asyncio.to_thread(asyncio.run, read())
 
 
 async def _who_sends(bench: Bench) -> str:
-    """The member that has begun to send a snapshot, by its log."""
+    """Wait until a member logs that it is sending a snapshot, and return its name."""
     async with asyncio.timeout(30):
         while True:
             for name, member in bench.etcd.members.items():

@@ -1,4 +1,4 @@
-"""The relay of a backup on a volume and those who read from it, over real connections."""
+"""Tests the relay that serves a backup from a volume, and its clients, over real connections."""
 
 import contextlib
 import ssl
@@ -32,7 +32,7 @@ def certificate(folder: Path, *, of: Authority = PEERS, trusts: Authority = PEER
 
 @contextlib.asynccontextmanager
 async def relaying(store: Folder, tls: str = "") -> AsyncIterator[Relay]:
-    """The backup `nightly`."""
+    """Serve the backup `nightly` and yield a client for it."""
     relay = Relay(token="uid", address="127.0.0.1", certificate=tls, host="a-0.lab.test")
     runner = web.AppRunner(application(store, "nightly", relay.token))
     await runner.setup()
@@ -44,14 +44,14 @@ async def relaying(store: Folder, tls: str = "") -> AsyncIterator[Relay]:
 
 
 @pytest.mark.parametrize("tls", [True, False])
-async def test_a_backup_comes_through_as_etcd_sent_it(tmp_path: Path, tls: bool) -> None:
+async def test_relay_delivers_the_snapshot_unchanged(tmp_path: Path, tls: bool) -> None:
     store, _ = await stored(tmp_path / "store")
     async with relaying(store, certificate(tmp_path / "tls") if tls else "") as relay:
         await fetch(relay, "nightly", tmp_path / "snapshot.db")
     assert (tmp_path / "snapshot.db").read_bytes() == SNAPSHOT
 
 
-async def test_nobody_else_gets_it_and_nobody_gets_anything_else(tmp_path: Path) -> None:
+async def test_relay_rejects_unauthorized_clients_and_other_files(tmp_path: Path) -> None:
     store, _ = await stored(tmp_path / "store")
     await store.put("another.json", b"{}")
     async with relaying(store, certificate(tmp_path / "tls")) as relay:
@@ -67,7 +67,7 @@ async def test_nobody_else_gets_it_and_nobody_gets_anything_else(tmp_path: Path)
                 await reader.get(name)
 
 
-async def test_a_backup_that_is_not_on_the_volume_is_told_so(tmp_path: Path) -> None:
+async def test_missing_backup_is_reported(tmp_path: Path) -> None:
     async with relaying(Folder(tmp_path)) as relay:
         with pytest.raises(FailedError, match="there is no backup nightly"):
             await fetch(relay, "nightly", tmp_path / "snapshot.db")
@@ -82,8 +82,8 @@ class FailsHalfWay(Folder):
         yield whole
 
 
-async def test_a_relay_that_breaks_off_is_not_taken_for_a_damaged_backup(tmp_path: Path) -> None:
-    """That would mark a good backup as failed for ever."""
+async def test_interrupted_transfer_is_not_reported_as_a_damaged_backup(tmp_path: Path) -> None:
+    """Reporting damage would permanently mark a good backup as failed."""
     await stored(tmp_path / "store")
     async with relaying(FailsHalfWay(tmp_path / "store")) as relay:
         with pytest.raises(StoreError, match="did not give it") as failed:

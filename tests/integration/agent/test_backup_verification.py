@@ -1,4 +1,4 @@
-"""A trial restore: the etcd that comes out of a backup is compared with what the member said of its keys."""
+"""Tests verification by test restore, which compares the restored keys with what the source member reported."""
 
 import asyncio
 import json
@@ -24,7 +24,7 @@ from integration.etcd_processes import VERSIONS, Lab, etcd_program, free_ports, 
 
 
 async def saved(etcd: Lab, store: Folder) -> BackupManifest:
-    """A backup of the only member, with the hash of its keys."""
+    """Back up the only member, including the hash of its keys."""
     endpoint = etcd.endpoint("m0")
     certificate = etcd.folder / "client"
     certificate.mkdir(exist_ok=True)
@@ -40,8 +40,8 @@ async def saved(etcd: Lab, store: Folder) -> BackupManifest:
         certificate=str(certificate),
         verify="Restore",
     )
-    told = await save(task, store, etcd.client, Progress())
-    return BackupManifest.parse(json.dumps(told))
+    result = await save(task, store, etcd.client, Progress())
+    return BackupManifest.parse(json.dumps(result))
 
 
 def _pem(etcd: Lab) -> tuple[bytes, bytes, bytes]:
@@ -51,17 +51,17 @@ def _pem(etcd: Lab) -> tuple[bytes, bytes, bytes]:
 
 @asynccontextmanager
 async def restored(folder: Path, version: str) -> AsyncIterator[Endpoint]:
-    """An etcd of its own from `snapshot.db`, as the backup's pod runs it."""
+    """Restore `snapshot.db` and run a standalone etcd on it, as the backup pod does."""
     client, peer = free_ports(2)
     data, url = folder / "restored", f"http://localhost:{peer}"
-    place = [f"--data-dir={data}", f"--initial-cluster=default={url}", f"--initial-advertise-peer-urls={url}"]
+    member_flags = [f"--data-dir={data}", f"--initial-cluster=default={url}", f"--initial-advertise-peer-urls={url}"]
     program = str(etcd_program(version, "etcdutl"))
-    command = [program, "snapshot", "restore", str(folder / "snapshot.db"), *place]
+    command = [program, "snapshot", "restore", str(folder / "snapshot.db"), *member_flags]
     await asyncio.to_thread(subprocess.run, command, check=True, capture_output=True)
     write_identity(folder / "tls")
     serve = [f"--listen-client-urls=https://127.0.0.1:{client}", f"--advertise-client-urls=https://127.0.0.1:{client}"]
     serve += [f"--listen-peer-urls=http://127.0.0.1:{peer}", "--log-level=error", *loopback_tls(str(folder / "tls"))]
-    process = await asyncio.create_subprocess_exec(etcd_program(version), *place, *serve)
+    process = await asyncio.create_subprocess_exec(etcd_program(version), *member_flags, *serve)
     try:
         yield Endpoint(address=f"127.0.0.1:{client}", tls=identity(folder / "tls"))
     finally:
@@ -71,7 +71,9 @@ async def restored(folder: Path, version: str) -> AsyncIterator[Endpoint]:
 
 @pytest.mark.parametrize("version", VERSIONS)
 @pytest.mark.parametrize("compacted", [0, 7, 20], ids=["never compacted", "compacted", "compacted up to now"])
-async def test_what_was_saved_is_what_comes_out(tmp_path: Path, version: str, compacted: int) -> None:
+async def test_verification_accepts_matching_data_and_rejects_a_mismatch(
+    tmp_path: Path, version: str, compacted: int
+) -> None:
     store = Folder(tmp_path / "store")
     async with lab(tmp_path, version) as etcd:
         await etcd.bootstrap(1)

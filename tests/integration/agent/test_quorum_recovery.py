@@ -1,6 +1,6 @@
-"""An etcd that is made of one member's data has every write that was acknowledged and is in that member's log.
+"""Tests that quorum recovery preserves every acknowledged write in the source member's log.
 
-The file and the program are those of the pod that does it, on each version's real etcd.
+The tests use the recovery pod's configuration file and program with a real etcd of each supported version.
 """
 
 import asyncio
@@ -26,12 +26,12 @@ from etcd_operator.core.etcd.model import Endpoint
 from integration.etcd_processes import FAST, VERSIONS, Lab, MemberProcess, lab
 from support.builders import NAMES, blueprint
 
-#: How many writes are acknowledged before a member is lost, and before all are killed.
+#: Number of acknowledged writes before the first member is killed, and before the others are killed.
 SOME, ENOUGH = 100, 300
 
 
 class Writers:
-    """Clients that put keys, several at a time, and know which of them etcd has acknowledged."""
+    """Concurrent clients that write keys and record which writes etcd acknowledged."""
 
     def __init__(self, opened: Lab) -> None:
         self._lab = opened
@@ -39,12 +39,12 @@ class Writers:
         self.acknowledged: set[bytes] = set()
 
     async def write(self, members: Sequence[str], *, until: int, then_kill: Sequence[str]) -> None:
-        """Put through these members; kill those at the very moment when so many writes are acknowledged."""
+        """Write through `members`, and kill `then_kill` as soon as `until` writes are acknowledged."""
 
         async def put(member: str) -> None:
             while len(self.acknowledged) < until:
                 key = b"key-%05d" % next(self._numbers)
-                with contextlib.suppress(EtcdError):  # nobody was told that it is safe
+                with contextlib.suppress(EtcdError):  # An unacknowledged write may be lost.
                     await self._lab.client.put(self._lab.endpoint(member), key, b"value")
                     self.acknowledged.add(key)
                     if len(self.acknowledged) == until:
@@ -55,22 +55,22 @@ class Writers:
 
 
 async def commit(directory: Path) -> None:
-    """Run the program of the pod that makes a member the only one."""
+    """Run the recovery pod's init container program on a data directory."""
     pod = recovery_pod(blueprint(), Recovery(loss="", member="a-0", state="Forcing", revision=0), "operator:1")
     (container,) = pod["spec"]["initContainers"]
-    python, *words, told = container["command"]
-    assert (python, told) == ("python3", NAMES.data_directory("first"))
+    python, *words, data_dir = container["command"]
+    assert (python, data_dir) == ("python3", NAMES.data_directory("first"))
     process = await asyncio.create_subprocess_exec(
         sys.executable, *words, directory, f"--result={directory.parent / 'told'}", env=os.environ
     )
     assert await process.wait() == 0
 
 
-async def forced(opened: Lab, member: MemberProcess, name: str) -> MemberProcess:
-    """Another process on a copy of a member's data, which it serves as the only member."""
-    folder = opened.folder / name
+async def forced(etcd: Lab, member: MemberProcess, name: str) -> MemberProcess:
+    """Start a single-member cluster on a copy of the member's data."""
+    folder = etcd.folder / name
     shutil.copytree(member.folder / "i1", folder / "i1")
-    copy = opened.members[name] = replace(member, name=name, folder=folder, process=None)
+    copy = etcd.members[name] = replace(member, name=name, folder=folder, process=None)
     await commit(folder / "i1")
     text = recovery_file(
         name=member.name,
@@ -88,13 +88,13 @@ async def forced(opened: Lab, member: MemberProcess, name: str) -> MemberProcess
     return copy
 
 
-async def keys(opened: Lab, member: MemberProcess) -> set[bytes]:
-    """All that it serves, as soon as it does."""
+async def keys(etcd: Lab, member: MemberProcess) -> set[bytes]:
+    """Wait until the member serves reads, and return all keys that the test wrote to it."""
     endpoint = Endpoint(address=member.client_address)
     async with asyncio.timeout(30):
         while True:
             try:
-                page = await opened.client.range(endpoint, b"key-", b"key.", limit=10 * ENOUGH)
+                page = await etcd.client.range(endpoint, b"key-", b"key.", limit=10 * ENOUGH)
                 return {pair.key for pair in page.pairs}
             except EtcdError:
                 assert member.process is not None
@@ -103,32 +103,32 @@ async def keys(opened: Lab, member: MemberProcess) -> set[bytes]:
 
 
 @pytest.mark.parametrize("version", VERSIONS)
-async def test_every_acknowledged_write_that_a_member_has_outlives_all_others(tmp_path: Path, version: str) -> None:
-    """Two of three members are left at last, and both have to have a write before it is acknowledged."""
-    async with lab(tmp_path, version) as opened:
-        await opened.bootstrap(3)
-        leader, writers = await opened.leader(), Writers(opened)
-        lost, *left = sorted(opened.members, key=lambda name: name == leader)
+async def test_recovery_preserves_acknowledged_writes_in_the_source_log(tmp_path: Path, version: str) -> None:
+    """With two of three members left, a write is acknowledged only after both have it."""
+    async with lab(tmp_path, version) as etcd:
+        await etcd.bootstrap(3)
+        leader, writers = await etcd.leader(), Writers(etcd)
+        lost, *left = sorted(etcd.members, key=lambda name: name == leader)
         await writers.write([lost, *left], until=SOME, then_kill=[lost])
         await writers.write(left, until=ENOUGH, then_kill=left)
         for name in (lost, *left):
-            member = opened.members[name]
+            member = etcd.members[name]
             await member.exit_code()
             (log,) = (member.folder / "i1/member/wal").glob("*.wal")
-            had = writers.acknowledged & set(re.findall(rb"key-\d{5}", log.read_bytes()))
-            assert name == lost or had == writers.acknowledged
-            copy = await forced(opened, member, f"{name}-alone")
-            assert had - await keys(opened, copy) == set()
+            logged_keys = writers.acknowledged & set(re.findall(rb"key-\d{5}", log.read_bytes()))
+            assert name == lost or logged_keys == writers.acknowledged
+            copy = await forced(etcd, member, f"{name}-alone")
+            assert logged_keys - await keys(etcd, copy) == set()
             await copy.stop()
 
 
 @pytest.mark.parametrize("version", VERSIONS)
-async def test_a_log_that_ends_with_the_members_own_removal_and_a_torn_write(tmp_path: Path, version: str) -> None:
-    """Committed, the removal would end it for good; nobody was told that it is."""
-    async with lab(tmp_path, version) as opened:
-        await opened.bootstrap(1)
-        member = opened.members["m0"]
-        await Writers(opened).write(["m0"], until=SOME, then_kill=["m0"])
+async def test_recovery_tolerates_uncommitted_self_removal_and_a_torn_write(tmp_path: Path, version: str) -> None:
+    """Committing the removal would stop the member permanently, and the removal was never acknowledged."""
+    async with lab(tmp_path, version) as etcd:
+        await etcd.bootstrap(1)
+        member = etcd.members["m0"]
+        await Writers(etcd).write(["m0"], until=SOME, then_kill=["m0"])
         await member.exit_code()
         (path,) = (member.folder / "i1/member/wal").glob("*.wal")
         with path.open("r+b") as segment:
@@ -138,5 +138,5 @@ async def test_a_log_that_ends_with_the_members_own_removal_and_a_torn_write(tmp
             change = message({1: 7, 2: 1, 3: log.member})
             removal = frame(Kind.ENTRY, message({1: 1, 2: log.term, 3: log.index + 1, 4: change}), log.crc)
             segment.write(removal + frame(Kind.ENTRY, b"torn" * 1000, 0)[:1000])
-        copy = await forced(opened, member, "alone")
-        assert len(await keys(opened, copy)) >= SOME
+        copy = await forced(etcd, member, "alone")
+        assert len(await keys(etcd, copy)) >= SOME

@@ -1,4 +1,4 @@
-"""The commands of pods that fill volumes, as their manifests have them, with each version's real programs."""
+"""Runs the commands from the staging pod manifests with the real etcd binaries of each supported version."""
 
 import asyncio
 import os
@@ -29,8 +29,8 @@ MINE = "a-0"
 VALUE = b"a value to be found"
 
 
-def commands(plan: DesiredCluster, volume: Path, operation: str = "rollback") -> dict[str, list[str]]:
-    """By container, on this machine: its folders and ports are others."""
+def commands(desired: DesiredCluster, volume: Path, operation: str = "rollback") -> dict[str, list[str]]:
+    """Return each container's command by container name, with paths and ports rewritten to run locally."""
     restore = Restore(
         id="one",
         wish="",
@@ -42,13 +42,13 @@ def commands(plan: DesiredCluster, volume: Path, operation: str = "rollback") ->
         raised=RAISE,
         source="i1",
     )
-    pod = rollback_pod(plan, restore, plan.spec.version, Place(member=MINE, node="", image="operator:1", mark=""))
+    pod = rollback_pod(desired, restore, desired.spec.version, Place(member=MINE, node="", image="operator:1", mark=""))
     if operation == "recovery":
         recovery = Recovery(loss="", member=MINE, state="Bumping", directory="restored", bump=RAISE)
-        pod = bump_pod(replace(plan, member_records={MINE: MemberRecord(directory_id="i1")}), recovery, "operator:1")
+        pod = bump_pod(replace(desired, member_records={MINE: MemberRecord(directory_id="i1")}), recovery, "operator:1")
     ports = dict(zip(("2379", "2380", "2381"), map(str, free_ports(3)), strict=True))
 
-    def here(container: Manifest) -> list[str]:
+    def local_command(container: Manifest) -> list[str]:
         words = []
         for word in container["command"]:
             for port, free in ports.items():
@@ -56,9 +56,9 @@ def commands(plan: DesiredCluster, volume: Path, operation: str = "rollback") ->
             words.append(word.replace(NAMES.data_root, str(volume)))
         if words[0] == "python3":
             return [sys.executable, *words[1:], f"--result={volume / 'told'}"]
-        return [str(etcd_program(plan.spec.version, Path(words[0]).name)), *words[1:]]
+        return [str(etcd_program(desired.spec.version, Path(words[0]).name)), *words[1:]]
 
-    return {each["name"]: here(each) for each in (*pod["spec"]["initContainers"], *pod["spec"]["containers"])}
+    return {each["name"]: local_command(each) for each in (*pod["spec"]["initContainers"], *pod["spec"]["containers"])}
 
 
 async def run(command: list[str], log: Path) -> None:
@@ -68,19 +68,17 @@ async def run(command: list[str], log: Path) -> None:
 
 
 def garbled(folder: Path) -> None:
-    """The database of a member is not what it was."""
     database = folder / "i1/member/snap/db"
     database.write_bytes(b"\xff" * database.stat().st_size)
 
 
 def overwritten(folder: Path) -> None:
-    """An entry of its log is not what it was."""
     (log,) = (folder / "i1/member/wal").glob("*.wal")
     log.write_bytes(log.read_bytes().replace(VALUE, VALUE[::-1]))
 
 
 async def ready(command: list[str], path: str) -> None:
-    """As the startup probe of the sidecar has it."""
+    """Poll `path` on the command's metrics URL until it succeeds, like the sidecar's startup probe."""
     (url,) = (word.partition("=")[2] for word in command if word.startswith("--listen-metrics-urls="))
     async with asyncio.timeout(30):
         while True:
@@ -91,34 +89,34 @@ async def ready(command: list[str], path: str) -> None:
                 await asyncio.sleep(0.05)
 
 
-async def closed(opened: Lab, name: str) -> None:
-    """Whoever asks needs a user, and an alarm says that the members' data differs."""
-    await opened.enable_auth()
+async def closed(etcd: Lab, name: str) -> None:
+    """Enable authentication and raise a CORRUPT alarm."""
+    await etcd.enable_auth()
     alarm = rpc.AlarmRequest(action=rpc.AlarmRequest.ACTIVATE, memberID=0, alarm=rpc.CORRUPT)
-    await opened.client._call(opened.endpoint(name), "Maintenance", "Alarm", alarm, rpc.AlarmResponse, 5.0)
+    await etcd.client._call(etcd.endpoint(name), "Maintenance", "Alarm", alarm, rpc.AlarmResponse, 5.0)
 
 
-async def killed_after_writes(opened: Lab) -> None:
-    """All at once, before the leader has noted that the last write was committed."""
-    await opened.bootstrap(3)
-    leader = await opened.leader()
+async def killed_after_writes(etcd: Lab) -> None:
+    """Write to a new cluster, then kill all members before the leader records the last write as committed."""
+    await etcd.bootstrap(3)
+    leader = await etcd.leader()
     for number in range(50):
-        await opened.client.put(opened.endpoint(leader), f"key-{number}".encode(), b"value")
-    await closed(opened, leader)
-    await asyncio.gather(*(member.stop() for member in opened.members.values()))
-    opened.members = {leader: opened.members[leader]}
+        await etcd.client.put(etcd.endpoint(leader), f"key-{number}".encode(), b"value")
+    await closed(etcd, leader)
+    await asyncio.gather(*(member.stop() for member in etcd.members.values()))
+    etcd.members = {leader: etcd.members[leader]}
 
 
 @pytest.mark.parametrize("version", VERSIONS)
 @pytest.mark.parametrize("operation", ["rollback", "recovery"])
-async def test_kept_data_comes_back_as_another_etcd_above_all_revisions(
+async def test_retained_data_is_staged_as_a_new_cluster_with_a_bumped_revision(
     tmp_path: Path, version: str, operation: str
 ) -> None:
-    plan = blueprint(cluster_id=None, members=1, version=version, incarnation="restored")
-    async with lab(tmp_path, version) as opened:
-        await killed_after_writes(opened)
-        ((name, member),) = opened.members.items()
-        steps, log = commands(plan, member.folder, operation), member.log
+    desired = blueprint(cluster_id=None, members=1, version=version, incarnation="restored")
+    async with lab(tmp_path, version) as etcd:
+        await killed_after_writes(etcd)
+        ((name, member),) = etcd.members.items()
+        steps, log = commands(desired, member.folder, operation), member.log
         await run(steps["prepare"], log)
         with log.open("ab") as file:
             before = await asyncio.create_subprocess_exec(*steps["before"], stdout=file, stderr=file)
@@ -132,15 +130,15 @@ async def test_kept_data_comes_back_as_another_etcd_above_all_revisions(
         await run(steps["finish"], log)
         assert not (member.folder / "restored.filling").exists()
 
-        fuse = {"initial_cluster": {name: member.peer_url}, "state": "existing"}
-        member.write(opened.tls, data_dir="/var/lib/etcd/restored", **fuse)
+        bootstrap_guard = {"initial_cluster": {name: member.peer_url}, "state": "existing"}
+        member.write(etcd.tls, data_dir="/var/lib/etcd/restored", **bootstrap_guard)
         await member.start()
-        await opened.all_well()
-        client, endpoint = opened.client, opened.endpoint(name)
+        await etcd.all_well()
+        client, endpoint = etcd.client, etcd.endpoint(name)
         status = await client.status(endpoint)
         assert (hex_id(status.cluster_id), hex_id(status.member_id)) == (
-            plan.founding_id,
-            plan.founding_member_id(MINE),
+            desired.founding_id,
+            desired.founding_member_id(MINE),
         )
         hashed = await client.hash_kv(endpoint, status.revision)
         assert status.revision == hashed.compact_revision == RAISE + 51
@@ -153,17 +151,17 @@ async def test_kept_data_comes_back_as_another_etcd_above_all_revisions(
 
 @pytest.mark.parametrize("version", VERSIONS)
 @pytest.mark.parametrize("damage", [garbled, overwritten])
-async def test_damaged_data_of_before_is_known_by_how_etcd_ends_on_it(
+async def test_damaged_pre_restore_data_is_detected_from_the_termination_message(
     tmp_path: Path, version: str, damage: Callable[[Path], None]
 ) -> None:
-    plan = blueprint(cluster_id=None, members=1, version=version, incarnation="restored")
-    async with lab(tmp_path, version) as opened:
-        await opened.bootstrap(1)
-        ((name, member),) = opened.members.items()
-        await opened.client.put(opened.endpoint(name), b"key", VALUE)
+    desired = blueprint(cluster_id=None, members=1, version=version, incarnation="restored")
+    async with lab(tmp_path, version) as etcd:
+        await etcd.bootstrap(1)
+        ((name, member),) = etcd.members.items()
+        await etcd.client.put(etcd.endpoint(name), b"key", VALUE)
         await member.stop(signal.SIGTERM)
         damage(member.folder)
-        steps = commands(plan, member.folder)
+        steps = commands(desired, member.folder)
         await run(steps["prepare"], member.log)
         member.log.write_bytes(b"")
         with member.log.open("ab") as file:
@@ -176,6 +174,6 @@ async def test_damaged_data_of_before_is_known_by_how_etcd_ends_on_it(
                 before.kill()
         ended = {"terminated": {"exitCode": code, "message": member.last_log()}}
         status = {"name": "before", "lastState": ended, "restartCount": 1}
-        found = reading_trouble({"status": {"initContainerStatuses": [status]}})
-        assert found is not None
-        assert found[1], (found, member.last_log())
+        problem = reading_trouble({"status": {"initContainerStatuses": [status]}})
+        assert problem is not None
+        assert problem[1], (problem, member.last_log())

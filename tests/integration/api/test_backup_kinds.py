@@ -1,4 +1,4 @@
-"""EtcdBackupSchedule and EtcdRestore as a real API server takes them: what is refused and with which words."""
+"""Tests validation of EtcdBackupSchedule and EtcdRestore, including the messages, on a real API server."""
 
 import json
 from collections.abc import Iterator
@@ -18,7 +18,7 @@ HERE = {"clusterRef": {"name": "a"}}
 
 @pytest.fixture(scope="module")
 def kubectl(admin_kubeconfig: Path, crds: None) -> Kubectl:
-    """kubectl as an administrator, in a namespace of its own."""
+    """Return an administrator's kubectl for a new namespace."""
     tool = Kubectl(admin_kubeconfig, f"kinds-{uuid4().hex[:8]}")
     tool.ok("create", "namespace", tool.namespace)
     return tool
@@ -78,16 +78,18 @@ CRON = "must be a cron expression of five fields"
         (restore("a" * 43), "<nil>", "metadata.name must have at most 42 characters"),
     ],
 )
-def test_bad_input_is_refused_in_plain_words(kubectl: Kubectl, manifest: Manifest, field: str, message: str) -> None:
+def test_invalid_spec_is_rejected_with_a_clear_message(
+    kubectl: Kubectl, manifest: Manifest, field: str, message: str
+) -> None:
     refused(kubectl.apply(manifest), field, message)
 
 
 @pytest.mark.parametrize("text", ["*/30 * * * *", "0 3 * * mon-fri", "5,35 1-23/2 1 jan,jul *", "@daily"])
-def test_cron_expressions_are_taken_as_people_write_them(kubectl: Kubectl, text: str) -> None:
+def test_common_cron_expressions_are_accepted(kubectl: Kubectl, text: str) -> None:
     kubectl.ok("apply", "-f", "-", stdin=schedule(schedule=text))
 
 
-def test_a_schedule_has_defaults_that_keep_everything(kubectl: Kubectl) -> None:
+def test_schedule_defaults_retain_all_backups(kubectl: Kubectl) -> None:
     kubectl.ok("apply", "-f", "-", stdin=schedule())
     spec = json.loads(kubectl.ok("get", "etcdsched", "a", "-o", "json"))["spec"]
     assert (spec["timeZone"], spec["verify"], spec["concurrencyPolicy"]) == ("UTC", "Checksum", "Forbid")
@@ -104,7 +106,7 @@ def test_a_schedule_has_defaults_that_keep_everything(kubectl: Kubectl) -> None:
         (restore(newCluster={"name": "b"}), {"newCluster": {"name": "c"}}, "spec.newCluster.name", "is immutable"),
     ],
 )
-def test_what_a_schedule_or_a_restore_is_about_stays(
+def test_source_and_target_are_immutable(
     kubectl: Kubectl, before: Manifest, after: Manifest, field: str, message: str
 ) -> None:
     kubectl.ok("apply", "-f", "-", stdin=before)
@@ -112,29 +114,29 @@ def test_what_a_schedule_or_a_restore_is_about_stays(
     refused(kubectl(*patch), field, message)
 
 
-def test_a_restore_can_be_taken_back_and_go_on_without_a_snapshot(kubectl: Kubectl) -> None:
+def test_rollback_and_safety_snapshot_are_mutable(kubectl: Kubectl) -> None:
     kubectl.ok("apply", "-f", "-", stdin=restore())
     changes = {"spec": {"rollback": True, "safetySnapshot": False}}
     kubectl.ok("patch", "etcdrestore", "a", "--type=merge", "--patch", json.dumps(changes))
 
 
-def test_the_spec_of_a_new_cluster_is_kept_as_written(kubectl: Kubectl) -> None:
+def test_new_cluster_spec_is_stored_unchanged(kubectl: Kubectl) -> None:
     spec = {"members": 5, "options": {"extra": {"pre-vote": True}}}
     kubectl.ok("apply", "-f", "-", stdin=restore(newCluster={"name": "b", "spec": spec}))
-    found = json.loads(kubectl.ok("get", "etcdrestore", "a", "-o", "json"))
-    assert found["spec"]["newCluster"]["spec"] == spec
+    live = json.loads(kubectl.ok("get", "etcdrestore", "a", "-o", "json"))
+    assert live["spec"]["newCluster"]["spec"] == spec
 
 
-def test_the_columns_tell_at_a_glance(kubectl: Kubectl) -> None:
+def test_printer_columns_show_the_status(kubectl: Kubectl) -> None:
     kubectl.ok("apply", "-f", "-", stdin=schedule())
     kubectl.ok("apply", "-f", "-", stdin=restore())
-    told = {
+    schedule_status = {
         "summary": "Waiting",
         "sizeTrend": "+12% in 7d",
         "lastBackup": {"name": "x", "time": "2026-11-21T09:00:00Z"},
     }
     status = ["--subresource=status", "--type=merge", "--patch"]
-    kubectl.ok("patch", "etcdsched", "a", *status, json.dumps({"status": told}))
+    kubectl.ok("patch", "etcdsched", "a", *status, json.dumps({"status": schedule_status}))
     kubectl.ok("patch", "etcdrestore", "a", *status, json.dumps({"status": {"cluster": "a", "summary": "Done"}}))
     head, row = kubectl.ok("get", "etcdsched").splitlines()
     assert head.split() == ["NAME", "CLUSTER", "SCHEDULE", "LAST", "SIZE", "TREND", "STATUS", "AGE"]

@@ -1,4 +1,4 @@
-"""EtcdCluster as a real API server takes it: what is refused and with which words, defaults, columns, documentation."""
+"""Tests the EtcdCluster CRD on a real API server: validation, defaults, printer columns, and descriptions."""
 
 import json
 from collections.abc import Callable, Iterator
@@ -34,19 +34,19 @@ NONE = "must be 1, 3, 5 or 7: to stop an etcd and keep its data"
 
 
 class Kubectl(AnyKubectl):
-    """kubectl as a user of EtcdClusters has it."""
+    """Adds shortcuts to read and patch EtcdClusters."""
 
     def patch(self, name: str, patch: dict[str, Any]) -> Done:
         return self("patch", "etcd", name, "--type=merge", "--patch", json.dumps(patch))
 
     def read(self, name: str) -> dict[str, Any]:
-        found: dict[str, Any] = json.loads(self.ok("get", "etcd", name, "-o", "json"))
-        return found
+        live: dict[str, Any] = json.loads(self.ok("get", "etcd", name, "-o", "json"))
+        return live
 
 
 @pytest.fixture(scope="module")
 def kubectl(admin_kubeconfig: Path, crds: None) -> Iterator[Kubectl]:
-    """kubectl as an administrator, in a namespace that holds no EtcdCluster afterwards."""
+    """Yield an administrator's kubectl for a new namespace, and delete its EtcdClusters afterward."""
     tool = Kubectl(admin_kubeconfig, NAMESPACE)
     tool.ok("create", "namespace", NAMESPACE)
     yield tool
@@ -62,7 +62,7 @@ Created = Callable[..., str]
 
 @pytest.fixture
 def created(kubectl: Kubectl) -> Created:
-    """Make an EtcdCluster; gives its name."""
+    """Return a function that creates an EtcdCluster and returns its name."""
 
     def create(**spec: Any) -> str:
         name = f"test-{uuid4().hex[:8]}"
@@ -72,7 +72,7 @@ def created(kubectl: Kubectl) -> Created:
     return create
 
 
-def test_the_crd_is_accepted_without_a_warning_and_its_names_are_granted(kubectl: Kubectl) -> None:
+def test_crd_is_established_without_warnings(kubectl: Kubectl) -> None:
     kubectl.ok("apply", "--server-side", "--force-conflicts", "--warnings-as-errors", "-f", str(CRDS))
     kubectl.ok("wait", "--for=condition=Established", "--timeout=30s", "-f", str(CRDS))
     crd = json.loads(kubectl.ok("get", "crd", "etcdclusters.externaletcd.io", "-o", "json"))
@@ -90,7 +90,7 @@ def test_an_empty_spec_becomes_a_three_member_cluster(kubectl: Kubectl, created:
     assert "autoCompaction" not in spec["options"]
 
 
-def test_a_manifest_without_a_spec_is_one_too(kubectl: Kubectl, created: Created) -> None:
+def test_missing_spec_is_defaulted(kubectl: Kubectl, created: Created) -> None:
     name = created()
     assert (
         kubectl("patch", "etcd", name, "--type=json", "--patch", '[{"op": "remove", "path": "/spec"}]').returncode == 0
@@ -113,20 +113,20 @@ def test_odd_sizes_are_accepted(kubectl: Kubectl, created: Created, members: int
 @pytest.mark.parametrize(
     ("members", "message"), [(0, NONE), (2, EVEN), (4, EVEN), (6, EVEN), (8, MANY), (9, MANY), (-1, NONE)]
 )
-def test_other_sizes_are_refused_however_they_come(
+def test_invalid_sizes_are_rejected_by_apply_patch_and_scale(
     kubectl: Kubectl, created: Created, members: int, message: str
 ) -> None:
     name = created(members=3)
     refused(kubectl.apply(manifest(f"{name}-new", members=members)), "spec.members", message)
     refused(kubectl.apply(manifest(name, members=members)), "spec.members", message)
     refused(kubectl.patch(name, {"spec": {"members": members}}), "spec.members", message)
-    if members >= 0:  # kubectl itself knows no negative replicas
+    if members >= 0:  # kubectl rejects negative replicas on the client side.
         refused(kubectl("scale", f"etcd/{name}", f"--replicas={members}"), "spec.members", message)
     assert kubectl.read(name)["spec"]["members"] == 3
 
 
 @pytest.mark.parametrize(("spec", "field", "message"), BAD_FIELDS.values(), ids=BAD_FIELDS)
-def test_bad_input_is_refused_in_plain_words_however_it_comes(
+def test_invalid_spec_is_rejected_by_apply_and_patch(
     kubectl: Kubectl, created: Created, spec: dict[str, Any], field: str, message: str
 ) -> None:
     name = created()
@@ -135,7 +135,7 @@ def test_bad_input_is_refused_in_plain_words_however_it_comes(
 
 
 @pytest.mark.parametrize("spec", GOOD_FIELDS.values(), ids=GOOD_FIELDS)
-def test_good_input_is_kept_as_written(kubectl: Kubectl, created: Created, spec: dict[str, Any]) -> None:
+def test_valid_spec_is_stored_unchanged(kubectl: Kubectl, created: Created, spec: dict[str, Any]) -> None:
     def contained(part: Any, whole: Any) -> bool:
         if isinstance(part, dict):
             return all(name in whole and contained(value, whole[name]) for name, value in part.items())
@@ -147,13 +147,13 @@ def test_good_input_is_kept_as_written(kubectl: Kubectl, created: Created, spec:
 
 
 def found(kubectl: Kubectl, name: str) -> None:
-    """Write into the status that the etcd was founded."""
+    """Record a completed bootstrap in the status."""
     status = {"status": {"bootstrap": {"clusterID": "5eca1e5034949cd5", "incarnation": "299e9fb660"}}}
     kubectl.ok("patch", "etcd", name, "--subresource=status", "--type=merge", "-p", json.dumps(status))
 
 
 @pytest.mark.parametrize(("before", "after", "field", "message"), IMMUTABLE.values(), ids=IMMUTABLE)
-def test_what_cannot_change_says_so(
+def test_changes_to_immutable_fields_are_rejected(
     kubectl: Kubectl, created: Created, before: dict[str, Any], after: dict[str, Any], field: str, message: str
 ) -> None:
     name = created(**before)
@@ -161,13 +161,13 @@ def test_what_cannot_change_says_so(
     refused(kubectl.patch(name, {"spec": after}), field, message)
 
 
-def test_the_class_can_be_corrected_until_the_etcd_was_founded(kubectl: Kubectl, created: Created) -> None:
+def test_storage_class_is_mutable_before_bootstrap(kubectl: Kubectl, created: Created) -> None:
     name = created(storage={"storageClassName": "typo"})
     assert kubectl.patch(name, {"spec": {"storage": {"storageClassName": "fast"}}}).returncode == 0
     assert kubectl.read(name)["spec"]["storage"]["storageClassName"] == "fast"
 
 
-def test_a_volume_may_shrink_until_the_etcd_was_founded_and_a_tmpfs_always(kubectl: Kubectl, created: Created) -> None:
+def test_storage_can_shrink_before_bootstrap_or_with_memory_medium(kubectl: Kubectl, created: Created) -> None:
     smaller = {"spec": {"storage": {"size": "8Gi"}}}
     assert kubectl.patch(created(storage={"size": "800Gi"}), smaller).returncode == 0
     name = created(storage={"size": "800Gi", "medium": "Memory"})
@@ -175,7 +175,7 @@ def test_a_volume_may_shrink_until_the_etcd_was_founded_and_a_tmpfs_always(kubec
     assert kubectl.patch(name, smaller).returncode == 0
 
 
-def test_a_minor_version_cannot_be_skipped_once_the_etcd_was_founded(kubectl: Kubectl, created: Created) -> None:
+def test_minor_version_cannot_be_skipped_after_bootstrap(kubectl: Kubectl, created: Created) -> None:
     name = created(version="3.5.35")
     assert kubectl.patch(name, {"spec": {"version": "3.7.3"}}).returncode == 0, "nothing runs yet"
     assert kubectl.patch(name, {"spec": {"version": "3.5.35"}}).returncode == 0
@@ -191,7 +191,7 @@ def test_a_minor_version_cannot_be_skipped_once_the_etcd_was_founded(kubectl: Ku
     assert "cannot skip a minor version" in done.stderr
 
 
-def test_a_patch_that_is_too_old_is_upgraded_first(kubectl: Kubectl, created: Created) -> None:
+def test_minor_upgrade_requires_a_recent_patch_version(kubectl: Kubectl, created: Created) -> None:
     name = created(version="3.5.20")
     found(kubectl, name)
     for runs, asked, through in (("3.5.20", "3.6.16", "3.5.35"), ("3.6.9", "3.7.3", "3.6.16")):
@@ -205,7 +205,7 @@ def test_a_patch_that_is_too_old_is_upgraded_first(kubectl: Kubectl, created: Cr
         assert kubectl.patch(name, {"spec": {"version": asked}}).returncode == 0
 
 
-def test_a_version_that_was_refused_can_be_withdrawn_in_one_step(kubectl: Kubectl, created: Created) -> None:
+def test_version_can_return_to_the_running_version_in_one_step(kubectl: Kubectl, created: Created) -> None:
     name = created(version="3.7.3")
     found(kubectl, name)
     status = json.dumps({"status": {"version": "3.7.3"}})
@@ -225,7 +225,7 @@ def test_a_version_that_was_refused_can_be_withdrawn_in_one_step(kubectl: Kubect
         ({"resources": {"requests": {"cpu": "1"}}}, {"resources": None}),
     ],
 )
-def test_what_can_change_does(
+def test_changes_to_mutable_fields_are_accepted(
     kubectl: Kubectl, created: Created, before: dict[str, Any], after: dict[str, Any]
 ) -> None:
     done = kubectl.patch(created(**before), {"spec": after})
@@ -233,7 +233,7 @@ def test_what_can_change_does(
 
 
 @pytest.mark.parametrize("name", ["9lives", "a.b", "a" * 49])
-def test_a_name_that_makes_no_service_is_refused(kubectl: Kubectl, name: str) -> None:
+def test_name_that_is_invalid_for_a_service_is_rejected(kubectl: Kubectl, name: str) -> None:
     done = kubectl.apply(manifest(name))
     assert done.returncode != 0
     assert "metadata.name must be lower case letters" in done.stderr
@@ -292,13 +292,13 @@ STATUS = EtcdClusterStatus(
 ).model_dump(by_alias=True, exclude_none=True, mode="json")
 
 
-def test_no_field_of_the_status_is_lost(kubectl: Kubectl, created: Created) -> None:
+def test_status_fields_are_not_pruned(kubectl: Kubectl, created: Created) -> None:
     name = created()
     kubectl.ok("patch", "etcd", name, "--subresource=status", "--type=merge", "--patch", json.dumps({"status": STATUS}))
     assert kubectl.read(name)["status"] == STATUS
 
 
-def test_the_columns_show_the_status_and_scale_reads_it(kubectl: Kubectl, created: Created) -> None:
+def test_printer_columns_and_scale_subresource_show_the_status(kubectl: Kubectl, created: Created) -> None:
     name = created()
     kubectl.ok("patch", "etcd", name, "--subresource=status", "--type=merge", "--patch", json.dumps({"status": STATUS}))
     header, row = kubectl.ok("get", "etcd", name).splitlines()
@@ -310,19 +310,19 @@ def test_the_columns_show_the_status_and_scale_reads_it(kubectl: Kubectl, create
     assert scale["status"] == {"replicas": 3, "selector": "externaletcd.io/cluster=tenant-a"}
 
 
-def test_a_user_cannot_write_the_status_by_the_way(kubectl: Kubectl, created: Created) -> None:
+def test_patch_of_the_main_resource_ignores_status(kubectl: Kubectl, created: Created) -> None:
     name = created()
     assert kubectl.patch(name, {"status": STATUS}).returncode == 0
     assert "status" not in kubectl.read(name)
 
 
 @pytest.mark.parametrize("name", ["etcd", "etcdcluster", "etcdclusters", "externaletcd"])
-def test_the_kind_is_found_under_its_names(kubectl: Kubectl, created: Created, name: str) -> None:
+def test_kubectl_get_accepts_all_resource_names(kubectl: Kubectl, created: Created, name: str) -> None:
     created()
     assert "MEMBERS" in kubectl.ok("get", name)
 
 
-def test_explain_reads_like_documentation(kubectl: Kubectl) -> None:
+def test_kubectl_explain_shows_descriptions(kubectl: Kubectl) -> None:
     whole = kubectl.ok("explain", "etcd.spec", "--recursive")
     assert "<no description>" not in kubectl.ok("explain", "etcd.spec")
     assert "quotaBackendBytes" in whole

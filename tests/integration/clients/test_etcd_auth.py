@@ -1,6 +1,6 @@
-"""What the operator relies on when etcd's authentication is enabled.
+"""Tests the etcd behavior that the operator relies on when authentication is enabled.
 
-`test_backup_trial.py` and `test_filling_pods.py` cover backups, test restores and rollbacks with authentication.
+`test_backup_verification.py` and `test_restore_staging.py` cover backups, test restores, and rollbacks with it enabled.
 """
 
 import asyncio

@@ -1,4 +1,4 @@
-"""The client and the probe against three real members with TLS both ways."""
+"""Tests the etcd client and the probe against real members with mutual TLS."""
 
 import asyncio
 import dataclasses
@@ -25,9 +25,9 @@ T = TypeVar("T")
 
 @pytest.fixture
 async def three(tmp_path: Path) -> AsyncIterator[Lab]:
-    async with lab(tmp_path) as opened:
-        await opened.bootstrap(3)
-        yield opened
+    async with lab(tmp_path) as etcd:
+        await etcd.bootstrap(3)
+        yield etcd
 
 
 async def refused_with(kind: Kind, endpoint: Endpoint, client: EtcdClient) -> str:
@@ -38,45 +38,45 @@ async def refused_with(kind: Kind, endpoint: Endpoint, client: EtcdClient) -> st
 
 
 @pytest.mark.parametrize("version", VERSIONS)
-async def test_a_healthy_cluster_is_told_in_full(tmp_path: Path, version: str) -> None:
-    async with lab(tmp_path, version) as opened:
-        await opened.bootstrap(3)
-        answers = await ask(opened.client, opened.endpoints())
+async def test_probe_reports_the_full_status_of_a_healthy_cluster(tmp_path: Path, version: str) -> None:
+    async with lab(tmp_path, version) as etcd:
+        await etcd.bootstrap(3)
+        answers = await ask(etcd.client, etcd.endpoints())
         reports = [answer.status for answer in answers.values() if answer.status]
         lists = [answer.members for answer in answers.values() if answer.members]
         assert len(reports) == len(lists) == 3
         assert all(answer.linearizable and answer.error is None for answer in answers.values())
-        assert len({report.cluster_id for report in reports} | {found.cluster_id for found in lists}) == 1
+        assert len({report.cluster_id for report in reports} | {member_list.cluster_id for member_list in lists}) == 1
         assert {report.version for report in reports} == {version}
         assert [report.is_leader for report in reports].count(True) == 1
         assert lists[0] == lists[1] == lists[2]
-        assert {member.name: member.peer_urls[0] for member in lists[0].members} == opened.urls()
+        assert {member.name: member.peer_urls[0] for member in lists[0].members} == etcd.urls()
         assert {member.id for member in lists[0].voters} == {report.member_id for report in reports}
         for report in reports:
             assert report.db_size >= report.db_size_in_use > 0
             assert report.raft_index >= report.raft_applied_index > 0
             if minor(version) == "3.5":
                 assert (report.db_quota, report.storage_version) == (None, None)
-            else:  # a new cluster's storage is 3.5's for up to 5 s
+            else:  # A new cluster reports storage version 3.5 for up to 5 seconds.
                 assert report.db_quota == 2**31
                 assert report.storage_version in ("3.5.0", f"{minor(version)}.0")
-        assert await opened.client.alarms(opened.endpoint("m0")) == ()
-        hashes = {await hash_of(opened, name) for name in opened.members}
+        assert await etcd.client.alarms(etcd.endpoint("m0")) == ()
+        hashes = {await hash_of(etcd, name) for name in etcd.members}
         assert len(hashes) == 1
 
 
-async def hash_of(opened: Lab, name: str) -> int:
-    return (await opened.client.hash_kv(opened.endpoint(name))).hash
+async def hash_of(etcd: Lab, name: str) -> int:
+    return (await etcd.client.hash_kv(etcd.endpoint(name))).hash
 
 
 def why_silent(answer: Answer) -> Kind:
-    """The error of a member that gave no report."""
+    """Assert that the member returned no status, and return the kind of its error."""
     assert answer.status is None
     assert answer.error is not None
     return answer.error.kind
 
 
-async def test_a_member_that_hangs_is_unknown_and_a_member_that_is_gone_is_refused(three: Lab) -> None:
+async def test_hung_member_times_out_and_stopped_member_refuses_connections(three: Lab) -> None:
     leader = await three.leader()
     hung, gone = (name for name in three.members if name != leader)
     three.members[hung].freeze()
@@ -97,7 +97,7 @@ async def test_a_member_that_hangs_is_unknown_and_a_member_that_is_gone_is_refus
     assert answers[hung].linearizable
 
 
-async def test_without_a_quorum_the_survivor_says_so_and_tells_its_own_list(three: Lab) -> None:
+async def test_member_without_quorum_reports_no_leader_and_its_local_member_list(three: Lab) -> None:
     leader = await three.leader()
     others = [name for name in three.members if name != leader]
     await asyncio.gather(*(three.members[name].stop() for name in others))
@@ -117,8 +117,8 @@ async def test_without_a_quorum_the_survivor_says_so_and_tells_its_own_list(thre
     await three.all_well()
 
 
-async def test_a_member_that_restarts_without_a_quorum_is_unknown(three: Lab) -> None:
-    """etcd accepts no client before it has found a leader, so such a member hangs instead of answering."""
+async def test_member_restarted_without_quorum_times_out(three: Lab) -> None:
+    """etcd accepts no clients until it has found a leader, so requests to this member hang."""
     for member in three.members.values():
         await member.stop()
     await three.members["m0"].start()
@@ -173,7 +173,7 @@ async def test_a_learner_is_added_caught_up_and_promoted(three: Lab) -> None:
 
 
 async def past(kind: Kind, change: Callable[[], Awaitable[T]]) -> T:
-    """Repeat while etcd answers with that error; `unhealthy_cluster` it says for 5 s after voters connected."""
+    """Retry while etcd fails with `kind`. etcd returns `unhealthy_cluster` for 5 seconds after voters connect."""
     async with asyncio.timeout(20):
         while True:
             try:
@@ -184,7 +184,7 @@ async def past(kind: Kind, change: Callable[[], Awaitable[T]]) -> T:
             await asyncio.sleep(0.05)
 
 
-async def test_the_lead_moves_to_whom_it_is_told(three: Lab) -> None:
+async def test_move_leader_transfers_leadership_to_the_target(three: Lab) -> None:
     leader = await three.leader()
     follower = next(name for name in three.members if name != leader)
     target = await three.client.status(three.endpoint(follower))
@@ -198,42 +198,42 @@ async def test_the_lead_moves_to_whom_it_is_told(three: Lab) -> None:
     assert raised.value.kind == "bad_transferee"
 
 
-async def test_a_full_quota_is_an_alarm_that_can_be_disarmed(tmp_path: Path) -> None:
-    async with lab(tmp_path) as opened:
-        await opened.bootstrap(1, options=dataclasses.replace(FAST, quota_bytes=2 * 1024 * 1024))
-        endpoint = opened.endpoint("m0")
+async def test_exceeded_quota_raises_an_alarm_that_can_be_disarmed(tmp_path: Path) -> None:
+    async with lab(tmp_path) as etcd:
+        await etcd.bootstrap(1, options=dataclasses.replace(FAST, quota_bytes=2 * 1024 * 1024))
+        endpoint = etcd.endpoint("m0")
         with pytest.raises(EtcdError) as raised:
-            await fill(opened, endpoint)
+            await fill(etcd, endpoint)
         assert raised.value.kind == "no_space"
-        report = await opened.client.status(endpoint)
+        report = await etcd.client.status(endpoint)
         assert report.db_quota == 2 * 1024 * 1024
         assert any("NOSPACE" in error for error in report.errors)
-        (alarm,) = await opened.client.alarms(endpoint)
+        (alarm,) = await etcd.client.alarms(endpoint)
         assert (alarm.kind, alarm.member_id) == (AlarmKind.NOSPACE, report.member_id)
-        assert await opened.client.get(endpoint, b"k0") == b"v" * 1024 * 1024, "reads go on"
-        await opened.client.disarm(endpoint, alarm)
-        assert await opened.client.alarms(endpoint) == ()
+        assert await etcd.client.get(endpoint, b"k0") == b"v" * 1024 * 1024, "reads go on"
+        await etcd.client.disarm(endpoint, alarm)
+        assert await etcd.client.alarms(endpoint) == ()
 
 
-async def fill(opened: Lab, endpoint: Endpoint) -> None:
-    """Write until etcd refuses. It learns of its size only when it commits, each 100 ms: a dozen writes may slip by."""
+async def fill(etcd: Lab, endpoint: Endpoint) -> None:
+    """Write until etcd refuses. It updates its size only on commit, every 100 ms, so a dozen extra writes may pass."""
     for number in range(200):
-        await opened.client.put(endpoint, b"k%d" % number, b"v" * 1024 * 1024)
+        await etcd.client.put(endpoint, b"k%d" % number, b"v" * 1024 * 1024)
 
 
 async def test_certificates_are_checked_on_both_sides(three: Lab) -> None:
     good = three.endpoint("m0")
     assert good.tls is not None
-    stranger = new_authority("stranger", datetime.now(UTC))
+    other_ca = new_authority("stranger", datetime.now(UTC))
     other = issue(
-        stranger,
+        other_ca,
         common_name="root",
         now=datetime.now(UTC),
         lifetime=timedelta(days=1),
         server=False,
         client=True,
     )
-    untrusted = dataclasses.replace(good, tls=dataclasses.replace(good.tls, ca=stranger.cert_pem))
+    untrusted = dataclasses.replace(good, tls=dataclasses.replace(good.tls, ca=other_ca.cert_pem))
     foreign = dataclasses.replace(good, tls=dataclasses.replace(good.tls, cert=other.cert_pem, key=other.key_pem))
     nameless = dataclasses.replace(good, server_name="m0.elsewhere.test")
     plain_port = dataclasses.replace(good, address=f"127.0.0.1:{three.members['m0'].ports[2]}")
@@ -246,51 +246,51 @@ async def test_certificates_are_checked_on_both_sides(three: Lab) -> None:
     assert (await three.client.status(by_name)).version == NEWEST
 
 
-async def test_no_connection_is_kept_to_a_resting_cluster(tmp_path: Path) -> None:
+async def test_idle_connections_are_closed(tmp_path: Path) -> None:
     counted: Counter[tuple[str, str]] = Counter()
 
     def count(method: str, outcome: str) -> None:
         counted[method, outcome] += 1
 
-    async with lab(tmp_path, count=count, idle=0.3) as opened:
-        await opened.bootstrap(1)
-        port = opened.members["m0"].ports[0]
-        await opened.client.status(opened.endpoint("m0"))
-        assert opened.client.open_connections == 1
+    async with lab(tmp_path, count=count, idle=0.3) as etcd:
+        await etcd.bootstrap(1)
+        port = etcd.members["m0"].ports[0]
+        await etcd.client.status(etcd.endpoint("m0"))
+        assert etcd.client.open_connections == 1
         assert established(port) > 0
-        await until(lambda: not opened.client.open_connections and not established(port), within=5)
-        await opened.client.status(opened.endpoint("m0"))
+        await until(lambda: not etcd.client.open_connections and not established(port), within=5)
+        await etcd.client.status(etcd.endpoint("m0"))
         assert counted["Status", "ok"] >= 3
         assert counted["MemberList", "ok"] >= 1
 
 
-async def test_a_failed_connection_is_not_dialled_again_behind_our_back(tmp_path: Path) -> None:
-    """Nothing but the caller decides when a member is asked; a listener counts who comes."""
-    dialled = 0
+async def test_failed_connection_is_not_retried_in_the_background(tmp_path: Path) -> None:
+    """Only the caller decides when to contact a member. A listener counts the connection attempts."""
+    attempts = 0
 
-    async def slam(_: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        nonlocal dialled
-        dialled += 1
+    async def close_connection(_: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        nonlocal attempts
+        attempts += 1
         writer.close()
 
-    server = await asyncio.start_server(slam, "127.0.0.1", 0)
+    server = await asyncio.start_server(close_connection, "127.0.0.1", 0)
     endpoint = Endpoint(address=f"127.0.0.1:{server.sockets[0].getsockname()[1]}")
     async with server, EtcdClient() as client:
         await refused_with("unavailable", endpoint, client)
         assert client.open_connections == 0
-        once = dialled
-        await asyncio.sleep(1)  # three back-offs of gRPC's
-        assert dialled == once
+        once = attempts
+        await asyncio.sleep(1)  # Covers three gRPC backoff intervals.
+        assert attempts == once
 
 
 def established(port: int) -> int:
-    """How many connections the kernel holds to that local port (state 01 of /proc/net/tcp and tcp6)."""
+    """Count the established connections to a local port (state 01 in /proc/net/tcp and tcp6)."""
     lines = [line for name in ("tcp", "tcp6") for line in Path("/proc/net", name).read_text().splitlines()[1:]]
     fields = [line.split() for line in lines]
     return sum(1 for field in fields if field[2].endswith(f":{port:04X}") and field[3] == "01")
 
 
-async def test_the_budget_holds_whatever_the_members_do(three: Lab) -> None:
+async def test_probe_keeps_its_time_budget_when_all_members_hang(three: Lab) -> None:
     for member in three.members.values():
         member.freeze()
     began = time.monotonic()

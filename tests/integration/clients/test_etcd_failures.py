@@ -1,4 +1,4 @@
-"""Real members run into each failure, on every supported version; judged from what Kubernetes would keep of the log."""
+"""Provokes failures in real members of each version, and classifies them from the log tail that Kubernetes keeps."""
 
 import asyncio
 import contextlib
@@ -20,17 +20,17 @@ from integration.etcd_processes import FAST, VERSIONS, Lab, MemberProcess, lab
 
 @pytest.fixture(params=VERSIONS)
 async def one(tmp_path: Path, request: pytest.FixtureRequest) -> AsyncIterator[Lab]:
-    """A cluster of one whose member has stopped, its file being the fuse."""
-    async with lab(tmp_path, request.param) as opened:
-        await opened.bootstrap(1)
-        await opened.client.put(opened.endpoint("m0"), b"k", b"v")
-        await opened.members["m0"].stop(signal.SIGTERM)
-        fuse(opened, opened.members["m0"])
-        yield opened
+    """Yield a stopped single-member cluster whose configuration file has the bootstrap guard."""
+    async with lab(tmp_path, request.param) as etcd:
+        await etcd.bootstrap(1)
+        await etcd.client.put(etcd.endpoint("m0"), b"k", b"v")
+        await etcd.members["m0"].stop(signal.SIGTERM)
+        fuse(etcd, etcd.members["m0"])
+        yield etcd
 
 
-def fuse(opened: Lab, member: MemberProcess, options: Options = FAST) -> None:
-    member.write(opened.tls, initial_cluster={member.name: member.peer_url}, state="existing", options=options)
+def fuse(etcd: Lab, member: MemberProcess, options: Options = FAST) -> None:
+    member.write(etcd.tls, initial_cluster={member.name: member.peer_url}, state="existing", options=options)
 
 
 async def last_words(member: MemberProcess) -> tuple[Kind, str]:
@@ -41,49 +41,49 @@ async def last_words(member: MemberProcess) -> tuple[Kind, str]:
     return failure.kind, failure.sentence
 
 
-async def test_the_fuse_holds_and_data_goes_on(one: Lab) -> None:
+async def test_bootstrap_guard_allows_a_restart_only_with_data(one: Lab) -> None:
     member = one.members["m0"]
     await member.start()
     await one.all_well()
     assert await one.client.get(one.endpoint("m0"), b"k") == b"v", "on its data a restart ignores the list"
     await member.stop()
     shutil.rmtree(member.folder / "i1")
-    for _ in range(2):  # a directory that etcd has begun to fill must not pass for data the next time
-        kind, sentence = await last_words(member)
-        assert kind == "fuse", sentence
+    for _ in range(2):  # The second start must not mistake files left by the first for member data.
+        kind, message = await last_words(member)
+        assert kind == "fuse", message
 
 
 @pytest.mark.parametrize("version", VERSIONS)
-async def test_the_fuse_holds_in_a_cluster_of_three(tmp_path: Path, version: str) -> None:
-    async with lab(tmp_path, version) as opened:
-        await opened.bootstrap(3)
-        emptied = opened.members["m2"]
+async def test_bootstrap_guard_stops_an_emptied_member_of_a_three_member_cluster(tmp_path: Path, version: str) -> None:
+    async with lab(tmp_path, version) as etcd:
+        await etcd.bootstrap(3)
+        emptied = etcd.members["m2"]
         await emptied.stop()
         shutil.rmtree(emptied.folder / "i1")
-        fuse(opened, emptied)
+        fuse(etcd, emptied)
         assert (await last_words(emptied))[0] == "fuse"
-        emptied.write(opened.tls, initial_cluster=opened.urls(), state="new")
+        emptied.write(etcd.tls, initial_cluster=etcd.urls(), state="new")
         assert (await last_words(emptied))[0] == "already_bootstrapped"
-        some = {name: url for name, url in opened.urls().items() if name != "m1"}
-        emptied.write(opened.tls, initial_cluster=some, state="existing")
-        kind, sentence = await last_words(emptied)
-        assert (kind, sentence.rpartition(": ")[2]) == ("member_list", "member count is unequal")
+        some = {name: url for name, url in etcd.urls().items() if name != "m1"}
+        emptied.write(etcd.tls, initial_cluster=some, state="existing")
+        kind, message = await last_words(emptied)
+        assert (kind, message.rpartition(": ")[2]) == ("member_list", "member count is unequal")
 
 
-async def test_options_that_etcd_refuses(one: Lab) -> None:
+async def test_invalid_options_are_classified_as_bad_option(one: Lab) -> None:
     member = one.members["m0"]
     fuse(one, member, Options(heartbeat_ms=500, election_ms=600))
-    kind, sentence = await last_words(member)
+    kind, message = await last_words(member)
     assert kind == "bad_option"
-    assert "--election-timeout[600ms] should be at least as 5 times as --heartbeat-interval[500ms]" in sentence
+    assert "--election-timeout[600ms] should be at least as 5 times as --heartbeat-interval[500ms]" in message
     fuse(one, member, Options(extra={"max-txn-ops": "many"}))
     assert (await last_words(member))[0] == "bad_option"
     fuse(one, member, Options(extra={"log-level": "loud"}))
-    kind, sentence = await last_words(member)
-    assert (kind, 'unrecognized level: "loud"' in sentence) == ("bad_option", True)
+    kind, message = await last_words(member)
+    assert (kind, 'unrecognized level: "loud"' in message) == ("bad_option", True)
 
 
-async def test_certificates_that_cannot_be_used(one: Lab) -> None:
+async def test_unusable_certificates_are_classified_as_tls(one: Lab) -> None:
     member, certificate = one.members["m0"], one.tls / "peer/tls.crt"
     certificate.write_bytes((one.tls / "server/tls.crt").read_bytes())
     assert await last_words(member) == ("tls", "its certificate and key do not belong together")
@@ -91,15 +91,15 @@ async def test_certificates_that_cannot_be_used(one: Lab) -> None:
     assert (await last_words(member))[0] == "tls"
 
 
-async def test_a_port_that_is_taken(one: Lab) -> None:
+async def test_port_conflict_is_classified_as_address_in_use(one: Lab) -> None:
     member = one.members["m0"]
     with socket.socket() as other:
         other.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         other.bind(("127.0.0.1", member.ports[0]))
         other.listen()
-        kind, sentence = await last_words(member)
+        kind, message = await last_words(member)
     assert kind == "address_in_use"
-    assert str(member.ports[0]) in sentence
+    assert str(member.ports[0]) in message
 
 
 def garbage(database: Path) -> None:
@@ -111,14 +111,14 @@ def cut_short(database: Path) -> None:
 
 
 @pytest.mark.parametrize("damage", [garbage, cut_short])
-async def test_a_database_that_cannot_be_read(one: Lab, damage: Callable[[Path], None]) -> None:
+async def test_unreadable_database_is_classified_as_corrupt(one: Lab, damage: Callable[[Path], None]) -> None:
     member = one.members["m0"]
     damage(member.folder / "i1/member/snap/db")
-    kind, sentence = await last_words(member)
-    assert kind == "corrupt", sentence
+    kind, message = await last_words(member)
+    assert kind == "corrupt", message
 
 
-async def test_a_log_that_lost_its_contents(one: Lab) -> None:
+async def test_empty_wal_is_classified_as_corrupt(one: Lab) -> None:
     member = one.members["m0"]
     (log,) = (member.folder / "i1/member/wal").glob("*.wal")
     log.write_bytes(b"")
@@ -127,7 +127,7 @@ async def test_a_log_that_lost_its_contents(one: Lab) -> None:
 
 @contextlib.contextmanager
 def small_volume(folder: Path) -> Iterator[None]:
-    """A file system of 1 MiB at that place; etcd's first log file alone takes 64."""
+    """Mount a 1 MiB file system at `folder`. etcd's first WAL file alone needs 64 MiB."""
     folder.mkdir()
     subprocess.run(["mount", "-t", "tmpfs", "-o", "size=1m,mode=700", "tmpfs", folder], check=True)
     try:
@@ -137,36 +137,36 @@ def small_volume(folder: Path) -> Iterator[None]:
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="mounting a small file system needs root")
-async def test_a_volume_that_is_full(one: Lab) -> None:
+async def test_full_volume_is_classified_as_a_storage_failure(one: Lab) -> None:
     member = one.add("m1")
     with small_volume(member.folder / "i1"):
         member.write(one.tls, initial_cluster={"m1": member.peer_url}, state="new")
-        kind, sentence = await last_words(member)
+        kind, message = await last_words(member)
     assert kind in ("storage", "no_space")
-    assert "full" in sentence
+    assert "full" in message
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize(("newer", "older"), [("3.7.3", "3.6.16"), ("3.6.16", "3.5.35")])
-async def test_data_of_a_newer_version(tmp_path: Path, newer: str, older: str) -> None:
-    async with lab(tmp_path, newer) as opened:
-        await opened.bootstrap(1)
-        member = opened.members["m0"]
-        await storage_of(opened, f"{minor(newer)}.0")
-        joiner = opened.add("m1", older)
-        joiner.write(opened.tls, initial_cluster=opened.urls(), state="existing")
-        await opened.client.member_add(opened.endpoint("m0"), (joiner.peer_url,))
-        kind, sentence = await last_words(joiner)
-        assert kind == "wrong_version", sentence
+async def test_data_from_a_newer_version_is_classified_as_wrong_version(tmp_path: Path, newer: str, older: str) -> None:
+    async with lab(tmp_path, newer) as etcd:
+        await etcd.bootstrap(1)
+        member = etcd.members["m0"]
+        await storage_of(etcd, f"{minor(newer)}.0")
+        joiner = etcd.add("m1", older)
+        joiner.write(etcd.tls, initial_cluster=etcd.urls(), state="existing")
+        await etcd.client.member_add(etcd.endpoint("m0"), (joiner.peer_url,))
+        kind, message = await last_words(joiner)
+        assert kind == "wrong_version", message
         await member.stop(signal.SIGTERM)
         member.version = older
-        fuse(opened, member)
-        kind, sentence = await last_words(member)
-        assert kind == "wrong_version", (sentence, member.last_log())
+        fuse(etcd, member)
+        kind, message = await last_words(member)
+        assert kind == "wrong_version", (message, member.last_log())
 
 
-async def storage_of(opened: Lab, version: str) -> None:
-    """Wait for the storage to be of that version; a new cluster's is for up to 5 s."""
+async def storage_of(etcd: Lab, version: str) -> None:
+    """Wait for the given storage version. A new cluster takes up to 5 seconds to reach it."""
     async with asyncio.timeout(20):
-        while (await opened.client.status(opened.endpoint("m0"))).storage_version != version:  # noqa: ASYNC110
+        while (await etcd.client.status(etcd.endpoint("m0"))).storage_version != version:  # noqa: ASYNC110
             await asyncio.sleep(0.1)

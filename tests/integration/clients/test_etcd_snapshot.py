@@ -1,4 +1,4 @@
-"""A snapshot as it streams from a real etcd. That a whole one can be restored, test_backup_programs tells."""
+"""Tests snapshot streaming from a real etcd. `test_backup_programs.py` checks that a snapshot is restorable."""
 
 import dataclasses
 import hashlib
@@ -17,7 +17,7 @@ CHECKSUM = 32
 
 
 async def received(endpoint: Endpoint) -> bytes:
-    """All of a snapshot, each block of which told truly how much of the database would follow."""
+    """Read a whole snapshot, and check the count of remaining database bytes in each block."""
     blocks = [block async for block in snapshot(endpoint)]
     whole = b"".join(content for content, _ in blocks)
     passed = 0
@@ -28,17 +28,17 @@ async def received(endpoint: Endpoint) -> bytes:
 
 
 @pytest.mark.parametrize("tls", [True, False])
-async def test_it_comes_whole_with_and_without_tls(tmp_path: Path, tls: bool) -> None:
-    async with lab(tmp_path) as opened:
-        member = opened.add("m0")
+async def test_snapshot_is_complete_with_and_without_tls(tmp_path: Path, tls: bool) -> None:
+    async with lab(tmp_path) as etcd:
+        member = etcd.add("m0")
         url = member.client_url if tls else f"http://{member.client_address}"
-        member.write(opened.tls, initial_cluster=opened.urls(), state="new", tls_client=tls, client_url=url)
+        member.write(etcd.tls, initial_cluster=etcd.urls(), state="new", tls_client=tls, client_url=url)
         await member.start()
-        endpoint = opened.endpoint("m0") if tls else Endpoint(address=member.client_address)
+        endpoint = etcd.endpoint("m0") if tls else Endpoint(address=member.client_address)
         while True:
             try:
                 for number in range(40):
-                    await opened.client.put(endpoint, f"k{number}".encode(), bytes([number]) * 100_000)
+                    await etcd.client.put(endpoint, f"k{number}".encode(), bytes([number]) * 100_000)
                 break
             except EtcdError:
                 assert member.process is not None
@@ -48,16 +48,16 @@ async def test_it_comes_whole_with_and_without_tls(tmp_path: Path, tls: bool) ->
     assert hashlib.sha256(whole[:-CHECKSUM]).digest() == whole[-CHECKSUM:]
 
 
-async def test_why_there_is_none_is_told(tmp_path: Path) -> None:
-    async with lab(tmp_path) as opened:
-        await opened.bootstrap(1)
-        good = opened.endpoint("m0")
+async def test_connection_errors_name_their_cause(tmp_path: Path) -> None:
+    async with lab(tmp_path) as etcd:
+        await etcd.bootstrap(1)
+        good = etcd.endpoint("m0")
         assert good.tls is not None
-        [nobody] = free_ports(1)
-        stranger = new_authority("stranger", datetime.now(UTC)).cert_pem
+        [unused_port] = free_ports(1)
+        other_ca = new_authority("stranger", datetime.now(UTC)).cert_pem
         wrong = {
-            "nothing listens there": dataclasses.replace(good, address=f"127.0.0.1:{nobody}"),
-            "not signed by the expected authority": dataclasses.replace(good, tls=TLSIdentity(ca=stranger)),
+            "nothing listens there": dataclasses.replace(good, address=f"127.0.0.1:{unused_port}"),
+            "not signed by the expected authority": dataclasses.replace(good, tls=TLSIdentity(ca=other_ca)),
             "does not carry its name": dataclasses.replace(good, server_name="elsewhere.test"),
             "refused the certificate": dataclasses.replace(good, tls=TLSIdentity(ca=good.tls.ca)),
         }

@@ -1,4 +1,4 @@
-"""What kubeadm is told of an EtcdCluster, read by kubeadm itself: its next upgrade or join writes manifests by that."""
+"""Tests the patched kubeadm-config with real kubeadm, which generates manifests from it on upgrade and join."""
 
 import os
 import subprocess
@@ -23,7 +23,7 @@ IDENTITY = "ns/b/1"
 
 
 def kubeadm(*words: str, folder: Path) -> str:
-    """What it says; what it would write to a node is in the folder."""
+    """Run kubeadm and return its output. A dry run writes the node's files to `folder`."""
     program = ensure_kubeadm(Progress())
     environment = {**os.environ, "KUBEADM_INIT_DRYRUN_DIR": str(folder)}
     done = subprocess.run([program, *words], env=environment, capture_output=True, text=True, timeout=60, check=False)
@@ -32,16 +32,16 @@ def kubeadm(*words: str, folder: Path) -> str:
 
 
 def config_map(folder: Path) -> Manifest:
-    """As kubeadm leaves it in a cluster with an etcd of its own."""
+    """Return the kubeadm-config ConfigMap of a cluster with stacked etcd."""
     printed = yaml.safe_load_all(kubeadm("config", "print", "init-defaults", folder=folder))
-    (cluster,) = (each for each in printed if each["kind"] == "ClusterConfiguration")
+    (cluster,) = (item for item in printed if item["kind"] == "ClusterConfiguration")
     assert "local" in cluster["etcd"]
     metadata = {"name": "kubeadm-config", "resourceVersion": "1"}
     return {"metadata": metadata, "data": {"ClusterConfiguration": yaml.safe_dump(cluster)}}
 
 
 def api_server(known: Manifest, folder: Path) -> dict[str, Any]:
-    """The container of the static pod that kubeadm writes by that ConfigMap."""
+    """Return the kube-apiserver container that kubeadm generates from the ConfigMap."""
     node = {"apiVersion": "kubeadm.k8s.io/v1beta4", "kind": "InitConfiguration"}
     address = yaml.safe_dump({**node, "localAPIEndpoint": {"advertiseAddress": "192.0.2.9"}})
     file = folder / "kubeadm.yaml"
@@ -58,7 +58,7 @@ def etcd_flags(container: dict[str, Any]) -> dict[str, str]:
 
 
 @pytest.mark.parametrize("prefix", ["/registry", "/tenants/a"])
-def test_kubeadm_writes_api_servers_for_the_etcd_that_it_was_told_of(tmp_path: Path, prefix: str) -> None:
+def test_kubeadm_generates_api_server_flags_for_the_configured_etcd(tmp_path: Path, prefix: str) -> None:
     files = {flag: f"{PKI_FOLDER}/{file}" for flag, file in FILES.items()}
     wanted = {"etcd-servers": ",".join(SERVERS), **files, "etcd-prefix": prefix}
     before = config_map(tmp_path)
@@ -68,8 +68,8 @@ def test_kubeadm_writes_api_servers_for_the_etcd_that_it_was_told_of(tmp_path: P
     known = merged(before, patch)
     container = api_server(known, tmp_path)
     assert {"etcd-prefix": "/registry", **etcd_flags(container)} == wanted  # the API server's own default
-    mounted = [each["mountPath"] for each in container["volumeMounts"]]
+    mounted = [item["mountPath"] for item in container["volumeMounts"]]
     assert any(Path(PKI_FOLDER).is_relative_to(path) for path in mounted)
-    back = restored(known, IDENTITY)
-    assert back
-    assert etcd_flags(api_server(merged(known, back), tmp_path)) == own
+    revert_patch = restored(known, IDENTITY)
+    assert revert_patch
+    assert etcd_flags(api_server(merged(known, revert_patch), tmp_path)) == own

@@ -1,4 +1,4 @@
-"""Hundreds of API errors, watches that break or forget, and an API server that goes away: it all goes on working."""
+"""Tests that the runtime recovers from API errors, broken or expired watches, and API server restarts."""
 
 import asyncio
 from collections.abc import AsyncIterator, Callable
@@ -22,27 +22,27 @@ WATCHES = 8
 
 @pytest.fixture
 async def proxy(api_server: ApiServer) -> AsyncIterator[FaultyProxy]:
-    async with FaultyProxy(api_server.url, api_server.tls()) as made:
-        yield made
+    async with FaultyProxy(api_server.url, api_server.tls()) as faulty:
+        yield faulty
 
 
 def spare_the_lease(fault: Callable[[web.Request], Fault]) -> Callable[[web.Request], Fault]:
-    """Faults for everything but the election, which rightly ends the process when it is disturbed for long."""
+    """Exempt Lease requests from faults, because a long disruption of leader election stops the operator by design."""
     return lambda request: None if "/leases/" in request.path else fault(request)
 
 
 @pytest.mark.slow
-async def test_a_storm_of_errors_is_weathered(
+async def test_operator_converges_despite_random_api_errors(
     run: Run, proxy: FaultyProxy, kube: Kube, namespace: str, tmp_path: Path
 ) -> None:
     async with run(proxy.kubeconfig(tmp_path)) as running:
         proxy.fault = spare_the_lease(sometimes(0.4, 409, 429, 500, 503, "drop", "lose"))
-        kinds, rounds = {"409", "429", "500", "503", "drop", "lose"}, 0
-        # Faults come at random: five rounds, and more until each kind and hundreds in all have come.
-        while rounds < 5 or set(proxy.done) != kinds or sum(proxy.done.values()) <= 300:
-            rounds += 1
-            assert rounds <= 20, proxy.done
-            members = (1, 3, 5, 7)[rounds % 4]
+        kinds, iterations = {"409", "429", "500", "503", "drop", "lose"}, 0
+        # Faults are random. Run at least five iterations, and continue until all kinds and over 300 faults occurred.
+        while iterations < 5 or set(proxy.done) != kinds or sum(proxy.done.values()) <= 300:
+            iterations += 1
+            assert iterations <= 20, proxy.done
+            members = (1, 3, 5, 7)[iterations % 4]
             for number in range(20):
                 await kube.apply(etcd_cluster(namespace, f"c{number}", members))
             proxy.cut_watches()
@@ -52,13 +52,13 @@ async def test_a_storm_of_errors_is_weathered(
         await works(running, kube, namespace)
 
 
-async def test_what_was_deleted_while_a_watch_forgot_is_made_again_soon(
+async def test_object_deleted_during_watch_expiry_is_recreated(
     run: Run, proxy: FaultyProxy, kube: Kube, namespace: str, tmp_path: Path
 ) -> None:
     async with run(proxy.kubeconfig(tmp_path)) as running:
         await works(running, kube, namespace)
         await open_watches(proxy)
-        # While nothing gets through, an owned object and a whole cluster vanish, and a cluster comes.
+        # While requests are dropped, delete an owned object and a cluster, and create another cluster.
         proxy.fault = spare_the_lease(lambda request: "drop")
         await proxy.expire_watches()
         await kube.apply(etcd_cluster(namespace, "vanishing"))
@@ -72,7 +72,7 @@ async def test_what_was_deleted_while_a_watch_forgot_is_made_again_soon(
         assert running.toy.count(f"{namespace}/works") > before
 
 
-async def test_a_controller_hears_of_an_object_that_vanished_unseen(
+async def test_cluster_deleted_during_watch_expiry_is_reconciled(
     run: Run, proxy: FaultyProxy, kube: Kube, namespace: str, tmp_path: Path
 ) -> None:
     async with run(proxy.kubeconfig(tmp_path)) as running:
@@ -84,14 +84,14 @@ async def test_a_controller_hears_of_an_object_that_vanished_unseen(
         before = running.toy.count(f"{namespace}/works")
         proxy.fault = lambda request: None
 
-        async def told() -> bool:
+        async def was_reconciled() -> bool:
             return running.toy.count(f"{namespace}/works") > before
 
-        await until(told, seconds=15)
+        await until(was_reconciled, seconds=15)
 
 
 @pytest.mark.slow
-async def test_an_edge_that_kopf_cannot_keep_up_is_started_again(
+async def test_watches_restart_after_a_fatal_kopf_error(
     run: Run, proxy: FaultyProxy, kube: Kube, namespace: str, tmp_path: Path
 ) -> None:
     async with run(proxy.kubeconfig(tmp_path)) as running:
@@ -102,7 +102,7 @@ async def test_an_edge_that_kopf_cannot_keep_up_is_started_again(
             await works(running, kube, namespace)
 
 
-async def test_refused_credentials_are_tried_again(
+async def test_unauthorized_requests_are_retried_without_a_tight_loop(
     run: Run, proxy: FaultyProxy, kube: Kube, namespace: str, tmp_path: Path
 ) -> None:
     async with run(proxy.kubeconfig(tmp_path)) as running:
@@ -115,10 +115,10 @@ async def test_refused_credentials_are_tried_again(
         await works(running, kube, namespace)
 
 
-async def test_the_api_server_may_restart(
+async def test_operator_survives_api_server_restarts(
     run: Run, kube: Kube, namespace: str, api_server: ApiServer, admin_kubeconfig: Path
 ) -> None:
-    # A lease that outlives the restart, however slow the machine: losing it would rightly end the operator.
+    # The Lease must outlast the restart even on a slow machine, because losing it stops the operator.
     async with run(admin_kubeconfig, lease_duration_seconds=300) as running:
         await works(running, kube, namespace)
         for kill in (False, True):
@@ -128,7 +128,7 @@ async def test_the_api_server_may_restart(
 
 
 async def works(running: Running, kube: Kube, namespace: str) -> None:
-    """A change of a cluster, and one of what it owns, are both answered. Leaves a cluster of three behind."""
+    """Assert that changes to a cluster and to its owned object are reconciled. Leaves a three-member cluster."""
     for members in (5, 3):
         await kube.apply(etcd_cluster(namespace, "works", members))
         await until(partial(has_members, kube, namespace, "works", members), seconds=30)
@@ -138,7 +138,7 @@ async def works(running: Running, kube: Kube, namespace: str) -> None:
 
 
 async def watches_report(kube: Kube, namespace: str) -> None:
-    """A deletion is undone within seconds, that is by an event, not by the slow resync."""
+    """Assert that a deleted object is recreated within seconds, by a watch event and not by the periodic resync."""
     await kube.delete(CONFIGMAPS, namespace, "works-toy")
     await until(partial(has_members, kube, namespace, "works", 3), seconds=20)
 

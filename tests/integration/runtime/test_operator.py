@@ -1,4 +1,4 @@
-"""The runtime with a toy controller on a real API server: events, rights, silence, and bad neighbours."""
+"""Tests the runtime with a toy controller on a real API server: events, RBAC, steady state, and cluster isolation."""
 
 import asyncio
 import json
@@ -41,7 +41,7 @@ OPERATOR_RULES = [
 ]
 
 
-async def test_changes_of_a_cluster_and_of_what_it_owns_arrive_at_once(
+async def test_changes_to_a_cluster_or_owned_object_trigger_a_reconcile(
     run: Run, kube: Kube, namespace: str, admin_kubeconfig: Path
 ) -> None:
     async with run(admin_kubeconfig) as running:
@@ -56,13 +56,15 @@ async def test_changes_of_a_cluster_and_of_what_it_owns_arrive_at_once(
         before = running.toy.count(f"{namespace}/a")
         await kube.delete(ETCDCLUSTERS, namespace, "a")
 
-        async def told_of_the_end() -> bool:
+        async def deletion_was_reconciled() -> bool:
             return running.toy.count(f"{namespace}/a") > before
 
-        await until(told_of_the_end, seconds=2)
+        await until(deletion_was_reconciled, seconds=2)
 
 
-async def test_a_requeue_is_no_change(run: Run, kube: Kube, namespace: str, admin_kubeconfig: Path) -> None:
+async def test_requeue_reconciles_with_changed_false(
+    run: Run, kube: Kube, namespace: str, admin_kubeconfig: Path
+) -> None:
     async with run(admin_kubeconfig) as running:
         await kube.apply(etcd_cluster(namespace, "busy-a"))
 
@@ -75,7 +77,7 @@ async def test_a_requeue_is_no_change(run: Run, kube: Kube, namespace: str, admi
         assert kinds[-10:] == [False] * 10
 
 
-async def test_a_cluster_that_hangs_and_one_that_fails_delay_nobody(
+async def test_hung_or_failing_reconciles_do_not_delay_other_clusters(
     run: Run, kube: Kube, namespace: str, admin_kubeconfig: Path
 ) -> None:
     async with run(admin_kubeconfig, workers=4) as running:
@@ -95,7 +97,7 @@ async def test_a_cluster_that_hangs_and_one_that_fails_delay_nobody(
         assert 'reconcile_seconds_count{kind="EtcdCluster",outcome="error"}' in text
 
 
-async def test_at_rest_nothing_is_written_but_the_lease_and_kopf_writes_nothing_ever(
+async def test_steady_state_writes_only_the_lease_and_kopf_never_writes(
     run: Run, kube: Kube, namespace: str, make_user: MakeUser, api_server: ApiServer
 ) -> None:
     user = f"operator-{uuid4().hex[:6]}"
@@ -105,21 +107,21 @@ async def test_at_rest_nothing_is_written_but_the_lease_and_kopf_writes_nothing_
         for name in ("a", "b", "c"):
             await kube.apply(etcd_cluster(namespace, name))
             await until(partial(has_members, kube, namespace, name, 3), seconds=5)
-        await asyncio.sleep(1.5)  # the resync that follows the first lists
-        calls, resting_since = len(running.toy.calls), len(list(api_server.audit(user)))
+        await asyncio.sleep(1.5)  # Wait for the resync that follows the initial lists.
+        calls, steady_state_offset = len(running.toy.calls), len(list(api_server.audit(user)))
         await asyncio.sleep(6)
         assert len(running.toy.calls) == calls
-        resting = list(api_server.audit(user))[resting_since:]
-    writes = [each for each in resting if each["verb"] not in {"get", "list", "watch"}]
-    assert {(each["verb"], each["objectRef"]["resource"]) for each in writes} == {("update", "leases")}
+        steady_state_requests = list(api_server.audit(user))[steady_state_offset:]
+    writes = [record for record in steady_state_requests if record["verb"] not in {"get", "list", "watch"}]
+    assert {(record["verb"], record["objectRef"]["resource"]) for record in writes} == {("update", "leases")}
     everything = list(api_server.audit(user))
-    by_kopf = {each["verb"] for each in everything if each.get("userAgent", "").endswith("/watch")}
-    assert by_kopf == {"get", "list", "watch"}  # get: discovery
-    refused = [each for each in everything if each["responseStatus"].get("code") == 403]
+    by_kopf = {record["verb"] for record in everything if record.get("userAgent", "").endswith("/watch")}
+    assert by_kopf == {"get", "list", "watch"}  # API discovery uses get.
+    refused = [record for record in everything if record["responseStatus"].get("code") == 403]
     assert not refused, refused[0]
 
 
-async def test_a_namespaced_operator_needs_no_right_outside_and_looks_at_nothing_there(
+async def test_namespaced_operator_accesses_only_its_namespaces(
     run: Run, kube: Kube, namespace: str, make_user: MakeUser, api_server: ApiServer
 ) -> None:
     second, foreign = f"{namespace}-two", f"{namespace}-foreign"
@@ -136,7 +138,7 @@ async def test_a_namespaced_operator_needs_no_right_outside_and_looks_at_nothing
         await kube.delete(CONFIGMAPS, second, "a-toy")
         await until(partial(has_members, kube, second, "a", 3), seconds=2)
         assert running.toy.count(f"{foreign}/a") == 0
-    refused = [each for each in api_server.audit(user) if each["responseStatus"].get("code") == 403]
+    refused = [record for record in api_server.audit(user) if record["responseStatus"].get("code") == 403]
     assert not refused, refused[0]
 
 
@@ -146,13 +148,13 @@ async def test_events_are_posted_once(run: Run, kube: Kube, namespace: str, admi
         await until(partial(has_members, kube, namespace, "a", 3))
         await kube.delete(CONFIGMAPS, namespace, "a-toy")
         await until(partial(has_members, kube, namespace, "a", 3))
-    found = await kube.get(CONFIGMAPS, namespace, "a-toy")
-    assert found is not None
+    live = await kube.get(CONFIGMAPS, namespace, "a-toy")
+    assert live is not None
     page = await kube._send("list", "GET", f"/api/v1/namespaces/{namespace}/events")
-    assert [each["message"] for each in page["items"]] == ["wrote 3 members"]
+    assert [record["message"] for record in page["items"]] == ["wrote 3 members"]
 
 
-async def test_health_metrics_and_the_release_at_the_end(
+async def test_operator_serves_health_and_metrics_and_releases_the_lease_on_stop(
     run: Run, kube: Kube, namespace: str, admin_kubeconfig: Path
 ) -> None:
     async with run(admin_kubeconfig) as running:
@@ -175,24 +177,24 @@ class OtherKind(ToyController):
 
 @pytest.fixture
 async def definition(kube: Kube) -> AsyncIterator[Manifest]:
-    """What makes the API server know the kind `OtherKind` is about, which it does not until then."""
+    """Delete the CRD of `OtherKind` and yield its manifest. The CRD is reinstalled after the test."""
     name = f"{ETCDRESTORES.plural}.{ETCDRESTORES.group}"
-    found = await kube.get(CRDS, None, name)
-    assert found is not None
-    made = {key: found[key] for key in ("apiVersion", "kind", "spec")} | {"metadata": {"name": name}}
+    live = await kube.get(CRDS, None, name)
+    assert live is not None
+    crd = {key: live[key] for key in ("apiVersion", "kind", "spec")} | {"metadata": {"name": name}}
 
     async def is_served(served: bool) -> bool:
         return (OtherKind.kind in await kube.served_kinds(ETCDRESTORES.group, ETCDRESTORES.version)) == served
 
     await kube.delete(CRDS, None, name)
     await until(lambda: is_served(False), seconds=60)
-    yield made
+    yield crd
     if await kube.get(CRDS, None, name) is None:
-        await kube.create(made)
+        await kube.create(crd)
     await until(lambda: is_served(True), seconds=60)
 
 
-async def test_without_its_kinds_the_operator_says_so_and_ends(
+async def test_startup_fails_when_a_crd_is_missing(
     monkeypatch: pytest.MonkeyPatch, admin_kubeconfig: Path, namespace: str, definition: Manifest
 ) -> None:
     monkeypatch.setenv("KUBECONFIG", str(admin_kubeconfig))
@@ -203,7 +205,7 @@ async def test_without_its_kinds_the_operator_says_so_and_ends(
         await asyncio.wait_for(operator.run(asyncio.Event()), 60)
 
 
-async def test_the_operator_comes_up_when_its_kinds_come(
+async def test_operator_starts_once_the_missing_crd_is_installed(
     monkeypatch: pytest.MonkeyPatch, admin_kubeconfig: Path, namespace: str, kube: Kube, definition: Manifest
 ) -> None:
     monkeypatch.setenv("KUBECONFIG", str(admin_kubeconfig))
@@ -212,10 +214,10 @@ async def test_the_operator_comes_up_when_its_kinds_come(
     stop = asyncio.Event()
     task = asyncio.create_task(operator.run(stop))
 
-    async def says_so() -> bool:
+    async def reports_missing_crd() -> bool:
         return "does not serve EtcdRestore in externaletcd.io/v1alpha1" in operator._obstacles()[0]
 
-    await until(says_so, seconds=10)
+    await until(reports_missing_crd, seconds=10)
     await kube.create(definition)
 
     async def leads() -> bool:
@@ -228,7 +230,7 @@ async def test_the_operator_comes_up_when_its_kinds_come(
         await asyncio.gather(task, return_exceptions=True)
 
 
-def test_a_bad_setting_ends_the_program_with_two_and_one_sentence() -> None:
+def test_invalid_setting_exits_with_code_2_and_a_one_line_error() -> None:
     done = subprocess.run(
         ["python", "-c", "from etcd_operator.main import main; main()"],
         env={**os.environ, "WORKERS": "none"},
@@ -243,5 +245,5 @@ def test_a_bad_setting_ends_the_program_with_two_and_one_sentence() -> None:
     )
 
 
-def test_the_toy_writes_what_it_says() -> None:
+def test_toy_config_map_contains_the_member_count() -> None:
     assert json.loads(json.dumps(config_map(Key("EtcdCluster", "ns", "a"), "3")))["data"] == {"members": "3"}

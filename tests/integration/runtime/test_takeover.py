@@ -1,4 +1,4 @@
-"""Two replicas as processes: who acts, and how long nobody does."""
+"""Tests leader election and failover time with two operator processes."""
 
 import asyncio
 import json
@@ -22,7 +22,7 @@ TESTS = Path(__file__).parents[2]
 
 
 class Replica:
-    """One operator process, with the lines it wrote."""
+    """An operator process and its captured output."""
 
     def __init__(self, process: asyncio.subprocess.Process) -> None:
         self.process = process
@@ -31,14 +31,13 @@ class Replica:
         self._readers = [asyncio.create_task(self._read_out()), asyncio.create_task(self._read_log())]
 
     def logged(self, event: str) -> int:
-        """How often."""
         return sum(line["event"] == event for line in self.log)
 
     async def waits(self, event: str, *, times: int = 1, seconds: float = 30.0) -> None:
-        async def so() -> bool:
+        async def is_logged() -> bool:
             return self.logged(event) >= times
 
-        await until(so, seconds=seconds)
+        await until(is_logged, seconds=seconds)
 
     async def end(self, number: signal.Signals) -> int:
         self.process.send_signal(number)
@@ -62,7 +61,7 @@ Start = Callable[..., Any]
 
 @pytest.fixture
 async def start(namespace: str) -> AsyncIterator[Start]:
-    """`await start(kubeconfig)`: another replica."""
+    """Yield a function that starts a replica: `await start(kubeconfig)`."""
     replicas: list[Replica] = []
 
     async def make(kubeconfig: Path, **environment: str) -> Replica:
@@ -94,7 +93,7 @@ async def start(namespace: str) -> AsyncIterator[Start]:
 
 
 async def two_replicas(start: Start, kubeconfig: Path, kube: Kube, namespace: str) -> tuple[Replica, Replica]:
-    """The one that leads and has acted, and the one that stands by."""
+    """Start and return a leader that has already reconciled, and a standby."""
     leader = await start(kubeconfig)
     await leader.waits("election.leading")
     await kube.apply(etcd_cluster(namespace, "a"))
@@ -106,7 +105,7 @@ async def two_replicas(start: Start, kubeconfig: Path, kube: Kube, namespace: st
 
 
 async def first_reconcile(replica: Replica, *, seconds: float) -> float:
-    """When a replica first acted, on the wall clock."""
+    """Wait for the replica's first reconcile, and return its Unix timestamp."""
 
     async def acts() -> bool:
         return bool(replica.reconciles)
@@ -115,38 +114,38 @@ async def first_reconcile(replica: Replica, *, seconds: float) -> float:
     return float(replica.reconciles[0]["at"])
 
 
-async def test_an_orderly_stop_hands_over_within_two_seconds(
+async def test_graceful_stop_fails_over_within_two_seconds(
     start: Start, admin_kubeconfig: Path, kube: Kube, namespace: str
 ) -> None:
     leader, standby = await two_replicas(start, admin_kubeconfig, kube, namespace)
-    await kube.apply(etcd_cluster(namespace, "slow-a"))  # a reconcile in flight must not hold it up
+    await kube.apply(etcd_cluster(namespace, "slow-a"))  # A running reconcile must not delay the failover.
 
     async def in_flight() -> bool:
         return bool(leader.reconciles[-1]["key"].endswith("slow-a"))
 
     await until(in_flight)
-    asked = time.time()
+    signaled_at = time.time()
     ending = asyncio.create_task(leader.end(signal.SIGTERM))
-    took = await first_reconcile(standby, seconds=10) - asked
+    failover_seconds = await first_reconcile(standby, seconds=10) - signaled_at
     assert await ending == 0
-    assert took < 2.0
+    assert failover_seconds < 2.0
     assert leader.logged("election.released")
-    assert max(each["at"] for each in leader.reconciles) < standby.reconciles[0]["at"]
+    assert max(record["at"] for record in leader.reconciles) < standby.reconciles[0]["at"]
 
 
 async def test_a_killed_leader_is_replaced_within_twenty_seconds(
     start: Start, admin_kubeconfig: Path, kube: Kube, namespace: str
 ) -> None:
     leader, standby = await two_replicas(start, admin_kubeconfig, kube, namespace)
-    asked = time.time()
+    signaled_at = time.time()
     await leader.end(signal.SIGKILL)
-    took = await first_reconcile(standby, seconds=30) - asked
-    assert took < 20.0
+    failover_seconds = await first_reconcile(standby, seconds=30) - signaled_at
+    assert failover_seconds < 20.0
     await kube.apply(etcd_cluster(namespace, "a", 5))
     await until(lambda: has_members(kube, namespace, "a", 5), seconds=3)
 
 
-async def test_a_leader_that_stood_still_begins_anew_without_another_write(
+async def test_suspended_leader_resumes_as_standby(
     start: Start, admin_kubeconfig: Path, kube: Kube, namespace: str
 ) -> None:
     short = {"LEASE_DURATION_SECONDS": "4"}
@@ -158,7 +157,7 @@ async def test_a_leader_that_stood_still_begins_anew_without_another_write(
     await standby.waits("election.standby")
     leader.process.send_signal(signal.SIGSTOP)
     await first_reconcile(standby, seconds=20)
-    # While it stood still the cluster changed; the old leader must not answer to that.
+    # Change the cluster while the old leader is suspended. It must not act on the change when it resumes.
     await kube.apply(etcd_cluster(namespace, "busy-a", 5))
     await until(lambda: has_members(kube, namespace, "busy-a", 5), seconds=5)
     leader.process.send_signal(signal.SIGCONT)
@@ -169,10 +168,10 @@ async def test_a_leader_that_stood_still_begins_anew_without_another_write(
     assert lease["spec"]["holderIdentity"].startswith("operator-1")
 
 
-async def test_an_api_server_that_was_away_finds_the_leader_back(
+async def test_leader_regains_the_lease_after_an_api_server_outage(
     start: Start, api_server: Any, tmp_path: Path, kube: Kube, namespace: str
 ) -> None:
-    """A process that ended instead would be kept waiting by Kubernetes, the longer the more often."""
+    """The process must not exit, because Kubernetes would restart it with an increasing backoff."""
     async with FaultyProxy(api_server.url, api_server.tls()) as proxy:
         leader = await start(proxy.kubeconfig(tmp_path), LEASE_DURATION_SECONDS="4")
         await leader.waits("election.leading")
@@ -186,7 +185,7 @@ async def test_an_api_server_that_was_away_finds_the_leader_back(
         assert leader.process.returncode is None
 
 
-async def test_an_orderly_stop_of_a_standby_is_orderly_too(
+async def test_standby_and_leader_exit_with_zero_on_graceful_stop(
     start: Start, admin_kubeconfig: Path, kube: Kube, namespace: str
 ) -> None:
     leader, standby = await two_replicas(start, admin_kubeconfig, kube, namespace)

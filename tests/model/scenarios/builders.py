@@ -1,4 +1,4 @@
-"""What stories of the model begin with, and how an operator dies in the middle of one."""
+"""Builders, run loops and fault injection for simulator scenarios."""
 
 from collections.abc import Callable
 
@@ -15,19 +15,19 @@ def spec(members: int = 3, *, tls: bool = False, **fields: object) -> EtcdCluste
 
 
 def settled(**fields: object) -> World:
-    """A world whose cluster, of such a spec, is at rest."""
+    """Return a world with a cluster in steady state. The arguments are those of `spec`."""
     world = World()
     world.apply(spec(**fields))  # type: ignore[arg-type] # as `spec` takes them
     world.settle()
     return world
 
 
-def go_on_until(world: World, arrived: Callable[[], bool]) -> None:
+def go_on_until(world: World, predicate: Callable[[], bool]) -> None:
     for _ in range(60):
-        if arrived():
+        if predicate():
             return
         world.round()
-        if not arrived():
+        if not predicate():
             world.tick()
     raise AssertionError("never got there")
 
@@ -44,7 +44,7 @@ def run(world: World, seconds: int, until: Callable[[], bool] = lambda: False) -
 
 
 def die_at(world: World, nth: int, fault: Fault) -> bool:
-    """Let the operator's nth write from now on meet its fault; `False` when all was done with fewer writes."""
+    """Inject the fault at the nth write from now. Return False if the operator makes fewer writes."""
     left = nth
     for _ in range(40):
         written = len(world.round({left: fault}))
@@ -56,7 +56,7 @@ def die_at(world: World, nth: int, fault: Fault) -> bool:
 
 
 def larger(world: World, *, expandable: bool) -> None:
-    """Ask for larger volumes, of a StorageClass that can grow them or not."""
+    """Request larger volumes, and set whether the StorageClass allows expansion."""
     world.store.expandable = expandable
     world.apply(spec(3, storage={"size": "9Gi"}))
 
@@ -71,6 +71,5 @@ def run_for(world: World, seconds: int) -> set[str]:
 
 
 def condition(world: World, type_: str) -> dict[str, str]:
-    """One condition of the EtcdCluster."""
     assert world.cluster is not None
-    return next(dict(found) for found in world.cluster["status"]["conditions"] if found["type"] == type_)
+    return next(dict(entry) for entry in world.cluster["status"]["conditions"] if entry["type"] == type_)

@@ -1,4 +1,4 @@
-"""Clusters of the model with a backup, for what is told of restores."""
+"""Builders and assertions for restore scenarios."""
 
 from etcd_operator.api import EtcdClusterSpec
 from model.scenarios.builders import TLS_OFF
@@ -34,7 +34,7 @@ def go_on_until(world: World, *states: str) -> None:
 
 
 def stumble(world: World, fault: Fault, nth: int, *, rounds: int) -> None:
-    """Let every other round of the operator meet a fault at its nth write."""
+    """Inject the fault at the nth write of every other reconcile."""
     for _ in range(rounds):
         world.round({nth: fault})
         world.tick()
@@ -48,7 +48,7 @@ def directories(world: World) -> list[int]:
 
 
 def check_at(world: World, state: str, *, has: set[str], lacks: set[str] | None = None) -> None:
-    """The status tells it, and clients find what they should, and not what they should not."""
+    """Assert the restore state, and which writes the cluster has and lacks."""
     assert world.restore["state"] == state, world.restore
     assert has <= world.acknowledged
     assert not (lacks or set()) & world.acknowledged

@@ -1,6 +1,6 @@
-"""What the log makes of a member besides its member list: the cluster version, the alarms, and the space of its keys.
+"""State derived from the committed log: the cluster version, alarms, authentication and space in use.
 
-Like the list, it follows from the committed entries alone. Entries: `version <major.minor>`, `alarm <kind> <member>`,
+The relevant entries are `version <major.minor>`, `alarm <kind> <member>`,
 `disarm <kind> <member>`, `auth enable`, `auth disable`, `fill <bytes>`, and `compact`, which frees those bytes.
 """
 
@@ -11,11 +11,12 @@ from etcd_operator.core.etcd.model import Alarm, AlarmKind
 
 @dataclass(frozen=True)
 class Applied:
-    """Of one member at one moment.
+    """The applied state of one member.
 
-    version: the cluster version; (0, 0) before the members have agreed on one.
-    in_use: bytes that keys take, beside a little for each entry.
-    told: what members say of that, which is as of their last commit: a compaction shows with the entry after it.
+    Attributes:
+        version: The cluster version, or (0, 0) until the members agree on one.
+        in_use: Bytes used by keys, excluding a small overhead per entry.
+        reported_in_use: `in_use` as the member reports it. A compaction shows only after the next commit.
     """
 
     version: tuple[int, int] = (0, 0)
@@ -25,24 +26,24 @@ class Applied:
     auth_enabled: bool = False
 
     def after(self, entry: str) -> "Applied":
-        """The same once this entry is committed."""
-        what, *words = entry.split(" ")
-        if what == "compact":
+        """Return the state after this entry is committed."""
+        operation, *words = entry.split(" ")
+        if operation == "compact":
             return replace(self, in_use=0)
-        now = self if self.told == self.in_use else replace(self, told=self.in_use)
-        match what:
+        state = self if self.told == self.in_use else replace(self, told=self.in_use)
+        match operation:
             case "version":
                 major, minor = words[0].split(".")
-                return replace(now, version=(int(major), int(minor)))
+                return replace(state, version=(int(major), int(minor)))
             case "alarm":
-                return replace(now, alarms=now.alarms | {_alarm(words)})
+                return replace(state, alarms=state.alarms | {_alarm(words)})
             case "disarm":
-                return replace(now, alarms=now.alarms - {_alarm(words)})
+                return replace(state, alarms=state.alarms - {_alarm(words)})
             case "auth":
-                return replace(now, auth_enabled=words == ["enable"])
+                return replace(state, auth_enabled=words == ["enable"])
             case "fill":
-                return replace(now, in_use=int(words[0]), told=int(words[0]))
-        return now
+                return replace(state, in_use=int(words[0]), told=int(words[0]))
+        return state
 
 
 def _alarm(words: list[str]) -> Alarm:

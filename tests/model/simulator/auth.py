@@ -1,6 +1,6 @@
 """etcd's authentication in the simulator, with `root` as the only user.
 
-`integration/test_etcd_auth.py` checks these rules against real etcd.
+`integration/clients/test_etcd_auth.py` checks these rules against real etcd.
 """
 
 from functools import lru_cache

@@ -1,11 +1,11 @@
-"""etcd of the model: what its processes do with a configuration file and a data directory, and when they have a quorum.
+"""Simulated etcd processes: startup, elections and replication.
 
-A miniature of the rules that the operator rests on, each seen on real etcd or read in its source: data on disk makes
-the file's member list void; `new` on an empty directory founds, unless the peers know this member as bootstrapped;
-`existing` with only itself on an empty directory exits, and with the exact member list joins. Elections and commits
-follow Raft: a majority of the voters in the log votes, never for a log that is behind, and an entry that a majority
-holds is committed. What members are told to change is in `calls`, what follows from the log in `membership` and
-`applied`, and which version may start on which data in `versions`.
+Each rule was observed on real etcd or comes from its source. Existing data overrides the configured member list.
+On an empty directory, `new` bootstraps unless a peer knows that the member has already started. `existing` joins if
+the file has the exact member list, and exits if it lists only the member itself (the bootstrap guard).
+
+Elections and commits follow Raft. See `etcd_client` for requests, `membership` and `applied` for the state derived
+from the log, and `versions` for version compatibility.
 """
 
 from collections.abc import Callable, Iterator
@@ -38,11 +38,13 @@ class EtcdExitedError(Exception):
 
 @dataclass
 class Data:
-    """A data directory: the log, how much of it is known to be committed, and the member list that this makes.
+    """A data directory: the log, the commit index, and the resulting member list.
 
-    `joined`: a directory of a member that did not found; it knows of no voters before it has entries.
-    `hollow`: etcd was killed right after its first write, before the log had an entry.
-    `unreadable`: etcd cannot open it any more. `differs`: it can, and has other keys than the log says.
+    Attributes:
+        joined: The member joined an existing cluster. It knows no voters until it has log entries.
+        incomplete: etcd was killed after its first disk write, before the log had an entry.
+        unreadable: etcd cannot open the directory.
+        diverged: etcd can open the directory, but its keys do not match the log.
     """
 
     cluster_id: int
@@ -55,14 +57,14 @@ class Data:
     term: int = 0
     log: list[tuple[int, str]] = field(default_factory=list)
     commit: int = 0
-    #: By how much its revision is above the length of its log, as it was restored so.
+    #: The revision minus the commit index, as set by a restore.
     raised: int = 0
     applied: Applied = field(default_factory=Applied)
     #: The length of the log at the last snapshot: what is older is not replayed.
     snapshot: int = 0
-    #: The version that its storage was taken to, which etcd does some time after it raised the cluster version.
+    #: The storage version, which etcd raises some time after the cluster version.
     storage: tuple[int, int] = (0, 0)
-    #: Bytes that the database takes, in use or not.
+    #: The database size in bytes, including unused space.
     size: int = 0
 
     @property
@@ -80,18 +82,18 @@ class Data:
 
     @property
     def age(self) -> tuple[int, int]:
-        """What Raft compares to find the log that is further: the term of the last entry, then the length."""
+        """The last entry's term and the log length, which Raft compares to find the more recent log."""
         return (self.log[-1][0] if self.log else 0, len(self.log))
 
     def commit_all(self) -> None:
-        """What `agent.commit` does to it, up to the member's own removal."""
+        """Commit pending entries as the agent's commit program does, stopping before the member's own removal."""
         for _, entry in self.log[self.commit :]:
             if entry == f"remove {self.member_id}":
                 return
             self.apply(entry)
 
     def apply(self, entry: str) -> None:
-        """Take the next entry of the log for committed."""
+        """Commit and apply the next log entry."""
         self.roster, self.applied = self.roster.after(entry), self.applied.after(entry)
         self.commit += 1
 
@@ -117,7 +119,7 @@ class Volume:
 
 @dataclass(eq=False)
 class Process:
-    """A running etcd. It trusts the authorities that it read when it started, and shows the certificates of now."""
+    """A running etcd. It trusts the CAs that it read at startup, and presents the currently mounted certificates."""
 
     name: str
     address: str
@@ -128,50 +130,50 @@ class Process:
     trusts_clients_of: bytes
     shows_peers: bytes
     shows_clients: bytes
-    #: Of its file; etcd 3.5 has no such setting, and a limit of one.
+    #: etcd 3.5 has no such setting and allows one learner.
     max_learners: int = 1
-    #: Bytes from which on it raises an alarm, and entries after which it saves a snapshot.
+    #: The backend quota in bytes, and the number of entries between snapshots.
     quota: int = 2**31
     snapshot_count: int = 10000
     #: Whether it has published itself since it started; only 3.5 and older do that at each start.
     published: bool = False
-    #: It listens on the loopback only, to be made the only member.
+    #: Whether it listens only on the loopback interface, for quorum recovery.
     alone: bool = False
     frozen: bool = False
-    #: Nobody but the kubelet's liveness probe hears of it while it is frozen: so it is not ended.
+    #: Whether it passes the liveness probe while frozen, so that the kubelet does not kill it.
     passes_liveness: bool = False
     lagging: bool = False
-    #: While it leads: how much of its log each member was last known to have, also after that member went away.
+    #: On a leader, the last known log length of every member, including disconnected ones.
     matches: dict[int, int] = field(default_factory=dict)
 
 
 class Etcd:
-    """Every etcd process there is."""
+    """All simulated etcd processes, which may belong to different clusters."""
 
     def __init__(self) -> None:
         self.processes: dict[str, Process] = {}
         self.leaders: dict[int, Process] = {}
-        #: The next directory that is made belongs to a process that is killed right after its first write.
+        #: Whether to kill the next process that creates a data directory, right after its first write.
         self.kill_at_first_write = False
-        #: So many calls more for a change of voters are refused, as etcd does for 5 s after voters connected.
+        #: How many more membership requests to reject, as etcd does for 5 s after voters connect.
         self.unsettled = 0
-        #: By cluster ID, what was ever committed, and what should never have happened.
+        #: The commit history by cluster ID, and all safety violations.
         self.history: dict[int, History] = {}
         self.problems: list[str] = []
-        #: By cluster ID, what etcds that were restored from a backup began with; and which etcds ever ran.
+        #: The initial entries of restored clusters by cluster ID, and the IDs of all clusters that have run.
         self.restored: dict[int, tuple[str, ...]] = {}
         self.ran: set[int] = set()
-        #: Told every change of the voters that was accepted.
+        #: Called for every accepted voter change.
         self.on_change: Callable[[Change], None] = lambda change: None
-        #: Told the directory of a member that was made the only one, and the entries that it had before.
-        self.on_force: Callable[[Data, set[str]], None] = lambda data, had: None
+        #: Called after force-new-cluster with the member's data and its previous log entries.
+        self.on_force: Callable[[Data, set[str]], None] = lambda data, log_entries: None
 
-    # --- starting and ending -----------------------------------------------------------------------------------------
+    # --- Starting and stopping
 
     def start(
         self, pod: str, address: str, mounts: dict[str, Any], volume: Volume, name: str, version: str = "3.7.3"
     ) -> None:
-        """Start the member of that pod with the file of that name; raises `EtcdExitedError`."""
+        """Start the pod's etcd with the configuration file `name`, or raise `EtcdExitedError`."""
         text = mounts["config"].get(name)
         if text is None:
             raise EtcdExitedError(NO_FILE % pod)
@@ -188,13 +190,13 @@ class Etcd:
                 volume.directories[path].hollow = True
                 raise EtcdExitedError("")
         data = volume.directories[path]
-        if any(each.data is data for each in self.processes.values()):
+        if any(member.data is data for member in self.processes.values()):
             raise EtcdExitedError('{"level":"fatal","msg":"cannot lock the directory","error":"another etcd has it"}')
         if data.unreadable:
             raise EtcdExitedError(CORRUPT)
         replayed = (entry for _, entry in data.log[data.snapshot :])
-        if refused := refusal_to_start(version, data.applied.version, data.storage, replayed):
-            raise EtcdExitedError(refused)
+        if error_message := refusal_to_start(version, data.applied.version, data.storage, replayed):
+            raise EtcdExitedError(error_message)
         if file.get("force-new-cluster"):
             self._force(data)
         self.ran.add(data.cluster_id)
@@ -215,18 +217,17 @@ class Etcd:
         )
 
     def _force(self, data: Data) -> None:
-        """Make a member the only one; whoever of the others runs could go on as if nothing had happened."""
-        others = [each.name for each in self.processes.values() if each.data.cluster_id == data.cluster_id]
+        """Apply force-new-cluster. Other running members are a violation: they could continue the old cluster."""
+        others = [member.name for member in self.processes.values() if member.data.cluster_id == data.cluster_id]
         if others and frozenset(data.roster.members) != {data.member_id}:
             self.problems.append(f"{data.member_id:x} was made the only member while {', '.join(others)} ran")
-        had = data.entries
+        log_entries = data.entries
         data.log, data.roster = data.log[: data.commit], data.roster.alone(data.member_id)
         self.leaders.pop(data.cluster_id, None)
         self.history[data.cluster_id].force(data.log, data.roster)
-        self.on_force(data, had)
+        self.on_force(data, log_entries)
 
     def _make(self, pod: str, file: dict[str, Any], tls: dict[str, bytes], version: str) -> Data:
-        """A new data directory."""
         pairs = [pair.split("=", 1) for pair in file["initial-cluster"].split(",")]
         names, urls = [name for name, _ in pairs], sorted(url for _, url in pairs)
         peers = self._peers(file["initial-advertise-peer-urls"], urls, tls)
@@ -242,58 +243,60 @@ class Etcd:
         return data
 
     def _peers(self, url: str, listed: list[str], tls: dict[str, bytes]) -> Iterator[Process]:
-        """The other members of a file's list that a process can ask when it starts."""
-        for peer in sorted(self.processes.values(), key=lambda each: each.url):
+        """Yield the listed peers that a starting process can reach."""
+        for peer in sorted(self.processes.values(), key=lambda member: member.url):
             shown, trusted = tls.get("tls.crt", b""), tls.get("ca.crt", b"")
-            agree = is_trusted(shown, peer.trusts_peers_of) and is_trusted(peer.shows_peers, trusted)
-            if not peer.frozen and peer.url in listed and peer.url != url and agree:
+            mutual_trust = is_trusted(shown, peer.trusts_peers_of) and is_trusted(peer.shows_peers, trusted)
+            if not peer.frozen and peer.url in listed and peer.url != url and mutual_trust:
                 yield peer
 
     def _found(self, file: dict[str, Any], listed: dict[str, str], peers: Iterator[Process]) -> Data:
         token, url = file["initial-cluster-token"], file["initial-advertise-peer-urls"]
-        roster, own = Roster.founded(listed, token), member_id(url, token)
+        membership, own = Roster.founded(listed, token), member_id(url, token)
         for peer in peers:
             known = peer.data.roster.members.get(own)
             if known is not None and known.started:
                 raise EtcdExitedError(BOOTSTRAPPED % file["name"])
-        return Data(cluster_id=cluster_id(roster.members), member_id=own, roster=roster)
+        return Data(cluster_id=cluster_id(membership.members), member_id=own, roster=membership)
 
     def _join(self, file: dict[str, Any], listed: list[str], peers: Iterator[Process], version: str) -> Data:
-        """The first peer that answers with a member list decides, however old its list is.
+        """Join using the member list of the first peer that returns one, even if it is stale.
 
-        etcd looks its own ID up by URL and does not ask whether that member has started before: one that lost its
-        data comes back as itself, without what it had voted for and acknowledged.
+        etcd looks up its ID by URL and does not check whether the member has started before. A member that lost its
+        data therefore rejoins under its old ID, without its votes and acknowledged entries.
         """
         for peer in peers:
             if peer.data.hollow:
                 continue
-            roster, of = peer.data.roster, peer.data.cluster_id
-            own = roster.by_url(file["initial-advertise-peer-urls"])
-            told = ", ".join(roster.urls)
-            if len(roster.urls) != len(listed):
-                raise EtcdExitedError(MEMBER_LIST % (of, told, "member count is unequal"))
-            if own is None or roster.urls != listed:
-                raise EtcdExitedError(MEMBER_LIST % (of, told, "PeerURLs: no match found for existing member"))
-            if refused := refusal_to_join(version, peer.data.applied.version):
-                raise EtcdExitedError(refused)
-            return Data(cluster_id=of, member_id=own.id, roster=roster, joined=True)
+            membership, cluster = peer.data.roster, peer.data.cluster_id
+            own = membership.by_url(file["initial-advertise-peer-urls"])
+            member_urls = ", ".join(membership.urls)
+            if len(membership.urls) != len(listed):
+                raise EtcdExitedError(MEMBER_LIST % (cluster, member_urls, "member count is unequal"))
+            if own is None or membership.urls != listed:
+                raise EtcdExitedError(
+                    MEMBER_LIST % (cluster, member_urls, "PeerURLs: no match found for existing member")
+                )
+            if error_message := refusal_to_join(version, peer.data.applied.version):
+                raise EtcdExitedError(error_message)
+            return Data(cluster_id=cluster, member_id=own.id, roster=membership, joined=True)
         raise EtcdExitedError(FUSE)
 
     def stop(self, pod: str) -> None:
         self.processes.pop(pod, None)
 
     def _end_removed(self) -> list[str]:
-        """A member ends, with exit code 0, once it or one that it hears knows that it was removed."""
+        """Stop the members that learn of their own removal, and return their names. They exit with code 0."""
         ended = [
             process.name
             for process in self.processes.values()
-            if any(process.data.member_id in each.data.roster.removed for each in self.heard(process))
+            if any(process.data.member_id in member.data.roster.removed for member in self.heard(process))
         ]
         for name in ended:
             self.stop(name)
         return ended
 
-    # --- the log -----------------------------------------------------------------------------------------------------
+    # --- Raft
 
     def step(self) -> list[str]:
         """Let every cluster elect a leader where it can, catch up, and publish its members.
@@ -317,7 +320,7 @@ class Etcd:
         return self._end_removed()
 
     def _publish(self, leader: Process, member: Process) -> None:
-        """A member tells its name once it follows; up to 3.5 at each start, in words that 3.7 cannot read."""
+        """Publish a member's name. Versions up to 3.5 do so at every start, in a format that 3.7 cannot read."""
         known = leader.data.roster.members.get(member.data.member_id)
         if known is None or (known.started and (member.published or not speaks_v2(member.version))):
             return
@@ -327,79 +330,78 @@ class Etcd:
         """Raise the cluster version once all members run a newer one (decideClusterVersion)."""
         running, members = self.followers(leader), leader.data.roster.members
         if len(running) == len(members):
-            oldest = min(minor_number(each.version) for each in running)
+            oldest = min(minor_number(member.version) for member in running)
             if oldest > leader.data.applied.version:
                 self.append(leader, "version {}.{}".format(*oldest))
 
     def _elect(self, cluster: int) -> None:
-        members = [each for each in self.processes.values() if each.data.cluster_id == cluster]
-        candidates = [each for each in members if each.data.may_campaign]
-        for candidate in sorted(candidates, key=lambda each: (each.data.age, each.data.member_id), reverse=True):
-            votes = [each for each in self.followers(candidate) if each.data.age <= candidate.data.age]
-            if candidate.data.roster.has_quorum(_ids(each for each in votes if not each.data.hollow)):
+        members = [member for member in self.processes.values() if member.data.cluster_id == cluster]
+        candidates = [member for member in members if member.data.may_campaign]
+        for candidate in sorted(candidates, key=lambda member: (member.data.age, member.data.member_id), reverse=True):
+            votes = [member for member in self.followers(candidate) if member.data.age <= candidate.data.age]
+            if candidate.data.roster.has_quorum(_ids(member for member in votes if not member.data.hollow)):
                 self._crown(candidate, votes)
                 return
 
     def _crown(self, leader: Process, votes: list[Process]) -> None:
         if leader.data.member_id in self.history[leader.data.cluster_id].roster.removed:
             self.problems.append(f"{leader.name} leads members that were left behind")
-        term = max(each.data.term for each in votes) + 1
-        for each in votes:
-            each.data.term = term
+        term = max(member.data.term for member in votes) + 1
+        for member in votes:
+            member.data.term = term
         self.leaders[leader.data.cluster_id] = leader
         leader.matches = {}
         leader.data.log.append((term, f"leader {leader.data.member_id} {term}"))
 
     def hand_over(self, leader: Process, to: Process) -> bool:
-        """Move the lead to a voter; `False` when it does not catch up."""
+        """Transfer leadership to a voter. Return False if it does not catch up."""
         self.replicate(leader)
         if to not in self.followers(leader) or to.lagging or not to.data.may_campaign:
             return False
-        self._crown(to, [each for each in self.followers(to) if each.data.age <= to.data.age])
+        self._crown(to, [member for member in self.followers(to) if member.data.age <= to.data.age])
         self.replicate(to)
         return True
 
     def heard(self, process: Process) -> list[Process]:
-        """The processes of its cluster that hear this one and are heard, itself included; none where it is not up."""
+        """Return the process and its connected peers, or an empty list if it is stopped or frozen."""
         if self.processes.get(process.name) is not process or process.frozen:
             return []
         return [
-            each
-            for each in self.processes.values()
-            if not each.frozen
-            and (each is process or not (each.alone or process.alone))
-            and each.data.cluster_id == process.data.cluster_id
-            and is_trusted(process.shows_peers, each.trusts_peers_of)
-            and is_trusted(each.shows_peers, process.trusts_peers_of)
+            member
+            for member in self.processes.values()
+            if not member.frozen
+            and (member is process or not (member.alone or process.alone))
+            and member.data.cluster_id == process.data.cluster_id
+            and is_trusted(process.shows_peers, member.trusts_peers_of)
+            and is_trusted(member.shows_peers, process.trusts_peers_of)
         ]
 
     def followers(self, leader: Process) -> list[Process]:
-        """Those of its member list that a leader, or a candidate, hears, itself included."""
+        """Return the connected processes in a leader's or candidate's member list, including itself."""
         if leader.data.hollow:
             return []
-        return [each for each in self.heard(leader) if each.data.member_id in leader.data.roster.members]
+        return [member for member in self.heard(leader) if member.data.member_id in leader.data.roster.members]
 
     def _leads(self, leader: Process) -> bool:
-        roster, present = leader.data.roster, _ids(self.followers(leader))
-        return leader.data.member_id in roster.voters & present and roster.has_quorum(present)
+        membership, present = leader.data.roster, _ids(self.followers(leader))
+        return leader.data.member_id in membership.voters & present and membership.has_quorum(present)
 
     def replicate(self, leader: Process) -> None:
-        """Bring the followers that keep up to the leader's log, and commit what a majority of the voters holds."""
-        synced = [each for each in self.followers(leader) if each is leader or not each.lagging]
-        for each in synced:
-            each.data.log, each.data.raised = list(leader.data.log), leader.data.raised
-            each.data.term = leader.data.term
-            each.data.hollow = False
-            leader.matches[each.data.member_id] = len(leader.data.log)
+        """Copy the log to all followers that are not lagging, and commit the entries that a quorum has."""
+        synced = [member for member in self.followers(leader) if member is leader or not member.lagging]
+        for member in synced:
+            member.data.log, member.data.raised = list(leader.data.log), leader.data.raised
+            member.data.term = leader.data.term
+            member.data.hollow = False
+            leader.matches[member.data.member_id] = len(leader.data.log)
         self._commit(leader.data, _ids(synced))
         history = self.history[leader.data.cluster_id]
-        for each in synced:
-            self._follow(each, leader.data)
+        for member in synced:
+            self._follow(member, leader.data)
             if history.acknowledged:
-                history.holders.add(each.data.member_id)
+                history.holders.add(member.data.member_id)
 
     def _follow(self, process: Process, leader: Data) -> None:
-        """Apply what is committed."""
         data = process.data
         data.commit, data.roster, data.applied = leader.commit, leader.roster, leader.applied
         data.size = max(data.size, data.applied.in_use)
@@ -407,7 +409,7 @@ class Etcd:
             data.snapshot = data.commit
 
     def _commit(self, data: Data, holding: set[int]) -> None:
-        """One entry after the other, as each change of members applies to those that come after it."""
+        """Commit entries one at a time, because a membership change affects the quorum for later entries."""
         history = self.history[data.cluster_id]
         while data.commit < len(data.log) and data.roster.has_quorum(holding):
             position = data.commit
@@ -422,7 +424,7 @@ class Etcd:
         self.replicate(leader)
         return not leader.data.waiting
 
-    # --- what clients and the operator get ---------------------------------------------------------------------------
+    # --- Client requests
 
     def leader_of(self, process: Process) -> Process | None:
         """The leader that this process follows, if it has a majority."""
@@ -430,15 +432,15 @@ class Etcd:
         return leader if leader is not None and process in self.followers(leader) and self._leads(leader) else None
 
     def is_ready(self, process: Process) -> bool:
-        """Whether it answers a linearizable read: it must hold all that was committed."""
+        """Return whether the process can serve a linearizable read, which requires all committed entries."""
         leader = self.leader_of(process)
         if leader is None or process.data.is_learner:
             return False
-        settled = leader.data.commit > 0 and leader.data.log[leader.data.commit - 1][0] == leader.data.term
-        return settled and process.data.commit == leader.data.commit
+        committed_in_term = leader.data.commit > 0 and leader.data.log[leader.data.commit - 1][0] == leader.data.term
+        return committed_in_term and process.data.commit == leader.data.commit
 
     def put(self, process: Process, value: str) -> bool:
-        """Write through this process; whether the write was acknowledged."""
+        """Write through this process, and return whether the write was acknowledged."""
         leader = self.leader_of(process)
         if leader is None or process.data.is_learner or self._refuses_writes(leader):
             return False
@@ -449,31 +451,34 @@ class Etcd:
         return True
 
     def _refuses_writes(self, leader: Process) -> bool:
-        """While an alarm stands, which each member raises whose database has reached its quota."""
+        """Raise NOSPACE for members above their quota, and return whether any alarm is active."""
         if not leader.data.applied.alarms:
-            for each in self.followers(leader):
-                if each.data.size > each.quota:
-                    self.append(leader, f"alarm NOSPACE {each.data.member_id}")
+            for member in self.followers(leader):
+                if member.data.size > member.quota:
+                    self.append(leader, f"alarm NOSPACE {member.data.member_id}")
         return bool(leader.data.applied.alarms)
 
     def reach(self, endpoint: Endpoint) -> Process:
-        """The process at that address; raises `EtcdError` where there is none that would answer."""
-        process = next((each for each in self.processes.values() if f"{each.address}:2379" == endpoint.address), None)
+        """Return the process at the endpoint, or raise `EtcdError` if the connection fails."""
+        process = next(
+            (member for member in self.processes.values() if f"{member.address}:2379" == endpoint.address), None
+        )
         if process is None or process.alone:
             raise EtcdError("refused", "connection refused")
         if process.frozen:
             raise EtcdError("timeout", "no answer")
-        if (who := endpoint.tls) is not None and not (
-            is_trusted(who.cert or b"", process.trusts_clients_of) and is_trusted(process.shows_clients, who.ca)
+        if (identity := endpoint.tls) is not None and not (
+            is_trusted(identity.cert or b"", process.trusts_clients_of)
+            and is_trusted(process.shows_clients, identity.ca)
         ):
             raise EtcdError("tls", "the TLS handshake failed")
         if process.data.member_id in process.data.roster.removed:
-            raise EtcdError("unavailable", "the connection broke")  # it ends within a second
+            raise EtcdError("unavailable", "the connection broke")  # A removed member exits within a second.
         require_certificate(process.data.applied, endpoint)
         return process
 
     def answer(self, endpoint: Endpoint, now: datetime) -> Answer:
-        """What the process at that address answers the operator."""
+        """Return the result of the operator's probe of the endpoint."""
         try:
             process = self.reach(endpoint)
         except EtcdError as problem:
@@ -500,9 +505,9 @@ class Etcd:
             db_size=20480 + 4096 * data.commit + data.size,
             db_size_in_use=4096 * data.commit + data.applied.told,
             storage_version=None if speaks_v2(process.version) else "{}.{}.0".format(*data.storage),
-            errors=tuple(f"memberID:{each.member_id} alarm:{each.kind} " for each in data.applied.alarms),
+            errors=tuple(f"memberID:{alarm.member_id} alarm:{alarm.kind} " for alarm in data.applied.alarms),
         )
 
 
 def _ids(processes: "Iterator[Process] | list[Process]") -> set[int]:
-    return {each.data.member_id for each in processes}
+    return {member.data.member_id for member in processes}

@@ -1,10 +1,10 @@
-"""What the members of the model are told: the operator's `EtcdClient`, on the model's etcd.
+"""A fake `EtcdClient` for the simulated etcd.
 
-When etcd refuses a change of members follows its source (mayAddMember, mayRemoveMember, isLearnerReady in
-server/etcdserver/server.go, ValidateConfigurationChange in api/membership/cluster.go; the same in 3.5, 3.6 and 3.7):
-MemberAdd wants a majority of the voters *with one more* connected to the member that is asked, so that three voters
-may not lack one; a voter that is down may always be removed, one that is connected only if enough others are; and a
-learner is promoted by what its leader last knew of its log, whether or not it still runs.
+Membership checks follow etcd's source (mayAddMember, mayRemoveMember, isLearnerReady in server/etcdserver/server.go,
+ValidateConfigurationChange in api/membership/cluster.go), which is the same in 3.5, 3.6 and 3.7:
+- MemberAdd requires connections to a quorum of the enlarged cluster. With three voters, all must be connected.
+- A disconnected voter can always be removed. A connected voter can be removed only if enough others are connected.
+- Promotion depends on the learner's last known progress, even if the learner has stopped.
 """
 
 from collections.abc import Callable
@@ -18,12 +18,12 @@ from model.simulator.membership import Change, Roster, is_change, member_id
 
 T = TypeVar("T")
 
-#: Of the leader's log, what a learner must have to be promoted (readyPercentThreshold).
+#: The fraction of the leader's log that a learner needs for promotion (readyPercentThreshold).
 READY = 0.9
 
 
 class Gate(Protocol):
-    """What a call passes on its way to etcd."""
+    """Intercepts etcd requests to inject faults."""
 
     def check(self) -> None: ...
 
@@ -31,7 +31,7 @@ class Gate(Protocol):
 
 
 class OpenGate:
-    """Lets everything pass."""
+    """Passes every request through unchanged."""
 
     def check(self) -> None:
         pass
@@ -41,7 +41,7 @@ class OpenGate:
 
 
 class ModelClient:
-    """What the operator uses of `EtcdClient`; raises `EtcdError` as that does."""
+    """Implements the `EtcdClient` methods that the operator uses. Failures raise `EtcdError`."""
 
     def __init__(self, etcd: Etcd, gate: Gate | None = None) -> None:
         self._etcd = etcd
@@ -68,8 +68,8 @@ class ModelClient:
         if revision > data.revision:
             raise EtcdError("other", "required revision is a future revision")
         puts = [entry for _, entry in data.log[: revision - data.raised] if entry.startswith("put ")]
-        began = len(self._etcd.restored.get(data.cluster_id, ())) + data.raised
-        return KeyHash(revision=data.revision, hash=hash((data.differs, *puts)), compact_revision=began)
+        initial_revision = len(self._etcd.restored.get(data.cluster_id, ())) + data.raised
+        return KeyHash(revision=data.revision, hash=hash((data.differs, *puts)), compact_revision=initial_revision)
 
     async def count(self, endpoint: Endpoint, *, revision: int = 0, **_: float) -> tuple[int, int]:
         self._gate.check()
@@ -101,7 +101,7 @@ class ModelClient:
         self._write("commit", lambda: self._log(endpoint, "nothing"))
 
     async def write_nothing(self, endpoint: Endpoint, **_: float) -> None:
-        """One of many, each of which the operator may die after as well: one in fifty stands for the others."""
+        """Commit a no-op. The operator sends many, so only every 50th is a fault injection point."""
         self._nothing += 1
         if self._nothing % 50 == 0:
             self._write("nothing", lambda: self._log(endpoint, f"nothing {self._nothing}"))
@@ -109,41 +109,41 @@ class ModelClient:
             self._gate.check()
             self._log(endpoint, f"nothing {self._nothing}")
 
-    def _write(self, what: str, write: Callable[[], T]) -> T:
-        return self._gate.write(what, write, lambda: EtcdError("timeout", "injected"))
+    def _write(self, operation: str, write: Callable[[], T]) -> T:
+        return self._gate.write(operation, write, lambda: EtcdError("timeout", "injected"))
 
-    # --- what etcd does ----------------------------------------------------------------------------------------------
+    # --- Server behavior
 
     def _add(self, endpoint: Endpoint, peer_urls: tuple[str, ...], *, learner: bool) -> tuple[Member, MemberList]:
         process = self._reach_as_root(endpoint)
-        known = process.data.roster
-        bigger = (len(known.voters) + 1) // 2 + 1
-        if len(known.voters) > 1:
-            if not learner and known.started_voters < bigger:
+        local_membership = process.data.roster
+        new_quorum = (len(local_membership.voters) + 1) // 2 + 1
+        if len(local_membership.voters) > 1:
+            if not learner and local_membership.started_voters < new_quorum:
                 raise EtcdError("not_enough_started", "too few voters have started")
-            if self._is_unsettled() or len(self._connected(process) & known.voters) < bigger:
+            if self._is_unsettled() or len(self._connected(process) & local_membership.voters) < new_quorum:
                 raise EtcdError("unhealthy_cluster", "unhealthy cluster")
         leader = self._leader(process)
-        roster = leader.data.roster
+        membership = leader.data.roster
         (url,) = peer_urls
-        if roster.by_url(url) is not None:
+        if membership.by_url(url) is not None:
             raise EtcdError("already_exists", "Peer URLs already exists")
-        if learner and len(roster.learners) >= process.max_learners:
+        if learner and len(membership.learners) >= process.max_learners:
             raise EtcdError("too_many_learners", "too many learner members in cluster")
-        # etcd takes the second for the salt; here each addition is one of its own.
+        # etcd salts the ID with the time in seconds. The log length gives every addition a unique salt.
         added = member_id(url, str(len(leader.data.log)))
         self._propose(process, leader, f"{'add' if learner else 'add-voter'} {added} {url}")
         return process.data.roster.members[added], process.data.member_list
 
     def _remove(self, endpoint: Endpoint, removed: int) -> MemberList:
         process = self._reach_as_root(endpoint)
-        known, connected = process.data.roster, self._connected(process)
-        if removed not in known.learners:
-            left = Roster({each: known.members[each] for each in known.voters - {removed}})
+        local_membership, connected = process.data.roster, self._connected(process)
+        if removed not in local_membership.learners:
+            left = Roster({member: local_membership.members[member] for member in local_membership.voters - {removed}})
             if left.started_voters < len(left.voters) // 2 + 1:
                 raise EtcdError("not_enough_started", "not enough started members")
-            active = 1 if removed in connected and self._is_unsettled() else len(connected & known.voters)
-            if removed in connected and active - 1 < (len(known.voters) - 1) // 2 + 1:
+            active = 1 if removed in connected and self._is_unsettled() else len(connected & local_membership.voters)
+            if removed in connected and active - 1 < (len(local_membership.voters) - 1) // 2 + 1:
                 raise EtcdError("unhealthy_cluster", "unhealthy cluster")
         leader = self._leader(process)
         if removed not in leader.data.roster.members:
@@ -154,14 +154,14 @@ class ModelClient:
     def _promote(self, endpoint: Endpoint, promoted: int) -> MemberList:
         process = self._reach_as_root(endpoint)
         leader = self._leader(process)
-        roster = leader.data.roster
-        if promoted not in roster.members:
+        membership = leader.data.roster
+        if promoted not in membership.members:
             raise EtcdError("not_found", "member not found")
         if leader.matches.get(promoted, 0) < READY * len(leader.data.log):
             raise EtcdError("learner_not_ready", "not in sync with leader")
-        if roster.started_voters + 1 < (len(roster.voters) + 1) // 2 + 1:
+        if membership.started_voters + 1 < (len(membership.voters) + 1) // 2 + 1:
             raise EtcdError("not_enough_started", "not enough started members")
-        if promoted not in roster.learners:
+        if promoted not in membership.learners:
             raise EtcdError("not_a_learner", "can only promote a learner member")
         self._propose(process, leader, f"promote {promoted}")
         return process.data.member_list
@@ -172,14 +172,14 @@ class ModelClient:
             raise EtcdError("not_leader", "not leader")
         if target not in process.data.roster.voters:
             raise EtcdError("bad_transferee", "bad leader transferee")
-        to = next((each for each in self._etcd.followers(process) if each.data.member_id == target), None)
+        to = next((member for member in self._etcd.followers(process) if member.data.member_id == target), None)
         if to is process:
             return
         if to is None or not self._etcd.hand_over(process, to):
             raise error_from("UNAVAILABLE", "etcdserver: request timed out, leader transfer took too long")
 
     def _log(self, endpoint: Endpoint, entry: str) -> None:
-        """Commit an entry that changes no member."""
+        """Commit an entry that does not change membership."""
         if not self._etcd.append(self._leader(self._reach_as_root(endpoint)), entry):
             raise EtcdError("timeout", "no answer in time")
 
@@ -188,7 +188,7 @@ class ModelClient:
         data.size = data.applied.in_use
 
     def _reach(self, endpoint: Endpoint) -> Process:
-        """A learner answers Status alone."""
+        """Connect to a voter. Learners serve only Status requests."""
         process = self._etcd.reach(endpoint)
         if process.data.is_learner:
             raise EtcdError("is_learner", "rpc not supported for learner")
@@ -206,14 +206,14 @@ class ModelClient:
         return leader
 
     def _connected(self, process: Process) -> set[int]:
-        return {each.data.member_id for each in self._etcd.heard(process)}
+        return {member.data.member_id for member in self._etcd.heard(process)}
 
     def _is_unsettled(self) -> bool:
         self._etcd.unsettled = max(0, (before := self._etcd.unsettled) - 1)
         return before > 0
 
     def _propose(self, process: Process, leader: Process, entry: str) -> None:
-        """Commit a change; a timeout tells nothing of whether it will be, or was without this member's knowing."""
+        """Propose a membership change. After a timeout, it may already be committed or may commit later."""
         before = leader.data.roster.voters
         self._etcd.replicate(leader)
         dropped = any(is_change(waiting) for waiting in leader.data.waiting)

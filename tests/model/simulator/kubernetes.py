@@ -1,4 +1,4 @@
-"""The controllers of the model: StatefulSets become pods and claims, claims become volumes, pods become processes."""
+"""Simulated StatefulSet controller, volume provisioner, scheduler and kubelet."""
 
 from collections.abc import Callable
 from dataclasses import dataclass, field
@@ -14,18 +14,18 @@ from model.simulator.etcd import Etcd, EtcdExitedError, Process, Volume
 from model.simulator.restores import Backups, fill
 from model.simulator.store import PROTECTION, Store
 
-#: A container that ended is started again after this long, and files that changed reach a pod after that long.
+#: The delay before a container restarts, and the delay before changed files reach a pod.
 BACK_OFF, MOUNTS_LAG = timedelta(seconds=10), timedelta(seconds=60)
-#: Where pods run; a volume is tied to the node that it was made on.
+#: A volume has node affinity to the node on which it was provisioned.
 MACHINES = tuple(f"n{number}" for number in range(8))
 HOSTNAME = "kubernetes.io/hostname"
-#: The liveness probe ends a process that has not answered for this long.
+#: The liveness probe kills a process that has not responded for this long.
 HUNG = timedelta(seconds=15)
 
 
 @dataclass
 class Container:
-    """What the kubelet knows of one pod's etcd container."""
+    """The kubelet's state for one pod's etcd container."""
 
     mounts: dict[str, Any]
     synced_at: datetime
@@ -36,19 +36,19 @@ class Container:
 
 @dataclass
 class Nodes:
-    """The machines: volumes by the name of their PersistentVolume, containers by the UID of their pod."""
+    """The state on all nodes: volumes by PersistentVolume name, and containers by pod UID."""
 
     volumes: dict[str, Volume] = field(default_factory=dict)
     containers: dict[str, Container] = field(default_factory=dict)
     addresses: int = 0
-    #: Pods that no node has room for now.
+    #: Names of pods that cannot be scheduled.
     unplaced: set[str] = field(default_factory=set)
     #: Volumes that outlived their claim.
     kept: dict[str, Volume] = field(default_factory=dict)
 
 
 class Controllers:
-    """Whatever Kubernetes does by itself, one pass at a time."""
+    """The built-in Kubernetes components, which run one pass at a time."""
 
     def __init__(self, store: Store, etcd: Etcd, clock: Callable[[], datetime]) -> None:
         self.store = store
@@ -62,7 +62,7 @@ class Controllers:
             store.create({"kind": "Node", "metadata": {"name": name, "labels": {HOSTNAME: name}}})
             self._say_ready(name, "True")
 
-    # --- machines ----------------------------------------------------------------------------------------------------
+    # --- Nodes
 
     def _say_ready(self, name: str, status: str) -> None:
         if (node := self.store.get("Node", name)) is not None:
@@ -73,7 +73,7 @@ class Controllers:
         return (node := self.store.get("Node", name)) is not None and is_ready(node)
 
     def fail_node(self, name: str) -> None:
-        """A machine dies: what ran on it has ended, and nobody ends its pods."""
+        """Fail a node. Its processes stop, but its Pod objects remain."""
         self._say_ready(name, "Unknown")
         for pod in self.store.all("Pod"):
             if pod["spec"].get("nodeName") == name:
@@ -83,22 +83,22 @@ class Controllers:
         self._say_ready(name, "True")
 
     def delete_node(self, name: str) -> None:
-        """The Node object of a dead machine goes for good, with its disks."""
+        """Delete the Node object of a failed node. Its disks are permanently lost."""
         if (node := self.store.get("Node", name)) is not None and not is_ready(node):
             self.store.remove(node)
 
     def node_of_volume(self, volume: str) -> str:
-        """The machine that a volume is on."""
-        made = self.store.get("PersistentVolume", volume)
-        if made is None:
+        """Return the name of the volume's node, or "" if the volume does not exist."""
+        persistent_volume = self.store.get("PersistentVolume", volume)
+        if persistent_volume is None:
             return ""
-        (term,) = made["spec"]["nodeAffinity"]["required"]["nodeSelectorTerms"]
+        (term,) = persistent_volume["spec"]["nodeAffinity"]["required"]["nodeSelectorTerms"]
         return str(term["matchExpressions"][0]["values"][0])
 
-    # --- controllers -------------------------------------------------------------------------------------------------
+    # --- Controllers
 
     def run(self) -> None:
-        """One pass of everything."""
+        """Run every controller and etcd once."""
         self.store.collect_garbage()
         for manifest in self.store.all("StatefulSet"):
             if not is_terminating(manifest):
@@ -144,17 +144,17 @@ class Controllers:
             self.store.create({**template, "metadata": metadata, "status": {"phase": "Pending"}})
         elif is_terminating(claim):
             return
-        if existing is not None:  # it never started: its claim may have gone meanwhile, and is made anew
+        if existing is not None:  # A pending pod only needs its claim recreated.
             return
-        of_template = owner["spec"]["template"]
+        pod_template = owner["spec"]["template"]
         metadata = {
             "name": pod,
             "namespace": "ns",
-            "labels": dict(of_template["metadata"]["labels"]),
-            "annotations": dict(of_template["metadata"].get("annotations") or {}),
+            "labels": dict(pod_template["metadata"]["labels"]),
+            "annotations": dict(pod_template["metadata"].get("annotations") or {}),
             "ownerReferences": [_controller(owner)],
         }
-        manifest = {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": of_template["spec"]}
+        manifest = {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": pod_template["spec"]}
         if self.admits(manifest):
             self.store.create({**manifest, "status": {"phase": "Pending"}})
 
@@ -163,13 +163,13 @@ class Controllers:
         claim = self.store.get("PersistentVolumeClaim", f"data-{_member(pod['metadata']['name'])}")
         if claim is None or is_terminating(claim) or claim["status"]["phase"] == "Bound":
             return
-        taken = {self.node_of_volume(each["spec"].get("volumeName", "")) for each in self.store.all(claim["kind"])}
-        room = [name for name in MACHINES if self.is_up(name)]
-        if not room:
+        taken = {self.node_of_volume(other["spec"].get("volumeName", "")) for other in self.store.all(claim["kind"])}
+        ready_nodes = [name for name in MACHINES if self.is_up(name)]
+        if not ready_nodes:
             return
         volume = f"pv-{claim['metadata']['uid']}"
         self.nodes.volumes[volume] = Volume()
-        node = next((name for name in room if name not in taken), room[0])
+        node = next((name for name in ready_nodes if name not in taken), ready_nodes[0])
         expression = {"key": HOSTNAME, "operator": "In", "values": [node]}
         affinity = {"required": {"nodeSelectorTerms": [{"matchExpressions": [expression]}]}}
         spec = {"nodeAffinity": affinity, "persistentVolumeReclaimPolicy": "Delete"}
@@ -179,17 +179,17 @@ class Controllers:
         self.store.touch(claim)
 
     def _resize(self, claim: Manifest) -> None:
-        """What asks for more gets it, one pass later."""
-        asked = claim["spec"]["resources"]["requests"]
-        if claim["status"]["phase"] == "Bound" and claim["status"].get("capacity") != asked:
-            claim["status"]["capacity"] = dict(asked)
+        """Expand a bound claim to its requested size."""
+        requests = claim["spec"]["resources"]["requests"]
+        if claim["status"]["phase"] == "Bound" and claim["status"].get("capacity") != requests:
+            claim["status"]["capacity"] = dict(requests)
             self.store.touch(claim)
 
     def volume_of(self, pod: str) -> Volume | None:
         """The volume of a pod's claim, or the tmpfs that lives as long as the pod."""
-        found = self.store.get("Pod", pod)
-        if found is not None and is_in_memory(found):
-            return self.nodes.volumes.setdefault(tmpfs_of(found), Volume())
+        manifest = self.store.get("Pod", pod)
+        if manifest is not None and is_in_memory(manifest):
+            return self.nodes.volumes.setdefault(tmpfs_of(manifest), Volume())
         claim = self.store.get("PersistentVolumeClaim", f"data-{_member(pod)}")
         return self.nodes.volumes.get(claim["spec"].get("volumeName", "")) if claim else None
 
@@ -207,8 +207,8 @@ class Controllers:
             self.store.remove(pod)
             self.nodes.volumes.pop(tmpfs_of(pod), None)
             return
-        if told := annotations(pod).get(CLEANS):
-            self.clean(pod, told.split(","))
+        if directory_ids := annotations(pod).get(CLEANS):
+            self.clean(pod, directory_ids.split(","))
             return
         if pod["spec"]["containers"][0]["name"] in (FINISH, LOOK):
             self._fill(pod)
@@ -228,20 +228,20 @@ class Controllers:
         elif process is None and (container.ended_at is None or self._clock() - container.ended_at >= BACK_OFF):
             self._start(pod, container)
 
-    def clean(self, pod: Manifest, incarnations: list[str]) -> None:
-        """Old data goes from a volume, at whatever moment the pod comes to run."""
+    def clean(self, pod: Manifest, directory_ids: list[str]) -> None:
+        """Run a cleanup pod, which deletes the given data directories from its volume."""
         volume = self.volume_of(pod["metadata"]["name"])
         if volume is None or pod["status"]["phase"] == "Succeeded":
             return
-        for path in [path for path in volume.directories if path.rpartition("/")[2] in incarnations]:
-            assert all(each.data is not volume.directories[path] for each in self.etcd.processes.values()), path
+        for path in [path for path in volume.directories if path.rpartition("/")[2] in directory_ids]:
+            assert all(process.data is not volume.directories[path] for process in self.etcd.processes.values()), path
             del volume.directories[path]
         pod["status"]["phase"] = "Succeeded"
         pod["status"]["containerStatuses"] = [{"name": "clean", "state": {"terminated": {"exitCode": 0}}}]
         self.store.touch(pod)
 
     def _fill(self, pod: Manifest) -> None:
-        """A volume is filled one pass after its pod has found a place."""
+        """Schedule a staging pod in one pass, and run it in the next."""
         volume, name = self.volume_of(pod["metadata"]["name"]), pod["metadata"]["name"]
         if volume is None or name in self.nodes.unplaced or pod["status"]["phase"] in ("Succeeded", "Failed"):
             return
@@ -263,7 +263,7 @@ class Controllers:
             return None
         node = self._place(pod)
         if pod["metadata"]["name"] in self.nodes.unplaced:
-            return None  # the scheduler takes its time
+            return None
         if not self.is_up(node):
             self._find_no_node(pod)
             return None
@@ -273,14 +273,13 @@ class Controllers:
         return container
 
     def _find_no_node(self, pod: Manifest) -> None:
-        """What the scheduler says, once."""
-        told = {"type": "PodScheduled", "status": "False", "message": "0/3 nodes are available"}
-        if told not in pod["status"].setdefault("conditions", []):
-            pod["status"]["conditions"].append(told)
+        condition = {"type": "PodScheduled", "status": "False", "message": "0/3 nodes are available"}
+        if condition not in pod["status"].setdefault("conditions", []):
+            pod["status"]["conditions"].append(condition)
             self.store.touch(pod)
 
     def _place(self, pod: Manifest) -> str:
-        """The machine that a pod is for: its volume's, or any that is up where it has none."""
+        """Return the node of the pod's volume, or the first ready node for an in-memory pod."""
         if is_in_memory(pod):
             return next(filter(self.is_up, MACHINES), "")
         return self.node_of_volume(str((self._claim(pod) or {}).get("spec", {}).get("volumeName", "")))
@@ -292,7 +291,7 @@ class Controllers:
         return _touched(pod) != container.refreshed or self._clock() - container.synced_at >= MOUNTS_LAG
 
     def _sync(self, pod: Manifest, container: Container) -> None:
-        """Bring changed files into the pod; what has gone from the API server stays as it was."""
+        """Refresh the pod's mounted files. They stay unchanged if a source object was deleted."""
         mounts = self._mounts(pod)
         container.synced_at, container.refreshed = self._clock(), _touched(pod)
         if mounts is None:
@@ -308,11 +307,11 @@ class Controllers:
             if "emptyDir" in volume:
                 continue
             if "configMap" in volume:
-                found = self.store.get("ConfigMap", volume["configMap"]["name"])
-                mounts[volume["name"]] = dict(found["data"]) if found else None
+                manifest = self.store.get("ConfigMap", volume["configMap"]["name"])
+                mounts[volume["name"]] = dict(manifest["data"]) if manifest else None
             elif "secret" in volume:
-                found = self.store.get("Secret", volume["secret"]["secretName"])
-                mounts[volume["name"]] = secret_data(found) if found else None
+                manifest = self.store.get("Secret", volume["secret"]["secretName"])
+                mounts[volume["name"]] = secret_data(manifest) if manifest else None
         return None if None in mounts.values() else mounts
 
     def _start(self, pod: Manifest, container: Container) -> None:
@@ -338,7 +337,7 @@ class Controllers:
         self._container_state(pod, {"running": {"startedAt": timestamp(self._clock())}})
 
     def crash(self, name: str, code: int = 137, message: str = "") -> None:
-        """The container of a running pod ends; the kubelet starts it again after its back-off."""
+        """Terminate a running container. The kubelet restarts it after the backoff."""
         if name in self.etcd.processes:
             self._end(name, code, message)
 
@@ -361,20 +360,21 @@ class Controllers:
         self.store.touch(pod)
 
     def _report(self, pod: Manifest) -> None:
-        """The readiness probe."""
         process = self.etcd.processes.get(pod["metadata"]["name"])
         ready = process is not None and not process.frozen and self.etcd.is_ready(process)
         conditions = [{"type": "Ready", "status": str(ready)}]
         if "nodeName" not in pod["spec"]:
-            conditions += [each for each in pod["status"].get("conditions", []) if each["type"] == "PodScheduled"]
+            conditions += [
+                condition for condition in pod["status"].get("conditions", []) if condition["type"] == "PodScheduled"
+            ]
         if pod["status"].get("conditions") != conditions:
             pod["status"]["conditions"] = conditions
             self.store.touch(pod)
 
     def behind(self, service: str) -> list[Process]:
         """The processes that a client reaches through a Service."""
-        found = self.store.get("Service", service)
-        pods = self.store.all("Pod", found["spec"]["selector"]) if found else []
+        manifest = self.store.get("Service", service)
+        pods = self.store.all("Pod", manifest["spec"]["selector"]) if manifest else []
         ready = [pod for pod in pods if {"type": "Ready", "status": "True"} in pod["status"].get("conditions", [])]
         return [self.etcd.processes[name] for pod in ready if (name := pod["metadata"]["name"]) in self.etcd.processes]
 
@@ -384,17 +384,17 @@ def is_in_memory(pod: Manifest) -> bool:
 
 
 def tmpfs_of(pod: Manifest) -> str:
-    """The name by which `Nodes.volumes` has what a pod keeps in memory."""
+    """Return the key of the pod's tmpfs in `Nodes.volumes`."""
     return f"tmpfs-{pod['metadata']['uid']}"
 
 
 def _touched(pod: Manifest) -> str:
-    found = annotations(pod)
-    return f"{found.get(FILES_REFRESHED)} {found.get(CERTIFICATES_REFRESHED)}"
+    pod_annotations = annotations(pod)
+    return f"{pod_annotations.get(FILES_REFRESHED)} {pod_annotations.get(CERTIFICATES_REFRESHED)}"
 
 
 def _member(pod: str) -> str:
-    """The member whose volume a pod mounts: its own, or that of the member beside which it runs."""
+    """Return the name of the member whose volume a member pod or helper pod mounts."""
     return pod.removesuffix("-recovery").removesuffix("-cleaning").removesuffix("-restore")
 
 

@@ -1,7 +1,7 @@
-"""The member list of the model's etcd: who is in it, who votes, and what every entry of the log does to it.
+"""The simulated etcd's member list, and how log entries change it.
 
-A list is the founding members plus what the committed log says, nothing else, as in etcd: so whoever holds the same
-log has the same list. `History` is what no etcd knows: all that was ever committed, whoever has forgotten it since.
+As in etcd, the list depends only on the initial members and the committed log. `History` exists only in the
+simulator: it keeps every committed entry, even if all members have lost it.
 """
 
 import hashlib
@@ -11,18 +11,17 @@ from functools import cached_property
 
 from etcd_operator.core.etcd.model import Member, MemberList
 
-#: Entries of the log that change who votes or follows: `add <id> <url>` adds a learner. Only one at a time may wait to
-#: be committed.
+#: Log entries that change membership. `add <id> <url>` adds a learner. At most one may be uncommitted at a time.
 CHANGES = ("add", "add-voter", "promote", "remove")
 
 
 def _id(text: bytes) -> int:
-    """As etcd makes member and cluster IDs (membership.computeMemberID and RaftCluster.genID)."""
+    """Hash an ID as etcd does (membership.computeMemberID and RaftCluster.genID)."""
     return int.from_bytes(hashlib.sha1(text).digest()[:8], "big")
 
 
 def member_id(url: str, salt: str) -> int:
-    """A member's ID; `salt` is the token of a founding, or for a member that is added what etcd takes the time for."""
+    """Compute a member ID. `salt` is the cluster token, or a substitute for etcd's timestamp for an added member."""
     return _id((url + salt).encode())
 
 
@@ -36,32 +35,32 @@ def is_change(entry: str) -> bool:
 
 @dataclass(frozen=True)
 class Roster:
-    """A member list at one moment, by ID; the IDs of `removed` never come back."""
+    """A member list, keyed by ID. IDs in `removed` are never reused."""
 
     members: Mapping[int, Member] = field(default_factory=dict)
     removed: frozenset[int] = frozenset()
 
     @classmethod
     def founded(cls, listed: Mapping[str, str], token: str) -> "Roster":
-        """Of an initial cluster: a founder bears its name from the first entry on, started or not."""
+        """Build the list of a new cluster. Initial members have names even before they start."""
         members = (Member(id=member_id(url, token), name=name, peer_urls=(url,)) for name, url in listed.items())
         return cls({member.id: member for member in members})
 
     @cached_property
     def voters(self) -> frozenset[int]:
-        return frozenset(each.id for each in self.members.values() if not each.is_learner)
+        return frozenset(peer.id for peer in self.members.values() if not peer.is_learner)
 
     @cached_property
     def learners(self) -> frozenset[int]:
         return frozenset(self.members) - self.voters
 
     def alone(self, member: int) -> "Roster":
-        """The list with that member alone (force-new-cluster)."""
+        """Return the list with all other members removed (force-new-cluster)."""
         return Roster({member: self.members[member]}, self.removed | (frozenset(self.members) - {member}))
 
     @property
     def started_voters(self) -> int:
-        """How many voters etcd takes for started: those with a name, which a founder has before its first start."""
+        """The number of voters that etcd counts as started: those with a name, including all initial members."""
         return sum(bool(self.members[voter].name) for voter in self.voters)
 
     @property
@@ -75,22 +74,22 @@ class Roster:
     def by_url(self, url: str) -> Member | None:
         return next((member for member in self.members.values() if url in member.peer_urls), None)
 
-    def as_list(self, of: int) -> MemberList:
-        return MemberList(cluster_id=of, members=tuple(self.members[each] for each in sorted(self.members)))
+    def as_list(self, cluster: int) -> MemberList:
+        return MemberList(cluster_id=cluster, members=tuple(self.members[peer] for peer in sorted(self.members)))
 
     def after(self, entry: str) -> "Roster":
-        """The list once this entry is committed; entries about members that are not in it do nothing."""
-        what, *words = entry.split(" ")
-        if what in ("add", "add-voter"):
-            added = Member(id=int(words[0]), name="", peer_urls=(words[1],), is_learner=what == "add")
+        """Return the list after this entry is committed. Entries about unknown members have no effect."""
+        operation, *words = entry.split(" ")
+        if operation in ("add", "add-voter"):
+            added = Member(id=int(words[0]), name="", peer_urls=(words[1],), is_learner=operation == "add")
             return replace(self, members={**self.members, added.id: added})
-        member = self.members.get(int(words[0])) if what in ("promote", "remove", "publish") else None
+        member = self.members.get(int(words[0])) if operation in ("promote", "remove", "publish") else None
         if member is None:
             return self
-        if what == "remove":
-            left = {each.id: each for each in self.members.values() if each is not member}
+        if operation == "remove":
+            left = {peer.id: peer for peer in self.members.values() if peer is not member}
             return Roster(left, self.removed | {member.id})
-        if what == "promote":
+        if operation == "promote":
             member = replace(member, is_learner=False)
         else:
             client_urls = tuple(url.replace(":2380", ":2379") for url in member.peer_urls)
@@ -100,7 +99,7 @@ class Roster:
 
 @dataclass(frozen=True, kw_only=True)
 class Change:
-    """A change of the voters that etcd accepted: the list that it leads to, and who was connected to the leader."""
+    """An accepted voter change, with the resulting list and the members that were connected to the leader."""
 
     entry: str
     roster: Roster
@@ -109,17 +108,18 @@ class Change:
 
 @dataclass
 class History:
-    """All that was ever committed in one etcd cluster.
+    """Everything that one etcd cluster has committed.
 
-    `voters` has each set of voters in turn. `holders` are members whose directory holds, or held, a write that was
-    acknowledged to a client: none of them may come back empty as a voter.
+    Attributes:
+        voters: Every voter set, in order.
+        holders: Members that have ever stored an acknowledged write. They must not rejoin as voters without data.
     """
 
     roster: Roster
     log: list[tuple[int, str]] = field(default_factory=list)
     voters: list[frozenset[int]] = field(default_factory=list)
     holders: set[int] = field(default_factory=set)
-    #: Voters of before the etcd was rebuilt from one of them.
+    #: Voters from before a quorum recovery.
     before: frozenset[int] = frozenset()
     acknowledged: bool = False
 
@@ -130,15 +130,15 @@ class History:
     def ever_voted(self) -> frozenset[int]:
         return self.before.union(*self.voters)
 
-    def force(self, log: Sequence[tuple[int, str]], roster: Roster) -> None:
-        """One member was made the only one: what it did not know to be committed is gone, and so are the others."""
-        self.before, self.log, self.roster, self.voters = self.ever_voted, list(log), roster, [roster.voters]
-        self.holders &= roster.voters
+    def force(self, log: Sequence[tuple[int, str]], membership: Roster) -> None:
+        """Record force-new-cluster, which drops the other members and all entries after the member's commit index."""
+        self.before, self.log, self.roster, self.voters = self.ever_voted, list(log), membership, [membership.voters]
+        self.holders &= membership.voters
 
-    def commit(self, log: Sequence[tuple[int, str]], position: int, roster: Roster) -> str | None:
-        """A leader committed the entry at that position of its log; why that must not be, if so.
+    def commit(self, log: Sequence[tuple[int, str]], position: int, membership: Roster) -> str | None:
+        """Record the commit of `log[position]`, and describe the problem if it overwrites committed entries.
 
-        Before any write was acknowledged, members that lose everything may well begin anew.
+        Overwriting is allowed until the first client write is acknowledged.
         """
         problem = None
         if position != len(self.log):
@@ -146,9 +146,9 @@ class History:
                 return None
             if self.acknowledged:
                 problem = f"committed {self.log[position:]} is lost, {log[position]} stands in its place"
-            self.log, self.voters = list(log[:position]), [roster.voters]
+            self.log, self.voters = list(log[:position]), [membership.voters]
         self.log.append(log[position])
-        self.roster = roster
-        if roster.voters != self.voters[-1]:
-            self.voters.append(roster.voters)
+        self.roster = membership
+        if membership.voters != self.voters[-1]:
+            self.voters.append(membership.voters)
         return problem

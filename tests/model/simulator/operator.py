@@ -1,7 +1,7 @@
-"""The real operator in the model: its own controller, observer, plan and act, on a store instead of an API server.
+"""Runs the real EtcdCluster controller against the simulator.
 
-Only its edges are replaced: the API client, what etcd is asked and told, the clocks and the random names. It can be
-made to die before or after any write, be it to Kubernetes or to etcd; what it had in memory is lost with it.
+Only the Kubernetes client, the etcd client, the clocks and the random IDs are replaced. A test can crash the operator
+before or after any write to Kubernetes or etcd, which discards its in-memory state.
 """
 
 import asyncio
@@ -34,10 +34,10 @@ T = TypeVar("T")
 
 KEY = Key("EtcdCluster", "ns", "a")
 
-#: What goes wrong with one write of a round. `between`: nothing, but the world goes on before the next one.
+#: A fault injected at one write. With `between`, the write succeeds and Kubernetes and etcd run before the next one.
 Fault = Literal["crash before", "crash after", "fail before", "fail after", "between"]
 
-#: Which of three neighbouring writes meets which fault, while one does not wait for all of them (`writes_to_meet`).
+#: The first write at which each fault is injected when a sweep visits only every third write.
 _TURNS: dict[Fault, int] = {"crash before": 1, "crash after": 1, "fail before": 2, "fail after": 3, "between": 2}
 
 
@@ -47,7 +47,7 @@ def writes_to_meet(fault: Fault) -> range:
 
 
 class Crashed(BaseException):
-    """The operator's process was killed; no error of the operator's, which is no more."""
+    """The operator was killed. This is a BaseException so that the operator's error handling does not catch it."""
 
 
 def _unavailable() -> Unavailable:
@@ -55,7 +55,7 @@ def _unavailable() -> Unavailable:
 
 
 class StoreKube:
-    """What the operator uses of `Kube`, on the store; and the gate through which it goes to etcd as well."""
+    """A fake `Kube` backed by the store. It also injects faults into the operator's etcd requests."""
 
     def __init__(self, store: Store, meanwhile: Callable[[], None]) -> None:
         self._store = store
@@ -130,7 +130,7 @@ class StoreKube:
         )
 
     def write(self, what: str, write: Callable[[], T], failure: Callable[[], Exception] = _unavailable) -> T:
-        """Let a write through, or meet its fault; `failure` makes the error that a failed one ends with."""
+        """Perform a write and inject its fault, if any. `failure` creates the error for a failed write."""
         self.check()
         self.writes.append(what)
         self._admit(what)
@@ -150,10 +150,10 @@ class StoreKube:
             self._meanwhile()
         return result
 
-    def _admit(self, what: str) -> None:
+    def _admit(self, operation: str) -> None:
         self.check()
-        if what in self.denied:
-            raise self.denied[what].with_traceback(None)
+        if operation in self.denied:
+            raise self.denied[operation].with_traceback(None)
 
     def check(self) -> None:
         if self._dead:
@@ -161,7 +161,7 @@ class StoreKube:
 
 
 def _copy(manifest: Manifest | None) -> Manifest | None:
-    """Deep where it may matter: the operator must not change what the API server holds."""
+    """Copy dicts and lists recursively, so that the operator cannot modify stored objects."""
     if isinstance(manifest, dict):
         return {key: _copy(value) for key, value in manifest.items()}
     if isinstance(manifest, list):
@@ -170,7 +170,7 @@ def _copy(manifest: Manifest | None) -> Manifest | None:
 
 
 class Operator:
-    """The operator as one process after another; `run` is one reconcile."""
+    """An operator process that restarts after every crash."""
 
     def __init__(self, store: Store, etcd: Etcd, clock: Callable[[], datetime], meanwhile: Callable[[], None]) -> None:
         self._store = store
@@ -191,7 +191,7 @@ class Operator:
         self._loop.close()
 
     def restart(self) -> None:
-        """A new process: nothing is remembered."""
+        """Start a new process with no in-memory state."""
         self.kube = StoreKube(self._store, self._meanwhile)
         self._controller = EtcdClusterController(
             kube=cast(Kube, self.kube),
@@ -203,7 +203,7 @@ class Operator:
         self._seen = -1
 
     def run(self, faults: Mapping[int, Fault] | None = None, *, watch_lags: bool = False) -> list[str]:
-        """One reconcile; returns its writes. `faults` by the number of the write, counted from 1."""
+        """Reconcile once and return the attempted writes. `faults` is keyed by write number, starting at 1."""
         changed = self._seen != self._store.version and not watch_lags
         if changed:
             self._seen = self._store.version
@@ -218,7 +218,7 @@ class Operator:
         return kube.writes
 
     def followers(self, kind: str, name: str) -> list[Key]:
-        """Which EtcdClusters are looked at when that object changes."""
+        """Return the EtcdClusters to reconcile when this object changes."""
         return list(self._controller.followers(Key(kind, "ns", name)))
 
     def _emit(self, involved: Manifest, type_: str, reason: str, message: str) -> None:
@@ -241,7 +241,7 @@ class Operator:
         replace(observer, "datetime", Clock)
         replace(executor, "datetime", Clock)
         replace(observer, "uuid", SimpleNamespace(uuid4=self._draw))
-        # Made by the controller when it is made itself, so the gate is that of the process that it belongs to.
+        # The controller creates its client in its constructor, so each client gets its own process's fault injector.
         replace(reconciler, "EtcdClient", lambda **_: ModelClient(self._etcd, self.kube))
         replace(reconciler, "monotonic", lambda: clock().timestamp())
 
@@ -251,8 +251,8 @@ class Operator:
 
     async def _shake_hands(self, targets: Mapping[Any, tuple[str, TLSIdentity]], **_: float) -> dict[Any, Handshake]:
         processes = self._etcd.processes.values()
-        seen = {key: shake_hands(processes, address, who) for key, (address, who) in targets.items()}
-        return {key: handshake for key, handshake in seen.items() if handshake is not None}
+        handshakes = {key: shake_hands(processes, address, identity) for key, (address, identity) in targets.items()}
+        return {key: handshake for key, handshake in handshakes.items() if handshake is not None}
 
     async def _ask(self, client: object, endpoints: Mapping[str, Endpoint], **_: float) -> dict[str, Answer]:
         return {name: self._etcd.answer(endpoint, self._clock()) for name, endpoint in endpoints.items()}

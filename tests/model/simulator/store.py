@@ -1,7 +1,7 @@
-"""The API server of the model: objects of one namespace with UIDs, generations, finalizers, owners and their garbage.
+"""A simulated API server and garbage collector for one namespace.
 
-A miniature for tests: what the rules of the operator rest on is faithful (server-side apply removes what is no
-longer said, preconditions, immutable fields, the three ways to delete), the rest is left out.
+It implements only what the operator relies on: UIDs, generations, finalizers, owners, field pruning in server-side
+apply, preconditions, immutable fields, and the three deletion propagation policies.
 """
 
 import copy
@@ -17,7 +17,6 @@ from etcd_operator.core.kube.names import Manifest
 
 Propagation = Literal["Foreground", "Background", "Orphan"]
 FOREGROUND, ORPHAN, PROTECTION = "foregroundDeletion", "orphan", "kubernetes.io/pvc-protection"
-#: What of a StatefulSet's spec the API server lets nobody change.
 IMMUTABLE = ("serviceName", "podManagementPolicy", "selector", "volumeClaimTemplates")
 LIST_KEYS: Mapping[str, tuple[str, ...]] = {
     "containers": ("name",),
@@ -32,7 +31,7 @@ LIST_KEYS: Mapping[str, tuple[str, ...]] = {
 
 
 class Store:
-    """All objects by kind and name. `version` grows with every change, as a watch would tell."""
+    """All objects by kind and name. `version` increases with every change."""
 
     def __init__(self, clock: Callable[[], datetime]) -> None:
         self._clock = clock
@@ -42,11 +41,11 @@ class Store:
         self.foreign: dict[tuple[str, str], Manifest] = {}
         self._uids = 0
         self.version = 0
-        #: Whether the StorageClass of the claims lets them grow.
+        #: Whether the StorageClass allows volume expansion.
         self.expandable = False
-        #: Told every object right before it begins to go.
+        #: Called just before an object's deletion starts.
         self.on_delete: Callable[[Manifest], None] = lambda manifest: None
-        #: Told every object right after it has gone.
+        #: Called just after an object is removed.
         self.on_gone: Callable[[Manifest], None] = lambda manifest: None
 
     def get(self, kind: str, name: str) -> Manifest | None:
@@ -56,24 +55,24 @@ class Store:
         wanted = (labels or {}).items()
         return [
             manifest
-            for (of, name), manifest in sorted(self._objects.items())
-            if kind in (None, of)
-            and (of, name) not in self.foreign
+            for (object_kind, name), manifest in sorted(self._objects.items())
+            if kind in (None, object_kind)
+            and (object_kind, name) not in self.foreign
             and wanted <= (manifest["metadata"].get("labels") or {}).items()
         ]
 
     def create(self, manifest: Manifest) -> Manifest:
-        made = copy.deepcopy(manifest)
+        stored = copy.deepcopy(manifest)
         self._uids += 1
-        made["metadata"] |= {
+        stored["metadata"] |= {
             "uid": f"uid-{self._uids}",
             "creationTimestamp": timestamp(self._clock()),
             "generation": 1,
         }
-        if made["kind"] == "Service" and (spec := made.get("spec")) and spec.get("clusterIP") != "None":
+        if stored["kind"] == "Service" and (spec := stored.get("spec")) and spec.get("clusterIP") != "None":
             spec["clusterIPs"] = [f"10.96.{self._uids // 250}.{self._uids % 250 + 1}"]
-        self._objects[made["kind"], made["metadata"]["name"]] = made
-        return self.touch(made)
+        self._objects[stored["kind"], stored["metadata"]["name"]] = stored
+        return self.touch(stored)
 
     def add_foreign(self, kind: str, name: str, *, owner: Manifest | None = None, phase: str = "Bound") -> Manifest:
         """Create an object of another application, with the labels of an etcd that a Helm chart installed."""
@@ -92,7 +91,7 @@ class Store:
             del self._objects[self.foreign.popitem()[0]]
 
     def create_new(self, manifest: Manifest) -> Manifest:
-        """Create what must not exist yet."""
+        """Create an object, or raise `Conflict` if it exists."""
         if self.get(manifest["kind"], manifest["metadata"]["name"]) is not None:
             raise Conflict(status=409, reason="AlreadyExists", message=f"{manifest['metadata']['name']} already exists")
         return copy.deepcopy(self.create(manifest))
@@ -104,7 +103,7 @@ class Store:
         return manifest
 
     def apply(self, manifest: Manifest, *, status: bool = False) -> Manifest:
-        """Server-side apply with force, by the one manager that there is; of the status alone, or of all but it."""
+        """Perform a forced server-side apply as the only field manager. `status` selects the status subresource."""
         metadata = manifest["metadata"]
         live = self.get(manifest["kind"], metadata["name"])
         if live is None or ("uid" in metadata and metadata["uid"] != live["metadata"]["uid"]):
@@ -148,7 +147,7 @@ class Store:
         return copy.deepcopy(new)
 
     def _check_size(self, live: Manifest, new: Manifest) -> None:
-        """The admission plugin PersistentVolumeClaimResize, and the validation of claims."""
+        """Simulate claim validation and the PersistentVolumeClaimResize admission plugin."""
         before, after = requested(live) or Quantity(0), requested(new) or Quantity(0)
         if after < before:
             raise Invalid(status=422, reason="Invalid", message="field can not be less than status.capacity")
@@ -173,7 +172,10 @@ class Store:
         *,
         grace: int | None = None,
     ) -> bool:
-        """`grace`: a pod's seconds to end, which can only get fewer; 0: it goes without asking its kubelet."""
+        """Start deleting an object, and return whether it was found.
+
+        `grace` is a pod's grace period in seconds, which can only be shortened. 0 removes the pod immediately.
+        """
         live = self.get(kind, name)
         if live is None or uid not in (None, live["metadata"]["uid"]):
             return False
@@ -199,20 +201,22 @@ class Store:
         return True
 
     def remove(self, live: Manifest) -> None:
-        """Take the object away, whatever it waited for."""
+        """Remove the object immediately, ignoring finalizers and grace periods."""
         self.version += 1
         self._objects.pop((live["kind"], live["metadata"]["name"]), None)
         self._applied.pop(live["metadata"]["uid"], None)
         self.on_gone(live)
 
     def collect_garbage(self) -> None:
-        """One round of the garbage collector: objects without owners go, and owners whose dependents have gone."""
+        """Delete objects whose owners are gone, and process the built-in finalizers once."""
         by_uid = {manifest["metadata"]["uid"]: manifest for manifest in self.all()}
         for manifest in self.all():
             references = manifest["metadata"].get("ownerReferences") or []
             owners = [by_uid[reference["uid"]] for reference in references if reference["uid"] in by_uid]
-            going = [owner for owner in owners if FOREGROUND in (owner["metadata"].get("finalizers") or [])]
-            if references and len(owners) == len(going):
+            terminating_owners = [
+                owner for owner in owners if FOREGROUND in (owner["metadata"].get("finalizers") or [])
+            ]
+            if references and len(owners) == len(terminating_owners):
                 self.delete(manifest["kind"], manifest["metadata"]["name"])
         for manifest in self.all():
             finalizers = manifest["metadata"].get("finalizers") or []
@@ -225,7 +229,7 @@ class Store:
                 self._release(manifest)
 
     def _release(self, claim: Manifest) -> None:
-        """A claim that is going goes when no pod uses it any more; one that never started does not use it."""
+        """Remove a terminating claim unless a scheduled pod uses it."""
         member = claim["metadata"]["name"].removeprefix("data-")
         pods = (self.get("Pod", f"{member}{suffix}") for suffix in ("", "-recovery", "-cleaning", "-restore"))
         if not any(pod["spec"].get("nodeName") for pod in pods if pod):
@@ -249,13 +253,12 @@ class Store:
 
 
 def _is_with_its_kubelet(pod: Manifest) -> bool:
-    """Whether a pod has been given to a node, whose kubelet has to end it."""
-    over = pod.get("status", {}).get("phase") in ("Failed", "Succeeded")
-    return bool(pod["spec"].get("nodeName")) and not over
+    finished = pod.get("status", {}).get("phase") in ("Failed", "Succeeded")
+    return bool(pod["spec"].get("nodeName")) and not finished
 
 
 def _key_of(field: str, items: list[Any]) -> str | None:
-    """By what the API server tells the elements of a list apart; `None` where it replaces the list as a whole."""
+    """Return the merge key of a list field, or None if the list is atomic."""
     for key in LIST_KEYS.get(field, ()):
         if all(isinstance(item, dict) and key in item for item in items):
             return key
@@ -263,7 +266,7 @@ def _key_of(field: str, items: list[Any]) -> str | None:
 
 
 def _pruned(live: Any, before: Any, now: Any, field: str) -> Any:
-    """`live` without what `before` said and `now` does not."""
+    """Remove from `live` the fields that the previous apply set and the current one omits."""
     if isinstance(live, dict) and isinstance(before, dict) and isinstance(now, dict):
         for name, value in before.items():
             if name not in live:

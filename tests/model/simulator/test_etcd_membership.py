@@ -1,7 +1,6 @@
-"""The model's own etcd: changes of membership as real etcd carries them out and refuses them.
+"""The simulated etcd accepts and rejects membership changes as real etcd does.
 
-What the operator is tested against must itself be right. Each rule here was seen on etcd 3.5 to 3.7, or is read from
-the source that `calls` names.
+Each rule was observed on etcd 3.5 to 3.7, or comes from the source code cited in `etcd_client`.
 """
 
 import re
@@ -28,7 +27,7 @@ def endpoint(name: str) -> Endpoint:
 
 
 class Lab:
-    """An etcd cluster of the model, without a Kubernetes: `m0` and so on, each with a disk."""
+    """A simulated etcd cluster without Kubernetes. Members are named `m0`, `m1`, and so on."""
 
     def __init__(self, members: int, *, max_learners: int = 7) -> None:
         self.etcd = Etcd()
@@ -45,7 +44,7 @@ class Lab:
             "name": name,
             "data-dir": directory,
             "initial-advertise-peer-urls": url(name),
-            "initial-cluster": ",".join(f"{each}={url(each)}" for each in listed),
+            "initial-cluster": ",".join(f"{member}={url(member)}" for member in listed),
             "initial-cluster-state": state,
             "initial-cluster-token": "t",
             "max-learners": self.max_learners,
@@ -62,7 +61,7 @@ class Lab:
         return (await self.client.member_add(endpoint(via), (url(name),)))[0]
 
     async def join(self, name: str) -> Member:
-        """Add a learner and start it, the only one there is so far."""
+        """Add and start a learner. No other learner may be waiting to start."""
         added = await self.add(name)
         self.start(name, [*self.names, name])
         self.etcd.step()
@@ -78,8 +77,10 @@ class Lab:
 
     @property
     def names(self) -> list[str]:
-        """The members that have a name, as the leader's list has them."""
-        return sorted(each.name for each in self.etcd.processes[self.leader].data.roster.members.values() if each.name)
+        """The nonempty names in the leader's member list."""
+        return sorted(
+            member.name for member in self.etcd.processes[self.leader].data.roster.members.values() if member.name
+        )
 
     @property
     def follower(self) -> str:
@@ -93,7 +94,7 @@ def refused(kind: Kind) -> "pytest.RaisesExc[EtcdError]":
     return pytest.RaisesExc(EtcdError, check=lambda error: error.kind == kind)
 
 
-async def test_a_learner_is_added_joins_and_becomes_a_voter() -> None:
+async def test_learner_joins_and_is_promoted() -> None:
     lab = Lab(3)
     lab.put()
     added = await lab.add("m3", via=lab.follower)
@@ -112,7 +113,7 @@ async def test_a_learner_is_added_joins_and_becomes_a_voter() -> None:
     assert [len(voters) for voters in lab.etcd.history[listed.cluster_id].voters] == [3, 4]
 
 
-async def test_a_member_that_is_added_again_is_another_one() -> None:
+async def test_member_added_again_gets_a_new_id() -> None:
     lab = Lab(3)
     first = await lab.add("m3")
     await lab.client.member_remove(endpoint("m0"), first.id)
@@ -129,7 +130,7 @@ async def test_a_member_that_is_added_again_is_another_one() -> None:
         ["m0", "m1", "m2", "m4"],
     ],
 )
-async def test_a_joiner_that_does_not_list_the_very_members_is_refused(listed: list[str]) -> None:
+async def test_join_with_wrong_member_list_fails(listed: list[str]) -> None:
     lab = Lab(3)
     await lab.add("m3")
     await lab.add("m4")
@@ -141,7 +142,7 @@ async def test_a_joiner_that_does_not_list_the_very_members_is_refused(listed: l
     assert lab.etcd.step() == []
 
 
-async def test_a_joiner_that_reaches_nobody_says_what_the_fuse_says() -> None:
+async def test_join_without_reachable_peers_fails_with_bootstrap_guard_error() -> None:
     lab = Lab(3)
     await lab.add("m3")
     for name in ("m0", "m1", "m2"):
@@ -150,7 +151,7 @@ async def test_a_joiner_that_reaches_nobody_says_what_the_fuse_says() -> None:
         lab.start("m3", ["m0", "m1", "m2", "m3"])
 
 
-async def test_a_member_that_nobody_added_is_refused() -> None:
+async def test_join_without_member_add_fails() -> None:
     lab = Lab(3)
     with pytest.raises(EtcdExitedError, match="member count is unequal"):
         lab.start("m3", ["m0", "m1", "m2", "m3"])
@@ -168,7 +169,7 @@ async def test_learners_do_not_count_for_a_majority() -> None:
     assert lab.etcd.leaders == {}
 
 
-async def test_a_learner_is_promoted_only_with_the_log() -> None:
+async def test_learner_is_promoted_only_after_catching_up() -> None:
     lab = Lab(3)
     for number in range(20):
         lab.put(str(number))
@@ -192,8 +193,8 @@ async def test_a_learner_is_promoted_only_with_the_log() -> None:
     assert len((await promote(endpoint("m0"), added.id)).voters) == 4
 
 
-async def test_a_learner_that_has_died_is_promoted_all_the_same() -> None:
-    """etcd goes by what the leader last heard: that the learner lives is for the caller to know."""
+async def test_stopped_learner_can_be_promoted() -> None:
+    """etcd uses the last known progress, so the caller must check that the learner is running."""
     lab = Lab(1)
     added = await lab.join("m1")
     lab.etcd.stop("m1")
@@ -204,7 +205,7 @@ async def test_a_learner_that_has_died_is_promoted_all_the_same() -> None:
     assert not lab.put()
 
 
-async def test_a_removed_member_ends_and_ends_again() -> None:
+async def test_removed_member_exits_at_every_start() -> None:
     lab = Lab(3)
     removed = lab.follower
     others = [name for name in ("m0", "m1", "m2") if name != removed]
@@ -218,7 +219,7 @@ async def test_a_removed_member_ends_and_ends_again() -> None:
     assert lab.put()
 
 
-async def test_a_removed_member_that_did_not_hear_of_it_ends_when_it_does() -> None:
+async def test_member_removed_while_down_exits_when_it_reaches_a_peer() -> None:
     lab = Lab(3)
     removed = lab.follower
     identity = lab.id(removed)
@@ -230,12 +231,12 @@ async def test_a_removed_member_that_did_not_hear_of_it_ends_when_it_does() -> N
     assert lab.etcd.step() == []
     assert lab.etcd.answer(endpoint(removed), NOW).linearizable is False
     assert lab.etcd.leader_of(process) is None
-    for each in lab.etcd.processes.values():
-        each.frozen = False
+    for member in lab.etcd.processes.values():
+        member.frozen = False
     assert lab.etcd.step() == [removed]
 
 
-async def test_removals_that_would_cost_the_quorum_are_refused() -> None:
+async def test_removal_that_breaks_quorum_is_rejected() -> None:
     lab = Lab(3)
     dead = lab.follower
     identity = lab.id(dead)
@@ -253,7 +254,7 @@ async def test_removals_that_would_cost_the_quorum_are_refused() -> None:
         await lab.client.member_remove(endpoint(lab.leader), lab.id(lab.leader))
 
 
-async def test_nobody_is_added_to_three_voters_of_which_one_is_gone_until_it_is_removed() -> None:
+async def test_add_is_rejected_while_one_of_three_voters_is_down() -> None:
     lab = Lab(3)
     dead = lab.follower
     identity = lab.id(dead)
@@ -265,7 +266,7 @@ async def test_nobody_is_added_to_three_voters_of_which_one_is_gone_until_it_is_
 
 
 @pytest.mark.parametrize(("limit", "learners"), [(7, 7), (1, 1)])
-async def test_only_so_many_learners_are_accepted(limit: int, learners: int) -> None:
+async def test_learner_limit_is_enforced(limit: int, learners: int) -> None:
     lab = Lab(3, max_learners=limit)
     with refused("already_exists"):
         await lab.add("m1")
@@ -275,7 +276,7 @@ async def test_only_so_many_learners_are_accepted(limit: int, learners: int) -> 
         await lab.add("m10")
 
 
-async def test_etcd_asks_to_wait_while_voters_have_just_connected() -> None:
+async def test_changes_are_rejected_right_after_voters_connect() -> None:
     lab = Lab(3)
     lab.etcd.unsettled = 2
     with refused("unhealthy_cluster"):
@@ -287,7 +288,7 @@ async def test_etcd_asks_to_wait_while_voters_have_just_connected() -> None:
     await lab.client.member_remove(endpoint("m0"), added.id)
 
 
-async def test_a_change_that_timed_out_may_be_carried_out_later_and_keeps_others_waiting() -> None:
+async def test_timed_out_change_blocks_others_and_commits_later() -> None:
     lab = Lab(3)
     for process in lab.etcd.processes.values():
         process.lagging = True
@@ -299,18 +300,18 @@ async def test_a_change_that_timed_out_may_be_carried_out_later_and_keeps_others
     for process in lab.etcd.processes.values():
         process.lagging = False
     lab.etcd.step()
-    roster = lab.etcd.processes["m0"].data.roster
-    assert (len(roster.learners), len(roster.voters)) == (1, 3)
+    membership = lab.etcd.processes["m0"].data.roster
+    assert (len(membership.learners), len(membership.voters)) == (1, 3)
 
 
-async def test_without_a_leader_nothing_is_changed() -> None:
+async def test_add_is_rejected_without_a_leader() -> None:
     lab = Lab(3)
     lab.etcd.leaders.clear()
     with refused("no_leader"):
         await lab.add("m3")
 
 
-async def test_the_lead_moves_to_a_voter_that_keeps_up() -> None:
+async def test_leadership_moves_only_to_a_responsive_voter() -> None:
     lab = Lab(3)
     learner = await lab.join("m3")
     leader, target = lab.leader, lab.follower
@@ -328,7 +329,7 @@ async def test_the_lead_moves_to_a_voter_that_keeps_up() -> None:
     assert lab.put()
 
 
-async def test_a_leader_that_is_removed_hands_on() -> None:
+async def test_new_leader_is_elected_after_leader_removal() -> None:
     lab = Lab(3)
     leader = lab.leader
     lab.put()
@@ -339,20 +340,20 @@ async def test_a_leader_that_is_removed_hands_on() -> None:
     assert lab.put("w")
 
 
-async def test_a_member_that_lost_its_data_comes_back_as_itself_where_its_file_lists_everybody() -> None:
-    """The hazard: two that forgot elect each other over the one that knows. The fuse prevents it."""
+async def test_wiped_member_without_bootstrap_guard_rejoins_and_loses_writes() -> None:
+    """A wiped member and a lagging member can elect a leader that lacks a committed write."""
     lab = Lab(3)
-    leader, forgets = lab.leader, lab.follower
-    (third,) = {"m0", "m1", "m2"} - {leader, forgets}
+    leader, wiped = lab.leader, lab.follower
+    (third,) = {"m0", "m1", "m2"} - {leader, wiped}
     lab.etcd.processes[third].lagging = True
     assert lab.put("precious")
-    identity = lab.id(forgets)
-    lab.etcd.stop(forgets)
-    lab.disks[forgets].directories.clear()
+    identity = lab.id(wiped)
+    lab.etcd.stop(wiped)
+    lab.disks[wiped].directories.clear()
     with pytest.raises(EtcdExitedError):
-        lab.start(forgets, [forgets])
+        lab.start(wiped, [wiped])
     assert lab.etcd.problems == []
-    assert lab.start(forgets, ["m0", "m1", "m2"]).data.member_id == identity
+    assert lab.start(wiped, ["m0", "m1", "m2"]).data.member_id == identity
     assert len(lab.etcd.problems) == 1
     lab.etcd.stop(leader)
     lab.etcd.processes[third].lagging = False

@@ -1,4 +1,4 @@
-"""TLS of the model: who trusts whom, by certificates that are real and files that are read when etcd reads them."""
+"""Simulated TLS handshakes with real certificates."""
 
 from collections.abc import Iterable
 from functools import lru_cache
@@ -9,7 +9,7 @@ from etcd_operator.core.pki import PKIError, signed_by
 
 
 class Speaker(Protocol):
-    """What of a process matters here: authorities are those of its start, certificates those of now; PEM."""
+    """A process's TLS state: the CAs that it read at startup and its current certificates, in PEM format."""
 
     address: str
     frozen: bool
@@ -20,22 +20,22 @@ class Speaker(Protocol):
 
 
 @lru_cache(maxsize=4096)
-def is_trusted(certificate: bytes, authorities: bytes) -> bool:
-    """Whether one of the authorities signed it; without TLS there is neither."""
+def is_trusted(certificate: bytes, ca_bundle: bytes) -> bool:
+    """Return whether one of the CAs signed the certificate, or both are empty because TLS is off."""
     try:
-        return not (certificate or authorities) or signed_by(certificate, authorities)
+        return not (certificate or ca_bundle) or signed_by(certificate, ca_bundle)
     except PKIError:
         return False
 
 
-def shake_hands(processes: Iterable[Speaker], address: str, who: TLSIdentity) -> Handshake | None:
-    """What the process behind `host:port` shows, and whether it takes what it is shown."""
+def shake_hands(processes: Iterable[Speaker], address: str, identity: TLSIdentity) -> Handshake | None:
+    """Simulate a handshake with the process at `host:port`. Return None if no process responds."""
     host, _, port = address.rpartition(":")
-    process = next((each for each in processes if each.address == host and not each.frozen), None)
+    process = next((server for server in processes if server.address == host and not server.frozen), None)
     if process is None:
         return None
     if port == "2380":
-        shown, trusted = process.shows_peers, process.trusts_peers_of
+        certificate, ca_bundle = process.shows_peers, process.trusts_peers_of
     else:
-        shown, trusted = process.shows_clients, process.trusts_clients_of
-    return Handshake(certificate=shown, accepted=is_trusted(who.cert or b"", trusted))
+        certificate, ca_bundle = process.shows_clients, process.trusts_clients_of
+    return Handshake(certificate=certificate, accepted=is_trusted(identity.cert or b"", ca_bundle))

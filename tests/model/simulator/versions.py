@@ -1,8 +1,8 @@
-"""Which version of etcd starts on which data, and joins which members.
+"""etcd's version compatibility rules for starting and joining.
 
-An older one than the cluster version ends (MustDetectDowngrade, server/etcdserver/version/downgrade.go), and so does
-one that would join members of a newer cluster version (isCompatibleWithCluster, server/etcdserver/cluster_util.go).
-3.7 panics where it has to replay a request of the v2 store, which 3.5 writes at each start (seen).
+etcd exits if it is older than the cluster version of its data (MustDetectDowngrade,
+server/etcdserver/version/downgrade.go) or of its peers (isCompatibleWithCluster, server/etcdserver/cluster_util.go).
+3.7 panics when it replays a v2 store request, which 3.5 writes at every start (observed in an experiment).
 """
 
 from collections.abc import Iterable
@@ -10,7 +10,7 @@ from collections.abc import Iterable
 from etcd_operator.controllers.cluster.state.desired.upgrade import LOG_UNREADABLE, LOG_WRITER
 from etcd_operator.core.etcd.options import minor_number
 
-#: How the entry ends with which 3.5 publishes itself.
+#: Suffix of the log entry with which a 3.5 member publishes its attributes.
 V2 = " v2"
 DOWNGRADE = '{"level":"panic","msg":"invalid downgrade; server version is lower than determined cluster version"}'
 UNREADABLE = "panic: failed to unmarshal a v2 request"
@@ -22,7 +22,7 @@ def speaks_v2(version: str) -> bool:
 
 
 def refusal_to_start(version: str, cluster: tuple[int, int], storage: tuple[int, int], replayed: Iterable[str]) -> str:
-    """etcd's last words on data of that cluster version, with that end of its log to replay; empty where it runs."""
+    """Return etcd's termination message for data with these versions and log entries, or "" if it starts."""
     if minor_number(version) < max(cluster, storage):
         return DOWNGRADE
     if minor_number(version) >= LOG_UNREADABLE and any(entry.endswith(V2) for entry in replayed):
@@ -31,5 +31,5 @@ def refusal_to_start(version: str, cluster: tuple[int, int], storage: tuple[int,
 
 
 def refusal_to_join(version: str, cluster: tuple[int, int]) -> str:
-    """The last words of one that has no data yet; empty where the members take it."""
+    """Return the termination message of a joining member without data, or "" if it can join."""
     return INCOMPATIBLE if minor_number(version) < cluster else ""

@@ -1,4 +1,4 @@
-"""The world of the model: Kubernetes, etcd, the operator, users and clients; and what must hold in it at any time."""
+"""Connects the simulated Kubernetes, etcd, users and clients to the real operator, and checks the invariants."""
 
 import json
 from collections.abc import Callable, Iterable, Mapping
@@ -20,14 +20,14 @@ from model.simulator.operator import Fault, Operator
 from model.simulator.restores import Backup
 from model.simulator.store import ORPHAN, Propagation, Store
 
-#: Rounds within which everything must have come to rest, and how many must then pass without any change.
-#: Both authorities rotated in a cluster in memory are twelve members replaced, in 155 rounds when nothing disturbs.
+#: The reconciles allowed for reaching steady state, and the consecutive idle reconciles that confirm it.
+#: Rotating both CAs of an in-memory cluster replaces twelve members and takes 155 reconciles without faults.
 PATIENCE, QUIET = 400, 3
 CLAIM = "PersistentVolumeClaim"
 
 
 class World:
-    """One EtcdCluster named `a`, now and then, and everything around it."""
+    """A simulated environment with at most one EtcdCluster, named `a`."""
 
     def __init__(self) -> None:
         self.now = datetime(2026, 1, 1, tzinfo=UTC)
@@ -40,28 +40,27 @@ class World:
         self.etcd.on_change = self._on_change
         self.etcd.on_force = self._on_force
         self.problems: list[str] = []
-        #: Writes that were acknowledged to clients and that no deletion on request has taken away.
+        #: Acknowledged client writes that must survive. A requested deletion of the data clears them.
         self.acknowledged: set[str] = set()
         self._written = 0
-        #: The etcd cluster that was recorded, as long as something records it.
+        #: The cluster ID that the Kubernetes objects record, or "" if none does.
         self.recorded: str = ""
-        #: Members that were made the only ones, in turn, as a user asked for it.
+        #: IDs of the members that started with force-new-cluster, in order.
         self.forced: list[int] = []
-        #: Data was destroyed that nothing brings back: from then on only safety is asked for, not health.
+        #: Whether the cluster lost too much data to heal. If so, only safety is checked, not health.
         self.damaged = False
-        #: The etcd cluster whose ConfigMap was seen without `new` while it was recorded: it has the fuse for good.
+        #: ID of the recorded cluster whose ConfigMap has had the bootstrap guard, and must keep it.
         self._fused: str = ""
         self._bound_before_round: set[str] = set()
         self._members_before_round: set[int] = set()
-        #: UIDs of claims that a stray hand deleted.
+        #: UIDs of externally deleted claims.
         self._astray: set[str] = set()
-        #: Whether it is the operator that acts now.
         self._operator_acts = False
-        #: Etcds that a restore put another one in the place of: what had been acknowledged there.
+        #: Acknowledged writes of the clusters that a restore replaced, by cluster ID.
         self._left: dict[str, set[str]] = {}
-        #: UIDs of claims whose annotations a stray hand changed.
+        #: UIDs of externally edited claims.
         self._stripped: set[str] = set()
-        #: UIDs of the Services and Secrets by which clients got in.
+        #: UIDs of the Services and Secrets that have given clients access.
         self._opened: set[str] = set()
 
     def close(self) -> None:
@@ -70,17 +69,17 @@ class World:
     def _clock(self) -> datetime:
         return self.now
 
-    # --- what happens ------------------------------------------------------------------------------------------------
+    # --- Actions and faults
 
     def tick(self, seconds: float = 1.0) -> None:
-        """Time passes, and Kubernetes, etcd and the clients do their work once."""
+        """Advance the clock, run Kubernetes and etcd once, and attempt a client write."""
         self.now += timedelta(seconds=seconds)
         self.kubernetes.run()
         self.write()
         self.check()
 
     def round(self, faults: Mapping[int, Fault] | None = None, *, watch_lags: bool = False) -> list[str]:
-        """The operator looks once."""
+        """Run one reconcile, check the invariants, and return the attempted writes. See `Operator.run`."""
         self._bound_before_round = {
             claim["metadata"]["uid"] for claim in self.store.all(CLAIM) if claim["status"]["phase"] == "Bound"
         }
@@ -94,7 +93,7 @@ class World:
         return writes
 
     def write(self) -> bool:
-        """A client writes through the Service, with the Secret; `True` when the write was acknowledged."""
+        """Write as a client that uses the Service and Secret, and return whether etcd acknowledged the write."""
         if self.store.get("Secret", "a-client") is None:
             return False
         for process in self.kubernetes.behind("a"):
@@ -105,7 +104,7 @@ class World:
         return False
 
     def apply(self, spec: EtcdClusterSpec) -> None:
-        """`kubectl apply` of the EtcdCluster, without a proxy: nothing of the etcd depends on one."""
+        """Create or update the EtcdCluster. The proxy is disabled because etcd does not depend on it."""
         full = spec.model_copy(update={"proxy": ProxySpec(enabled=False)}).model_dump(
             by_alias=True, exclude_none=True, mode="json"
         )
@@ -129,7 +128,7 @@ class World:
         return EtcdCluster.model_validate(self.cluster).spec
 
     def back_up(self, name: str) -> None:
-        """Somebody saves what is committed now."""
+        """Save the leader's committed writes as a backup."""
         leader = next(iter(self.etcd.leaders.values()))
         entries = [entry for _, entry in leader.data.log[: leader.data.commit] if entry.startswith("put ")]
         self.kubernetes.backups.kept[name] = Backup(
@@ -137,7 +136,7 @@ class World:
         )
 
     def tell_backup(self, name: str, **status: object) -> None:
-        """The EtcdBackup of a name has just this status; it is made where there is none."""
+        """Patch the status of an EtcdBackup, creating the object if necessary."""
         if self.store.get("EtcdBackup", name) is None:
             spec = {"clusterRef": {"name": "a"}, "store": {"s3": {"bucket": "b"}}}
             manifest = {"apiVersion": "externaletcd.io/v1alpha1", "kind": "EtcdBackup", "spec": spec}
@@ -145,7 +144,7 @@ class World:
         self.edit("EtcdBackup", name, {"status": status})
 
     def ask_restore(self, name: str, backup: str = "", *, rollback: bool = False) -> None:
-        """Ask for a restore, or for the rollback of one; another request that stood goes."""
+        """Request a restore or its rollback, replacing any earlier request."""
         store = {"s3": {"bucket": "b"}}
         location = {} if rollback else {"location": {"store": store, "name": backup}}
         text = json.dumps({"id": name, "rollback": rollback, **location})
@@ -156,7 +155,7 @@ class World:
 
     @property
     def restore(self) -> dict[str, Any]:
-        """What the status tells of a restore."""
+        """The EtcdCluster's `status.restore`, or an empty dict."""
         return dict(((self.cluster or {}).get("status") or {}).get("restore") or {})
 
     def delete(self, kind: str, name: str, propagation: Propagation = "Background") -> None:
@@ -166,7 +165,7 @@ class World:
         self.check()
 
     def edit(self, kind: str, name: str, patch: Manifest) -> None:
-        """A stray hand changes an object, when there is one."""
+        """Apply an external merge patch to an object, if it exists."""
         if (live := self.store.get(kind, name)) is not None and (kind, name) not in self.store.foreign:
             if kind == CLAIM:
                 self._stripped.add(live["metadata"]["uid"])
@@ -175,28 +174,28 @@ class World:
         self.check()
 
     def wipe(self, pod: str) -> None:
-        """The disk of a member loses everything, while its process ends."""
+        """Kill a member and erase its volume."""
         self._harm(pod, lambda volume: volume.directories.clear())
 
     def spoil(self, pod: str) -> None:
-        """The disk of a member loses a part of everything, so that etcd cannot open it."""
+        """Kill a member and damage its data so that etcd cannot open it."""
 
-        def spoil(volume: Volume) -> None:
+        def make_unreadable(volume: Volume) -> None:
             for data in volume.directories.values():
                 data.unreadable = True
 
-        self._harm(pod, spoil)
+        self._harm(pod, make_unreadable)
 
-    def _harm(self, pod: str, harm: Callable[[Volume], None]) -> None:
+    def _harm(self, pod: str, damage: Callable[[Volume], None]) -> None:
         volume = self.kubernetes.volume_of(pod)
         if volume is not None and volume.directories:
             self.kubernetes.crash(pod)
             self.etcd.stop(pod)
-            harm(volume)
+            damage(volume)
             self.damaged = self.damaged or not self._can_heal()
 
     def lose_node(self, pod: str) -> None:
-        """The machine of a member dies, and somebody deletes its Node object."""
+        """Fail a member's node and delete the Node object."""
         claim = self.store.get(CLAIM, f"data-{pod}")
         if claim is not None and (node := self.kubernetes.node_of_volume(claim["spec"].get("volumeName", ""))):
             self.kubernetes.fail_node(node)
@@ -205,7 +204,7 @@ class World:
         self.check()
 
     def lose_claim(self, pod: str, *, with_pod: bool = True) -> None:
-        """A stray hand deletes the claim of a member, and its pod with it; the volume goes when the pod has gone."""
+        """Delete a member's claim and, by default, its pod. The volume remains until the pod is gone."""
         if (CLAIM, f"data-{pod}") in self.store.foreign:
             return
         if (claim := self.store.get(CLAIM, f"data-{pod}")) is not None:
@@ -218,81 +217,82 @@ class World:
                 self.damaged = self.damaged or not self._can_heal()
         self.check()
 
-    # --- what must hold ----------------------------------------------------------------------------------------------
+    # --- Invariants
 
     def data(self) -> list[Data]:
-        """Every data directory on every volume that is there."""
+        """Return the data directories of all volumes."""
         return [data for volume in self.kubernetes.nodes.volumes.values() for data in volume.directories.values()]
 
     @property
     def history(self) -> History:
-        """What was committed in the recorded etcd cluster."""
+        """The commit history of the recorded cluster."""
         return self.etcd.history.get(int(self.recorded or "0", 16)) or History(Roster())
 
     @property
     def roster(self) -> Roster:
-        """The newest member list of the recorded etcd cluster, whoever knows of it."""
+        """The latest committed member list of the recorded cluster, even if no member still has it."""
         return self.history.roster
 
     @property
     def size(self) -> int:
-        """How many members the cluster is to have at rest."""
+        """The expected number of members in steady state."""
         return self.spec.members if self.cluster is not None else len(self.roster.members)
 
     def _of_voters(self, directories: Iterable[Data]) -> set[int]:
-        """The voters of the recorded etcd cluster whose data this is."""
+        """Return the IDs of the recorded cluster's voters that have readable data in these directories."""
         readable = (data for data in directories if not data.unreadable)
-        found = {data.member_id for data in readable if hex_id(data.cluster_id) == self.recorded}
-        return found & self.roster.voters
+        matches = {data.member_id for data in readable if hex_id(data.cluster_id) == self.recorded}
+        return matches & self.roster.voters
 
     def _voters_with_data(self) -> set[int]:
-        """Those on volumes that are there to stay."""
-        doomed = {claim["spec"].get("volumeName") for claim in self.store.all(CLAIM) if is_terminating(claim)}
-        doomed |= {tmpfs_of(pod) for pod in self.store.all("Pod") if is_terminating(pod)}
-        doomed |= {each["metadata"]["name"] for each in self.store.all("PersistentVolume") if self._is_stranded(each)}
-        kept = (volume for name, volume in self.kubernetes.nodes.volumes.items() if name not in doomed)
-        return self._of_voters(data for volume in kept for data in volume.directories.values())
+        """Return the IDs of voters with data on a volume that is neither being deleted nor on a deleted node."""
+        lost_volumes = {claim["spec"].get("volumeName") for claim in self.store.all(CLAIM) if is_terminating(claim)}
+        lost_volumes |= {tmpfs_of(pod) for pod in self.store.all("Pod") if is_terminating(pod)}
+        lost_volumes |= {
+            item["metadata"]["name"] for item in self.store.all("PersistentVolume") if self._is_stranded(item)
+        }
+        remaining = (volume for name, volume in self.kubernetes.nodes.volumes.items() if name not in lost_volumes)
+        return self._of_voters(data for volume in remaining for data in volume.directories.values())
 
     def _volume(self, claim: Manifest) -> Volume:
-        """The disk behind a claim; an empty one where it has none."""
+        """Return the claim's volume, or an empty volume if it is unbound."""
         return self.kubernetes.nodes.volumes.get(claim["spec"].get("volumeName", ""), Volume())
 
     def _is_stranded(self, volume: Manifest) -> bool:
-        """Whether a volume was on a machine that is gone for good."""
         return self.store.get("Node", self.kubernetes.node_of_volume(volume["metadata"]["name"])) is None
 
     def _can_heal(self) -> bool:
-        """A member that lost its data is replaced, as long as the voters that have theirs are a quorum."""
+        """Return whether the voters with usable data form a quorum, which replacing a member requires."""
         return self.roster.has_quorum(self._voters_with_data() - self._of_voters(self._untold()))
 
     def _judge_stripped(self) -> None:
         self.damaged = self.damaged or (bool(self._untold()) and not self._can_heal())
 
     def _untold(self) -> list[Data]:
-        """What no record names: its volume was stripped of it while the volumes were all that was left of the etcd.
+        """Return the directories whose claim lost its annotations while the claims were the only record.
 
-        It is still there, but only a person can tell in which directory.
+        The data still exists, but only a person can identify the right directory.
         """
         if self.store.get("ConfigMap", "a-config") or self.store.get("StatefulSet", "a"):
             return []
-        told = {annotations(claim).get(INCARNATION) for claim in self.store.all(CLAIM)}
+        recorded_ids = {annotations(claim).get(INCARNATION) for claim in self.store.all(CLAIM)}
         return [
             data
             for claim in self.store.all(CLAIM)
             if claim["metadata"]["uid"] in self._stripped and INCARNATION not in annotations(claim)
             for path, data in self._volume(claim).directories.items()
-            if path.rpartition("/")[2] not in told
+            if path.rpartition("/")[2] not in recorded_ids
         ]
 
     def records(self) -> set[str]:
-        """The cluster IDs that any object records; volumes of members that were removed record nothing any more."""
+        """Return the cluster IDs that objects record, ignoring the claims of removed members."""
         bootstrap = ((self.cluster or {}).get("status") or {}).get("bootstrap") or {}
         claims = [claim for claim in self.store.all(CLAIM) if annotations(claim).get(MEMBER_STATE, MEMBER) == MEMBER]
         recording = (*self.store.all("StatefulSet"), *self.store.all("ConfigMap"), *claims)
-        return {bootstrap.get("clusterID", ""), *(annotations(each).get(CLUSTER_ID, "") for each in recording)} - {""}
+        return {bootstrap.get("clusterID", ""), *(annotations(item).get(CLUSTER_ID, "") for item in recording)} - {""}
 
     def check(self) -> None:
-        """Every invariant, at this very moment; raises AssertionError."""
+        """Assert all invariants."""
         recorded = self._after_restore(self.records())
         assert len(recorded) <= 1, f"objects record different etcd clusters: {recorded}"
         self._check_record(next(iter(recorded), ""))
@@ -304,24 +304,24 @@ class World:
         assert not self.problems, self.problems
 
     def _after_restore(self, records: set[str]) -> set[str]:
-        """The records without those of etcds whose data was replaced, which are only late.
+        """Follow a restore's cutover, and return `records` without the stale IDs of replaced clusters.
 
-        From the first record of a restored etcd on nobody of the one before may run, and what counts is what the
-        backup has; where that record is lost before anybody ran, it is the one before that counts again.
+        Once a restored cluster is recorded, no old member may run, and only the backup's writes are expected.
+        If that record is lost before a restored member ran, the previous cluster is current again.
         """
-        restored = {f"{each:x}" for each in self.etcd.restored}
+        restored = {f"{entry:x}" for entry in self.etcd.restored}
         for new in (records & restored) - {self.recorded, *self._left}:
             running = [
-                each.name for each in self.etcd.processes.values() if hex_id(each.data.cluster_id) == self.recorded
+                entry.name for entry in self.etcd.processes.values() if hex_id(entry.data.cluster_id) == self.recorded
             ]
             assert not running, f"{running} run while the members are switched to {new}"
             self._left[self.recorded] = self.acknowledged
             self.recorded = new
-            self.acknowledged = {each.removeprefix("put ") for each in self.etcd.restored[int(new, 16)]}
+            self.acknowledged = {entry.removeprefix("put ") for entry in self.etcd.restored[int(new, 16)]}
             self.damaged = not self._can_heal()
-        if self.recorded not in records and self.recorded in restored and (back := records & self._left.keys()):
+        if self.recorded not in records and self.recorded in restored and (previous_ids := records & self._left.keys()):
             assert int(self.recorded, 16) not in self.etcd.ran, f"{self.recorded} has run, and nothing records it"
-            (self.recorded,) = back
+            (self.recorded,) = previous_ids
             self.acknowledged = self._left.pop(self.recorded)
         return records - self._left.keys()
 
@@ -331,29 +331,29 @@ class World:
         if recorded != self.recorded:
             assert not (recorded and self.acknowledged), f"etcd {self.recorded} became {recorded}"
             self.recorded = recorded
-            found = [data for data in self.data() if hex_id(data.cluster_id) == recorded]
-            assert found or not recorded, f"etcd {recorded} was recorded, and nothing has its data"
+            matches = [data for data in self.data() if hex_id(data.cluster_id) == recorded]
+            assert matches or not recorded, f"etcd {recorded} was recorded, and nothing has its data"
 
     def _check_doors(self, recorded: bool) -> None:
-        """Nobody gets in before the record, and by the moment that a door opens the files hold the fuse."""
+        """Assert that clients get access only after the cluster ID is recorded and the bootstrap guard is set."""
         uid = self.cluster["metadata"]["uid"] if self.cluster else ""
         for kind, name in (("Service", "a"), ("Secret", "a-client")):
-            door = self.store.get(kind, name)
-            if door is None or uid not in owner_uids(door):
+            manifest = self.store.get(kind, name)
+            if manifest is None or uid not in owner_uids(manifest):
                 continue
             assert recorded, f"{kind} {name} lets clients in before the bootstrap was recorded"
-            if door["metadata"]["uid"] not in self._opened:
-                self._opened.add(door["metadata"]["uid"])
+            if manifest["metadata"]["uid"] not in self._opened:
+                self._opened.add(manifest["metadata"]["uid"])
                 assert not self._founds(), f"{kind} {name} opened before the fuse"
 
     def _check_fuse(self) -> None:
-        """Once the files of a recorded cluster hold no `new`, no file of it ever does again."""
+        """Assert that a recorded cluster's configuration never returns to `initial-cluster-state: new`."""
         if self.recorded and self.store.get("ConfigMap", "a-config") is not None:
             assert not (self._fused == self.recorded and self._founds()), "a file founds what was founded before"
             self._fused = self._fused if self._founds() else self.recorded
 
     def _founds(self) -> bool:
-        """Whether a member with an empty directory would found an etcd cluster."""
+        """Return whether a member with an empty directory would bootstrap a cluster."""
         files = (self.store.get("ConfigMap", "a-config") or {"data": {}})["data"]
         return any('"new"' in text for text in files.values())
 
@@ -366,24 +366,24 @@ class World:
                 assert not any(f"data-{pod}".startswith(name) for pod in pods), f"foreign claim {name} is mounted"
 
     def _check_membership(self) -> None:
-        """One voter at a time, and none that comes back with less than it had."""
+        """Assert that voters change one at a time, and that none rejoins after losing data."""
         assert not self.etcd.problems, self.etcd.problems
         for one, next_one in pairwise(self.history.voters):
             assert len(one ^ next_one) <= 1, f"more than one voter changed at once: {one} became {next_one}"
 
     def _on_change(self, change: Change) -> None:
-        """The voters that a change leads to must be a quorum of those that run now, or ran when the operator looked."""
+        """Require a quorum of the new voters to be running now, or at the start of the reconcile."""
         if not change.roster.has_quorum(change.connected | self._members_before_round):
             self.problems.append(f"{change.entry!r} leaves no quorum of voters that run")
 
-    def _on_force(self, data: Data, had: set[str]) -> None:
-        """What never reached the member is lost, as was said; all that was in its log has to be there."""
-        self.acknowledged = {value for value in self.acknowledged if f"put {value}" in had}
+    def _on_force(self, data: Data, log_entries: set[str]) -> None:
+        """After force-new-cluster, expect only the acknowledged writes that were in the member's log."""
+        self.acknowledged = {value for value in self.acknowledged if f"put {value}" in log_entries}
         self.forced.append(data.member_id)
         self.damaged = not self._can_heal()
 
     def _check_data(self) -> None:
-        """What clients reach is one etcd cluster, the recorded one, and it holds every acknowledged write."""
+        """Assert that clients reach only the recorded cluster, and that it has every acknowledged write."""
         served = {process.data.cluster_id: process for process in self.kubernetes.behind("a")}
         assert len(served) <= 1, "two etcd clusters are served"
         for cluster_id, process in served.items():
@@ -393,10 +393,10 @@ class World:
                 assert not lost, f"acknowledged writes are lost: {sorted(lost)}"
 
     def _on_delete(self, manifest: Manifest) -> None:
-        """A claim may go with the EtcdCluster that owned it (deletionPolicy Delete), or when no data on it counts.
+        """Record a problem if a deletion destroys protected data.
 
-        With Delete only the data of voters counts, whom etcd must have removed first; with Retain also that of members
-        that ever were voters.
+        A claim may be deleted with the EtcdCluster that owns it. Otherwise, deletionPolicy Delete protects the data
+        of current voters, and Retain also protects that of former voters.
         """
         uid = manifest["metadata"]["uid"]
         if manifest["kind"] == "Pod" and self._operator_acts and self._holds_in_memory(manifest):
@@ -406,53 +406,52 @@ class World:
         if self._makes_room_for_a_larger_one(manifest):
             return
         alive = self.cluster is not None and not is_terminating(self.cluster)
-        living = self.cluster["metadata"]["uid"] if self.cluster is not None and alive else ""
-        if owner_uids(manifest) and living not in owner_uids(manifest):
+        cluster_uid = self.cluster["metadata"]["uid"] if self.cluster is not None and alive else ""
+        if owner_uids(manifest) and cluster_uid not in owner_uids(manifest):
             return
         name = manifest["spec"].get("volumeName", "")
         if self._is_retained(name):
             return
         volume = self.kubernetes.nodes.volumes.get(name, Volume())
-        asked = alive and self.spec.storage.deletion_policy == "Delete"
-        counts = self.roster.voters if asked else self.history.ever_voted
+        deletion_allowed = alive and self.spec.storage.deletion_policy == "Delete"
+        protected_ids = self.roster.voters if deletion_allowed else self.history.ever_voted
         for data in volume.directories.values():
             ours = hex_id(data.cluster_id) == self.recorded
-            if data.member_id in counts if ours else not asked:
+            if data.member_id in protected_ids if ours else not deletion_allowed:
                 self.problems.append(f"{manifest['metadata']['name']} was deleted although nobody asked for it")
 
     def _makes_room_for_a_larger_one(self, claim: Manifest) -> bool:
-        """A volume that cannot grow as the user asked goes when etcd has removed its member.
+        """Return whether the claim may be deleted because it is too small and cannot be expanded.
 
-        Nothing counts then that its member ever held: every voter has its data on a volume that stays.
+        etcd must have removed its member, and every voter must have its data on a volume that remains.
         """
         if self.cluster is None or is_terminating(self.cluster) or self.store.expandable:
             return False
-        asked, wanted = requested(claim), self.spec.storage.size
+        requested_size, desired = requested(claim), self.spec.storage.size
         volume = self._volume(claim)
         return (
-            asked is not None
-            and asked < wanted
+            requested_size is not None
+            and requested_size < desired
             and annotations(claim).get(MEMBER_STATE) == MEMBER
             and not self._of_voters(volume.directories.values())
             and self._voters_with_data() == set(self.roster.voters)
         )
 
     def _holds_in_memory(self, pod: Manifest) -> bool:
-        """Whether a voter's data is in this pod's memory, and goes with it."""
         volume = self.kubernetes.nodes.volumes.get(tmpfs_of(pod), Volume())
         return bool(self._of_voters(volume.directories.values()))
 
     def _is_retained(self, volume: str) -> bool:
-        made = self.store.get("PersistentVolume", volume)
-        return made is not None and made["spec"]["persistentVolumeReclaimPolicy"] == "Retain"
+        persistent_volume = self.store.get("PersistentVolume", volume)
+        return persistent_volume is not None and persistent_volume["spec"]["persistentVolumeReclaimPolicy"] == "Retain"
 
     def _on_gone(self, manifest: Manifest) -> None:
-        """A claim takes its volume along; volumes that went on request take the claim to their data along."""
+        """Release a deleted object's storage, and stop expecting the writes that were deleted with it."""
         if manifest["kind"] == "Pod" and self._holds_in_memory(manifest):
             self.kubernetes.nodes.volumes.pop(tmpfs_of(manifest), None)
             self.damaged = self.damaged or not self._can_heal()
         if manifest["kind"] == "EtcdCluster" and manifest["spec"]["storage"]["medium"] == "Memory":
-            self.acknowledged.clear()  # and its data with them
+            self.acknowledged.clear()  # In-memory data is deleted with the cluster.
             self.damaged = self.damaged and ORPHAN in manifest["metadata"].get("finalizers", [])
         self._judge_stripped()
         if manifest["kind"] != CLAIM:
@@ -461,8 +460,8 @@ class World:
         volume = self.kubernetes.nodes.volumes.pop(name, None) or Volume()
         if self._is_retained(name):
             self.kubernetes.nodes.kept[name] = volume
-        elif (made := self.store.get("PersistentVolume", name)) is not None:
-            self.store.remove(made)
+        elif (persistent_volume := self.store.get("PersistentVolume", name)) is not None:
+            self.store.remove(persistent_volume)
         if not self._of_voters(volume.directories.values()):
             return
         left = self._voters_with_data()
@@ -471,10 +470,10 @@ class World:
         if not self.roster.has_quorum(left):
             self.acknowledged.clear()
 
-    # --- coming to rest ----------------------------------------------------------------------------------------------
+    # --- Steady state
 
     def settle(self) -> None:
-        """Without further faults everything comes to rest, healthy, and then nothing is written any more."""
+        """Clear transient faults and run until the operator is idle and the cluster is healthy or blocked."""
         for process in self.etcd.processes.values():
             process.frozen = process.lagging = False
         self.etcd.kill_at_first_write = False
@@ -483,35 +482,34 @@ class World:
         self.kubernetes.nodes.unplaced.clear()
         for node in MACHINES:
             self.kubernetes.recover_node(node)
-        quiet = 0
+        idle_count = 0
         for _ in range(PATIENCE):
             before = self.store.version
-            self.tick(1.0 if quiet == 0 else 5.0)
+            self.tick(1.0 if idle_count == 0 else 5.0)
             wrote = self.round()
             blocked = self.damaged or self.told("NameTaken")
-            # Members may crash on and on where nobody may, or can, do anything about it.
-            rests = not wrote and (blocked or self.cluster is None or self.store.version == before)
-            quiet = quiet + 1 if rests else 0
-            if quiet >= QUIET and (blocked or self.problem_at_rest() is None):
+            # Members may keep crashing if the operator cannot, or may not, repair them.
+            idle = not wrote and (blocked or self.cluster is None or self.store.version == before)
+            idle_count = idle_count + 1 if idle else 0
+            if idle_count >= QUIET and (blocked or self.problem_at_rest() is None):
                 return
         raise AssertionError(f"does not come to rest: {self.problem_at_rest() or self.operator.kube.writes}")
 
     def recovery(self) -> str:
-        """What the ConfigMap records of a rebuild."""
+        """Return the ConfigMap's quorum recovery annotation, or "" if it is absent."""
         return annotations(self.store.get("ConfigMap", "a-config")).get(RECOVERY, "")
 
     def told(self, reason: str) -> bool:
-        """Whether a condition gives this reason."""
         conditions = ((self.cluster or {}).get("status") or {}).get("conditions") or []
         return any(condition["reason"] == reason for condition in conditions)
 
     def problem_at_rest(self) -> str | None:
-        """Why this is not a cluster that is well; `None` when it is, or when there is none and nothing is left."""
+        """Describe how the cluster differs from steady state. None means healthy or completely deleted."""
         if self.cluster is None:
-            left = [f"{each['kind']} {each['metadata']['name']}" for each in self.store.all() if owner_uids(each)]
+            left = [f"{item['kind']} {item['metadata']['name']}" for item in self.store.all() if owner_uids(item)]
             return f"left over: {left}" if left else None
         status: dict[str, Any] = self.cluster.get("status") or {}
-        conditions = {each["type"]: (each["status"], each["message"]) for each in status.get("conditions", [])}
+        conditions = {item["type"]: (item["status"], item["message"]) for item in status.get("conditions", [])}
         if conditions.get("Available", ("",))[0] != "True" and not self.told("AuthorityLost"):
             return f"not available: {conditions}"
         if status.get("clusterID") != self.recorded:
@@ -534,35 +532,35 @@ class World:
         return None
 
     def _problem_of_volumes(self) -> str | None:
-        """Which volumes are smaller than the spec asks for, where they can be made larger."""
+        """Describe the volumes that are smaller than specified and could be expanded or replaced."""
         if self.spec.members == 1 and not self.store.expandable:
             return None if self._small_claims() <= {"a-0"} else f"volumes are small: {self._small_claims()}"
         return f"volumes are small: {self._small_claims()}" if self._small_claims() else None
 
     def _small_claims(self) -> set[str]:
-        wanted = {f"a-{ordinal}" for ordinal in range(self.spec.members)}
+        desired = {f"a-{ordinal}" for ordinal in range(self.spec.members)}
         claims = {claim["metadata"]["name"].removeprefix("data-"): claim for claim in self.store.all(CLAIM)}
         return {
             name
-            for name in wanted & set(claims)
-            if (asked := requested(claims[name])) is None or asked < self.spec.storage.size
+            for name in desired & set(claims)
+            if (requested_size := requested(claims[name])) is None or requested_size < self.spec.storage.size
         }
 
     def _problem_of_members(self) -> str | None:
-        """Why the members, and what they run, are not what the spec asks for."""
-        wanted = {f"a-{ordinal}" for ordinal in range(self.spec.members)}
-        roster, pods = self.roster, {pod["metadata"]["name"] for pod in self.store.all("Pod")}
-        names = {member.name for member in roster.members.values()}
-        if names != wanted or roster.learners:
-            return f"etcd has the members {sorted(names)}, {len(roster.learners)} of them learners"
+        """Describe how the members and their configuration differ from the spec."""
+        desired = {f"a-{ordinal}" for ordinal in range(self.spec.members)}
+        membership, pods = self.roster, {pod["metadata"]["name"] for pod in self.store.all("Pod")}
+        names = {member.name for member in membership.members.values()}
+        if names != desired or membership.learners:
+            return f"etcd has the members {sorted(names)}, {len(membership.learners)} of them learners"
         replicas = (self.store.get("StatefulSet", "a") or {"spec": {"replicas": 0}})["spec"]["replicas"]
-        if replicas != len(wanted) or pods != wanted:
+        if replicas != len(desired) or pods != desired:
             return f"pods are {sorted(pods)}, and {replicas} are asked for"
         texts = (self.store.get("ConfigMap", "a-config") or {"data": {}})["data"]
-        fuses = {name: _is_fuse(text) for name, text in texts.items() if name.endswith(".yaml")}
-        if fuses != {f"{member}.yaml": True for member in wanted}:
-            return f"files, and whether they are the fuse: {fuses}"
-        runs = {(each.version, each.snapshot_count) for each in self.etcd.processes.values()}
+        guarded = {name: _is_fuse(text) for name, text in texts.items() if name.endswith(".yaml")}
+        if guarded != {f"{member}.yaml": True for member in desired}:
+            return f"files, and whether they are the fuse: {guarded}"
+        runs = {(process.version, process.snapshot_count) for process in self.etcd.processes.values()}
         if runs != {(self.spec.version, self.spec.options.snapshot_count)}:
             return f"members run versions, and save snapshots after so many entries: {runs}"
         revisions = {annotations(pod).get(REVISION) for pod in self.store.all("Pod")}

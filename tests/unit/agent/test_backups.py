@@ -1,4 +1,4 @@
-"""The programs that work on backups, with a folder as their store; real etcds and S3 are in the integration tests."""
+"""Tests for the backup commands with a directory store. Integration tests cover real etcd and S3."""
 
 import asyncio
 import errno
@@ -47,8 +47,8 @@ SNAPSHOT = DATABASE + hashlib.sha256(DATABASE).digest()
 
 
 async def pieces(*content: bytes) -> AsyncIterator[bytes]:
-    for each in content:
-        yield each
+    for item in content:
+        yield item
 
 
 def files(folder: Path) -> dict[str, bytes]:
@@ -56,7 +56,7 @@ def files(folder: Path) -> dict[str, bytes]:
 
 
 async def stored(folder: Path, **differs: Any) -> tuple[Folder, BackupManifest]:
-    """A backup called `nightly` in a store."""
+    """Create a store that contains a backup named `nightly`."""
     store, packer = Folder(folder), Packer()
     first = packer.pack(SNAPSHOT)
     last, sha256 = packer.finish()
@@ -87,11 +87,11 @@ async def stored(folder: Path, **differs: Any) -> tuple[Folder, BackupManifest]:
     return store, manifest
 
 
-async def test_a_backup_is_fetched_as_etcd_sent_it(tmp_path: Path) -> None:
+async def test_fetch_returns_original_snapshot(tmp_path: Path) -> None:
     store, _ = await stored(tmp_path / "store")
-    told = await fetch(store, "nightly", tmp_path / "snapshot.db")
+    result = await fetch(store, "nightly", tmp_path / "snapshot.db")
     assert files(tmp_path) == {"snapshot.db": SNAPSHOT}
-    assert told["revision"] == 7
+    assert result["revision"] == 7
 
 
 @pytest.mark.parametrize(
@@ -106,7 +106,7 @@ async def test_a_backup_is_fetched_as_etcd_sent_it(tmp_path: Path) -> None:
     ],
     ids=["cut", "empty", "flipped"],
 )
-async def test_a_damaged_backup_leaves_no_file_and_is_told_as_one_to_be_replaced(
+async def test_damaged_backup_fails_permanently_and_leaves_no_file(
     tmp_path: Path, damage: Callable[[bytes], bytes], words: str
 ) -> None:
     store, _ = await stored(tmp_path / "store")
@@ -119,7 +119,7 @@ async def test_a_damaged_backup_leaves_no_file_and_is_told_as_one_to_be_replaced
 
 
 @pytest.mark.parametrize(("free", "code"), [(14, AGAIN), (16, 0)])
-def test_a_trial_restore_leaves_a_node_the_room_without_which_pods_are_evicted(
+def test_fetch_keeps_free_space_above_eviction_threshold(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, free: int, code: int
 ) -> None:
     asyncio.run(stored(tmp_path / "store"))
@@ -136,7 +136,7 @@ HERE = Endpoint(address="127.0.0.1:1")
 
 
 class Restored:
-    """Stands in for the etcd that was made of a backup."""
+    """A fake client for an etcd that was restored from a backup."""
 
     def __init__(self, *, keys: int = 5, value: int = 1, compacted: int = 3) -> None:
         self.keys = keys
@@ -160,7 +160,7 @@ class Restored:
         ({"value": 9}, "its keys hash to 9 at revision 7, not 1"),
     ],
 )
-async def test_a_backup_with_other_keys_than_the_etcd_had_is_refused_from_its_trial_on(
+async def test_backup_that_fails_comparison_cannot_be_fetched(
     tmp_path: Path, differs: dict[str, int], words: str
 ) -> None:
     store, _ = await stored(tmp_path / "store")
@@ -172,9 +172,7 @@ async def test_a_backup_with_other_keys_than_the_etcd_had_is_refused_from_its_tr
         await fetch(store, "nightly", tmp_path / "snapshot.db")
 
 
-async def test_a_backup_with_other_keys_is_refused_also_by_a_store_that_lets_nothing_be_overwritten(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_failed_comparison_is_final_on_immutable_store(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     store, _ = await stored(tmp_path / "store")
 
     async def refuse(_name: str, _content: bytes) -> None:
@@ -186,7 +184,7 @@ async def test_a_backup_with_other_keys_is_refused_also_by_a_store_that_lets_not
     assert failed.value.final
 
 
-async def test_what_is_no_backup_is_not_fetched(tmp_path: Path) -> None:
+async def test_failed_or_missing_backup_is_not_fetched(tmp_path: Path) -> None:
     store, _ = await stored(tmp_path / "store", failed="its keys were others")
     with pytest.raises(FailedError, match="must not be restored: its keys were others"):
         await fetch(store, "nightly", tmp_path / "snapshot.db")
@@ -194,7 +192,7 @@ async def test_what_is_no_backup_is_not_fetched(tmp_path: Path) -> None:
         await fetch(store, "other", tmp_path / "snapshot.db")
 
 
-async def test_a_backup_is_deleted_only_for_the_one_that_it_was_made_for(tmp_path: Path) -> None:
+async def test_backup_is_deleted_only_with_matching_uid(tmp_path: Path) -> None:
     store, _ = await stored(tmp_path)
     assert await remove(store, "nightly", backup="another") == {"deleted": False}
     assert len(files(tmp_path)) == 2
@@ -203,14 +201,14 @@ async def test_a_backup_is_deleted_only_for_the_one_that_it_was_made_for(tmp_pat
     assert not files(tmp_path)
 
 
-async def test_a_folder_below_one_that_is_missing_is_made(tmp_path: Path) -> None:
+async def test_missing_parent_directories_are_created(tmp_path: Path) -> None:
     store = Folder(tmp_path / "tenants" / "a")
     assert await store.get(manifest_name("nightly")) is None
     await store.put(manifest_name("nightly"), b"{}")
     assert await store.get(manifest_name("nightly")) == b"{}"
 
 
-async def test_half_a_file_is_never_seen_and_the_former_one_stays(tmp_path: Path) -> None:
+async def test_interrupted_write_keeps_previous_file(tmp_path: Path) -> None:
     async def breaks() -> AsyncIterator[bytes]:
         yield b"half"
         raise EtcdError("unavailable", "the connection broke")
@@ -222,7 +220,7 @@ async def test_half_a_file_is_never_seen_and_the_former_one_stays(tmp_path: Path
     assert files(tmp_path) == {"a": b"whole"}
 
 
-async def test_a_manifest_comes_back_as_it_was_and_a_newer_format_is_refused(tmp_path: Path) -> None:
+async def test_manifest_round_trips_and_rejects_unknown_formats(tmp_path: Path) -> None:
     _, manifest = await stored(tmp_path)
     assert BackupManifest.parse(manifest.to_json()) == manifest
     with pytest.raises(UnreadableManifestError, match="format 2"):
@@ -232,7 +230,7 @@ async def test_a_manifest_comes_back_as_it_was_and_a_newer_format_is_refused(tmp
             BackupManifest.parse(garbage)
 
 
-async def test_whatever_bit_of_a_manifest_is_flipped_it_says_the_truth_or_nothing(tmp_path: Path) -> None:
+async def test_bit_flip_in_manifest_is_detected_or_harmless(tmp_path: Path) -> None:
     _, manifest = await stored(tmp_path)
     content, refused = bytearray(manifest.to_json().encode()), 0
     for at, bit in product(range(len(content)), range(8)):
@@ -245,14 +243,14 @@ async def test_whatever_bit_of_a_manifest_is_flipped_it_says_the_truth_or_nothin
     assert refused > 6 * len(content)
 
 
-async def test_a_manifest_of_before_there_was_a_digest_is_read(tmp_path: Path) -> None:
+async def test_manifest_without_digest_is_accepted(tmp_path: Path) -> None:
     _, manifest = await stored(tmp_path)
     facts = json.loads(manifest.to_json())
     del facts["digest"]
     assert BackupManifest.parse(json.dumps(facts)) == manifest
 
 
-def test_the_words_of_stores_become_plain_ones() -> None:
+def test_store_errors_are_translated() -> None:
     cases = [
         (
             PermissionDeniedError("<Code>InvalidKey</Code><Message>No such key.</Message>"),
@@ -265,9 +263,9 @@ def test_the_words_of_stores_become_plain_ones() -> None:
         (GenericError("Generic S3 error:  something\nnew\n\nDebug source: ..."), "Generic S3 error: something new"),
     ]
     for error, words in cases:
-        with pytest.raises(StoreError, match=words) as told, plain_error("etcd/nightly"):
+        with pytest.raises(StoreError, match=words) as raised, plain_error("etcd/nightly"):
             raise error
-        assert not told.value.missing
+        assert not raised.value.missing
 
 
 @pytest.mark.parametrize(
@@ -286,7 +284,7 @@ def test_the_words_of_stores_become_plain_ones() -> None:
         ("AccessDenied", "the credentials do not allow it (AccessDenied): give them that right at the store"),
     ],
 )
-def test_wrong_credentials_are_told_with_what_to_correct(code: str, words: str) -> None:
+def test_credential_errors_include_remediation(code: str, words: str) -> None:
     answer = f"Client error with status 403 Forbidden: <Error><Code>{code}</Code><Message>No.</Message></Error>"
     with pytest.raises(StoreError, match=f"^{re.escape(words)}$"), plain_error("etcd/nightly"):
         raise PermissionDeniedError(answer)
@@ -301,29 +299,29 @@ def test_wrong_credentials_are_told_with_what_to_correct(code: str, words: str) 
         ({"endpoint": "https://s3.example:9000", "pathStyle": False}, "https://etcd.s3.example:9000/a"),
     ],
 )
-def test_requests_go_to_the_region_and_name_the_bucket_where_the_user_wants_it(
+def test_s3_url_respects_region_and_path_style(
     monkeypatch: pytest.MonkeyPatch, told: dict[str, Any], address: str
 ) -> None:
     for key in ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"):
         monkeypatch.setenv(key, "k")
     store = Store.model_validate({"s3": {"bucket": "etcd", "region": "eu-central-1", **told}})
-    environment = {each["name"]: each["value"] for each in store_access(store, "nightly").env}
+    environment = {item["name"]: item["value"] for item in store_access(store, "nightly").env}
     made = _library_store(json.loads(environment[STORE_VARIABLE]))
     url, _, query = obstore.sign(made, "GET", "a", timedelta(minutes=1)).partition("?")
     assert url == address
     assert "%2Feu-central-1%2Fs3%2F" in query
 
 
-def test_credentials_that_make_no_sense_may_be_corrected(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_malformed_credentials_are_retryable(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("AZURE_STORAGE_ACCOUNT_KEY", "no key at all")
-    told = {"kind": "azure", "bucket": "b", "prefix": "", "config": {"account_name": "a"}}
+    config = {"kind": "azure", "bucket": "b", "prefix": "", "config": {"account_name": "a"}}
     with pytest.raises(StoreError, match="Invalid Access Key") as failed:
-        open_store({STORE_VARIABLE: json.dumps(told)})
+        open_store({STORE_VARIABLE: json.dumps(config)})
     assert not failed.value.final
 
 
 @pytest.mark.parametrize(("final", "code"), [(False, AGAIN), (True, FINAL)])
-def test_a_failure_is_told_in_the_last_words_and_by_the_exit_code(tmp_path: Path, final: bool, code: int) -> None:
+def test_failure_sets_termination_message_and_exit_code(tmp_path: Path, final: bool, code: int) -> None:
     async def fails() -> dict[str, Any]:
         raise FailedError("the bucket does not exist", final=final)
 
@@ -331,7 +329,7 @@ def test_a_failure_is_told_in_the_last_words_and_by_the_exit_code(tmp_path: Path
     assert json.loads((tmp_path / "told").read_text()) == {"error": "the bucket does not exist", "final": final}
 
 
-def test_a_program_that_is_stopped_says_so_after_putting_things_in_order(tmp_path: Path) -> None:
+def test_sigterm_runs_cleanup_and_is_reported(tmp_path: Path) -> None:
     in_order = []
 
     async def goes_on() -> dict[str, Any]:
@@ -347,14 +345,14 @@ def test_a_program_that_is_stopped_says_so_after_putting_things_in_order(tmp_pat
     assert "stopped" in (tmp_path / "told").read_text()
 
 
-async def test_progress_is_told_to_whoever_connects() -> None:
+async def test_progress_is_served_over_tcp() -> None:
     async with await Progress(phase="Saving", done=3, total=9).serve(port=0) as server:
-        port = next(each for each in server.sockets if each.family == socket.AF_INET).getsockname()[1]
+        port = next(item for item in server.sockets if item.family == socket.AF_INET).getsockname()[1]
         assert await how_far("127.0.0.1", port) == HowFar(phase="Saving", done=3, total=9)
     assert await how_far("127.0.0.1", port) is None
 
 
-async def test_progress_is_not_asked_for_again_by_each_look_at_the_status_that_told_it(
+async def test_progress_is_cached(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     answers = iter(HowFar(phase="Saving", done=done, total=9) for done in range(9))
@@ -391,16 +389,16 @@ def silent() -> Answer:
     return Answer(status=None, members=None, linearizable=False, error=error, asked_at=datetime.now(UTC))
 
 
-def test_a_follower_is_chosen_that_has_caught_up() -> None:
+def test_caught_up_follower_is_preferred_source() -> None:
     assert choose({"a": answer(1), "b": answer(2), "c": answer(3, applied=5001)}, cluster_id="c1") == "c"
 
 
-def test_the_leader_is_chosen_before_one_that_is_behind_or_cut_off() -> None:
+def test_leader_is_preferred_to_lagging_or_partitioned_follower() -> None:
     assert choose({"a": answer(1), "b": answer(2, applied=4999 - LAG)}, cluster_id="c1") == "a"
     assert choose({"a": answer(1), "b": answer(2, well=False)}, cluster_id="c1") == "a"
 
 
-def test_no_learner_and_no_stranger_is_ever_chosen() -> None:
+def test_learner_or_foreign_member_is_never_chosen() -> None:
     answers = {"a": answer(2, learner=True), "b": silent()}
     assert choose(answers, cluster_id="c1") is None
     assert why_none(answers, cluster_id="c1") == "a is a learner; b: connection refused"
@@ -408,14 +406,12 @@ def test_no_learner_and_no_stranger_is_ever_chosen() -> None:
     assert "another etcd, c1" in why_none({"a": answer(1)}, cluster_id="c2")
 
 
-def test_without_a_quorum_the_most_advanced_one_is_chosen() -> None:
+def test_most_advanced_member_is_chosen_without_quorum() -> None:
     assert choose({"a": answer(1, well=False), "b": answer(2, well=False, applied=5001)}, cluster_id="c1") == "b"
 
 
 @pytest.mark.parametrize(("member", "corrupt"), [("", {"a", "b"}), ("memberID:2 ", {"b"})])
-def test_a_member_is_doubted_where_etcd_says_that_its_data_differs_or_cannot_tell_whose_does(
-    member: str, corrupt: set[str]
-) -> None:
+def test_corrupt_alarm_marks_named_member_or_all_members(member: str, corrupt: set[str]) -> None:
     answers = {"a": answer(1), "b": answer(2)}
     assert answers["a"].status
     alarmed = replace(answers["a"].status, errors=(f"{member}alarm:CORRUPT ",))
@@ -423,11 +419,11 @@ def test_a_member_is_doubted_where_etcd_says_that_its_data_differs_or_cannot_tel
     assert {name for name in answers if is_corrupt(answers, name)} == corrupt
 
 
-async def test_a_member_that_never_begins_to_send_is_given_up(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Its disk hangs, to which etcd writes before it sends anything."""
+async def test_snapshot_that_never_starts_times_out(monkeypatch: pytest.MonkeyPatch) -> None:
+    """This happens when the member's disk hangs, because etcd writes to disk before it sends a snapshot."""
     ended = []
 
-    async def told(*_: Any) -> dict[str, Answer]:
+    async def fake_ask(*_: Any) -> dict[str, Answer]:
         return {"a-0": answer(1)}
 
     async def hangs(_: Endpoint) -> AsyncIterator[tuple[bytes, int]]:
@@ -441,7 +437,7 @@ async def test_a_member_that_never_begins_to_send_is_given_up(monkeypatch: pytes
         async def count(self, *_: Any, **__: Any) -> tuple[int, int]:
             return 5, 1
 
-    monkeypatch.setattr(source, "ask", told)
+    monkeypatch.setattr(source, "ask", fake_ask)
     monkeypatch.setattr(source, "snapshot", hangs)
     monkeypatch.setattr(source, "SILENCE", 0.05)
     members = {"a-0": Endpoint(address="127.0.0.1:1")}

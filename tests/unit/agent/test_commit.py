@@ -1,4 +1,4 @@
-"""Noting all of a member's log as committed: where etcd would stop reading, and never over what etcd has open."""
+"""Tests for marking all entries of a member's write-ahead log (WAL) as committed."""
 
 import fcntl
 import json
@@ -36,7 +36,7 @@ def snapshot(index: int, *, term: int = TERM) -> Record:
 
 
 def write(folder: Path, *segments: Sequence[Record]) -> Path:
-    """The log of a member in its data directory; its newest segment, which has room for more."""
+    """Write a WAL into a data directory. Return the newest segment, which ends with preallocated space."""
     log, crc = folder / "member" / "wal", 0
     log.mkdir(parents=True)
     for number, records in enumerate(segments):
@@ -50,7 +50,7 @@ def write(folder: Path, *segments: Sequence[Record]) -> Path:
 
 
 def read(newest: Path) -> Log:
-    """What etcd would find in the newest segment."""
+    """Read the newest segment as etcd would."""
     log = Log()
     with newest.open("rb") as segment:
         log.read(segment, newest.stat().st_size, last=True)
@@ -58,7 +58,7 @@ def read(newest: Path) -> Log:
 
 
 def add(newest: Path, tail: bytes) -> None:
-    """Write behind the end of the log."""
+    """Write bytes after the last record."""
     with newest.open("rb+") as segment:
         segment.seek(read(newest).offset)
         segment.write(tail)
@@ -69,17 +69,17 @@ def run(folder: Path) -> int:
 
 
 def known(newest: Path) -> HardState:
-    """What the member will remember; nothing is left behind the end of its log."""
+    """Return the hard state, and assert that only zeros follow the last record."""
     log = read(newest)
     assert not any(newest.read_bytes()[log.offset :])
     return log.state
 
 
-def test_the_checksum_is_castagnolis() -> None:
+def test_checksum_is_crc32c() -> None:
     assert crc32c(bytes(32)) == crc32c(bytes(20), crc32c(bytes(12))) == 0x8A9136AA  # RFC 3720, appendix B.4
 
 
-def test_all_of_the_log_is_noted_as_committed_once(tmp_path: Path) -> None:
+def test_commit_covers_whole_log_and_is_idempotent(tmp_path: Path) -> None:
     newest = write(tmp_path, [entry(1), knows(1), entry(2), entry(3)])
     size = newest.stat().st_size
     assert run(tmp_path) == 0
@@ -106,20 +106,20 @@ def test_all_of_the_log_is_noted_as_committed_once(tmp_path: Path) -> None:
         "its own removal, which a new leader did not have": ([removal(2, MEMBER), knows(1), entry(2), entry(3)], 3),
     }.values(),
 )
-def test_where_the_log_ends(tmp_path: Path, records: Sequence[Record], end: int) -> None:
+def test_commit_index_is_last_usable_entry(tmp_path: Path, records: Sequence[Record], end: int) -> None:
     newest = write(tmp_path, records)
     assert run(tmp_path) == 0
     assert known(newest).commit == end
 
 
-def test_a_term_that_only_the_entries_tell_has_no_vote(tmp_path: Path) -> None:
+def test_newer_term_from_entries_clears_vote(tmp_path: Path) -> None:
     newest = write(tmp_path, [entry(1), knows(1), entry(2, term=8)])
     assert run(tmp_path) == 0
     assert known(newest) == HardState(term=8, vote=0, commit=2)
 
 
 @pytest.mark.parametrize("records", [[knows(1)], []])
-def test_a_new_segment_without_an_entry(tmp_path: Path, records: Sequence[Record]) -> None:
+def test_commit_handles_segment_without_entries(tmp_path: Path, records: Sequence[Record]) -> None:
     newest = write(tmp_path, [entry(1)], [knows(1), entry(2), entry(3)], records)
     assert run(tmp_path) == 0
     assert known(newest) == HardState(term=TERM, vote=33, commit=3)
@@ -136,23 +136,22 @@ def test_a_new_segment_without_an_entry(tmp_path: Path, records: Sequence[Record
         "what came behind it": lambda whole: bytes(8) + whole,
     }.values(),
 )
-def test_a_torn_write_does_not_count_and_goes(tmp_path: Path, tear: Callable[[bytes], bytes]) -> None:
-    """What a crash may leave of an entry."""
+def test_torn_write_is_discarded(tmp_path: Path, tear: Callable[[bytes], bytes]) -> None:
     newest = write(tmp_path, [entry(1), knows(1), entry(2)])
     add(newest, tear(frame(*entry(3, value=b"v" * 2000), read(newest).crc)))
     assert run(tmp_path) == 0
     assert known(newest).commit == 2
 
 
-def test_a_value_of_zeros_is_no_torn_write(tmp_path: Path) -> None:
+def test_zero_filled_value_is_not_a_torn_write(tmp_path: Path) -> None:
     newest = write(tmp_path, [entry(1), knows(1), entry(2, value=bytes(2000)), entry(3)])
     assert run(tmp_path) == 0
     assert known(newest).commit == 3
 
 
 @pytest.mark.parametrize("filled", range(0, 512, 8))
-def test_it_may_be_killed_at_any_moment(tmp_path: Path, filled: int) -> None:
-    """What is written of a record ends where a sector does; before that, the end of the segment may be missing."""
+def test_interrupted_commit_is_completed(tmp_path: Path, filled: int) -> None:
+    """A partial write ends at a sector boundary. Before the write, the segment may be truncated."""
     newest = write(tmp_path, [entry(1, value=bytes([7]) * filled), knows(1), entry(2)])
     before = newest.read_bytes()
     assert run(tmp_path) == 0
@@ -164,39 +163,39 @@ def test_it_may_be_killed_at_any_moment(tmp_path: Path, filled: int) -> None:
         assert newest.read_bytes().rstrip(b"\0") == after.rstrip(b"\0")
 
 
-def test_what_an_etcd_has_open_is_not_touched(tmp_path: Path) -> None:
+def test_locked_data_is_not_modified(tmp_path: Path) -> None:
     newest = write(tmp_path, [entry(1), entry(2)])
     before, database = newest.read_bytes(), tmp_path / "member/snap/db"
-    with newest.open("rb+") as held:
-        fcntl.fcntl(held, fcntl.F_OFD_SETLK, struct.pack("hhqqi4x", fcntl.F_WRLCK, 0, 0, 0, 0))
+    with newest.open("rb+") as locked_file:
+        fcntl.fcntl(locked_file, fcntl.F_OFD_SETLK, struct.pack("hhqqi4x", fcntl.F_WRLCK, 0, 0, 0, 0))
         assert run(tmp_path) != 0
     database.parent.mkdir()
-    with database.open("wb") as held:
-        fcntl.flock(held, fcntl.LOCK_EX)
+    with database.open("wb") as locked_file:
+        fcntl.flock(locked_file, fcntl.LOCK_EX)
         assert run(tmp_path) != 0
     assert "an etcd runs on it" in json.loads((tmp_path / "told").read_text())["error"]
     assert newest.read_bytes() == before
 
 
-def test_where_a_log_ends_is_told_without_a_change_to_it(tmp_path: Path) -> None:
+def test_last_entry_is_read_without_modifying_log(tmp_path: Path) -> None:
     newest = write(tmp_path, [entry(1), entry(2), knows(2)], [entry(3, term=7), knows(2, term=7)])
     before = newest.read_bytes()
     assert last_entry.main([str(tmp_path), f"--result={tmp_path / 'told'}"]) == 0
     assert json.loads((tmp_path / "told").read_text()) == {"done": {"term": 7, "index": 3}}
     assert newest.read_bytes() == before
     newest.write_bytes(struct.pack("<Q", 16) + b"\xff" * 16)
-    for folder, why in ((tmp_path, "a field"), (tmp_path / "gone", "there is none")):
-        told = last_entry.last_entry(folder)
-        assert (told["term"], told["index"]) == (0, 0)
-        assert why in told["unread"]
+    for folder, cause in ((tmp_path, "a field"), (tmp_path / "gone", "there is none")):
+        result = last_entry.last_entry(folder)
+        assert (result["term"], result["index"]) == (0, 0)
+        assert cause in result["unread"]
 
 
-def test_entries_that_a_member_would_drop_do_not_make_its_log_longer(tmp_path: Path) -> None:
+def test_last_entry_stops_before_own_removal(tmp_path: Path) -> None:
     write(tmp_path, [entry(1), knows(1), entry(2), removal(3, MEMBER), entry(4), entry(5)])
     assert last_entry.last_entry(tmp_path) == {"term": TERM, "index": 2}
 
 
-def test_whatever_bit_is_wrong_a_log_is_read_or_told_as_damaged(tmp_path: Path) -> None:
+def test_bit_flip_does_not_crash_last_entry(tmp_path: Path) -> None:
     newest = write(tmp_path, [entry(1), knows(1), removal(2, MEMBER)])
     content = bytearray(newest.read_bytes())
     for at, bit in product(range(len(content) - ROOM), range(8)):
@@ -206,7 +205,7 @@ def test_whatever_bit_is_wrong_a_log_is_read_or_told_as_damaged(tmp_path: Path) 
         content[at] ^= 1 << bit
 
 
-def test_what_etcd_cannot_read_either_is_left_for_it_to_tell(tmp_path: Path) -> None:
+def test_missing_or_damaged_log_is_left_unchanged(tmp_path: Path) -> None:
     assert run(tmp_path) == 0
     assert json.loads((tmp_path / "told").read_text()) == {"done": {"left": "there is no log"}}
     garbage = struct.pack("<Q", 16) + b"\xff" * 16

@@ -1,4 +1,4 @@
-"""Room for restored data on a member's volume: a member serves from the same one, and must not run out of it."""
+"""Tests for staging a rollback from retained data on a volume that a running member also uses."""
 
 import shutil
 from pathlib import Path
@@ -21,7 +21,7 @@ def with_free(monkeypatch: pytest.MonkeyPatch, free: int) -> None:
     monkeypatch.setattr(shutil, "disk_usage", lambda _: SimpleNamespace(free=free))
 
 
-def test_a_rollback_is_refused_where_its_copies_do_not_fit(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_rollback_is_refused_without_enough_space(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     kept(tmp_path, 1000)
     with_free(monkeypatch, stage.RESERVE + 1999)
     with pytest.raises(FailedError, match=r"set a larger spec\.storage\.size"):
@@ -31,14 +31,14 @@ def test_a_rollback_is_refused_where_its_copies_do_not_fit(tmp_path: Path, monke
     assert (tmp_path / "new.filling").is_dir()
 
 
-def test_the_etcd_that_serves_it_takes_the_program_that_saves_it_for_root(tmp_path: Path) -> None:
+def test_temporary_certificate_authenticates_as_root(tmp_path: Path) -> None:
     kept(tmp_path, 1)
     stage.prepare_copy(tmp_path, "new", "before")
     found = inspect((tmp_path / "new.filling" / "tls" / "tls.crt").read_bytes())
     assert (found.common_name, found.names) == ("root", frozenset({"127.0.0.1"}))
 
 
-def test_a_rollback_to_data_that_is_gone_says_so_for_good(tmp_path: Path) -> None:
+def test_rollback_without_retained_data_fails_permanently(tmp_path: Path) -> None:
     with pytest.raises(FailedError, match="the data of before is gone") as error:
         stage.prepare_copy(tmp_path, "new", "before")
     assert error.value.final

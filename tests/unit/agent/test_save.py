@@ -1,4 +1,4 @@
-"""Saving into a store that others write to as well, as schedules do in two namespaces that share a bucket."""
+"""Tests for saving to a shared store, such as a bucket that schedules in two namespaces use."""
 
 import asyncio
 import hashlib
@@ -24,13 +24,13 @@ from etcd_operator.core.helper.protocol import NAME_VARIABLE
 
 
 def snapshot(cluster: str) -> bytes:
-    """As etcd would send it."""
+    """Build a snapshot in etcd's format."""
     database = hashlib.sha256(cluster.encode()).digest() * 16 * 20
     return database + hashlib.sha256(database).digest()
 
 
 class Sources:
-    """Stands in for the etcds: each sends the first half of its snapshot, and the rest once it may."""
+    """Fake etcd clusters. Each sends the start of its snapshot, and the rest after `may_end` is set."""
 
     def __init__(self) -> None:
         self.begun: dict[str, asyncio.Event] = {"one": asyncio.Event(), "two": asyncio.Event()}
@@ -72,26 +72,24 @@ def begin(store: Bucket, cluster: str, *, uid: str = "", verify: str = "Checksum
 
 
 @pytest.mark.parametrize("verify", ["None", "Checksum"])
-async def test_a_backup_that_is_whole_survives_another_one_of_its_name(
+async def test_complete_backup_survives_concurrent_save_with_same_name(
     tmp_path: Path, sources: Sources, verify: str
 ) -> None:
     store = Bucket(MemoryStore(), "tenant-a/")
     late, first = begin(store, "two", verify=verify), begin(store, "one", verify=verify)
-    await asyncio.gather(*(each.wait() for each in sources.begun.values()))
+    await asyncio.gather(*(item.wait() for item in sources.begun.values()))
     sources.may_end["one"].set()
-    told = await first
+    result = await first
     sources.may_end["two"].set()
     with pytest.raises(FailedError, match="choose another name") as refused:
         await late
     assert refused.value.final
-    assert await fetch(store, "daily", tmp_path / "snapshot.db") == told
+    assert await fetch(store, "daily", tmp_path / "snapshot.db") == result
     assert (tmp_path / "snapshot.db").read_bytes() == snapshot("one")
     assert await store.get("daily.uid-two.db.zst") is None
 
 
-async def test_deleting_a_backup_that_failed_leaves_alone_what_another_one_of_its_name_is_saving(
-    tmp_path: Path, sources: Sources
-) -> None:
+async def test_deleting_failed_backup_spares_concurrent_save_with_same_name(tmp_path: Path, sources: Sources) -> None:
     store = Bucket(MemoryStore(), "tenant-a/")
     running = begin(store, "one", verify="None")
     sources.may_end["one"].set()
@@ -102,13 +100,11 @@ async def test_deleting_a_backup_that_failed_leaves_alone_what_another_one_of_it
         return await create(name, content)
 
     store.create = after_a_deletion  # type: ignore[method-assign]
-    told = await running
-    assert await fetch(store, "daily", tmp_path / "snapshot.db") == told
+    result = await running
+    assert await fetch(store, "daily", tmp_path / "snapshot.db") == result
 
 
-async def test_how_far_it_is_names_the_store_until_that_has_answered(
-    sources: Sources, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_phase_is_opening_until_store_responds(sources: Sources, monkeypatch: pytest.MonkeyPatch) -> None:
     store, progress, phases = Bucket(MemoryStore(), ""), Progress(), list[str]()
     get, find = store.get, sources.find
 
@@ -128,34 +124,34 @@ async def test_how_far_it_is_names_the_store_until_that_has_answered(
     assert phases == ["Opening", "Connecting"]
 
 
-async def test_deleting_what_a_bucket_does_not_have_is_no_error(tmp_path: Path) -> None:
-    """The library's folders tell it as Google and Azure do; S3 says nothing."""
+async def test_deleting_missing_object_succeeds(tmp_path: Path) -> None:
+    """LocalStore raises an error for a missing object, like GCS and Azure. S3 does not."""
     bucket = Bucket(LocalStore(tmp_path), "")
     assert await remove(bucket, "nightly", backup="uid") == {"deleted": True}
 
 
-async def test_of_two_runs_for_one_backup_the_last_data_has_its_own_manifest(tmp_path: Path, sources: Sources) -> None:
-    """A pod on a node that was cut off goes on while Kubernetes has begun another one."""
+async def test_duplicate_runs_leave_matching_data_and_manifest(tmp_path: Path, sources: Sources) -> None:
+    """A pod on a partitioned node keeps running after Kubernetes starts its replacement."""
     store = Bucket(MemoryStore(), "tenant-a/")
     cut_off, other = begin(store, "two", uid="uid"), begin(store, "one", uid="uid")
-    await asyncio.gather(*(each.wait() for each in sources.begun.values()))
+    await asyncio.gather(*(item.wait() for item in sources.begun.values()))
     for cluster, run in (("one", other), ("two", cut_off)):
         sources.may_end[cluster].set()
         await run
     await fetch(store, "daily", tmp_path / "snapshot.db")
 
 
-async def test_a_store_that_gives_back_something_else_than_it_was_given_has_no_backup(sources: Sources) -> None:
+async def test_failed_readback_writes_no_manifest(sources: Sources) -> None:
     store = Bucket(MemoryStore(), "tenant-a/")
     write = store.write
 
-    async def spoil(name: str, content: AsyncIterator[bytes]) -> None:
+    async def write_corrupted(name: str, content: AsyncIterator[bytes]) -> None:
         await write(name, content)
         stored = bytearray(await store.get(name) or b"")
         stored[len(stored) // 2] ^= 1
         await store.put(name, bytes(stored))
 
-    store.write = spoil  # type: ignore[method-assign]
+    store.write = write_corrupted  # type: ignore[method-assign]
     sources.may_end["one"].set()
     with pytest.raises(FailedError, match="what the store gives back is not what it was given") as failed:
         await begin(store, "one")

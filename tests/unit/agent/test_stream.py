@@ -1,4 +1,4 @@
-"""The stored form of a snapshot: any pieces give it back, and nothing that differs goes unnoticed."""
+"""Tests for streaming compression and integrity checks of snapshots."""
 
 import hashlib
 import itertools
@@ -13,7 +13,7 @@ from etcd_operator.agent.store.stream import DamagedError, Packer, SnapshotCheck
 
 
 def snapshot(pages: int, seed: int = 7) -> bytes:
-    """What etcd sends of a database of so many half-KiB pages: some of it compresses, some does not."""
+    """Build a partly compressible snapshot from 512-byte pages."""
     blocks = [
         hashlib.sha256(f"{seed}/{number}".encode()).digest() * (8 if number % 2 else 16) for number in range(pages)
     ]
@@ -21,22 +21,22 @@ def snapshot(pages: int, seed: int = 7) -> bytes:
     return database + hashlib.sha256(database).digest()
 
 
-def cut(content: bytes, places: Sequence[int]) -> list[bytes]:
-    """The content in pieces, cut at these places (of any order, beyond its end as well)."""
-    edges = sorted({0, len(content), *(place % (len(content) + 1) for place in places)})
-    return [content[start:end] for start, end in itertools.pairwise(edges)] or [b""]
+def cut(content: bytes, offsets: Sequence[int]) -> list[bytes]:
+    """Split the content at the offsets, which may be unordered or beyond its end."""
+    boundaries = sorted({0, len(content), *(place % (len(content) + 1) for place in offsets)})
+    return [content[start:end] for start, end in itertools.pairwise(boundaries)] or [b""]
 
 
-def packed(content: bytes, places: Sequence[int] = ()) -> tuple[bytes, Packer, str]:
+def packed(content: bytes, offsets: Sequence[int] = ()) -> tuple[bytes, Packer, str]:
     packer = Packer()
-    stored = b"".join(packer.pack(piece) for piece in cut(content, places))
+    stored = b"".join(packer.pack(piece) for piece in cut(content, offsets))
     last, sha256 = packer.finish()
     return stored + last, packer, sha256
 
 
-def unpacked(stored: bytes, packer: Packer, sha256: str, places: Sequence[int] = ()) -> bytes:
+def unpacked(stored: bytes, packer: Packer, sha256: str, offsets: Sequence[int] = ()) -> bytes:
     unpacker = Unpacker()
-    content = b"".join(out for piece in cut(stored, places) for out in unpacker.unpack(piece))
+    content = b"".join(out for piece in cut(stored, offsets) for out in unpacker.unpack(piece))
     unpacker.finish(sha256=sha256, stored_sha256=packer.stored_sha256)
     return content
 
@@ -45,7 +45,7 @@ PLACES = st.lists(st.integers(0, 1 << 20), max_size=12)
 
 
 @given(pages=st.integers(1, 40), into=PLACES, out_of=PLACES)
-def test_any_pieces_give_the_same_snapshot(pages: int, into: list[int], out_of: list[int]) -> None:
+def test_snapshot_round_trips_with_any_chunking(pages: int, into: list[int], out_of: list[int]) -> None:
     content = snapshot(pages)
     stored, packer, sha256 = packed(content, into)
     assert sha256 == hashlib.sha256(content).hexdigest()
@@ -55,7 +55,7 @@ def test_any_pieces_give_the_same_snapshot(pages: int, into: list[int], out_of: 
 
 
 @given(pages=st.integers(1, 20), missing=st.integers(1, 1 << 20), places=PLACES)
-def test_a_stream_of_etcd_that_is_cut_short_is_noticed(pages: int, missing: int, places: list[int]) -> None:
+def test_truncated_snapshot_is_detected(pages: int, missing: int, places: list[int]) -> None:
     content = snapshot(pages)
     check = SnapshotCheck()
     for piece in cut(content[: -(1 + missing % len(content))], places):
@@ -65,7 +65,7 @@ def test_a_stream_of_etcd_that_is_cut_short_is_noticed(pages: int, missing: int,
 
 
 @given(pages=st.integers(1, 20), bit=st.integers(0, 1 << 24), places=PLACES)
-def test_a_flipped_bit_in_a_stream_of_etcd_is_noticed(pages: int, bit: int, places: list[int]) -> None:
+def test_bit_flip_in_snapshot_is_detected(pages: int, bit: int, places: list[int]) -> None:
     check = SnapshotCheck()
     for piece in cut(flipped(snapshot(pages), bit), places):
         check.update(piece)
@@ -74,20 +74,20 @@ def test_a_flipped_bit_in_a_stream_of_etcd_is_noticed(pages: int, bit: int, plac
 
 
 @given(pages=st.integers(1, 20), missing=st.integers(1, 1 << 20), places=PLACES)
-def test_a_stored_object_that_is_cut_short_is_noticed(pages: int, missing: int, places: list[int]) -> None:
+def test_truncated_stored_object_is_detected(pages: int, missing: int, places: list[int]) -> None:
     stored, packer, sha256 = packed(snapshot(pages))
     with pytest.raises(DamagedError):
         unpacked(stored[: -(1 + missing % len(stored))], packer, sha256, places)
 
 
 @given(pages=st.integers(1, 20), bit=st.integers(0, 1 << 24), places=PLACES)
-def test_a_flipped_bit_in_a_stored_object_is_noticed(pages: int, bit: int, places: list[int]) -> None:
+def test_bit_flip_in_stored_object_is_detected(pages: int, bit: int, places: list[int]) -> None:
     stored, packer, sha256 = packed(snapshot(pages))
     with pytest.raises(DamagedError):
         unpacked(flipped(stored, bit), packer, sha256, places)
 
 
-def test_whatever_follows_a_stored_object_is_noticed() -> None:
+def test_trailing_data_is_detected() -> None:
     stored, packer, sha256 = packed(snapshot(3))
     with pytest.raises(DamagedError, match="goes on"):
         unpacked(stored + stored, packer, sha256)
@@ -95,14 +95,14 @@ def test_whatever_follows_a_stored_object_is_noticed() -> None:
         unpacked(stored + b"x", packer, sha256, [len(stored)])
 
 
-def test_another_whole_backup_under_the_name_is_noticed() -> None:
+def test_substituted_backup_is_detected() -> None:
     _, packer, sha256 = packed(snapshot(3))
     other, _, _ = packed(snapshot(3, seed=8))
     with pytest.raises(DamagedError, match="SHA-256"):
         unpacked(other, packer, sha256)
 
 
-def test_a_small_object_that_unpacks_to_much_comes_in_pieces(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_decompressed_chunk_size_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(stream, "_OUT", 1000)
     packer = Packer()
     stored = packer.pack(bytes(100_000)) + packer._compressor.flush()

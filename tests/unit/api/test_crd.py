@@ -1,4 +1,4 @@
-"""The generated CRD: in step with the models, structural, documented, with the models' defaults."""
+"""Tests for the generated CRDs."""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -19,7 +19,7 @@ SCHEMA: Schema = VERSION["schema"]["openAPIV3Schema"]
 
 
 def nodes(schema: Schema, path: str = "") -> Iterator[tuple[str, Schema]]:
-    """Every node of the schema below its root with its path."""
+    """Yield the path and schema of every node below the root."""
     children = {f"{path}.{name}": child for name, child in schema.get("properties", {}).items()}
     if "items" in schema:
         children[f"{path}[]"] = schema["items"]
@@ -31,7 +31,7 @@ def nodes(schema: Schema, path: str = "") -> Iterator[tuple[str, Schema]]:
 
 
 def defaulted(value: Any, schema: Schema) -> Any:
-    """What the API server makes of a value: the schema's defaults filled in, top down."""
+    """Apply the schema's defaults from the top down, as the API server does."""
     if isinstance(value, dict):
         for name, child in schema.get("properties", {}).items():
             if name not in value and "default" in child:
@@ -54,28 +54,28 @@ def unknown_fields(value: Any, schema: Schema, path: str = "") -> list[str]:
     return found
 
 
-def test_the_files_under_crds_are_what_the_models_say() -> None:
+def test_crd_files_match_models() -> None:
     assert not generate.differing(generate.ROOT), "run hack/generate"
 
 
-def test_a_changed_a_missing_and_a_stray_file_are_noticed(tmp_path: Path) -> None:
+def test_changed_missing_and_extra_files_are_detected(tmp_path: Path) -> None:
     (tmp_path / "crds").mkdir()
     name = Path("crds/etcdclusters.yaml")
     others = [other for other in generate.outputs() if other != name]
     assert sorted(generate.differing(tmp_path)) == sorted([name, *others])
-    for each, text in generate.outputs().items():
-        (tmp_path / each).write_text(text)
+    for item, text in generate.outputs().items():
+        (tmp_path / item).write_text(text)
     assert generate.differing(tmp_path) == []
     (tmp_path / name).write_text("kind: Other\n")
     (tmp_path / "crds/stray.yaml").write_text("")
     assert generate.differing(tmp_path) == [name, Path("crds/stray.yaml")]
 
 
-def test_the_written_text_says_the_same_as_the_models() -> None:
+def test_generated_yaml_round_trips() -> None:
     assert yaml.safe_load(generate.manifest_text(MANIFEST)) == MANIFEST
 
 
-def test_defaults_of_the_schema_are_those_of_the_models() -> None:
+def test_schema_defaults_match_model_defaults() -> None:
     spec = defaulted({}, SCHEMA)["spec"]
     assert EtcdClusterSpec.model_validate(spec) == EtcdClusterSpec()
     explicit = EtcdClusterSpec().model_dump(by_alias=True, exclude_none=True, mode="json")
@@ -84,7 +84,7 @@ def test_defaults_of_the_schema_are_those_of_the_models() -> None:
     }
 
 
-def test_the_status_has_no_defaults_as_nothing_was_observed_yet() -> None:
+def test_status_has_no_defaults() -> None:
     assert [path for path, node in nodes(SCHEMA["properties"]["status"]) if "default" in node] == []
 
 
@@ -118,19 +118,19 @@ def test_every_field_is_documented_in_a_sentence(schema: Schema) -> None:
             assert node.get("description", "").endswith((".", "1.4")), path
 
 
-def test_free_form_is_only_what_belongs_to_others() -> None:
+def test_only_passthrough_fields_preserve_unknown_fields() -> None:
     free = {path for path, node in nodes(SCHEMA) if node.get("x-kubernetes-preserve-unknown-fields")}
     assert {path for path in free if ".extra." not in path} == {".spec.options.extra", ".spec.podTemplate.spec"}
 
 
 @all_kinds
-def test_texts_and_lists_that_a_rule_reads_are_bounded(schema: Schema) -> None:
+def test_strings_with_cel_rules_have_max_length(schema: Schema) -> None:
     for path, node in nodes(schema["properties"]["spec"], ".spec"):
         if "x-kubernetes-validations" in node and node.get("type") == "string" and "enum" not in node:
             assert "maxLength" in node, path
 
 
-def test_each_owned_option_is_refused_with_what_to_use_instead() -> None:
+def test_managed_options_are_rejected_with_alternative() -> None:
     properties = SCHEMA["properties"]["spec"]["properties"]["options"]["properties"]["extra"]["properties"]
     assert properties.keys() == OWNED_OPTIONS.keys()
     for key, clause in OWNED_OPTIONS.items():
@@ -139,7 +139,7 @@ def test_each_owned_option_is_refused_with_what_to_use_instead() -> None:
         ]
 
 
-def test_the_columns_are_those_that_users_know() -> None:
+def test_printer_columns_are_stable() -> None:
     columns = [column["name"].upper() for column in VERSION["additionalPrinterColumns"]]
     assert columns == ["MEMBERS", "READY", "TOLERATES", "LEADER", "VERSION", "STATUS", "AGE"]
 
@@ -158,14 +158,14 @@ def test_all_columns_point_at_fields_that_exist(kind: type[Kind]) -> None:
     assert {column.path for column in kind.info.columns} <= known
 
 
-def test_a_kind_whose_spec_must_say_something_must_have_one() -> None:
+def test_spec_with_required_fields_is_required() -> None:
     assert BINDING["required"] == ["spec"]
     assert "default" not in BINDING["properties"]["spec"]
 
 
 @pytest.mark.parametrize("sample", sorted(SAMPLES.glob("*.yaml")), ids=lambda path: path.stem)
 def test_the_samples_use_only_known_fields(sample: Path) -> None:
-    own = [each for each in yaml.safe_load_all(sample.read_text()) if each["kind"] in SCHEMAS]
+    own = [item for item in yaml.safe_load_all(sample.read_text()) if item["kind"] in SCHEMAS]
     assert own
     for manifest in own:
         assert unknown_fields(manifest["spec"], SCHEMAS[manifest["kind"]]["properties"]["spec"]) == []

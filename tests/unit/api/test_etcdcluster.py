@@ -1,4 +1,4 @@
-"""EtcdCluster as read from and written to the API server."""
+"""Tests for parsing and serializing EtcdCluster."""
 
 from datetime import UTC, datetime
 from pathlib import Path
@@ -30,7 +30,7 @@ def body(**spec: Any) -> dict[str, Any]:
     return {"apiVersion": API_VERSION, "kind": "EtcdCluster", "metadata": metadata, "spec": spec}
 
 
-def test_an_empty_spec_is_a_three_member_cluster_fit_for_production() -> None:
+def test_empty_spec_has_production_defaults() -> None:
     spec = EtcdCluster.model_validate(body()).spec
     assert (spec.members, spec.version, spec.paused) == (3, "3.7.3", False)
     assert spec.image.repository == "gcr.io/etcd-development/etcd"
@@ -44,7 +44,7 @@ def test_an_empty_spec_is_a_three_member_cluster_fit_for_production() -> None:
     assert spec.resources == {"requests": {"cpu": "100m", "memory": "256Mi"}}
 
 
-def test_what_a_user_writes_is_found_under_python_names() -> None:
+def test_camel_case_fields_are_parsed() -> None:
     cluster = EtcdCluster.model_validate(
         body(
             image={"pullPolicy": "Always", "pullSecrets": [{"name": "registry"}]},
@@ -81,7 +81,7 @@ def test_metadata_is_kept() -> None:
     assert (metadata.labels, metadata.annotations) == ({"a": "b"}, {"c": "d"})
 
 
-def test_fields_of_another_release_are_no_obstacle() -> None:
+def test_unknown_fields_are_ignored() -> None:
     raw = body(proxy={"enabled": True}) | {"status": {"leader": "tenant-a-1", "moon": "full"}}
     assert EtcdCluster.model_validate(raw).status.leader == "tenant-a-1"
 
@@ -96,12 +96,12 @@ def test_fields_of_another_release_are_no_obstacle() -> None:
         {"members": "three"},
     ],
 )
-def test_values_of_the_wrong_shape_are_refused(spec: dict[str, Any]) -> None:
+def test_malformed_values_are_rejected(spec: dict[str, Any]) -> None:
     with pytest.raises(ValidationError):
         EtcdCluster.model_validate(body(**spec))
 
 
-def test_a_status_is_written_as_kubernetes_takes_it_and_read_back_the_same() -> None:
+def test_status_round_trips() -> None:
     condition = Condition(
         type="Available",
         status="True",
@@ -143,7 +143,7 @@ def test_a_status_is_written_as_kubernetes_takes_it_and_read_back_the_same() -> 
     assert again.model_dump(by_alias=True, exclude_none=True, mode="json") == written
 
 
-def test_a_spec_survives_being_written_and_read() -> None:
+def test_spec_round_trips() -> None:
     spec = EtcdClusterSpec(members=5)
     assert EtcdClusterSpec.model_validate(spec.model_dump(by_alias=True, exclude_none=True, mode="json")) == spec
 
@@ -157,11 +157,11 @@ def test_the_samples_can_be_read(sample: Path) -> None:
 
 
 @pytest.mark.parametrize(("text", "patience"), [("5m", 300.0), ("1h30m", 5400.0), ("Never", None)])
-def test_how_long_a_member_may_stay_away(text: str, patience: float | None) -> None:
+def test_replace_after_is_parsed(text: str, patience: float | None) -> None:
     found = EtcdClusterSpec.model_validate({"healing": {"replaceAfter": text}}).healing.patience
     assert (found.total_seconds() if found else None) == patience
 
 
-def test_a_time_that_cannot_be_read_is_refused() -> None:
+def test_invalid_replace_after_is_rejected() -> None:
     with pytest.raises(ValidationError, match="no duration"):
         EtcdClusterSpec.model_validate({"healing": {"replaceAfter": "soon"}})

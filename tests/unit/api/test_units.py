@@ -1,4 +1,4 @@
-"""Quantities and durations: read as Kubernetes and Go read them, refused where they would."""
+"""Tests for parsing Kubernetes quantities and Go durations."""
 
 import pytest
 from hypothesis import given
@@ -28,17 +28,17 @@ from etcd_operator.api import Duration, Quantity
         ("1e-999999999", 1),
     ],
 )
-def test_a_quantity_is_read_as_kubernetes_reads_it(text: str | int, count: int) -> None:
+def test_quantity_parsing_matches_kubernetes(text: str | int, count: int) -> None:
     assert Quantity(text).bytes == count
 
 
 @pytest.mark.parametrize("text", ["", "Gi", "8GB", "8 Gi", "8gi", "1.2.3", "eight", "1e", "0x10", "8Gi\n"])
-def test_what_is_no_quantity_is_refused(text: str) -> None:
+def test_invalid_quantity_is_rejected(text: str) -> None:
     with pytest.raises(ValueError, match="quantity"):
         Quantity(text)
 
 
-def test_quantities_compare_by_what_they_mean_and_keep_what_was_written() -> None:
+def test_quantities_compare_by_value_and_keep_original_text() -> None:
     assert Quantity("1024Mi") == Quantity("1Gi")
     assert len({Quantity("1024Mi"), Quantity("1Gi")}) == 1
     assert Quantity("999Mi") < Quantity("1Gi") <= Quantity("1024Mi")
@@ -49,12 +49,12 @@ def test_quantities_compare_by_what_they_mean_and_keep_what_was_written() -> Non
 @pytest.mark.parametrize(
     ("count", "text"), [(0, "0"), (5000, "5000"), (20480, "20Ki"), (25165312, "24Mi"), (3 * 2**30, "3072Mi")]
 )
-def test_a_count_of_bytes_is_told_for_a_persons_eyes(count: int, text: str) -> None:
+def test_byte_count_is_formatted_with_binary_unit(count: int, text: str) -> None:
     assert str(Quantity.from_bytes(count)) == text
 
 
 @given(st.integers(min_value=0, max_value=2**62))
-def test_a_told_count_is_off_by_five_percent_at_most(count: int) -> None:
+def test_formatted_byte_count_is_within_five_percent(count: int) -> None:
     assert abs(Quantity.from_bytes(count).bytes - count) <= 0.05 * count
 
 
@@ -69,17 +69,17 @@ def test_a_told_count_is_off_by_five_percent_at_most(count: int) -> None:
         ("2160h", 7_776_000_000),
     ],
 )
-def test_a_duration_is_read_as_go_reads_it(text: str, milliseconds: int) -> None:
+def test_duration_parsing_matches_go(text: str, milliseconds: int) -> None:
     assert Duration(text).milliseconds() == milliseconds
     assert Duration(text).total_seconds() == milliseconds / 1000
 
 
 @pytest.mark.parametrize("text", ["", "10", "1d", "-1s", "1 s", "s", "1.5h", "1us", "1h1m1s1ms1h", "1s\n"])
-def test_what_is_no_duration_is_refused(text: str) -> None:
+def test_invalid_duration_is_rejected(text: str) -> None:
     with pytest.raises(ValueError, match="duration"):
         Duration(text)
 
 
-def test_a_measure_cannot_be_changed() -> None:
+def test_quantity_is_immutable() -> None:
     with pytest.raises(AttributeError, match="cannot be changed"):
         Quantity("8Gi").value = 1

@@ -1,4 +1,4 @@
-"""Certificates: what is issued can be read back, verified and judged for renewal."""
+"""Tests for issuing, verifying, and renewing certificates."""
 
 import ssl
 from datetime import UTC, datetime, timedelta
@@ -28,9 +28,9 @@ AUTHORITY = new_authority("lab", NOW)
 NAMES = ("*.a-peers.ns.svc.cluster.local", "localhost", "127.0.0.1", "::1")
 
 
-def leaf(authority: Authority = AUTHORITY, *, now: datetime = NOW, lifetime: timedelta = QUARTER) -> Leaf:
+def leaf(ca: Authority = AUTHORITY, *, now: datetime = NOW, lifetime: timedelta = QUARTER) -> Leaf:
     return issue(
-        authority,
+        ca,
         common_name="a server",
         dns_names=NAMES[:2],
         ip_addresses=NAMES[2:],
@@ -52,7 +52,7 @@ def reason(
     return needs_renewal(info, names_wanted=names, now=now, renew_before=renew_before, authority=authority.cert_pem)
 
 
-def test_what_is_issued_says_what_was_asked() -> None:
+def test_certificate_has_requested_attributes() -> None:
     info = inspect(leaf().cert_pem)
     assert info.common_name == "a server"
     assert info.dns_names + info.ip_addresses == NAMES
@@ -62,8 +62,8 @@ def test_what_is_issued_says_what_was_asked() -> None:
     assert info.authority_key_id == inspect(AUTHORITY.cert_pem).key_id != ""
 
 
-def test_a_certificate_that_ends_with_its_authority_is_not_issued_again_and_again() -> None:
-    """Each new one would be due sooner than the last."""
+def test_certificate_expiring_with_its_ca_is_not_renewed() -> None:
+    """Each replacement would be due for renewal sooner than the previous one."""
     ending = new_authority("lab", NOW, lifetime=MONTH)
     info = inspect(leaf(ending, lifetime=QUARTER).cert_pem)
     assert info.not_after == inspect(ending.cert_pem).not_after
@@ -75,7 +75,7 @@ def test_a_certificate_that_ends_with_its_authority_is_not_issued_again_and_agai
     assert "expires at" in str(reason(short, now=NOW + timedelta(days=14), authority=ending))
 
 
-def test_an_authority_is_one() -> None:
+def test_new_ca_is_self_signed() -> None:
     info = inspect(AUTHORITY.cert_pem)
     assert info.is_authority
     assert (info.server, info.client) == (False, False)
@@ -83,7 +83,7 @@ def test_an_authority_is_one() -> None:
     assert signed_by(AUTHORITY.cert_pem, AUTHORITY.cert_pem)
 
 
-def test_usages_are_as_asked() -> None:
+def test_certificate_has_requested_usages() -> None:
     access = issue(AUTHORITY, common_name="root", now=NOW, lifetime=QUARTER, server=False, client=True)
     info = inspect(access.cert_pem)
     assert (info.server, info.client, info.names) == (False, True, frozenset())
@@ -92,24 +92,24 @@ def test_usages_are_as_asked() -> None:
 
 
 def test_openssl_accepts_certificate_and_key(tmp_path: Path) -> None:
-    """Another TLS stack than the one that wrote them."""
-    made = leaf()
+    """Checks them with a different TLS implementation from the one that issued them."""
+    certificate = leaf()
     chain, key = tmp_path / "tls.crt", tmp_path / "tls.key"
-    chain.write_bytes(made.cert_pem)
-    key.write_bytes(made.key_pem)
+    chain.write_bytes(certificate.cert_pem)
+    key.write_bytes(certificate.key_pem)
     context = ssl.create_default_context(cadata=AUTHORITY.cert_pem.decode())
     context.load_cert_chain(chain, key)
     assert [found["subject"] for found in context.get_ca_certs()] == [((("commonName", "lab"),),)]
 
 
-def test_a_signature_is_verified_not_just_read() -> None:
+def test_signed_by_verifies_signature() -> None:
     impostor = new_authority("lab", NOW)  # the same name, another key
     assert signed_by(leaf().cert_pem, AUTHORITY.cert_pem)
     assert not signed_by(leaf().cert_pem, impostor.cert_pem)
     assert signed_by(leaf().cert_pem, bundle(impostor.cert_pem, AUTHORITY.cert_pem))
 
 
-def test_no_certificate_outlives_its_authority() -> None:
+def test_certificate_does_not_outlive_ca() -> None:
     short = new_authority("short", NOW, lifetime=timedelta(days=10))
     info = inspect(leaf(short).cert_pem)
     assert info.not_after == NOW + timedelta(days=10)
@@ -118,7 +118,7 @@ def test_no_certificate_outlives_its_authority() -> None:
         leaf(short, now=NOW + timedelta(days=11))
 
 
-def test_a_long_name_is_cut_and_a_bad_one_refused() -> None:
+def test_long_name_is_truncated_and_invalid_name_rejected() -> None:
     long = issue(AUTHORITY, common_name="x" * 80, now=NOW, lifetime=QUARTER, server=False, client=True)
     assert inspect(long.cert_pem).common_name == "x" * 64
     with pytest.raises(PKIError, match="no certificate can carry that name"):
@@ -126,15 +126,15 @@ def test_a_long_name_is_cut_and_a_bad_one_refused() -> None:
 
 
 def test_keys_and_certificates_are_matched() -> None:
-    made = leaf()
-    assert key_matches(made.cert_pem, made.key_pem)
-    assert not key_matches(made.cert_pem, leaf().key_pem)
-    assert not key_matches(made.cert_pem, b"garbage")
-    assert not key_matches(b"", made.key_pem)
+    certificate = leaf()
+    assert key_matches(certificate.cert_pem, certificate.key_pem)
+    assert not key_matches(certificate.cert_pem, leaf().key_pem)
+    assert not key_matches(certificate.cert_pem, b"garbage")
+    assert not key_matches(b"", certificate.key_pem)
 
 
 @pytest.mark.parametrize("pem", [b"", b"garbage", b"-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n"])
-def test_what_is_no_certificate_is_told(pem: bytes) -> None:
+def test_invalid_pem_is_rejected(pem: bytes) -> None:
     with pytest.raises(PKIError, match="not a certificate"):
         inspect(pem)
 
@@ -147,7 +147,7 @@ def test_bundles_hold_each_certificate_once_in_order() -> None:
     assert bundle(both, both) == both
 
 
-def test_a_good_certificate_is_left_alone() -> None:
+def test_valid_certificate_is_not_renewed() -> None:
     info = inspect(leaf().cert_pem)
     assert reason(info) is None
     assert reason(info, names=("LOCALHOST", NAMES[0], "127.0.0.1", "0:0:0:0:0:0:0:1")) is None
@@ -170,5 +170,5 @@ def test_a_certificate_is_never_due_in_the_first_half_of_its_life() -> None:
     assert reason(info, renew_before=QUARTER, now=NOW + timedelta(minutes=31)) is not None
 
 
-def test_secrets_stay_out_of_logs() -> None:
+def test_repr_omits_private_keys() -> None:
     assert "KEY" not in f"{AUTHORITY!r} {leaf()!r}"

@@ -1,4 +1,4 @@
-"""The documents speak of what exists: files, settings, metrics, names."""
+"""Tests for the files, settings, metrics, and commands that the documentation references."""
 
 import re
 import subprocess
@@ -24,7 +24,7 @@ def names_in(text: str, pattern: str) -> set[str]:
 
 
 @pytest.mark.parametrize("document", DOCUMENTS, ids=lambda path: path.name)
-def test_every_link_and_every_path_leads_somewhere(document: Path) -> None:
+def test_links_and_paths_exist(document: Path) -> None:
     text = document.read_text()
     links = {link for link in names_in(text, r"\]\(([^)#]+)\)") if "://" not in link}
     missing = {link for link in links if not (document.parent / link).exists()}
@@ -34,24 +34,26 @@ def test_every_link_and_every_path_leads_somewhere(document: Path) -> None:
 
 
 @pytest.mark.parametrize("document", DOCUMENTS, ids=lambda path: path.name)
-def test_no_blank_was_left_to_be_filled_in(document: Path) -> None:
+def test_no_placeholders_remain(document: Path) -> None:
     assert "@@" not in document.read_text()
 
 
-def test_operations_names_every_setting_and_no_other() -> None:
+def test_documented_settings_match_code() -> None:
     section = OPERATIONS.split("## Settings")[1].split("## ")[0]
     assert names_in(section, r"`([A-Z]+(?:_[A-Z]+)*)`") == {name.upper() for name in Settings.__dataclass_fields__}
 
 
-def test_operations_names_only_metrics_that_exist() -> None:
+def test_documented_metrics_match_code() -> None:
     metrics = Metrics()
     metrics.watch_queue(["EtcdCluster"], dict)
-    told = names_in(metrics.text().decode(), r"# TYPE (external_etcd_operator_\w+)")
-    # The per-series creation times that the client library adds are nobody's business.
-    assert names_in(OPERATIONS, r"`(external_etcd_operator_\w+)`") == {name for name in told if "_created" not in name}
+    exported = names_in(metrics.text().decode(), r"# TYPE (external_etcd_operator_\w+)")
+    # Ignore the `_created` series that the client library adds.
+    assert names_in(OPERATIONS, r"`(external_etcd_operator_\w+)`") == {
+        name for name in exported if "_created" not in name
+    }
 
 
-def test_the_etcdctl_pod_is_made_for_a_cluster_by_its_name() -> None:
+def test_etcdctl_pod_uses_cluster_name() -> None:
     pod = yaml.safe_load(environment.etcdctl_pod("orders"))
     assert pod["metadata"]["name"] == "orders-etcdctl"
     (container,) = pod["spec"]["containers"]
@@ -61,10 +63,10 @@ def test_the_etcdctl_pod_is_made_for_a_cluster_by_its_name() -> None:
     ]
 
 
-def test_the_steps_for_nodes_without_an_etcd_leave_the_api_server_as_a_binding_wants_it(tmp_path: Path) -> None:
+def test_manual_kubeadm_recovery_matches_binding_configuration(tmp_path: Path) -> None:
     recovery = (ROOT / "docs" / "disaster-recovery.md").read_text()
     section = recovery.split("## API servers that kubeadm made")[1].split("\n## ")[0]
-    steps = [each for each in re.findall(r"```sh\n(.*?)```", section, re.DOTALL) if KUBERNETES in each]
+    steps = [item for item in re.findall(r"```sh\n(.*?)```", section, re.DOTALL) if KUBERNETES in item]
     node, brought = tmp_path / "node", tmp_path / "brought"
     for folder in (node / "manifests", brought):
         folder.mkdir(parents=True)

@@ -1,4 +1,4 @@
-"""The install manifests: in step with their sources, least in rights, and fit for restricted Pod Security."""
+"""Tests for the install manifests, including RBAC permissions and Pod Security settings."""
 
 from typing import Any
 
@@ -32,7 +32,7 @@ def rights(role: dict[str, Any]) -> Rights:
     }
 
 
-def test_both_installs_grant_the_same_but_for_what_is_in_no_namespace() -> None:
+def test_installs_differ_only_in_cluster_wide_permissions() -> None:
     beyond = rights(one("install.yaml", "ClusterRole")) - rights(one("install-namespaced.yaml", "Role"))
     assert rights(one("install-namespaced.yaml", "Role")) < rights(one("install.yaml", "ClusterRole"))
     assert beyond == {
@@ -44,19 +44,19 @@ def test_both_installs_grant_the_same_but_for_what_is_in_no_namespace() -> None:
     }
 
 
-def test_a_namespaced_install_brings_nothing_that_needs_rights_in_the_cluster() -> None:
+def test_namespaced_install_has_no_cluster_scoped_objects() -> None:
     kinds = {item["kind"] for item in objects("install-namespaced.yaml")}
     assert kinds == {"Deployment", "PodDisruptionBudget", "Role", "RoleBinding", "ServiceAccount"}
 
 
 @pytest.mark.parametrize("install", manifests.INSTALLS)
-def test_no_right_is_a_wildcard_and_none_reaches_into_pods_or_roles(install: str) -> None:
+def test_roles_grant_no_wildcard_exec_or_rbac_access(install: str) -> None:
     roles = [item for item in objects(install) if item["kind"] in ("Role", "ClusterRole")]
     granted = set().union(*map(rights, roles))
-    assert not {right for right in granted if "*" in right}
+    assert not {permission for permission in granted if "*" in permission}
     forbidden = {"pods/exec", "pods/attach", "pods/portforward", "roles", "clusterroles", "rolebindings"}
     assert not {resource for _, resource, _ in granted} & forbidden
-    assert {right for right in granted if right[1] == "namespaces"} == {("", "namespaces", "get")}
+    assert {permission for permission in granted if permission[1] == "namespaces"} == {("", "namespaces", "get")}
 
 
 @pytest.mark.parametrize("install", manifests.INSTALLS)
@@ -68,7 +68,7 @@ def test_only_the_operators_own_lease_can_be_changed(install: str) -> None:
 
 
 @pytest.mark.parametrize("install", manifests.INSTALLS)
-def test_every_binding_is_to_a_role_of_the_file_and_to_the_operators_account(install: str) -> None:
+def test_role_bindings_reference_bundled_roles_and_service_account(install: str) -> None:
     everything = objects(install)
     names = {(item["kind"], item["metadata"]["name"]) for item in everything}
     bindings = [item for item in everything if item["kind"].endswith("Binding")]
@@ -79,7 +79,7 @@ def test_every_binding_is_to_a_role_of_the_file_and_to_the_operators_account(ins
 
 
 @pytest.mark.parametrize("install", manifests.INSTALLS)
-def test_the_operator_runs_twice_and_as_restricted_as_can_be(install: str) -> None:
+def test_operator_has_two_restricted_replicas(install: str) -> None:
     spec = one(install, "Deployment")["spec"]
     assert spec["replicas"] == 2
     pod, (container,) = spec["template"]["spec"], spec["template"]["spec"]["containers"]
@@ -100,7 +100,7 @@ def test_the_operators_namespace_enforces_restricted() -> None:
     assert labels["pod-security.kubernetes.io/enforce"] == "restricted"
 
 
-def test_a_namespaced_install_watches_its_own_namespace_and_the_other_all() -> None:
+def test_only_namespaced_install_limits_watched_namespaces() -> None:
     def watched(install: str) -> dict[str, Any]:
         (container,) = one(install, "Deployment")["spec"]["template"]["spec"]["containers"]
         (variable,) = [variable for variable in container["env"] if variable["name"] == "WATCH_NAMESPACES"]
@@ -113,13 +113,13 @@ def test_a_namespaced_install_watches_its_own_namespace_and_the_other_all() -> N
 
 
 @pytest.mark.parametrize("install", manifests.INSTALLS)
-def test_every_setting_in_the_deployment_is_one_that_the_operator_reads(install: str) -> None:
+def test_deployment_sets_only_known_settings(install: str) -> None:
     (container,) = one(install, "Deployment")["spec"]["template"]["spec"]["containers"]
     known = {name.upper() for name in Settings.__dataclass_fields__}
     assert {variable["name"] for variable in container["env"]} <= known
 
 
-def test_the_image_of_the_deployment_alone_is_replaced() -> None:
+def test_image_override_changes_only_deployment() -> None:
     before, after = objects("install.yaml"), manifests.with_operator_image(objects("install.yaml"), "mine:1")
     changed = [new for old, new in zip(before, after, strict=True) if old != new]
     assert [item["kind"] for item in changed] == ["Deployment"]

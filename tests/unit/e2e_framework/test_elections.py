@@ -1,4 +1,4 @@
-"""How end-to-end tests judge leader elections: by when Leases say that they were renewed."""
+"""Tests for the end-to-end leader election checks, which use Lease renewal times."""
 
 import threading
 from datetime import UTC, datetime, timedelta
@@ -11,7 +11,7 @@ from e2e.framework.hosted import CONTROLLERS
 
 
 def seen(*renewals: tuple[float, str]) -> Elections:
-    """What is seen of Leases that were renewed so many seconds ago, by whom; at first no API server answers."""
+    """Observe renewals given as (seconds ago, holder). The first request fails, as if no API server responded."""
     over, left = threading.Event(), iter(renewals)
     now, fails = datetime.now(UTC), iter([KeyError("items")])
 
@@ -24,18 +24,18 @@ def seen(*renewals: tuple[float, str]) -> Elections:
         spec = {"renewTime": (now - timedelta(seconds=ago)).isoformat(), "holderIdentity": holder}
         return [{"metadata": {"name": name}, "spec": spec} for name in (*CONTROLLERS, "another")]
 
-    made = Elections()
-    made.watch(leases, lambda: 1.0, over)
-    return made
+    elections = Elections()
+    elections.watch(leases, lambda: 1.0, over)
+    return elections
 
 
-def test_a_holder_that_renews_keeps_it() -> None:
+def test_renewing_holder_passes_both_checks() -> None:
     elections = seen((12, "a"), (1, "a"))
     elections.check_kept()
     elections.check_led()
 
 
-def test_a_leader_that_another_one_follows_in_time_is_no_gap_but_a_lost_election() -> None:
+def test_timely_takeover_is_leader_change_but_not_gap() -> None:
     elections = seen((LEASE + 5, "a"), (1, "b"))
     elections.check_led()
     with pytest.raises(AssertionError):
@@ -43,11 +43,11 @@ def test_a_leader_that_another_one_follows_in_time_is_no_gap_but_a_lost_election
 
 
 @pytest.mark.parametrize("renewals", [((2 * LEASE + 2, "a"), (1, "b")), ((2 * LEASE + 1, "a"),)])
-def test_nobody_for_longer_than_a_lease_lasts_is_told(renewals: tuple[tuple[float, str], ...]) -> None:
+def test_gap_longer_than_lease_fails_check(renewals: tuple[tuple[float, str], ...]) -> None:
     with pytest.raises(AssertionError):
         seen(*renewals).check_led()
 
 
-def test_leases_that_nobody_saw_prove_nothing() -> None:
+def test_check_fails_without_observations() -> None:
     with pytest.raises(AssertionError):
         Elections().check_led()

@@ -1,4 +1,4 @@
-"""Which e2e tests run side by side."""
+"""Tests for the lock that lets an end-to-end test run exclusively."""
 
 import fcntl
 import threading
@@ -8,14 +8,14 @@ from pathlib import Path
 from e2e.framework.exclusive import turn
 
 
-def test_one_that_runs_alone_waits_for_those_that_run_and_keeps_later_ones_out(tmp_path: Path) -> None:
+def test_exclusive_test_waits_for_running_tests_and_blocks_new_ones(tmp_path: Path) -> None:
     order: list[str] = []
 
     def run(name: str, alone: bool) -> None:
         with turn(tmp_path, alone=alone):
             order.append(name)
 
-    single, later = (threading.Thread(target=run, args=each) for each in (("alone", True), ("later", False)))
+    single, later = (threading.Thread(target=run, args=item) for item in (("alone", True), ("later", False)))
     with turn(tmp_path, alone=False), turn(tmp_path, alone=False):
         single.start()
         while not is_next(tmp_path):
@@ -28,7 +28,7 @@ def test_one_that_runs_alone_waits_for_those_that_run_and_keeps_later_ones_out(t
 
 
 def is_next(folder: Path) -> bool:
-    """Whether somebody waits until nobody runs."""
+    """Whether a test is waiting for exclusive access."""
     with (folder / "next").open("w") as queue:
         try:
             fcntl.flock(queue, fcntl.LOCK_EX | fcntl.LOCK_NB)

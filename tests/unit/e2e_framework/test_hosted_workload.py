@@ -1,4 +1,4 @@
-"""The client of a hosted API server by which end-to-end tests judge that a watch tells everything exactly once."""
+"""Tests for the end-to-end client that checks that a hosted API server delivers each watch event exactly once."""
 
 import json
 from collections.abc import Iterator
@@ -11,7 +11,7 @@ import pytest
 from e2e.framework.hosted import Hosted
 from e2e.framework.hosted_workload import Use
 
-#: What an API server says of a version from before its start.
+#: The API server's response to a resource version from before it started.
 EXPIRED = {"type": "ERROR", "object": {"code": 410}}
 
 
@@ -20,7 +20,7 @@ def created(name: str, version: int) -> dict[str, Any]:
 
 
 class Server:
-    """Answers each watch with the next of those that are given, and a list with all objects."""
+    """A fake API server that serves the given watch streams in order and lists all objects."""
 
     def __init__(self, *watches: list[dict[str, Any]], objects: dict[str, int]) -> None:
         self._watches, self._objects = iter(watches), objects
@@ -39,33 +39,33 @@ class Server:
         yield iter([json.dumps(event).encode() for event in next(self._watches, [])])
 
     def request(self, address: str, method: str, path: str) -> Any:
-        items = [created(*each)["object"] for each in self._objects.items()]
+        items = [created(*item)["object"] for item in self._objects.items()]
         found = {"items": items, "metadata": {"resourceVersion": str(max(self._objects.values()))}}
         return SimpleNamespace(raise_for_status=lambda: None, json=lambda: found)
 
 
 def use(server: Server) -> Use:
-    """As it is once nobody writes any more."""
-    made = Use(hosted=cast(Hosted, server), since=10, version="10", created=server.names() - {"before"})
-    made._written.set()
-    made.watch()
-    return made
+    """Run the client's watch to completion, with all writes already finished."""
+    workload = Use(hosted=cast(Hosted, server), since=10, version="10", created=server.names() - {"before"})
+    workload._written.set()
+    workload.watch()
+    return workload
 
 
 OBJECTS = {"before": 9} | {f"n{number}": number for number in range(11, 40)}
 ALL = [created(name, version) for name, version in OBJECTS.items() if version > 10]
 
 
-def test_a_watch_that_ends_goes_on_where_it_ended() -> None:
+def test_watch_resumes_from_last_version() -> None:
     server = Server(ALL[:5], ALL[5:], objects=OBJECTS)
     use(server).check()
     assert server.asked_from == ["10", "15"]
 
 
-def test_after_an_api_server_forgot_the_version_all_is_listed_and_nothing_told_twice() -> None:
-    seen = use(Server(ALL[:5], [EXPIRED], objects=OBJECTS))
-    seen.check()
-    assert seen.listed_anew == 1
+def test_expired_watch_relists_without_duplicates() -> None:
+    workload = use(Server(ALL[:5], [EXPIRED], objects=OBJECTS))
+    workload.check()
+    assert workload.listed_anew == 1
 
 
 @pytest.mark.parametrize(
@@ -76,7 +76,7 @@ def test_after_an_api_server_forgot_the_version_all_is_listed_and_nothing_told_t
         pytest.param([[*ALL[:5], *ALL[4:]]], id="one is told twice"),
     ],
 )
-def test_a_watch_that_is_not_whole_is_found(watches: list[list[dict[str, Any]]]) -> None:
-    seen = use(Server(*watches, objects=OBJECTS))
+def test_missing_or_duplicate_event_is_detected(watches: list[list[dict[str, Any]]]) -> None:
+    workload = use(Server(*watches, objects=OBJECTS))
     with pytest.raises(AssertionError):
-        seen.check()
+        workload.check()

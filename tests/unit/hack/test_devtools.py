@@ -1,4 +1,4 @@
-"""The client's snapshots, and the bench's arithmetic."""
+"""Tests of the development tools' Kubernetes client and benchmark calculations."""
 
 import contextlib
 import functools
@@ -22,7 +22,7 @@ from devtools.timeouts import Ticks, stretch
 
 
 class FakeCluster(kube.Cluster):
-    """A cluster whose answers are written down: a list for each GET, lines for each watch."""
+    """A cluster that replays scripted responses to list and watch requests."""
 
     def __init__(self, answers: list[Any]) -> None:
         self.answers = answers
@@ -36,7 +36,7 @@ class FakeCluster(kube.Cluster):
 
 
 class Answer:
-    """As much of an HTTP response as the client looks at."""
+    """The subset of an HTTP response that the client uses."""
 
     def __init__(self, *, items: list[kube.Manifest] | None = None, events: list[kube.Manifest] | None = None) -> None:
         self.items, self.events = items, events
@@ -62,30 +62,30 @@ def pod(name: str, *, ready: bool = False, **metadata: Any) -> kube.Manifest:
     return {"metadata": {"name": name, **metadata}, "spec": {}, "status": status}
 
 
-def test_snapshots_follow_the_watch_and_begin_anew_after_an_expired_one() -> None:
+def test_snapshots_follow_watch_and_relist_after_expiry() -> None:
     events = [
         {"type": "ADDED", "object": pod("b")},
         {"type": "DELETED", "object": pod("a")},
         {"type": "ERROR", "object": {"code": 410}},
     ]
     cluster = FakeCluster([Answer(items=[pod("a")]), Answer(events=events), Answer(items=[pod("c")])])
-    seen = cluster.snapshots("pods", "ns", timeout=60)
-    assert [sorted(next(seen)) for _ in range(4)] == [["a"], ["a", "b"], ["b"], ["c"]]
+    snapshots = cluster.snapshots("pods", "ns", timeout=60)
+    assert [sorted(next(snapshots)) for _ in range(4)] == [["a"], ["a", "b"], ["b"], ["c"]]
 
 
-def test_a_wait_survives_an_api_server_that_refuses_for_a_moment() -> None:
-    refused = requests.ConnectionError("refused")
-    cluster = FakeCluster([refused, Answer(items=[pod("a", ready=True)])])
+def test_wait_retries_after_connection_error() -> None:
+    error = requests.ConnectionError("refused")
+    cluster = FakeCluster([error, Answer(items=[pod("a", ready=True)])])
     assert cluster.wait_for_one(kube.is_ready_pod, "pods", "ns", "a", timeout=60)["metadata"]["name"] == "a"
 
 
-def test_a_wait_that_fails_says_what_it_saw_last() -> None:
+def test_wait_timeout_reports_last_observed_state() -> None:
     cluster = FakeCluster([Answer(items=[pod("a")]), *[requests.ConnectionError()] * 100])
     with pytest.raises(kube.Timeout, match=r"not a is ready; last seen: .*Ready"):
         cluster.wait_for_one(kube.is_ready_pod, "pods", "ns", "a", timeout=0.3, what="a is ready")
 
 
-def test_a_pod_on_its_way_out_is_not_ready() -> None:
+def test_terminating_pod_is_not_ready() -> None:
     assert kube.is_ready_pod(pod("a", ready=True))
     assert not kube.is_ready_pod(pod("a", ready=True, deletionTimestamp="2026-01-01T00:00:00Z"))
     assert not kube.is_ready_pod(pod("a"))
@@ -104,13 +104,13 @@ def etcd(*, available: str = "True", healthy: int = 3, ready: int = 3, observed:
     }
 
 
-def test_available_means_all_members_and_the_newest_spec() -> None:
+def test_availability_requires_all_members_and_current_generation() -> None:
     assert environment.is_available(etcd())
-    for lesser in (etcd(available="False"), etcd(healthy=2), etcd(ready=2), etcd(observed=1)):
-        assert not environment.is_available(lesser)
+    for unavailable in (etcd(available="False"), etcd(healthy=2), etcd(ready=2), etcd(observed=1)):
+        assert not environment.is_available(unavailable)
 
 
-def test_a_members_line_says_what_etcd_says_once_it_is_up() -> None:
+def test_member_line_shows_etcd_status_or_pod_state() -> None:
     assert demo.member_line(pod("demo-1", ready=True), etcd()).state == "Voter, healthy, leader"
     assert demo.member_line(pod("demo-1", ready=True, deletionTimestamp="now"), etcd()).state == "stopping"
     waiting = pod("demo-2")
@@ -118,16 +118,16 @@ def test_a_members_line_says_what_etcd_says_once_it_is_up() -> None:
     assert demo.member_line(waiting, etcd(healthy=2)).state == "ContainerCreating"
 
 
-# --- the bench
+# --- benchmarks
 
 
-def test_the_ratio_is_that_of_the_medians() -> None:
+def test_benchmark_ratio_uses_medians() -> None:
     summary = main.summarize([6.0, 5.0, 100.0], [9.0, 1.0, 7.5])
     assert (summary.floor_s, summary.ours_s, summary.ratio) == (6.0, 7.5, 1.25)
 
 
 class Found(Answer):
-    """The answer to a GET of one object."""
+    """The response to a GET of one object."""
 
     status_code = 200
 
@@ -138,48 +138,59 @@ class Found(Answer):
         return self.item
 
 
-def test_a_leader_is_killed_where_it_runs_and_awaited_until_another_process_is_ready() -> None:
+def test_leader_kill_targets_its_node_and_waits_for_new_container() -> None:
     members = [{"id": number} for number in range(3)]
-    told = {
+    etcd_cluster = {
         "metadata": {"name": lifecycle.NAME},
         "status": {"leader": "a-1", "quorum": "3/3", "members": members},
     }
 
-    def running(container: str, *, ready: bool) -> kube.Manifest:
-        made = pod("a-1", ready=ready)
-        made["status"]["containerStatuses"] = [{"containerID": f"containerd://{container}"}]
-        return {**made, "spec": {"nodeName": "node-1"}}
+    def running_pod(container: str, *, ready: bool) -> kube.Manifest:
+        manifest = pod("a-1", ready=ready)
+        manifest["status"]["containerStatuses"] = [{"containerID": f"containerd://{container}"}]
+        return {**manifest, "spec": {"nodeName": "node-1"}}
 
-    ran: list[tuple[str, str]] = []
+    commands: list[tuple[str, str]] = []
 
     def run(node: str, argv: Sequence[str]) -> subprocess.CompletedProcess[str]:
-        ran.append((node, " ".join(argv)))
+        commands.append((node, " ".join(argv)))
         return subprocess.CompletedProcess(argv, 0)
 
-    old = running("old", ready=True)
-    pods = [Answer(items=[each]) for each in (old, running("new", ready=False), running("new", ready=True))]
-    ended = Answer(events=[])
-    cluster = FakeCluster([Found(told), Found(old), pods[0], ended, pods[1], ended, pods[2], Answer(items=[told])])
+    old = running_pod("old", ready=True)
+    pods = [Answer(items=[item]) for item in (old, running_pod("new", ready=False), running_pod("new", ready=True))]
+    empty_watch = Answer(events=[])
+    cluster = FakeCluster(
+        [
+            Found(etcd_cluster),
+            Found(old),
+            pods[0],
+            empty_watch,
+            pods[1],
+            empty_watch,
+            pods[2],
+            Answer(items=[etcd_cluster]),
+        ]
+    )
     local: Any = SimpleNamespace(exec=run)
     lifecycle.kill_the_leader(cluster, local)
-    assert ran == [("node-1", "ctr -n k8s.io tasks kill -s SIGKILL old")]
+    assert commands == [("node-1", "ctr -n k8s.io tasks kill -s SIGKILL old")]
     assert not cluster.answers
 
 
-def test_the_stall_of_healing_is_that_after_a_leaders_death(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_heal_stall_is_measured_after_leader_kill(monkeypatch: pytest.MonkeyPatch) -> None:
     writers = SimpleNamespace(longest_gap=0.0, acknowledged=set(), lost=set)
     changes = ("scale", "restart", "kill_the_leader", "lose_the_leaders_volume", "upgrade")
     for change in changes:
-        stalls = functools.partial(setattr, writers, "longest_gap", changes.index(change))
-        monkeypatch.setattr(lifecycle, change, lambda *_, stalls=stalls: stalls())
+        record_stall = functools.partial(setattr, writers, "longest_gap", changes.index(change))
+        monkeypatch.setattr(lifecycle, change, lambda *_, record_stall=record_stall: record_stall())
     monkeypatch.setattr(lifecycle, "SETTLED", 0.0)
     monkeypatch.setattr(lifecycle, "create", lambda *_: None)
     monkeypatch.setattr(lifecycle, "Writers", lambda **_: contextlib.nullcontext(writers))
     unused: Any = SimpleNamespace(delete=lambda *_: None)
     figures = lifecycle.Figures()
     lifecycle.load(unused, unused, figures)
-    told = {what: changes[int(gap)] for what, gap in figures.longest_write_stall_s.items()}
-    assert told == {
+    operations = {metric: changes[int(gap)] for metric, gap in figures.longest_write_stall_s.items()}
+    assert operations == {
         "scale_up": "scale",
         "scale_down": "scale",
         "restart": "restart",
@@ -189,7 +200,7 @@ def test_the_stall_of_healing_is_that_after_a_leaders_death(monkeypatch: pytest.
     }
 
 
-def test_scaling_down_is_timed_until_etcds_list_is_right_and_until_all_is_over(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_scale_down_times_member_removal_and_completion(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(lifecycle, "SETTLED", 0.0)
     monkeypatch.setattr(lifecycle, "scale", lambda _, members: (members / 10, members))
     for other in ("create", "lose_the_leaders_volume", "restart"):
@@ -199,7 +210,7 @@ def test_scaling_down_is_timed_until_etcds_list_is_right_and_until_all_is_over(m
     assert (times["scale_up_s"], times["scale_down_list_s"], times["scale_down_s"]) == (5, 0.3, 3)
 
 
-def test_what_the_proxy_costs() -> None:
+def test_proxy_overhead_calculation() -> None:
     def side(requests: int, seconds_each: float) -> proxy.Side:
         return proxy.Side(took=[seconds_each] * requests, seconds=10.0, proxies=0.18)
 
@@ -217,17 +228,17 @@ def test_what_the_proxy_costs() -> None:
     assert report.proxy_cpu_us == 200
 
 
-def test_the_floor_is_the_one_that_all_figures_were_measured_against() -> None:
+def test_baseline_manifest_is_unchanged() -> None:
     digest = hashlib.sha256(baseline.GOLDEN.read_bytes()).hexdigest()
     assert digest == "a3df5af469e45c2900531b2d52a0966b5b2c206906a9d617177a44d84b7d46f0"
 
 
-def test_ours_asks_for_what_the_floor_holds() -> None:
-    golden, ours = baseline.GOLDEN.read_text(), baseline.etcd_cluster("x")["spec"]
-    assert f"replicas: {ours['members']}" in golden
-    assert f"requests: {{storage: {ours['storage']['size']}}}" in golden
-    assert f"storageClassName: {ours['storage']['storageClassName']}" in golden
-    requests_ = ours["resources"]["requests"]
+def test_benchmark_cluster_matches_baseline_resources() -> None:
+    golden, spec = baseline.GOLDEN.read_text(), baseline.etcd_cluster("x")["spec"]
+    assert f"replicas: {spec['members']}" in golden
+    assert f"requests: {{storage: {spec['storage']['size']}}}" in golden
+    assert f"storageClassName: {spec['storage']['storageClassName']}" in golden
+    requests_ = spec["resources"]["requests"]
     assert f"requests: {{cpu: {requests_['cpu']}, memory: {requests_['memory']}}}" in golden
 
 
@@ -243,7 +254,7 @@ process_resident_memory_bytes {rss}
 """
 
 
-def test_rest_counts_writes_without_the_lease_and_cpu_as_a_share_of_one_core() -> None:
+def test_steady_state_report_excludes_lease_writes_and_computes_usage() -> None:
     before = steady_state.read_sample(METRICS.format(reads=10, writes=5, renewals=3, cpu=2.0, rss=50 * 2**20), at=100.0)
     after = steady_state.read_sample(METRICS.format(reads=16, writes=6, renewals=33, cpu=3.2, rss=40 * 2**20), at=220.0)
     report = steady_state.compare(before, after, clusters=3)
@@ -251,21 +262,21 @@ def test_rest_counts_writes_without_the_lease_and_cpu_as_a_share_of_one_core() -
     assert (report.cpu_percent, report.rss_mib) == (1.0, 50.0)
 
 
-def test_the_operator_replaces_nothing_but_its_lease() -> None:
-    """What the count of writes at rest rests on."""
+def test_operator_uses_replace_only_for_lease() -> None:
+    """The steady-state write count excludes `replace` requests, so only Lease renewals may use them."""
     package = ROOT / "operator" / "etcd_operator"
     users = {path.name for path in package.rglob("*.py") if "kube.replace(" in path.read_text()}
     assert users == {"leader.py"}
 
 
-def test_objects_that_came_went_or_changed_are_told() -> None:
+def test_added_removed_and_changed_objects_are_reported() -> None:
     assert steady_state.differing({"a": "1", "b": "1", "c": "1"}, {"a": "1", "b": "2", "d": "1"}) == ["b", "c", "d"]
 
 
 QUIET = Ticks(busy=0, stolen=0)
 
 
-def test_the_line_of_proc_stat_is_read_by_its_columns() -> None:
+def test_proc_stat_cpu_line_is_parsed() -> None:
     assert Ticks.parse("cpu  10 2 5 1000 7 1 3 40 0 0") == Ticks(busy=21, stolen=40)
 
 
@@ -281,7 +292,5 @@ def test_the_line_of_proc_stat_is_read_by_its_columns() -> None:
         (500.0, 1, 100, 5.0),
     ],
 )
-def test_promises_are_stretched_by_load_and_by_what_the_host_takes(
-    load: float, busy: int, stolen: int, expected: float
-) -> None:
+def test_timeouts_scale_with_load_and_steal_time(load: float, busy: int, stolen: int, expected: float) -> None:
     assert stretch(load, 2, QUIET, Ticks(busy=busy, stolen=stolen)) == expected

@@ -1,4 +1,4 @@
-"""One key's trouble stays its own."""
+"""Tests for dispatching reconciles and isolating failures between keys."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable
@@ -14,7 +14,7 @@ B = Key("EtcdCluster", "ns", "b")
 
 
 class Toy:
-    """A controller whose every reconcile is a function of the test."""
+    """A controller that delegates each reconcile to the given function."""
 
     kind = "EtcdCluster"
 
@@ -30,13 +30,13 @@ class Toy:
 
 def reconciler(do: Callable[[Key, bool], Awaitable[Result]], *, timeout: float = 5.0) -> tuple[Reconciler, list[str]]:
     outcomes: list[str] = []
-    made = Reconciler(
+    dispatcher = Reconciler(
         [Toy(do)], places=4, timeout=timeout, observer=lambda kind, outcome, seconds: outcomes.append(outcome)
     )
-    return made, outcomes
+    return dispatcher, outcomes
 
 
-async def test_a_key_that_hangs_times_out_and_others_go_on_meanwhile() -> None:
+async def test_hanging_key_times_out_without_blocking_others() -> None:
     done = asyncio.Event()
 
     async def do(key: Key, changed: bool) -> Result:
@@ -45,15 +45,15 @@ async def test_a_key_that_hangs_times_out_and_others_go_on_meanwhile() -> None:
         done.set()
         return Result()
 
-    made, outcomes = reconciler(do, timeout=0.3)
-    made.add(A)
-    made.add(B)
+    dispatcher, outcomes = reconciler(do, timeout=0.3)
+    dispatcher.add(A)
+    dispatcher.add(B)
     await asyncio.wait_for(done.wait(), 0.2)
     await until(lambda: outcomes == ["ok", "timeout"])
-    await made.stop(grace=0.1)
+    await dispatcher.stop(grace=0.1)
 
 
-async def test_an_exception_is_retried_with_the_same_change() -> None:
+async def test_failed_reconcile_is_retried_with_changed_flag() -> None:
     calls: list[bool] = []
     done = asyncio.Event()
 
@@ -66,26 +66,26 @@ async def test_an_exception_is_retried_with_the_same_change() -> None:
         done.set()
         return Result()
 
-    made, outcomes = reconciler(do)
-    made.add(A)
+    dispatcher, outcomes = reconciler(do)
+    dispatcher.add(A)
     await asyncio.wait_for(done.wait(), 5)
     await asyncio.sleep(0)
     assert calls == [True, True, True]
     assert outcomes == ["error", "error", "ok"]
 
 
-async def test_a_timeout_error_of_the_controller_itself_is_an_error_like_any_other() -> None:
+async def test_controller_timeout_error_counts_as_error() -> None:
     async def do(key: Key, changed: bool) -> Result:
         raise TimeoutError("etcd did not answer")
 
-    made, outcomes = reconciler(do)
-    made.add(A)
+    dispatcher, outcomes = reconciler(do)
+    dispatcher.add(A)
     await until(lambda: bool(outcomes))
     assert outcomes == ["error"]
-    await made.stop(grace=0)
+    await dispatcher.stop(grace=0)
 
 
-async def test_stopping_lets_quick_runs_end_and_cancels_slow_ones() -> None:
+async def test_stop_cancels_reconciles_after_grace_period() -> None:
     ended: list[str] = []
 
     async def do(key: Key, changed: bool) -> Result:
@@ -97,80 +97,80 @@ async def test_stopping_lets_quick_runs_end_and_cancels_slow_ones() -> None:
             raise
         return Result()
 
-    made, _ = reconciler(do)
-    made.add(A)
-    made.add(B)
+    dispatcher, _ = reconciler(do)
+    dispatcher.add(A)
+    dispatcher.add(B)
     await asyncio.sleep(0)
-    await made.stop(grace=0.3)
+    await dispatcher.stop(grace=0.3)
     assert ended == ["a", "b cancelled"]
 
 
-async def test_objects_that_vanished_unseen_are_looked_at_once_more() -> None:
-    seen: list[str] = []
+async def test_resync_reconciles_vanished_objects_once() -> None:
+    reconciled: list[str] = []
 
     async def do(key: Key, changed: bool) -> Result:
-        seen.append(key.name)
+        reconciled.append(key.name)
         return Result()
 
-    made, _ = reconciler(do)
-    await made.add_all("EtcdCluster", None, [A, B])
-    await until(lambda: len(seen) == 2)
-    await made.add_all("EtcdCluster", None, [B])
-    await until(lambda: len(seen) == 4)
-    assert sorted(seen[2:]) == ["a", "b"]
-    await made.add_all("EtcdCluster", "another", [])
-    await made.add_all("EtcdCluster", "ns", [])
-    await until(lambda: len(seen) == 5)
-    assert seen[4] == "b"
+    dispatcher, _ = reconciler(do)
+    await dispatcher.add_all("EtcdCluster", None, [A, B])
+    await until(lambda: len(reconciled) == 2)
+    await dispatcher.add_all("EtcdCluster", None, [B])
+    await until(lambda: len(reconciled) == 4)
+    assert sorted(reconciled[2:]) == ["a", "b"]
+    await dispatcher.add_all("EtcdCluster", "another", [])
+    await dispatcher.add_all("EtcdCluster", "ns", [])
+    await until(lambda: len(reconciled) == 5)
+    assert reconciled[4] == "b"
 
 
-async def test_an_object_that_was_deleted_is_forgotten_after_the_next_round() -> None:
-    seen: list[str] = []
+async def test_deleted_object_is_forgotten_after_resync() -> None:
+    reconciled: list[str] = []
 
     async def do(key: Key, changed: bool) -> Result:
-        seen.append(key.name)
+        reconciled.append(key.name)
         return Result()
 
-    made, _ = reconciler(do)
-    await made.add_all("EtcdCluster", None, [A])
-    made.add(A)  # the watch tells of the deletion
+    dispatcher, _ = reconciler(do)
+    await dispatcher.add_all("EtcdCluster", None, [A])
+    dispatcher.add(A)  # The watch reports the deletion.
     for _ in range(4):
-        await made.add_all("EtcdCluster", None, [])
+        await dispatcher.add_all("EtcdCluster", None, [])
         await asyncio.sleep(0.01)
-    assert len(seen) <= 3
-    assert not made._known
+    assert len(reconciled) <= 3
+    assert not dispatcher._known
 
 
-async def test_an_event_does_not_wait_for_all_that_the_slow_round_looks_at() -> None:
-    seen: list[str] = []
+async def test_event_does_not_wait_for_resync() -> None:
+    reconciled: list[str] = []
 
     async def do(key: Key, changed: bool) -> Result:
         await asyncio.sleep(0.001)
-        seen.append(key.name)
+        reconciled.append(key.name)
         return Result()
 
-    made, _ = reconciler(do)
+    dispatcher, _ = reconciler(do)
     many = [Key("EtcdCluster", "ns", f"resting-{number}") for number in range(1000)]
-    round_ = asyncio.create_task(made.add_all("EtcdCluster", None, many))
-    await until(lambda: bool(seen))
-    made.add(A)
-    await until(lambda: A.name in seen)
-    assert len(seen) < 200
-    await round_
-    await until(lambda: len(seen) == 1001)
+    resync = asyncio.create_task(dispatcher.add_all("EtcdCluster", None, many))
+    await until(lambda: bool(reconciled))
+    dispatcher.add(A)
+    await until(lambda: A.name in reconciled)
+    assert len(reconciled) < 200
+    await resync
+    await until(lambda: len(reconciled) == 1001)
 
 
 async def test_keys_of_kinds_without_a_controller_are_ignored() -> None:
     async def do(key: Key, changed: bool) -> Result:
         raise AssertionError("not ours")
 
-    made, outcomes = reconciler(do)
-    made.add(Key("EtcdBackup", "ns", "a"))
+    dispatcher, outcomes = reconciler(do)
+    dispatcher.add(Key("EtcdBackup", "ns", "a"))
     await asyncio.sleep(0.01)
     assert outcomes == []
 
 
-async def test_what_one_run_binds_for_the_log_is_not_seen_by_the_next() -> None:
+async def test_log_context_does_not_leak_between_reconciles() -> None:
     contexts: list[dict[str, object]] = []
 
     async def do(key: Key, changed: bool) -> Result:
@@ -178,13 +178,13 @@ async def test_what_one_run_binds_for_the_log_is_not_seen_by_the_next() -> None:
         structlog.contextvars.bind_contextvars(step="remove")
         return Result(requeue_after=0.01 if len(contexts) == 1 else None)
 
-    made, _ = reconciler(do)
-    made.add(A)
+    dispatcher, _ = reconciler(do)
+    dispatcher.add(A)
     await until(lambda: len(contexts) == 2)
     assert contexts == [{"kind": "EtcdCluster", "cluster": "ns/a"}] * 2
 
 
 async def until(condition: Callable[[], bool]) -> None:
     async with asyncio.timeout(5):
-        while not condition():  # noqa: ASYNC110 - what is awaited are plain lists
+        while not condition():  # noqa: ASYNC110 - the conditions poll plain lists
             await asyncio.sleep(0.005)

@@ -1,4 +1,4 @@
-"""The election's rules, on a Lease in memory and a clock that the test turns."""
+"""Tests for leader election with an in-memory Lease and a fake clock."""
 
 import asyncio
 import copy
@@ -49,7 +49,7 @@ class LeaseServer:
 
 
 class World:
-    """A Lease, candidates, and one time for all of them."""
+    """A Lease server and a fake clock that all candidates share."""
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
         self.now = 1000.0
@@ -79,7 +79,7 @@ def world(monkeypatch: pytest.MonkeyPatch) -> World:
     return World(monkeypatch)
 
 
-async def test_the_first_candidate_leads_at_once(world: World) -> None:
+async def test_first_candidate_leads_immediately(world: World) -> None:
     first = world.candidate("first")
     await first.acquire()
     assert first.leads
@@ -87,33 +87,31 @@ async def test_the_first_candidate_leads_at_once(world: World) -> None:
     assert world.slept == []
 
 
-async def test_a_candidate_that_cannot_reach_the_lease_says_so_until_it_can(
-    world: World, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_unreachable_lease_is_reported_until_recovery(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     first = world.candidate("first")
     world.server.down = True
     problems: list[str | None] = []
 
-    async def mend(_: float) -> None:
+    async def recover(_: float) -> None:
         problems.append(first.problem)
         world.server.down = False
 
-    monkeypatch.setattr(asyncio, "sleep", mend)
+    monkeypatch.setattr(asyncio, "sleep", recover)
     await first.acquire()
     assert problems == ["the Lease ns/lease cannot be read or written: 503 Down: down"]
     assert first.problem is None
 
 
-async def test_nobody_may_write_before_it_leads(world: World) -> None:
+async def test_candidate_may_not_write_before_leading(world: World) -> None:
     assert not world.candidate("first").may_write()
 
 
-async def test_a_killed_leader_is_replaced_after_the_lease_ran_out_and_not_before(world: World) -> None:
+async def test_killed_leader_is_replaced_only_after_lease_expires(world: World) -> None:
     await world.candidate("first").acquire()
-    begun = world.now
+    start_time = world.now
     second = world.candidate("second")
     await second.acquire()
-    assert DURATION <= world.now - begun < DURATION + 1.5
+    assert DURATION <= world.now - start_time < DURATION + 1.5
     assert second.leads
 
 
@@ -124,27 +122,27 @@ async def test_a_takeover_counts_as_a_transition(world: World) -> None:
     assert world.server.lease["spec"]["leaseTransitions"] == 1
 
 
-async def test_the_clock_of_the_other_machine_does_not_matter(world: World) -> None:
+async def test_takeover_ignores_holder_clock_skew(world: World) -> None:
     await world.candidate("first").acquire()
     assert world.server.lease is not None
     world.server.lease["spec"]["renewTime"] = "1999-01-01T00:00:00.000000Z"  # its clock is decades behind
-    begun = world.now
+    start_time = world.now
     await world.candidate("second").acquire()
-    assert world.now - begun >= DURATION
+    assert world.now - start_time >= DURATION
 
 
-async def test_a_released_lease_is_taken_at_the_next_look(world: World) -> None:
+async def test_released_lease_is_acquired_on_next_poll(world: World) -> None:
     first, second = world.candidate("first"), world.candidate("second")
     await first.acquire()
     assert await second._try_to_take() != second.identity
     await first.release()
     assert not first.may_write()
-    begun = world.now
+    start_time = world.now
     await second.acquire()
-    assert world.now - begun < 1.0
+    assert world.now - start_time < 1.0
 
 
-async def test_releasing_leaves_a_lease_alone_that_somebody_else_holds(world: World) -> None:
+async def test_release_keeps_lease_of_another_holder(world: World) -> None:
     first = world.candidate("first")
     await first.acquire()
     assert world.server.lease is not None
@@ -153,7 +151,7 @@ async def test_releasing_leaves_a_lease_alone_that_somebody_else_holds(world: Wo
     assert world.server.lease["spec"]["holderIdentity"] == "other"
 
 
-async def test_a_leader_that_renews_goes_on_for_ever(world: World) -> None:
+async def test_renewing_leader_keeps_lease(world: World) -> None:
     first = world.candidate("first")
     await first.acquire()
     with pytest.raises(asyncio.CancelledError):
@@ -162,7 +160,7 @@ async def test_a_leader_that_renews_goes_on_for_ever(world: World) -> None:
     assert first.may_write()
 
 
-async def test_a_leader_gives_up_before_its_lease_runs_out(world: World) -> None:
+async def test_leader_steps_down_before_lease_expires(world: World) -> None:
     first = world.candidate("first")
     await first.acquire()
     world.server.down = True
@@ -172,23 +170,23 @@ async def test_a_leader_gives_up_before_its_lease_runs_out(world: World) -> None
     assert not first.may_write()
 
 
-async def test_an_outage_shorter_than_that_is_survived(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_leader_survives_short_outage(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     first = world.candidate("first")
     await first.acquire()
     world.server.down = True
     sleep = world.sleep
 
-    async def sleep_and_mend(seconds: float) -> None:
+    async def sleep_and_recover(seconds: float) -> None:
         await sleep(seconds)
         world.server.down = world.now < 1009
 
-    monkeypatch.setattr(asyncio, "sleep", sleep_and_mend)
+    monkeypatch.setattr(asyncio, "sleep", sleep_and_recover)
     with pytest.raises(asyncio.CancelledError):
         await first.keep()
     assert first.may_write()
 
 
-async def test_a_leader_that_sees_another_holder_stops_at_once(world: World) -> None:
+async def test_leader_stops_when_lease_has_another_holder(world: World) -> None:
     first = world.candidate("first")
     await first.acquire()
     assert world.server.lease is not None
@@ -199,7 +197,7 @@ async def test_a_leader_that_sees_another_holder_stops_at_once(world: World) -> 
     assert not first.may_write()
 
 
-async def test_a_leader_whose_process_stood_still_may_not_write(world: World) -> None:
+async def test_paused_leader_may_not_write(world: World) -> None:
     first = world.candidate("first")
     await first.acquire()
     world.now += FENCED_AFTER * DURATION - 0.1
@@ -208,7 +206,7 @@ async def test_a_leader_whose_process_stood_still_may_not_write(world: World) ->
     assert not first.may_write()
 
 
-async def test_a_deleted_lease_is_made_again_by_its_holder(world: World) -> None:
+async def test_holder_recreates_deleted_lease(world: World) -> None:
     first = world.candidate("first")
     await first.acquire()
     world.server.lease = None
@@ -216,20 +214,20 @@ async def test_a_deleted_lease_is_made_again_by_its_holder(world: World) -> None
     assert world.server.lease is not None
 
 
-async def test_a_deleted_lease_is_left_to_its_holder_until_it_would_have_run_out(world: World) -> None:
+async def test_standby_waits_for_deleted_lease_to_expire(world: World) -> None:
     first, second = world.candidate("first"), world.candidate("second")
     await first.acquire()
     assert await second._try_to_take() == first.identity
     world.server.lease = None
     assert await second._try_to_take() == first.identity
     assert world.server.lease is None
-    begun = world.now
+    start_time = world.now
     await second.acquire()
-    assert DURATION <= world.now - begun < DURATION + 1.5
+    assert DURATION <= world.now - start_time < DURATION + 1.5
     assert not first.may_write()
 
 
-async def test_a_standby_that_hears_nothing_for_a_minute_wants_a_new_process(
+async def test_standby_requests_restart_after_minute_without_response(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def silent(*_: Any) -> None:
@@ -241,14 +239,14 @@ async def test_a_standby_that_hears_nothing_for_a_minute_wants_a_new_process(
     assert world.now - 1000 == pytest.approx(PATIENCE, abs=1)
 
 
-async def test_a_standby_whose_api_server_answers_with_errors_goes_on(world: World) -> None:
+async def test_standby_keeps_retrying_on_error_responses(world: World) -> None:
     world.server.down = True
     with pytest.raises(asyncio.CancelledError):
         await world.candidate("first").acquire()
     assert world.now - 1000 > PATIENCE
 
 
-async def test_two_candidates_at_once_have_one_winner(world: World) -> None:
+async def test_concurrent_candidates_elect_one_leader(world: World) -> None:
     candidates = [world.candidate(name) for name in "abc"]
-    await asyncio.gather(*(each._try_to_take() for each in candidates))
-    assert sum(each.leads for each in candidates) == 1
+    await asyncio.gather(*(item._try_to_take() for item in candidates))
+    assert sum(item.leads for item in candidates) == 1

@@ -1,4 +1,4 @@
-"""What a log line looks like, ours and the libraries'."""
+"""Tests for the format of operator and library logs."""
 
 import json
 import logging
@@ -12,7 +12,7 @@ from etcd_operator.runtime import logs
 
 @pytest.fixture(autouse=True)
 def restore() -> Iterator[None]:
-    """Logging is one thing for the whole process: leave it as it was."""
+    """Restore the process-wide logging configuration after each test."""
     root = logging.getLogger()
     before, level = root.handlers[:], root.level
     libraries = {name: logging.getLogger(name).level for name in logs.LIBRARIES}
@@ -28,7 +28,7 @@ def lines(capture: pytest.CaptureFixture[str]) -> list[dict[str, object]]:
     return [json.loads(line) for line in capture.readouterr().err.splitlines()]
 
 
-def test_json_lines_carry_what_was_bound(capsys: pytest.CaptureFixture[str]) -> None:
+def test_json_lines_include_bound_context(capsys: pytest.CaptureFixture[str]) -> None:
     logs.configure(format_="json", level="info")
     with structlog.contextvars.bound_contextvars(cluster="ns/a", step="promote"):
         structlog.get_logger("test").info("cluster.acting", reasons=["b is in sync"])
@@ -44,7 +44,7 @@ def test_json_lines_carry_what_was_bound(capsys: pytest.CaptureFixture[str]) -> 
     assert str(line["timestamp"]).endswith("Z")
 
 
-def test_an_exception_is_part_of_its_one_line(capsys: pytest.CaptureFixture[str]) -> None:
+def test_exception_is_logged_on_one_line(capsys: pytest.CaptureFixture[str]) -> None:
     logs.configure(format_="json", level="info")
     try:
         raise ZeroDivisionError("oh")
@@ -54,7 +54,7 @@ def test_an_exception_is_part_of_its_one_line(capsys: pytest.CaptureFixture[str]
     assert "ZeroDivisionError: oh" in str(line["exception"])
 
 
-def test_libraries_speak_in_the_same_shape_and_only_of_trouble(capsys: pytest.CaptureFixture[str]) -> None:
+def test_library_logs_use_same_format_and_omit_info(capsys: pytest.CaptureFixture[str]) -> None:
     logs.configure(format_="json", level="info")
     logging.getLogger("kopf.activities").info("chatter")
     logging.getLogger("kopf.watching").error("something %s", "broke")
@@ -62,7 +62,7 @@ def test_libraries_speak_in_the_same_shape_and_only_of_trouble(capsys: pytest.Ca
     assert (line["event"], line["level"], line["logger"]) == ("something broke", "error", "kopf.watching")
 
 
-def test_repeated_requests_of_kopf_are_thinned_out(capsys: pytest.CaptureFixture[str]) -> None:
+def test_kopf_retry_logs_are_rate_limited(capsys: pytest.CaptureFixture[str]) -> None:
     logs.configure(format_="json", level="info")
     for attempt in range(50):
         logging.getLogger("kopf.watching").error("Request attempt #%d failed; will retry: GET /x", attempt)
@@ -71,7 +71,7 @@ def test_repeated_requests_of_kopf_are_thinned_out(capsys: pytest.CaptureFixture
     assert line["level"] == "warning"
 
 
-def test_the_console_is_for_people(capsys: pytest.CaptureFixture[str]) -> None:
+def test_console_format_is_plain_text(capsys: pytest.CaptureFixture[str]) -> None:
     logs.configure(format_="console", level="info")
     structlog.get_logger("test").info("cluster.acting", cluster="ns/a")
     text = capsys.readouterr().err

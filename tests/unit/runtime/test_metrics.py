@@ -1,4 +1,4 @@
-"""What Prometheus reads."""
+"""Tests for the Prometheus metrics."""
 
 from collections import Counter
 
@@ -10,7 +10,7 @@ def lines(metrics: Metrics) -> set[str]:
     return {line for line in metrics.text().decode().splitlines() if not line.startswith("#")}
 
 
-def test_objects_are_counted_by_condition_and_leave_nothing_behind() -> None:
+def test_existing_objects_are_counted_by_condition() -> None:
     metrics = Metrics()
     for name, available in (("a", "True"), ("b", "True"), ("c", "False")):
         metrics.conditions(Key("EtcdCluster", "ns", name), {"Available": available})
@@ -19,7 +19,7 @@ def test_objects_are_counted_by_condition_and_leave_nothing_behind() -> None:
     assert {line for line in lines(metrics) if "_objects{" in line} == {wanted % "True", wanted % "False"}
 
 
-def test_the_queue_depth_is_read_when_asked_and_zero_when_empty() -> None:
+def test_queue_depth_is_read_at_scrape_time() -> None:
     metrics, depth = Metrics(), Counter({"EtcdCluster": 2})
     metrics.watch_queue(["EtcdCluster", "EtcdBackup"], lambda: depth)
     assert 'external_etcd_operator_queue_depth{kind="EtcdCluster"} 2.0' in lines(metrics)
@@ -34,14 +34,14 @@ def test_counters_have_their_labels() -> None:
     metrics.etcd_call("Status", "ok")
     metrics.reconciled("EtcdCluster", "error", 0.2)
     metrics.leads(True)
-    told = lines(metrics)
-    assert 'external_etcd_operator_api_requests_total{code="200",verb="get"} 1.0' in told
-    assert 'external_etcd_operator_etcd_calls_total{code="ok",method="Status"} 1.0' in told
-    assert 'external_etcd_operator_reconcile_seconds_count{kind="EtcdCluster",outcome="error"} 1.0' in told
-    assert "external_etcd_operator_leader 1.0" in told
+    samples = lines(metrics)
+    assert 'external_etcd_operator_api_requests_total{code="200",verb="get"} 1.0' in samples
+    assert 'external_etcd_operator_etcd_calls_total{code="ok",method="Status"} 1.0' in samples
+    assert 'external_etcd_operator_reconcile_seconds_count{kind="EtcdCluster",outcome="error"} 1.0' in samples
+    assert "external_etcd_operator_leader 1.0" in samples
 
 
-def test_the_last_good_backup_of_each_schedule_is_told_and_a_schedule_that_is_gone_leaves_nothing_behind() -> None:
+def test_backup_metrics_cover_only_existing_schedules() -> None:
     metrics = Metrics()
     for name, state in (("daily", (1795770060.0, False)), ("never", (None, True)), ("gone", (1.0, True))):
         metrics.backups(Key("EtcdBackupSchedule", "ns", name), state)
@@ -53,7 +53,7 @@ def test_the_last_good_backup_of_each_schedule_is_told_and_a_schedule_that_is_go
     }
 
 
-def test_two_operators_in_one_process_count_apart() -> None:
+def test_metrics_instances_are_independent() -> None:
     first, second = Metrics(), Metrics()
     first.api_request("get", "200")
     assert not any("api_requests_total" in line for line in lines(second))

@@ -1,4 +1,4 @@
-"""The work queue's promises, on a clock that the test turns by hand."""
+"""Tests for the work queue with a fake clock."""
 
 import asyncio
 import heapq
@@ -20,7 +20,7 @@ B = Key("EtcdCluster", "ns", "b")
 
 
 class HandClock:
-    """Time that passes only when the test says so."""
+    """A clock that the test advances manually."""
 
     def __init__(self) -> None:
         self._now = 100.0
@@ -53,7 +53,7 @@ class _Timer:
 
 
 class Runs:
-    """A queue together with what it started, in order, as (name, changed)."""
+    """Wraps a queue and records each run that it starts as (name, changed)."""
 
     def __init__(self, places: int = 4, jitter: float = 1.0) -> None:
         self.clock = HandClock()
@@ -72,7 +72,7 @@ class Runs:
         self.queue.finish(key, failed=False, requeue_after=requeue_after)
 
 
-def test_many_events_before_a_place_is_free_are_one_run() -> None:
+def test_events_for_queued_key_are_coalesced() -> None:
     runs = Runs(places=1)
     runs.queue.add(A)
     for _ in range(5):
@@ -95,7 +95,7 @@ def test_events_for_a_running_key_make_it_run_once_more() -> None:
     assert len(runs.started) == 2
 
 
-def test_a_requeue_comes_after_its_time_and_is_no_change() -> None:
+def test_requeue_runs_after_delay_without_changed_flag() -> None:
     runs = Runs()
     runs.queue.add(A)
     runs.succeed(A, requeue_after=0.05)
@@ -105,7 +105,7 @@ def test_a_requeue_comes_after_its_time_and_is_no_change() -> None:
     assert runs.started == [("a", True), ("a", False)]
 
 
-def test_an_event_replaces_the_requeue_that_was_asked_for() -> None:
+def test_event_cancels_pending_requeue() -> None:
     runs = Runs()
     runs.queue.add(A)
     runs.succeed(A, requeue_after=5)
@@ -130,7 +130,7 @@ def test_failures_back_off_exponentially_up_to_a_limit() -> None:
     assert waits[-2:] == pytest.approx([LONGEST_BACKOFF] * 2, abs=0.02)
 
 
-def test_after_a_thousand_failures_the_wait_is_still_a_number() -> None:
+def test_backoff_does_not_overflow() -> None:
     runs = Runs()
     runs.queue.add(A)
     for _ in range(1200):
@@ -149,7 +149,7 @@ def test_backoff_has_jitter_but_never_less_than_half() -> None:
     assert len(runs.started) == 2
 
 
-def test_a_retry_is_told_of_the_change_that_the_failed_run_was_told_of() -> None:
+def test_retry_keeps_changed_flag() -> None:
     runs = Runs()
     runs.queue.add(A)
     runs.fail(A)
@@ -161,7 +161,7 @@ def test_a_retry_is_told_of_the_change_that_the_failed_run_was_told_of() -> None
     assert [changed for _, changed in runs.started] == [True, True, False, False]
 
 
-def test_an_event_shortens_a_long_backoff_to_a_second_but_not_to_nothing() -> None:
+def test_event_shortens_backoff_to_one_second() -> None:
     runs = Runs()
     runs.queue.add(A)
     for _ in range(9):
@@ -177,7 +177,7 @@ def test_an_event_shortens_a_long_backoff_to_a_second_but_not_to_nothing() -> No
     assert len(runs.started) == count + 1
 
 
-def test_success_forgets_the_failures() -> None:
+def test_success_resets_backoff() -> None:
     runs = Runs()
     runs.queue.add(A)
     for _ in range(8):
@@ -191,13 +191,13 @@ def test_success_forgets_the_failures() -> None:
     assert len(runs.started) == count + 1
 
 
-def test_a_hundred_keys_that_hang_leave_half_of_the_places_to_the_others() -> None:
+def test_slow_keys_use_at_most_half_of_workers() -> None:
     runs = Runs(places=4)
     hanging = [Key("EtcdCluster", "ns", f"hang-{number}") for number in range(100)]
     for key in hanging:
         runs.queue.add(key)
     hung: set[Key] = set()
-    while len(hung) < 100:  # the first time, nobody knows them yet
+    while len(hung) < 100:  # A key is known to be slow only after its first run.
         running = runs.queue.running_longer_than(-1)
         runs.clock.turn(SLOW + 1)
         for key in running:
@@ -213,18 +213,18 @@ def test_a_hundred_keys_that_hang_leave_half_of_the_places_to_the_others() -> No
     assert [name for name, _ in runs.started[-2:]] == ["a", "b"]
 
 
-def test_a_look_at_a_cluster_with_a_member_that_hangs_is_a_slow_one() -> None:
+def test_reconcile_with_hanging_member_counts_as_slow() -> None:
     runs = Runs(places=2)
     for key in (A, B):
         runs.queue.add(key)
-    runs.clock.turn(2 * ANSWER_WITHIN - 0.5)  # each member is asked twice
+    runs.clock.turn(2 * ANSWER_WITHIN - 0.5)  # Each member is probed twice.
     for key in (A, B):
         runs.succeed(key, requeue_after=1)
     runs.clock.turn(1)
     assert len(runs.queue.running_longer_than(-1)) == 1
 
 
-def test_after_closing_nothing_starts() -> None:
+def test_closed_queue_starts_nothing() -> None:
     runs = Runs(places=1)
     runs.queue.add(A)
     runs.queue.add(B)
@@ -235,7 +235,7 @@ def test_after_closing_nothing_starts() -> None:
     assert runs.started == [("a", True)]
 
 
-def test_a_quiet_key_costs_nothing() -> None:
+def test_idle_key_is_forgotten() -> None:
     runs = Runs()
     runs.queue.add(A)
     runs.succeed(A)
@@ -243,7 +243,7 @@ def test_a_quiet_key_costs_nothing() -> None:
 
 
 class QueueMachine(RuleBasedStateMachine):
-    """Any order of events, ends and passing time."""
+    """Interleaves events, run completions, and clock advances in any order."""
 
     KEYS = tuple(Key("EtcdCluster", "ns", name) for name in "abcdef")
     PLACES = 3
@@ -288,7 +288,7 @@ class QueueMachine(RuleBasedStateMachine):
         assert len(self.running) <= self.PLACES
 
     def teardown(self) -> None:
-        """However it went: when every run ends well, each change is seen in the end and nothing is left over."""
+        """Check that once all runs succeed, every change is delivered and the queue drains."""
         for _ in range(100):
             for key in list(self.running):
                 self.running.pop(key)

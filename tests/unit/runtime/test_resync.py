@@ -1,4 +1,4 @@
-"""The slow round: one list that fails holds up no other, and is asked for again until it succeeds."""
+"""Tests for the periodic resync when a list request fails."""
 
 import asyncio
 from collections.abc import Iterator, Sequence
@@ -20,7 +20,7 @@ NAMESPACES = ("closed", "open")
 
 
 class ApiServer:
-    """Knows one EtcdCluster in each namespace, and refuses to list those of `closed` ones."""
+    """A fake API server with one EtcdCluster per namespace. Listing a namespace in `closed` is forbidden."""
 
     def __init__(self) -> None:
         self.closed = {"closed"}
@@ -33,7 +33,7 @@ class ApiServer:
 
 
 class Queue:
-    """Stands for the Reconciler: what was listed, in order."""
+    """A fake dispatcher that records the listed keys in order."""
 
     kinds = ("EtcdCluster",)
 
@@ -47,15 +47,15 @@ class Queue:
 
 @contextmanager
 def running(api: ApiServer, queue: Queue) -> Iterator[Resync]:
-    made = Resync(cast(Kube, api), cast(Reconciler, queue), namespaces=NAMESPACES, interval=600)
-    task = asyncio.create_task(made.run())
+    resyncer = Resync(cast(Kube, api), cast(Reconciler, queue), namespaces=NAMESPACES, interval=600)
+    task = asyncio.create_task(resyncer.run())
     try:
-        yield made
+        yield resyncer
     finally:
         task.cancel()
 
 
-async def test_a_namespace_without_rights_holds_up_no_other_and_is_served_once_it_has_them(
+async def test_forbidden_namespace_is_retried_without_blocking_others(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(resync, "RETRY", (0.01, 0.02))
@@ -65,18 +65,18 @@ async def test_a_namespace_without_rights_holds_up_no_other_and_is_served_once_i
         api.closed.clear()
         assert await asyncio.wait_for(queue.added.get(), 5) == Key("EtcdCluster", "closed", "a")
     assert queue.added.empty(), "what was listed is not listed again with what failed"
-    told = [line for line in lines if line["event"] == "resync.failed"]
-    assert [line["namespace"] for line in told] == ["closed"]
-    assert "deploy/watched-namespace" in told[0]["what_to_do"]
+    failures = [line for line in lines if line["event"] == "resync.failed"]
+    assert [line["namespace"] for line in failures] == ["closed"]
+    assert "deploy/watched-namespace" in failures[0]["what_to_do"]
 
 
-async def test_a_round_that_is_wanted_does_not_wait_for_a_list_that_keeps_failing(
+async def test_requested_resync_does_not_wait_for_failing_list(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(resync, "RETRY", (60.0, 60.0))
     monkeypatch.setattr(resync, "SETTLE", 0.01)
     queue = Queue()
-    with running(ApiServer(), queue) as made:
+    with running(ApiServer(), queue) as resyncer:
         await asyncio.wait_for(queue.added.get(), 5)
-        made.request()
+        resyncer.request()
         assert await asyncio.wait_for(queue.added.get(), 5) == Key("EtcdCluster", "open", "a")

@@ -1,4 +1,4 @@
-"""Settings: what is read, and how a bad value is told."""
+"""Tests for reading and validating settings from the environment."""
 
 import pytest
 
@@ -71,7 +71,7 @@ def test_all_variables_are_read() -> None:
         ("CLUSTER_DOMAIN", "-x", "DNS name"),
     ],
 )
-def test_a_bad_value_is_told_in_one_sentence_with_its_variable(name: str, value: str, why: str) -> None:
+def test_invalid_value_error_is_one_line_and_names_variable(name: str, value: str, why: str) -> None:
     with pytest.raises(SettingsError) as caught:
         Settings.from_environment({name: value})
     sentence = str(caught.value)

@@ -1,4 +1,4 @@
-"""Which keys the events of owned objects name: labels can be written by anybody."""
+"""Tests for mapping watch events to queue keys by labels, which are untrusted input."""
 
 import asyncio
 from typing import Any
@@ -13,12 +13,12 @@ A = Key("EtcdCluster", "ns", "a")
 
 
 async def keys_of(labels: dict[str, str], namespaces: tuple[str, ...]) -> list[Key]:
-    found: list[Key] = []
-    edge = Edge(("EtcdCluster",), namespaces, on_change=found.append, on_list=lambda: None)
-    tell: Any = edge._handler(own=None)
-    await tell(event={"type": "ADDED", "object": {"metadata": {"name": "s", "namespace": "ns", "labels": labels}}})
+    keys: list[Key] = []
+    watches = Edge(("EtcdCluster",), namespaces, on_change=keys.append, on_list=lambda: None)
+    handler: Any = watches._handler(own=None)
+    await handler(event={"type": "ADDED", "object": {"metadata": {"name": "s", "namespace": "ns", "labels": labels}}})
     await asyncio.sleep(0)
-    return found
+    return keys
 
 
 @pytest.mark.parametrize(
@@ -33,5 +33,5 @@ async def keys_of(labels: dict[str, str], namespaces: tuple[str, ...]) -> list[K
         pytest.param({}, (), [], id="no labels"),
     ],
 )
-def test_labels_name_the_cluster(labels: dict[str, str], namespaces: tuple[str, ...], expected: list[Key]) -> None:
+def test_labels_map_to_cluster_key(labels: dict[str, str], namespaces: tuple[str, ...], expected: list[Key]) -> None:
     assert asyncio.run(keys_of(labels, namespaces)) == expected

@@ -78,8 +78,8 @@ def inspect(cert_pem: bytes) -> CertInfo:
 
 
 @lru_cache(maxsize=1024)
-def signed_by(leaf_pem: bytes, authority_pem: bytes) -> bool:
-    """Whether any certificate of the authority's bundle signed the leaf: the signature itself is verified."""
+def signed_by(leaf_pem: bytes, ca_pem: bytes) -> bool:
+    """Return whether the leaf has a valid signature from any CA in the bundle."""
     leaf = load_certificate(leaf_pem)
     for ca in _load_all(ca_pem):
         try:

@@ -1,4 +1,4 @@
-"""Rotating an authority: nobody is ever refused, whatever comes in between; in the end only the new one is trusted."""
+"""No handshake fails during a CA rotation, and only the new CA is trusted afterward."""
 
 import base64
 from collections.abc import Callable, Iterator
@@ -16,13 +16,13 @@ from model.simulator.tls import is_trusted
 from model.simulator.world import World
 
 GRACE = 5.0
-#: Writes that a rotation of three members takes at the least.
+#: A lower bound for a rotation with three members.
 MANY = 15
 SECRETS = {"peer": ("a-peer",), "client": ("a-server", "a-client")}
 
 
 class Onlooker:
-    """A client that reads its Secret anew as slowly as it may, and sees whether anybody refuses anybody."""
+    """A client that reloads its Secret as late as allowed, and asserts that all handshakes would succeed."""
 
     def __init__(self, world: World, secret: str = "a-client") -> None:
         self.world = world
@@ -60,23 +60,23 @@ def authority(world: World, side: str) -> bytes:
 
 @pytest.fixture
 def world() -> Iterator[World]:
-    made = World()
-    made.apply(spec())
-    made.settle()
-    yield made
-    made.close()
+    created = World()
+    created.apply(spec())
+    created.settle()
+    yield created
+    created.close()
 
 
 def rotate(
     world: World, *, rounds: int = 160, between: Callable[[int], None] = lambda number: None, secret: str = "a-client"
 ) -> None:
-    """Let it all happen, until nothing does any more."""
-    onlooker, quiet = Onlooker(world, secret), 0
+    """Run until the rotation finishes, checking trust after every step."""
+    checker, quiet = Onlooker(world, secret), 0
     for number in range(rounds):
         quiet = 0 if world.round() else quiet + 1
-        onlooker.look()
+        checker.look()
         world.tick()
-        onlooker.look()
+        checker.look()
         between(number)
         if quiet > GRACE and world.told("AsSpecified"):
             return
@@ -95,7 +95,7 @@ def check_rotated(world: World, side: str, before: bytes) -> None:
 
 
 @pytest.mark.parametrize("side", ["peer", "client"])
-def test_nobody_is_refused_while_an_authority_is_replaced(world: World, side: str) -> None:
+def test_no_handshake_fails_during_rotation(world: World, side: str) -> None:
     before = authority(world, side)
     ask(world, side)
     rotate(world)
@@ -105,7 +105,7 @@ def test_nobody_is_refused_while_an_authority_is_replaced(world: World, side: st
 
 
 @pytest.mark.slow
-def test_no_client_of_another_namespace_is_refused_either(world: World) -> None:
+def test_cross_namespace_client_stays_trusted_during_rotation(world: World) -> None:
     labels = {"externaletcd.io/accept-clients-from": "ns"}
     world.store.create({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "shop", "labels": labels}})
     world.apply(spec().model_copy(update={"clients": (ClientAccess(name="web", namespaces=("shop",)),)}))
@@ -118,7 +118,7 @@ def test_no_client_of_another_namespace_is_refused_either(world: World) -> None:
 
 
 @pytest.mark.slow
-def test_both_are_rotated_one_after_the_other(world: World) -> None:
+def test_peer_and_client_cas_rotate_sequentially(world: World) -> None:
     before = {side: authority(world, side) for side in ("peer", "client")}
     ask(world, "peer")
     ask(world, "client")
@@ -136,7 +136,7 @@ def test_both_are_rotated_one_after_the_other(world: World) -> None:
 
 @pytest.mark.sampled(every=2)
 @pytest.mark.parametrize("side", ["peer", "client"])
-def test_the_same_request_is_fulfilled_once(world: World, side: str) -> None:
+def test_rotation_request_runs_once(world: World, side: str) -> None:
     ask(world, side)
     world.settle()
     once = authority(world, side)
@@ -153,9 +153,7 @@ def test_the_same_request_is_fulfilled_once(world: World, side: str) -> None:
 @pytest.mark.parametrize(
     ("side", "members", "at"), [("peer", 5, 0), ("client", 5, 6), ("peer", 1, 12), ("peer", 5, 25), ("client", 1, 35)]
 )
-def test_scaling_in_the_middle_gives_the_new_members_what_they_need(
-    world: World, side: str, at: int, members: int
-) -> None:
+def test_members_stay_trusted_when_scaling_during_rotation(world: World, side: str, at: int, members: int) -> None:
     before = authority(world, side)
     ask(world, side)
     rotate(world, rounds=260, between=lambda number: world.apply(spec(members)) if number == at else None)
@@ -165,19 +163,19 @@ def test_scaling_in_the_middle_gives_the_new_members_what_they_need(
 
 @pytest.mark.sampled(every=2)
 @pytest.mark.parametrize("side", ["peer", "client"])
-def test_the_operator_may_die_after_any_write_of_a_rotation(side: str) -> None:
-    """One world in which it dies after each write: nothing is remembered between any two."""
+def test_rotation_survives_a_crash_after_every_write(side: str) -> None:
+    """The operator keeps no in-memory state from one write to the next."""
     world = World()
     world.apply(spec())
     world.settle()
     before = authority(world, side)
     ask(world, side)
-    onlooker, writes = Onlooker(world), 0
+    checker, writes = Onlooker(world), 0
     for _ in range(160):
         writes += len(world.round({1: "crash after"}))
-        onlooker.look()
+        checker.look()
         world.tick()
-        onlooker.look()
+        checker.look()
     world.settle()
     check_rotated(world, side, before)
     world.close()
@@ -186,7 +184,7 @@ def test_the_operator_may_die_after_any_write_of_a_rotation(side: str) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize(("side", "pod"), [("peer", "a-0"), ("client", "a-2")])
-def test_pods_killed_all_the_time_do_not_stop_it(world: World, side: str, pod: str) -> None:
+def test_rotation_survives_repeated_pod_deletion(world: World, side: str, pod: str) -> None:
     before = authority(world, side)
     ask(world, side)
     rotate(world, rounds=300, between=lambda number: world.delete("Pod", pod) if number % 40 == 13 else None)
@@ -195,13 +193,13 @@ def test_pods_killed_all_the_time_do_not_stop_it(world: World, side: str, pod: s
 
 
 @pytest.mark.slow
-def test_a_member_that_hangs_since_its_restart_does_not_stop_it(world: World) -> None:
-    """There is no spec to correct: only another process helps, with the data that the member has."""
+def test_rotation_survives_a_member_hanging_after_restart(world: World) -> None:
+    """No spec change can fix the member. It needs a restart on its existing data."""
     before, old, members = authority(world, "client"), list(world.etcd.processes.values()), world.roster.members
     hung: list[Process] = []
 
     def hang_once(number: int) -> None:
-        if not hung and (new := [each for each in world.etcd.processes.values() if each not in old]):
+        if not hung and (new := [process for process in world.etcd.processes.values() if process not in old]):
             new[0].frozen = new[0].passes_liveness = True
             hung.append(new[0])
 
@@ -213,7 +211,7 @@ def test_a_member_that_hangs_since_its_restart_does_not_stop_it(world: World) ->
     assert world.roster.members == members
 
 
-def test_an_authority_near_its_end_is_rotated_unasked(world: World) -> None:
+def test_ca_near_expiry_is_rotated_automatically(world: World) -> None:
     before = {side: authority(world, side) for side in ("peer", "client")}
     world.now = world.now.replace(year=world.now.year + 9, month=3)
     world.settle()
@@ -222,7 +220,7 @@ def test_an_authority_near_its_end_is_rotated_unasked(world: World) -> None:
 
 
 @pytest.mark.slow
-def test_an_authority_of_the_user_is_taken_over_and_given_back(world: World) -> None:
+def test_ca_switches_from_managed_to_provided_and_back(world: World) -> None:
     own, before = new_authority("ours", world.now), authority(world, "client")
     data = {"tls.crt": own.cert_pem, "tls.key": own.key_pem}
     encoded = {key: base64.b64encode(value).decode() for key, value in data.items()}
@@ -238,20 +236,18 @@ def test_an_authority_of_the_user_is_taken_over_and_given_back(world: World) -> 
 
 
 @pytest.mark.slow
-def test_an_operator_whose_clock_is_ahead_gives_clients_their_time_as_well(
-    world: World, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """Of when a Secret was written, and of now, it must not ask two clocks."""
+def test_fast_operator_clock_does_not_shorten_grace_period(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The Secret's write time and the current time must come from the same clock."""
     monkeypatch.setitem(globals(), "GRACE", 30.0)
     world.apply(spec())
     world.operator.close()
     world.operator = Operator(world.store, world.etcd, lambda: world.now + timedelta(minutes=1), world.kubernetes.run)
 
-    def right(_: int) -> None:
+    def sync_server_time(_: int) -> None:
         world.operator.kube.server_time = world.now
 
-    right(0)
+    sync_server_time(0)
     before = authority(world, "client")
     ask(world, "client")
-    rotate(world, rounds=300, between=right)
+    rotate(world, rounds=300, between=sync_server_time)
     check_rotated(world, "client", before)

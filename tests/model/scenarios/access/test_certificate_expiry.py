@@ -1,6 +1,6 @@
-"""Authorities that expired: another one takes their place and the etcd is back, with its data, whoever looked or not.
+"""The operator replaces expired CAs and the cluster keeps its data, even if the operator was down at expiry.
 
-Here certificates have an end, and connections between members outlive it: etcd checks them only when it connects.
+These tests add expiry to the simulator. Peer connections outlive it, because etcd checks certificates only on connect.
 """
 
 import base64
@@ -28,24 +28,24 @@ def valid(certificate: bytes, now: datetime) -> bool:
 
 
 class Connections:
-    """Who hears whom, with certificates that end, and connections that stand until a process does."""
+    """Peer connections, which need valid certificates to open and then last until a process exits."""
 
     def __init__(self, clock: Clock) -> None:
         self.clock = clock
         self._standing: dict[frozenset[int], tuple[Process, Process]] = {}
 
-    def is_trusted(self, certificate: bytes, authorities: bytes) -> bool:
-        if not (certificate or authorities):
+    def is_trusted(self, certificate: bytes, ca_bundle: bytes) -> bool:
+        if not (certificate or ca_bundle):
             return True
         now = self.clock()
-        by = [each for each in split_bundle(authorities) if valid(each, now)]
-        return bool(certificate) and valid(certificate, now) and any(signed_by(certificate, each) for each in by)
+        valid_cas = [ca for ca in split_bundle(ca_bundle) if valid(ca, now)]
+        return bool(certificate) and valid(certificate, now) and any(signed_by(certificate, ca) for ca in valid_cas)
 
     def heard(self, etcd: Etcd, process: Process) -> list[Process]:
         if etcd.processes.get(process.name) is not process or process.frozen:
             return []
-        others = [each for each in etcd.processes.values() if each.data.cluster_id == process.data.cluster_id]
-        return [each for each in others if not each.frozen and (each is process or self._connected(process, each))]
+        others = [peer for peer in etcd.processes.values() if peer.data.cluster_id == process.data.cluster_id]
+        return [peer for peer in others if not peer.frozen and (peer is process or self._connected(process, peer))]
 
     def _connected(self, one: Process, other: Process) -> bool:
         pair = frozenset((id(one), id(other)))
@@ -57,13 +57,13 @@ class Connections:
 
 @pytest.fixture
 def world(monkeypatch: pytest.MonkeyPatch) -> Iterator[World]:
-    made = World()
-    connections = Connections(lambda: made.now)
+    created = World()
+    connections = Connections(lambda: created.now)
     monkeypatch.setattr(model.simulator.etcd, "is_trusted", connections.is_trusted)
     monkeypatch.setattr(model.simulator.tls, "is_trusted", connections.is_trusted)
     monkeypatch.setattr(Etcd, "heard", lambda etcd, process: connections.heard(etcd, process))
-    yield made
-    made.close()
+    yield created
+    created.close()
 
 
 def spec(**more: Any) -> EtcdClusterSpec:
@@ -75,13 +75,13 @@ def ask(world: World, side: str) -> None:
 
 
 def pass_by(world: World, time: timedelta) -> None:
-    """Time in which nobody looks; the operator is another process afterwards."""
+    """Advance the clock without reconciling, then restart the operator."""
     world.now += time
     world.operator.restart()
 
 
 def check_back(world: World) -> None:
-    """It serves as before, and goes on to when a member restarts."""
+    """Assert that the cluster accepts writes, both before and after a member restarts."""
     world.settle()
     assert world.write()
     world.delete("Pod", "a-1")
@@ -89,7 +89,7 @@ def check_back(world: World) -> None:
     assert world.write()
 
 
-def test_an_etcd_that_outlived_its_authorities_comes_back(world: World) -> None:
+def test_cluster_recovers_after_both_cas_expire(world: World) -> None:
     world.apply(spec())
     world.settle()
     pass_by(world, LONG)
@@ -97,7 +97,7 @@ def test_an_etcd_that_outlived_its_authorities_comes_back(world: World) -> None:
 
 
 @pytest.mark.parametrize(("expired", "other"), [("peer", "client"), ("client", "peer")])
-def test_one_authority_expires_alone(world: World, expired: str, other: str) -> None:
+def test_cluster_recovers_after_one_ca_expires(world: World, expired: str, other: str) -> None:
     world.apply(spec())
     world.settle()
     world.now += timedelta(days=400)
@@ -110,7 +110,7 @@ def test_one_authority_expires_alone(world: World, expired: str, other: str) -> 
 @pytest.mark.sampled(every=7)
 @pytest.mark.parametrize("side", ["peer", "client"])
 @pytest.mark.parametrize("rounds", [2, 6, 10, 16, 24])
-def test_an_authority_expires_while_it_is_rotated(world: World, side: str, rounds: int) -> None:
+def test_cluster_recovers_if_ca_expires_during_rotation(world: World, side: str, rounds: int) -> None:
     world.apply(spec())
     world.settle()
     ask(world, side)
@@ -121,16 +121,16 @@ def test_an_authority_expires_while_it_is_rotated(world: World, side: str, round
     check_back(world)
 
 
-def test_the_users_authority_expires_and_is_renewed_late(world: World) -> None:
-    def keep(days: int) -> None:
+def test_cluster_recovers_after_expired_provided_ca_is_renewed(world: World) -> None:
+    def provide_ca(days: int) -> None:
         world.delete("Secret", "our-ca")
-        made = new_authority("ours", world.now, timedelta(days=days))
-        content = {"tls.crt": made.cert_pem, "tls.key": made.key_pem}
+        created = new_authority("ours", world.now, timedelta(days=days))
+        content = {"tls.crt": created.cert_pem, "tls.key": created.key_pem}
         data = {key: base64.b64encode(value).decode() for key, value in content.items()}
         world.store.create({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "our-ca"}, "data": data})
 
     world.store.create({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "our-ca"}})
-    keep(100)
+    provide_ca(100)
     world.apply(spec(tls={"client": {"mode": "Provided", "secretRef": {"name": "our-ca"}, "rotationGrace": "5s"}}))
     world.settle()
     pass_by(world, timedelta(days=101))
@@ -138,29 +138,29 @@ def test_the_users_authority_expires_and_is_renewed_late(world: World) -> None:
         world.tick()
         world.round()
     assert world.told("AuthorityRefused")
-    keep(100)
+    provide_ca(100)
     world.operator.restart()
     check_back(world)
 
 
-def test_an_operator_whose_clock_is_ahead_replaces_nothing(world: World) -> None:
+def test_fast_operator_clock_does_not_replace_the_ca(world: World) -> None:
     world.apply(spec())
     world.settle()
     before = secret_data(world.store.get("Secret", "a-peer-ca"))
-    right = world.now
+    server_time = world.now
     world.operator.restart()
     world.now += LONG
     for _ in range(20):
-        world.operator.kube.server_time = right
+        world.operator.kube.server_time = server_time
         world.round()
     assert secret_data(world.store.get("Secret", "a-peer-ca")) == before
-    world.now = right
+    world.now = server_time
     world.operator.restart()
     check_back(world)
 
 
-def test_data_in_memory_is_not_thrown_away(world: World) -> None:
-    """Nobody can get at it any more but those who are connected; a restart would be the end of it."""
+def test_in_memory_members_are_not_restarted_after_ca_expiry(world: World) -> None:
+    """Only existing connections can still reach the data, but a restart would destroy it."""
     world.apply(spec(storage={"medium": "Memory", "size": "256Mi"}))
     world.settle()
     pods = {pod["metadata"]["uid"] for pod in world.store.all("Pod")}

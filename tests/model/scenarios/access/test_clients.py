@@ -1,4 +1,4 @@
-"""Clients in other namespaces, whatever the operator dies of: who agreed gets a Secret, and nobody keeps it."""
+"""Client Secrets are copied only to namespaces that opt in, and are cleaned up despite operator crashes."""
 
 from collections.abc import Iterator
 from typing import cast
@@ -22,12 +22,12 @@ def spec(clients: object = CLIENTS) -> EtcdClusterSpec:
 
 @pytest.fixture
 def world() -> Iterator[World]:
-    made = World()
-    made.store.create({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "shop"}})
-    agree(made)
-    made.apply(spec())
-    yield made
-    made.close()
+    created = World()
+    created.store.create({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "shop"}})
+    agree(created)
+    created.apply(spec())
+    yield created
+    created.close()
 
 
 def agree(world: World, *, agrees: bool = True) -> None:
@@ -45,7 +45,7 @@ def has_copy(world: World) -> bool:
 
 
 def run(world: World, fault: Fault, at: int) -> None:
-    """Rounds until all is at rest, and in one of their first writes, counted from now, that fault."""
+    """Reconcile until steady state, with the fault at write number `at`. 0 injects no fault."""
     for _ in range(6):
         writes = world.round({at: fault} if at > 0 else {})
         at -= len(writes)
@@ -55,7 +55,7 @@ def run(world: World, fault: Fault, at: int) -> None:
         world.settle()
 
 
-def test_a_client_elsewhere_has_the_secret_of_the_cluster_and_nothing_is_written_any_more(world: World) -> None:
+def test_client_secret_is_copied_to_another_namespace_once(world: World) -> None:
     world.settle()
     assert secret_data(world.store.get("Secret", COPY)) == secret_data(world.store.get("Secret", "a-client-web"))
     assert is_held(world)
@@ -66,7 +66,7 @@ def test_a_client_elsewhere_has_the_secret_of_the_cluster_and_nothing_is_written
 @pytest.mark.sampled(every=5)
 @pytest.mark.parametrize("fault", FAULTS)
 @pytest.mark.parametrize("at", [1, 2, 3])
-def test_withdrawing_and_agreeing_again_survive_any_fault(world: World, fault: Fault, at: int) -> None:
+def test_opt_out_and_opt_in_survive_any_fault(world: World, fault: Fault, at: int) -> None:
     world.settle()
     agree(world, agrees=False)
     run(world, fault, at)
@@ -80,7 +80,7 @@ def test_withdrawing_and_agreeing_again_survive_any_fault(world: World, fault: F
 @pytest.mark.sampled(every=5)
 @pytest.mark.parametrize("fault", FAULTS)
 @pytest.mark.parametrize("at", [1, 2, 3])
-def test_an_entry_that_goes_takes_both_secrets_along(world: World, fault: Fault, at: int) -> None:
+def test_removing_a_client_deletes_its_secret_and_the_copy(world: World, fault: Fault, at: int) -> None:
     world.settle()
     world.apply(spec([]))
     run(world, fault, at)
@@ -91,7 +91,7 @@ def test_an_entry_that_goes_takes_both_secrets_along(world: World, fault: Fault,
 @pytest.mark.sampled(every=5)
 @pytest.mark.parametrize("fault", FAULTS)
 @pytest.mark.parametrize("at", [1, 2])
-def test_an_etcd_cluster_that_is_deleted_takes_copies_along(world: World, fault: Fault, at: int) -> None:
+def test_deleting_the_cluster_deletes_secret_copies(world: World, fault: Fault, at: int) -> None:
     world.settle()
     world.delete("EtcdCluster", "a")
     assert world.cluster is not None
@@ -100,7 +100,7 @@ def test_an_etcd_cluster_that_is_deleted_takes_copies_along(world: World, fault:
     assert not has_copy(world)
 
 
-def test_one_that_was_deleted_before_the_first_copy_leaves_none(world: World) -> None:
+def test_cluster_deleted_before_first_copy_leaves_no_copy(world: World) -> None:
     for _ in range(60):
         if is_held(world):
             break

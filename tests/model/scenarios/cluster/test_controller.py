@@ -1,4 +1,4 @@
-"""The reconcile as a whole: what it reads, what it spares, and what it tells when Kubernetes says no."""
+"""The complete reconcile: caching, events, and reporting of rejected requests."""
 
 from collections.abc import Iterator
 from contextvars import ContextVar
@@ -21,19 +21,19 @@ from model.simulator.world import World
 
 @pytest.fixture
 def world() -> Iterator[World]:
-    made = World()
-    made.apply(EtcdClusterSpec(members=3))
-    yield made
-    made.close()
+    created = World()
+    created.apply(EtcdClusterSpec(members=3))
+    yield created
+    created.close()
 
 
-def test_a_resting_cluster_costs_kubernetes_nothing(world: World) -> None:
+def test_steady_state_makes_no_kubernetes_requests(world: World) -> None:
     world.settle()
     assert world.round() == []
     assert world.operator.kube.reads == 0
 
 
-def test_a_member_that_hangs_is_noticed_without_any_event(world: World) -> None:
+def test_hung_member_is_detected_without_a_watch_event(world: World) -> None:
     world.settle()
     world.etcd.processes["a-1"].frozen = True
     world.etcd.step()
@@ -42,7 +42,7 @@ def test_a_member_that_hangs_is_noticed_without_any_event(world: World) -> None:
     assert condition(world, "Available")["status"] == "True"
 
 
-def test_a_dead_quorum_is_noticed_without_any_event(world: World) -> None:
+def test_unresponsive_cluster_is_detected_without_a_watch_event(world: World) -> None:
     world.settle()
     for process in world.etcd.processes.values():
         process.frozen = True
@@ -50,8 +50,8 @@ def test_a_dead_quorum_is_noticed_without_any_event(world: World) -> None:
     assert (condition(world, "Available")["status"], condition(world, "Available")["reason"]) == ("Unknown", "NoAnswer")
 
 
-def test_steps_are_never_taken_on_an_old_picture(world: World) -> None:
-    """The picture is kept while a cluster rests; what it seems to ask for is looked up again before it is done."""
+def test_cached_objects_are_refreshed_before_acting(world: World) -> None:
+    """Objects are cached in steady state. The operator must read them again before it changes anything."""
     world.settle()
     for pod in ("a-0", "a-1", "a-2"):
         world.delete("Pod", pod)
@@ -67,7 +67,7 @@ def test_steps_are_never_taken_on_an_old_picture(world: World) -> None:
         (Forbidden(status=403, reason="Forbidden", message="exceeded quota"), "Forbidden"),
     ],
 )
-def test_what_the_api_server_refuses_stands_in_the_status_until_it_does_not(
+def test_rejected_write_is_reported_until_it_succeeds(
     world: World, monkeypatch: pytest.MonkeyPatch, error: Exception, reason: str
 ) -> None:
     apply = world.store.apply
@@ -87,7 +87,7 @@ def test_what_the_api_server_refuses_stands_in_the_status_until_it_does_not(
 
 
 def refuse_service(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
-    """From now on, that for clients: as one with a node port that another Service has."""
+    """Reject writes to the client Service, as if its node port were already allocated."""
     apply = world.store.apply
 
     def refuse(manifest: Manifest, *, status: bool = False) -> Manifest:
@@ -99,13 +99,11 @@ def refuse_service(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.slow
-def test_a_service_that_is_refused_keeps_no_member_from_being_replaced_or_restarted(
-    world: World, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_rejected_service_does_not_block_healing_or_rollout(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     world.settle()
     refuse_service(world, monkeypatch)
     world.apply(EtcdClusterSpec.model_validate({"options": {"snapshotCount": 5000}}))
-    world.edit("Service", "a", {"spec": {"type": "NodePort"}})  # so that it has to be set right
+    world.edit("Service", "a", {"spec": {"type": "NodePort"}})  # The drift forces a write.
     former = set(world.roster.members)
     world.lose_claim("a-1")
     for _ in range(200):
@@ -117,27 +115,25 @@ def test_a_service_that_is_refused_keeps_no_member_from_being_replaced_or_restar
 
 
 @pytest.mark.slow
-def test_what_is_refused_around_the_members_does_not_hide_that_they_restart_as_planned(
-    world: World, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """Rules judge by that who is away for a restart, and who is ill and to be replaced."""
+def test_rejected_service_does_not_hide_rolling_restart_progress(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The planner uses the Progressing reason to distinguish restarting members from unhealthy ones."""
     world.settle()
     refuse_service(world, monkeypatch)
     world.edit("Service", "a", {"spec": {"type": "NodePort"}})
     world.edit("EtcdCluster", "a", {"metadata": {"annotations": {"externaletcd.io/rotate-peer": "now"}}})
-    told: list[str] = []
+    degraded_reasons: list[str] = []
     progress: list[str] = []
     for _ in range(100):
         world.round()
         world.tick()
-        told.append(condition(world, "Degraded")["reason"])
+        degraded_reasons.append(condition(world, "Degraded")["reason"])
         progress.append(condition(world, "Progressing")["reason"])
     assert "RestartingMembers" in progress
-    assert set(told) == {"Refused"}
+    assert set(degraded_reasons) == {"Refused"}
     assert "already allocated" in condition(world, "Progressing")["message"]
 
 
-def test_an_etcd_that_goes_with_its_namespace_is_left_to_it(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_operator_stops_writing_in_a_terminating_namespace(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     world.settle()
 
     def refuse(manifest: Manifest, *, status: bool = False) -> Manifest:
@@ -152,37 +148,37 @@ def test_an_etcd_that_goes_with_its_namespace_is_left_to_it(world: World, monkey
         assert world.round() == []
 
 
-def test_the_story_of_a_cluster_is_told_once(world: World) -> None:
+def test_lifecycle_events_are_recorded_once(world: World) -> None:
     world.settle()
-    story = [told.split(":")[0] for told in world.operator.story]
-    assert story.count("Normal Bootstrapped") == 1
-    assert story.count("Normal Available") == 1
-    assert not [told for told in world.operator.story if told.startswith("Warning")]
-    told = len(world.operator.story)
+    reasons = [recorded.split(":")[0] for recorded in world.operator.story]
+    assert reasons.count("Normal Bootstrapped") == 1
+    assert reasons.count("Normal Available") == 1
+    assert not [recorded for recorded in world.operator.story if recorded.startswith("Warning")]
+    recorded = len(world.operator.story)
     world.operator.restart()
     world.settle()
-    assert len(world.operator.story) == told
+    assert len(world.operator.story) == recorded
 
 
-def test_what_etcd_did_without_answering_in_time_is_told_as_well(world: World) -> None:
+def test_event_is_recorded_for_a_change_that_timed_out_but_succeeded(world: World) -> None:
     world.settle()
     world.wipe("a-1")
     for _ in range(20):
         world.round({1: "fail after"})
         world.tick()
     world.settle()
-    story = [told.split(":")[0] for told in world.operator.story]
+    reasons = [event.split(":")[0] for event in world.operator.story]
     for reason in ("RemovingMember", "AddingMember", "PromotingMember"):
-        assert f"Normal {reason}" in story, story
+        assert f"Normal {reason}" in reasons, reasons
 
 
 @pytest.fixture
 def silent_when_told(monkeypatch: pytest.MonkeyPatch) -> pytest.MonkeyPatch:
-    """No member answers when it is to prove whose it is, before it is told of a change."""
+    """Make the identity check before every etcd change time out."""
     acting = ContextVar("acting", default=False)
-    ask = ModelClient.status
+    original_status = ModelClient.status
 
-    async def carry_out(*arguments: Any) -> None:
+    async def tracking_execute(*arguments: Any) -> None:
         acting.set(True)
         try:
             await act(*arguments)
@@ -192,18 +188,18 @@ def silent_when_told(monkeypatch: pytest.MonkeyPatch) -> pytest.MonkeyPatch:
     async def status(self: ModelClient, endpoint: Endpoint, **limits: float) -> MemberReport:
         if acting.get():
             raise EtcdError("timeout", "no answer in time")
-        return await ask(self, endpoint, **limits)
+        return await original_status(self, endpoint, **limits)
 
-    monkeypatch.setattr("etcd_operator.controllers.cluster.controller.reconciler.act", carry_out)
+    monkeypatch.setattr("etcd_operator.controllers.cluster.controller.reconciler.act", tracking_execute)
     monkeypatch.setattr(ModelClient, "status", status)
     return monkeypatch
 
 
 def told(world: World, word: str) -> int:
-    return sum(word in each for each in world.operator.story)
+    return sum(word in event for event in world.operator.story)
 
 
-def test_what_etcd_was_never_asked_for_is_not_told(world: World, silent_when_told: pytest.MonkeyPatch) -> None:
+def test_no_event_is_recorded_for_an_unsent_request(world: World, silent_when_told: pytest.MonkeyPatch) -> None:
     world.settle()
     world.wipe("a-1")
     for _ in range(20):
@@ -215,10 +211,8 @@ def test_what_etcd_was_never_asked_for_is_not_told(world: World, silent_when_tol
     assert told(world, "RemovingMember") == 1
 
 
-def test_an_object_that_the_api_server_rewrites_is_not_fought_over(
-    world: World, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """A mutating webhook has the last word; a person's edit has not."""
+def test_webhook_mutation_does_not_cause_a_write_loop(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The operator accepts a mutating webhook's change, but reverts a manual edit."""
     apply = world.store.apply
 
     def rewrite(manifest: Manifest, *, status: bool = False) -> Manifest:
@@ -237,17 +231,17 @@ def test_an_object_that_the_api_server_rewrites_is_not_fought_over(
     world.settle()
 
 
-def test_a_member_that_cannot_be_defragmented_is_not_told_so_again_and_again(
-    world: World, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """It answers nobody while it tries, and each try fills up the volume that its log needs."""
+def test_failed_defragmentation_is_retried_after_a_delay(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Each attempt blocks the member's requests and fills the volume that its log needs."""
     world.settle()
     report, tries = Etcd.report, list[str]()
 
     def full(self: Etcd, process: Process) -> MemberReport:
-        said = report(self, process)
+        original = report(self, process)
         size = 2**31 if process.name == "a-1" else 2**30
-        return replace(said, db_size=size, db_size_in_use=2**30, errors=(f"memberID:{said.member_id} alarm:NOSPACE ",))
+        return replace(
+            original, db_size=size, db_size_in_use=2**30, errors=(f"memberID:{original.member_id} alarm:NOSPACE ",)
+        )
 
     async def defragment(self: ModelClient, endpoint: Endpoint) -> None:
         tries.append(endpoint.address)

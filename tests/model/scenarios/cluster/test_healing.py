@@ -1,4 +1,4 @@
-"""Members whose machines die: they are replaced elsewhere, whatever the operator dies of meanwhile."""
+"""Failed members are replaced and their old data is cleaned up, even if the operator crashes."""
 
 from collections.abc import Iterator
 from unittest import mock
@@ -20,11 +20,11 @@ SPEC = {
 
 @pytest.fixture
 def world() -> Iterator[World]:
-    made = World()
-    made.apply(EtcdClusterSpec.model_validate(SPEC))
-    made.settle()
-    yield made
-    made.close()
+    created = World()
+    created.apply(EtcdClusterSpec.model_validate(SPEC))
+    created.settle()
+    yield created
+    created.close()
 
 
 def node_of(world: World, pod: str) -> str:
@@ -43,7 +43,7 @@ def live(world: World, seconds: int) -> None:
         world.tick()
 
 
-def test_a_member_whose_machine_stays_away_is_replaced_on_another(world: World) -> None:
+def test_member_on_failed_node_is_replaced_on_another_node(world: World) -> None:
     before, node = ids(world), node_of(world, "a-1")
     world.kubernetes.fail_node(node)
     live(world, 8)
@@ -59,7 +59,7 @@ def test_a_member_whose_machine_stays_away_is_replaced_on_another(world: World) 
     assert ids(world) == now
 
 
-def test_a_machine_that_comes_back_in_time_keeps_its_member(world: World) -> None:
+def test_member_is_kept_if_its_node_recovers_in_time(world: World) -> None:
     before, node = ids(world), node_of(world, "a-1")
     world.kubernetes.fail_node(node)
     live(world, 8)
@@ -68,16 +68,16 @@ def test_a_machine_that_comes_back_in_time_keeps_its_member(world: World) -> Non
     assert ids(world) == before
 
 
-def test_a_member_whose_node_object_is_deleted_is_replaced_at_once(world: World) -> None:
+def test_member_on_deleted_node_is_replaced_immediately(world: World) -> None:
     before = ids(world)
     world.lose_node("a-1")
     live(world, 5)
     assert ids(world).get("a-1") != before["a-1"]
     world.settle()
-    assert {name for name, each in ids(world).items() if each != before[name]} == {"a-1"}
+    assert {name for name, member in ids(world).items() if member != before[name]} == {"a-1"}
 
 
-def test_with_two_of_three_machines_away_nobody_is_replaced(world: World) -> None:
+def test_no_member_is_replaced_without_quorum(world: World) -> None:
     before = ids(world)
     for pod in ("a-1", "a-2"):
         world.kubernetes.fail_node(node_of(world, pod))
@@ -87,7 +87,7 @@ def test_with_two_of_three_machines_away_nobody_is_replaced(world: World) -> Non
     assert ids(world) == before
 
 
-def test_an_operator_that_was_away_does_not_count_the_time(world: World) -> None:
+def test_operator_downtime_does_not_count_toward_grace_period(world: World) -> None:
     before, node = ids(world), node_of(world, "a-1")
     world.kubernetes.fail_node(node)
     live(world, 4)
@@ -98,7 +98,7 @@ def test_an_operator_that_was_away_does_not_count_the_time(world: World) -> None
     assert ids(world) == before
 
 
-def test_an_operator_that_is_restarted_again_and_again_gets_there(world: World) -> None:
+def test_member_is_replaced_despite_repeated_operator_restarts(world: World) -> None:
     before, node = ids(world), node_of(world, "a-1")
     world.kubernetes.fail_node(node)
     for _ in range(30):
@@ -110,8 +110,8 @@ def test_an_operator_that_is_restarted_again_and_again_gets_there(world: World) 
 @pytest.mark.slow
 @pytest.mark.parametrize("fault", ["crash after", "fail before", "fail after", "between"])
 @pytest.mark.parametrize("story", ["away", "gone"])
-def test_a_replacement_may_be_cut_short_at_any_write(fault: Fault, story: str) -> None:
-    """One world for each write that is to meet the fault, until there is no further write at which to die."""
+def test_replacement_survives_a_fault_at_any_write(fault: Fault, story: str) -> None:
+    """Run the scenario once for each write, with the fault at that write."""
     for nth in writes_to_meet(fault):
         world = World()
         world.apply(EtcdClusterSpec.model_validate(SPEC))
@@ -123,7 +123,7 @@ def test_a_replacement_may_be_cut_short_at_any_write(fault: Fault, story: str) -
         reached = die_at(world, nth, fault)
         live(world, 30)
         assert world.problem_at_rest() is None, (nth, world.problem_at_rest())
-        assert {name for name, each in ids(world).items() if each != before[name]} == {"a-1"}
+        assert {name for name, member in ids(world).items() if member != before[name]} == {"a-1"}
         world.settle()
         world.close()
         if not reached:
@@ -139,7 +139,7 @@ def directories(world: World, member: str) -> int:
 
 
 def replace_on_its_volume(world: World, member: str) -> None:
-    """The member hangs for good: a new one takes its place, in a directory of its own on the same volume."""
+    """Freeze a member until it is replaced, using a new directory on the same volume."""
     before = ids(world)[member]
     world.etcd.processes[member].frozen = True
     for _ in range(60):
@@ -151,8 +151,8 @@ def replace_on_its_volume(world: World, member: str) -> None:
     assert directories(world, member) == 2
 
 
-def test_a_founder_whose_node_is_lost_for_good_begins_anew_on_another() -> None:
-    """Before the bootstrap is recorded no client was let in: its volume holds nothing that anybody could miss."""
+def test_initial_member_on_deleted_node_starts_on_another_node() -> None:
+    """Clients have no access until the bootstrap is recorded, so the lost volume has no client data."""
     world = World()
     world.apply(EtcdClusterSpec.model_validate(SPEC))
     live(world, 4)
@@ -166,14 +166,14 @@ def test_a_founder_whose_node_is_lost_for_good_begins_anew_on_another() -> None:
     world.close()
 
 
-def test_a_member_that_hangs_since_its_restart_gets_another_process(world: World) -> None:
-    """Nobody but the operator can help it: the restart in order waits for it, and a new member would have no data."""
+def test_member_that_hangs_during_rollout_is_restarted(world: World) -> None:
+    """The rolling restart waits for this member, and a replacement would start without data."""
     before, old = ids(world), set(map(id, world.etcd.processes.values()))
     world.apply(EtcdClusterSpec.model_validate({**SPEC, "options": {"snapshotCount": 5000}}))
     hung = None
     for _ in range(200):
         live(world, 1)
-        new = [each for each in world.etcd.processes.values() if id(each) not in old]
+        new = [process for process in world.etcd.processes.values() if id(process) not in old]
         if hung is None and new:
             hung = new[0]
             hung.frozen = hung.passes_liveness = True
@@ -187,14 +187,14 @@ def test_a_member_that_hangs_since_its_restart_gets_another_process(world: World
 
 
 @pytest.mark.slow
-def test_a_machine_that_fails_while_a_member_hangs_since_its_restart(world: World) -> None:
-    """Each waits for the other: for the pod template, and for nobody to be behind when a member is added."""
+def test_node_failure_is_healed_during_a_stuck_rollout(world: World) -> None:
+    """The two repairs could deadlock: one waits for the pod template, the other for all members to catch up."""
     spec = {**SPEC, "members": 5}
     world.apply(EtcdClusterSpec.model_validate(spec))
     world.settle()
     before, old = ids(world), list(world.etcd.processes.values())
     world.apply(EtcdClusterSpec.model_validate({**spec, "options": {"snapshotCount": 5000}}))
-    while not (new := [each for each in world.etcd.processes.values() if each not in old]):
+    while not (new := [member for member in world.etcd.processes.values() if member not in old]):
         live(world, 1)
     new[0].frozen = new[0].passes_liveness = True
     live(world, 55)
@@ -202,10 +202,10 @@ def test_a_machine_that_fails_while_a_member_hangs_since_its_restart(world: Worl
     world.delete("Pod", "a-3")
     live(world, 90)
     assert world.problem_at_rest() is None
-    assert {name for name, each in ids(world).items() if each != before[name]} == {"a-3"}
+    assert {name for name, member in ids(world).items() if member != before[name]} == {"a-3"}
 
 
-def test_old_data_is_kept_for_as_long_as_asked_and_then_deleted(world: World) -> None:
+def test_old_data_is_deleted_after_retention_period(world: World) -> None:
     replace_on_its_volume(world, "a-1")
     world.tick(6.9 * 86400)
     world.settle()
@@ -216,7 +216,7 @@ def test_old_data_is_kept_for_as_long_as_asked_and_then_deleted(world: World) ->
     assert world.store.get("Pod", "a-1-cleaning") is None
 
 
-def test_old_data_is_kept_for_good_where_the_user_says_so(world: World) -> None:
+def test_old_data_is_kept_if_retention_is_unlimited(world: World) -> None:
     world.apply(EtcdClusterSpec.model_validate({**SPEC, "healing": {"replaceAfter": "10s", "keepOldData": "Never"}}))
     replace_on_its_volume(world, "a-1")
     world.tick(400 * 86400)
@@ -226,7 +226,7 @@ def test_old_data_is_kept_for_good_where_the_user_says_so(world: World) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("fault", ["crash after", "fail before", "fail after", "between"])
-def test_the_deletion_of_old_data_may_be_cut_short_at_any_write(fault: Fault) -> None:
+def test_cleanup_survives_a_fault_at_any_write(fault: Fault) -> None:
     for nth in writes_to_meet(fault):
         world = World()
         world.apply(EtcdClusterSpec.model_validate(SPEC))
@@ -243,7 +243,7 @@ def test_the_deletion_of_old_data_may_be_cut_short_at_any_write(fault: Fault) ->
     raise AssertionError("never comes to rest")
 
 
-def test_a_machine_that_dies_under_the_deletion_of_old_data_holds_up_nobody(world: World) -> None:
+def test_node_failure_during_cleanup_does_not_block_healing(world: World) -> None:
     replace_on_its_volume(world, "a-1")
     world.apply(EtcdClusterSpec.model_validate({**SPEC, "healing": {"replaceAfter": "10s", "keepOldData": "0s"}}))
     for _ in range(10):
@@ -258,8 +258,8 @@ def test_a_machine_that_dies_under_the_deletion_of_old_data_holds_up_nobody(worl
     assert node_of(world, "a-1") != node
 
 
-def test_a_kubelet_that_refuses_the_deletion_of_old_data_is_not_asked_all_the_time(world: World) -> None:
-    def reject(pod: Manifest, incarnations: list[str]) -> None:
+def test_cleanup_pod_rejected_by_kubelet_is_retried_after_a_delay(world: World) -> None:
+    def reject(pod: Manifest, directory_ids: list[str]) -> None:
         if pod["status"]["phase"] != "Failed":
             pod["status"] = {"phase": "Failed", "reason": "OutOfcpu"}
             world.store.touch(pod)
@@ -279,8 +279,8 @@ def test_a_kubelet_that_refuses_the_deletion_of_old_data_is_not_asked_all_the_ti
 
 @pytest.mark.slow
 @pytest.mark.parametrize(("members", "away"), [(3, ("a-0", "a-1")), (5, ("a-1",))])
-def test_a_change_of_size_and_members_that_stay_away(members: int, away: tuple[str, ...]) -> None:
-    """Down from five with two away that are to stay, and up from three with one away: neither waits for the other."""
+def test_scaling_completes_with_members_down(members: int, away: tuple[str, ...]) -> None:
+    """Scaling and healing must not deadlock: from 5 to 3 with two members down, and from 3 to 5 with one down."""
     world = World()
     world.apply(EtcdClusterSpec.model_validate({**SPEC, "members": 8 - members}))
     world.settle()
@@ -296,8 +296,8 @@ def test_a_change_of_size_and_members_that_stay_away(members: int, away: tuple[s
     world.close()
 
 
-def test_the_only_member_keeps_its_data_although_its_claim_was_deleted() -> None:
-    """It restarts for a change when others have joined it, and not before."""
+def test_single_member_with_deleted_claim_keeps_its_data() -> None:
+    """A rolling restart must wait until other members have joined."""
     world = World()
     world.apply(EtcdClusterSpec.model_validate({**SPEC, "members": 1}))
     world.settle()

@@ -1,4 +1,4 @@
-"""Stories that must end well, each told once; `test_cluster_machine` finds those that nobody thought of."""
+"""Fixed scenarios for bootstrap, scaling, deletion and adoption. `test_state_machine` generates random ones."""
 
 from collections.abc import Iterator
 from datetime import timedelta
@@ -16,9 +16,9 @@ from model.simulator.world import CLAIM, World
 
 @pytest.fixture
 def world() -> Iterator[World]:
-    made = World()
-    yield made
-    made.close()
+    created = World()
+    yield created
+    created.close()
 
 
 def is_recorded(world: World) -> bool:
@@ -31,7 +31,7 @@ def has_directories(world: World) -> int:
 
 @pytest.mark.parametrize("members", [1, 3])
 @pytest.mark.parametrize("tls", [True, False])
-def test_a_cluster_is_founded_and_then_nothing_is_written_any_more(world: World, members: int, tls: bool) -> None:
+def test_operator_stops_writing_after_bootstrap(world: World, members: int, tls: bool) -> None:
     world.apply(spec(members, tls=tls))
     world.settle()
     assert world.size == members
@@ -43,7 +43,7 @@ def test_a_cluster_is_founded_and_then_nothing_is_written_any_more(world: World,
 
 
 @pytest.mark.parametrize("members", [1, 3])
-def test_a_founder_killed_at_its_first_write_does_not_stop_the_founding(world: World, members: int) -> None:
+def test_bootstrap_survives_a_member_killed_at_its_first_write(world: World, members: int) -> None:
     world.etcd.kill_at_first_write = True
     world.apply(spec(members))
     for _ in range(8):
@@ -54,7 +54,7 @@ def test_a_founder_killed_at_its_first_write_does_not_stop_the_founding(world: W
     assert world.size == members
 
 
-def test_a_change_before_the_record_starts_over_with_it(world: World) -> None:
+def test_spec_change_during_bootstrap_restarts_it(world: World) -> None:
     world.kubernetes.nodes.unplaced.add("a-2")
     world.apply(spec(3))
     go_on_until(world, lambda: len(world.etcd.processes) == 2)
@@ -64,7 +64,7 @@ def test_a_change_before_the_record_starts_over_with_it(world: World) -> None:
     assert world.size == 5
 
 
-def test_a_change_after_the_record_reaches_every_member(world: World) -> None:
+def test_spec_change_after_bootstrap_reaches_every_member(world: World) -> None:
     world.apply(spec(3))
     world.settle()
     before = world.recorded
@@ -81,7 +81,7 @@ def test_a_change_after_the_record_reaches_every_member(world: World) -> None:
 @pytest.mark.sampled(every=5)
 @pytest.mark.parametrize("policy", ["Retain", "Delete"])
 @pytest.mark.parametrize(("before", "after"), [(1, 3), (3, 5), (5, 3), (3, 1), (1, 7), (7, 1)])
-def test_a_running_etcd_is_scaled(world: World, before: int, after: int, policy: str) -> None:
+def test_running_cluster_is_scaled(world: World, before: int, after: int, policy: str) -> None:
     world.apply(spec(before, storage={"deletionPolicy": policy}))
     world.settle()
     world.apply(spec(after, storage={"deletionPolicy": policy}))
@@ -91,7 +91,7 @@ def test_a_running_etcd_is_scaled(world: World, before: int, after: int, policy:
 
 
 @pytest.mark.parametrize("expandable", [True, False])
-def test_volumes_grow_and_no_member_restarts_for_nothing(world: World, expandable: bool) -> None:
+def test_volume_expansion_replaces_members_only_if_necessary(world: World, expandable: bool) -> None:
     world.apply(spec(3))
     world.settle()
     pods = {pod["metadata"]["uid"] for pod in world.store.all("Pod")}
@@ -105,7 +105,7 @@ def test_volumes_grow_and_no_member_restarts_for_nothing(world: World, expandabl
     assert has_directories(world) == 3
 
 
-def test_the_only_member_grows_when_others_have_joined_it(world: World) -> None:
+def test_single_member_volume_is_replaced_only_after_scale_up(world: World) -> None:
     world.apply(spec(1))
     world.settle()
     world.apply(spec(1, storage={"size": "9Gi"}))
@@ -117,7 +117,7 @@ def test_the_only_member_grows_when_others_have_joined_it(world: World) -> None:
 
 
 @pytest.mark.slow
-def test_larger_volumes_and_a_restart_and_more_members_at_once(world: World) -> None:
+def test_volumes_expand_during_restart_and_scale_up(world: World) -> None:
     world.apply(spec(3))
     world.settle()
     world.apply(spec(5, storage={"size": "9Gi"}, options={"snapshotCount": 5}))
@@ -125,7 +125,7 @@ def test_larger_volumes_and_a_restart_and_more_members_at_once(world: World) -> 
     assert {str(requested(claim)) for claim in world.store.all(CLAIM)} == {"9Gi"}
 
 
-def test_a_container_in_memory_is_started_again_as_the_same_member(world: World) -> None:
+def test_in_memory_member_keeps_its_id_after_container_restart(world: World) -> None:
     world.apply(spec(3, storage=MEMORY))
     world.settle()
     ids = set(world.roster.members)
@@ -134,7 +134,7 @@ def test_a_container_in_memory_is_started_again_as_the_same_member(world: World)
     assert set(world.roster.members) == ids
 
 
-def test_all_pods_in_memory_gone_is_told_and_nothing_is_founded_anew_until_it_is_applied_again(world: World) -> None:
+def test_in_memory_data_loss_is_reported_until_cluster_is_recreated(world: World) -> None:
     world.apply(spec(3, storage=MEMORY))
     world.settle()
     before = world.recorded
@@ -154,12 +154,12 @@ def test_all_pods_in_memory_gone_is_told_and_nothing_is_founded_anew_until_it_is
 
 
 def templates(world: World) -> list[Manifest]:
-    found = world.store.get("StatefulSet", "a")
-    return list(found["spec"]["volumeClaimTemplates"]) if found else []
+    stateful_set = world.store.get("StatefulSet", "a")
+    return list(stateful_set["spec"]["volumeClaimTemplates"]) if stateful_set else []
 
 
-def test_members_that_never_started_are_not_taken_for_founded(world: World) -> None:
-    """Two of three have a quorum and name the third as well; the fuse would keep it out for good."""
+def test_bootstrap_is_not_recorded_until_all_members_start(world: World) -> None:
+    """Two of three members have quorum and list the third, but the bootstrap guard would lock it out permanently."""
     world.kubernetes.nodes.unplaced.add("a-2")
     world.apply(spec(3))
     for _ in range(20):
@@ -172,22 +172,22 @@ def test_members_that_never_started_are_not_taken_for_founded(world: World) -> N
 
 
 @pytest.mark.parametrize("members", [1, 3, 5])
-def test_deleting_and_applying_again_serves_the_old_data(world: World, members: int) -> None:
+def test_recreated_cluster_serves_retained_data(world: World, members: int) -> None:
     world.apply(spec(3, tls=True))
     world.settle()
-    before, kept = world.recorded, set(world.acknowledged)
+    before, writes = world.recorded, set(world.acknowledged)
     world.delete("EtcdCluster", "a")
     world.settle()
-    assert {each["kind"] for each in world.store.all()} == {CLAIM, "PersistentVolume", "Node"}
+    assert {item["kind"] for item in world.store.all()} == {CLAIM, "PersistentVolume", "Node"}
     world.apply(spec(members, tls=True))
     world.settle()
     assert world.recorded == before
-    assert kept
-    assert kept < world.acknowledged
+    assert writes
+    assert writes < world.acknowledged
 
 
-def test_data_is_found_again_although_all_pods_were_killed_right_after_the_record(world: World) -> None:
-    """Clients must not write before a volume tells whose data it holds: nothing else outlives the EtcdCluster."""
+def test_data_is_adopted_after_all_pods_crash_right_after_bootstrap(world: World) -> None:
+    """Clients must not write until a claim records the cluster ID, because only claims outlive the EtcdCluster."""
     world.apply(spec(3))
     go_on_until(world, lambda: is_recorded(world))
     for pod in ("a-0", "a-1", "a-2"):
@@ -202,19 +202,19 @@ def test_data_is_found_again_although_all_pods_were_killed_right_after_the_recor
     world.settle()
 
 
-def test_with_deletion_policy_delete_the_volumes_go_and_the_next_one_is_new(world: World) -> None:
+def test_deletion_policy_delete_removes_volumes(world: World) -> None:
     world.apply(spec(3, storage={"deletionPolicy": "Delete"}))
     world.settle()
     first = world.recorded
     world.delete("EtcdCluster", "a")
     world.settle()
-    assert {each["kind"] for each in world.store.all()} == {"Node"}
+    assert {item["kind"] for item in world.store.all()} == {"Node"}
     world.apply(spec(3))
     world.settle()
     assert world.recorded != first
 
 
-def test_volumes_alone_are_enough_to_find_the_cluster_again(world: World) -> None:
+def test_cluster_is_recovered_from_claims_alone(world: World) -> None:
     world.apply(spec(3))
     world.settle()
     before = world.recorded
@@ -226,7 +226,7 @@ def test_volumes_alone_are_enough_to_find_the_cluster_again(world: World) -> Non
 
 
 @pytest.mark.parametrize("propagation", ["Background", "Foreground", "Orphan"])
-def test_a_deleted_stateful_set_comes_back_around_the_same_data(world: World, propagation: Propagation) -> None:
+def test_deleted_stateful_set_is_recreated_with_the_same_data(world: World, propagation: Propagation) -> None:
     world.apply(spec(3, tls=True))
     world.settle()
     before = world.recorded
@@ -236,7 +236,7 @@ def test_a_deleted_stateful_set_comes_back_around_the_same_data(world: World, pr
 
 
 @pytest.mark.parametrize("replicas", [0, 1, 5])
-def test_a_stray_scale_is_undone(world: World, replicas: int) -> None:
+def test_external_scaling_is_reverted(world: World, replicas: int) -> None:
     world.apply(spec(3))
     world.settle()
     world.edit("StatefulSet", "a", {"spec": {"replicas": replicas}})
@@ -246,8 +246,8 @@ def test_a_stray_scale_is_undone(world: World, replicas: int) -> None:
     assert len(world.store.all("Pod")) == 3
 
 
-def test_pods_of_a_bootstrap_that_was_given_up_are_never_recorded(world: World) -> None:
-    """Orphaned pods are adopted by the next StatefulSet, although they run the etcd of the one before."""
+def test_abandoned_bootstrap_is_never_recorded(world: World) -> None:
+    """The next StatefulSet adopts the orphaned pods, which still run the abandoned cluster."""
     world.kubernetes.nodes.unplaced.add("a-2")
     world.apply(spec(3))
     go_on_until(world, lambda: len(world.etcd.processes) == 2)
@@ -261,7 +261,7 @@ def test_pods_of_a_bootstrap_that_was_given_up_are_never_recorded(world: World) 
     assert len(set(world.etcd.processes)) == 3
 
 
-def test_an_emptied_member_does_not_come_back_under_its_old_identity(world: World) -> None:
+def test_wiped_member_gets_a_new_id(world: World) -> None:
     world.apply(spec(3))
     world.settle()
     before = world.etcd.processes["a-1"].data.member_id
@@ -271,8 +271,8 @@ def test_an_emptied_member_does_not_come_back_under_its_old_identity(world: Worl
     assert world.etcd.processes["a-1"].data.member_id != before
 
 
-def test_a_volume_that_goes_under_its_member_is_replaced_once(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Also where the kubelet starts the container again with the new file while the pod holds the old volume."""
+def test_member_with_deleted_claim_is_replaced_once(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The kubelet restarts the container with the new configuration while the pod still mounts the old volume."""
     monkeypatch.setattr(kubernetes, "BACK_OFF", timedelta(0))
     monkeypatch.setattr(kubernetes, "MOUNTS_LAG", timedelta(0))
     world.apply(spec(3))
@@ -286,7 +286,7 @@ def test_a_volume_that_goes_under_its_member_is_replaced_once(world: World, monk
     assert len(world.history.voters) == changes + 2, "one was removed, one promoted"
 
 
-def test_a_member_that_lags_gives_no_joiner_the_identity_of_one_that_was_removed(world: World) -> None:
+def test_new_member_does_not_get_a_removed_id_from_a_lagging_peer(world: World) -> None:
     world.apply(spec(5))
     world.settle()
     before = world.etcd.processes["a-2"].data.member_id
@@ -302,7 +302,7 @@ def test_a_member_that_lags_gives_no_joiner_the_identity_of_one_that_was_removed
     assert world.etcd.processes["a-2"].data.member_id != before
 
 
-def test_emptied_members_do_not_found_a_new_etcd_together(world: World) -> None:
+def test_wiped_members_do_not_bootstrap_a_new_cluster(world: World) -> None:
     world.apply(spec(3))
     world.settle()
     for pod in ("a-0", "a-1", "a-2"):
@@ -314,18 +314,18 @@ def test_emptied_members_do_not_found_a_new_etcd_together(world: World) -> None:
 
 
 def refused(world: World) -> str:
-    """What is told where nothing is founded or served, as the records disagree."""
+    """Assert that conflicting records prevent all members from starting, and return the condition's message."""
     for _ in range(10):
         world.round()
         world.tick()
     assert world.etcd.processes == {}
-    conditions = {each["type"]: each for each in (world.cluster or {})["status"]["conditions"]}
+    conditions = {item["type"]: item for item in (world.cluster or {})["status"]["conditions"]}
     assert conditions["Progressing"]["reason"] == "RecordsDisagree"
     message: str = conditions["Progressing"]["message"]
     return message
 
 
-def test_nothing_is_founded_beside_what_members_left_that_were_scaled_away(world: World) -> None:
+def test_claims_of_removed_members_block_bootstrap(world: World) -> None:
     world.apply(spec(3))
     world.settle()
     world.apply(spec(1))
@@ -356,7 +356,7 @@ def test_volumes_of_two_clusters_are_never_served_together(world: World) -> None
 
 
 @pytest.mark.parametrize("name", ["a-peer-ca", "a-client-ca"])
-def test_a_deleted_authority_is_put_back_from_memory(world: World, name: str) -> None:
+def test_deleted_ca_secret_is_restored_from_memory(world: World, name: str) -> None:
     world.apply(spec(3, tls=True))
     world.settle()
     before = secret_data(world.store.get("Secret", name))
@@ -366,18 +366,18 @@ def test_a_deleted_authority_is_put_back_from_memory(world: World, name: str) ->
 
 
 @pytest.mark.parametrize("name", ["a-peer-ca", "a-client-ca"])
-def test_an_authority_that_nobody_remembers_is_told_and_the_members_serve_on(world: World, name: str) -> None:
+def test_lost_ca_is_reported_and_members_keep_serving(world: World, name: str) -> None:
     world.apply(spec(3, tls=True))
     world.settle()
     world.operator.restart()
     world.delete("Secret", name)
     world.settle()
-    conditions = {each["type"]: each for each in (world.cluster or {})["status"]["conditions"]}
+    conditions = {item["type"]: item for item in (world.cluster or {})["status"]["conditions"]}
     assert conditions["Degraded"]["reason"] == "AuthorityLost"
     assert world.store.get("Secret", name) is None
 
 
-def test_all_secrets_may_go_and_the_cluster_comes_back(world: World) -> None:
+def test_cluster_recovers_after_all_secrets_are_deleted(world: World) -> None:
     world.apply(spec(3, tls=True))
     world.settle()
     before = world.recorded
@@ -389,8 +389,8 @@ def test_all_secrets_may_go_and_the_cluster_comes_back(world: World) -> None:
 
 
 @pytest.mark.parametrize("members", [3, 5])
-def test_a_status_alone_is_enough_to_find_the_cluster_again(world: World, members: int) -> None:
-    """Right after the record, before any object or volume learned of it."""
+def test_cluster_is_recovered_from_status_alone(world: World, members: int) -> None:
+    """The objects are deleted while only the status has the cluster ID."""
     world.apply(spec(3))
     go_on_until(world, lambda: is_recorded(world))
     before = world.recorded
@@ -405,8 +405,8 @@ def test_a_status_alone_is_enough_to_find_the_cluster_again(world: World, member
     assert has_directories(world) == members
 
 
-def test_volumes_without_labels_are_found_before_anything_is_founded_beside_them(world: World) -> None:
-    """As after a restore of volumes from elsewhere, or a stray hand."""
+def test_unlabeled_claims_are_adopted(world: World) -> None:
+    """Labels can be missing after an external volume restore or a manual edit."""
     world.apply(spec(3))
     world.settle()
     before = world.recorded
@@ -422,8 +422,8 @@ def test_volumes_without_labels_are_found_before_anything_is_founded_beside_them
 @pytest.mark.sampled(every=3)
 @pytest.mark.parametrize("gone", [["a-peer-ca", "a-peer"], ["a-client-ca", "a-server"]])
 @pytest.mark.parametrize("running", [2, 3])
-def test_an_authority_lost_while_founding_does_not_stop_it(world: World, gone: list[str], running: int) -> None:
-    """A new one is made, and the members that trust the old one would never hear of it."""
+def test_bootstrap_survives_ca_loss(world: World, gone: list[str], running: int) -> None:
+    """The operator creates a new CA, which the running members do not trust."""
     world.kubernetes.nodes.unplaced |= {"a-2"} if running == 2 else set()
     world.apply(spec(3, tls=True))
     go_on_until(world, lambda: len(world.etcd.processes) == running)
@@ -433,8 +433,8 @@ def test_an_authority_lost_while_founding_does_not_stop_it(world: World, gone: l
     world.settle()
 
 
-def test_pods_of_an_old_stateful_set_that_take_the_new_files_are_not_recorded_with_it(world: World) -> None:
-    """They waited for the ConfigMap, and found anew what their StatefulSet was not made for; it is replaced first."""
+def test_outdated_stateful_set_is_replaced_before_bootstrap_is_recorded(world: World) -> None:
+    """Pending pods of an outdated StatefulSet can bootstrap from the new ConfigMap."""
     world.kubernetes.nodes.unplaced.add("a-0")
     world.apply(spec(1))
     for _ in range(6):

@@ -1,4 +1,4 @@
-"""The pod that is made ahead of etcd's list: it costs nobody anything, whatever becomes of it."""
+"""During a scale-up, it is safe to create the next pod before its member is added to etcd."""
 
 from collections.abc import Iterator
 
@@ -13,13 +13,13 @@ DELETE = {"deletionPolicy": "Delete"}
 
 @pytest.fixture
 def world() -> Iterator[World]:
-    """An etcd of three members; there is no room for the pod of a fourth one."""
-    made = World()
-    made.apply(spec(3, storage=DELETE))
-    made.settle()
-    made.kubernetes.nodes.unplaced.add("a-3")
-    yield made
-    made.close()
+    """A three-member cluster in which a fourth pod cannot be scheduled."""
+    created = World()
+    created.apply(spec(3, storage=DELETE))
+    created.settle()
+    created.kubernetes.nodes.unplaced.add("a-3")
+    yield created
+    created.close()
 
 
 def replicas(world: World) -> int:
@@ -28,41 +28,41 @@ def replicas(world: World) -> int:
 
 
 def with_pod_ahead(world: World) -> None:
-    """a-3 joins and has its volume; a-4, whose pod is asked for, is no member yet."""
+    """Scale up until a-3 is joining and the StatefulSet includes a-4, which is not yet a member."""
     world.apply(spec(5, storage=DELETE))
     go_on_until(world, lambda: replicas(world) == 5)
     assert len(world.roster.members) == 4
 
 
 def rounds(world: World, count: int) -> list[int]:
-    """The replicas that are asked for after each of so many rounds."""
-    seen = []
+    """Reconcile `count` times, and return the StatefulSet's replicas after each."""
+    counts = []
     for _ in range(count):
         world.round()
         world.tick()
-        seen.append(replicas(world))
-    return seen
+        counts.append(replicas(world))
+    return counts
 
 
 @pytest.mark.parametrize("wanted", [3, 7])
-def test_one_that_starts_too_early_goes_and_leaves_its_volume(world: World, wanted: int) -> None:
+def test_pod_that_starts_too_early_is_deleted_but_keeps_its_claim(world: World, wanted: int) -> None:
     with_pod_ahead(world)
     world.apply(spec(7, storage=DELETE))
     assert rounds(world, 10)[-5:] == [4] * 5
     assert world.store.get("Pod", "a-4") is None
-    made = world.store.get(CLAIM, "data-a-4")
-    assert made is not None
+    created = world.store.get(CLAIM, "data-a-4")
+    assert created is not None
     world.kubernetes.nodes.unplaced.clear()
     world.apply(spec(wanted, storage=DELETE))
     world.settle()
     assert len(world.roster.voters) == len(world.store.all("Pod")) == len(world.store.all(CLAIM)) == wanted
     if wanted == 7:
-        assert world.store.get(CLAIM, "data-a-4") == made | {
+        assert world.store.get(CLAIM, "data-a-4") == created | {
             "metadata": (world.store.get(CLAIM, "data-a-4") or {})["metadata"]
         }
 
 
-def test_one_that_starts_just_before_its_member_is_added_is_no_trouble(world: World) -> None:
+def test_pod_that_starts_just_before_member_add_joins_normally(world: World) -> None:
     with_pod_ahead(world)
     world.tick()
     assert "terminated" in state_of(world.store.get("Pod", "a-4"))
@@ -75,7 +75,7 @@ def test_one_that_starts_just_before_its_member_is_added_is_no_trouble(world: Wo
         waiting = [member for member in world.roster.members.values() if not member.started]
         assert len(waiting) <= 1, "one after the other"
     world.settle()
-    assert not [told for told in world.operator.story if "configuration" in told]
+    assert not [event for event in world.operator.story if "configuration" in event]
 
 
 def state_of(pod: Manifest | None) -> Manifest:
@@ -89,15 +89,15 @@ def test_no_early_pod_is_created_for_a_claim_that_has_data_or_is_too_small(world
     labels = {} if recorded else {"externaletcd.io/cluster": "a"}
     metadata = {"name": "data-a-4", "namespace": "ns", "annotations": recorded, "labels": labels}
     resources = {"requests": {"storage": size}}
-    held = {"accessModes": ["ReadWriteOnce"], "resources": resources}
-    world.store.create({"kind": CLAIM, "metadata": metadata, "spec": held, "status": {"phase": "Pending"}})
+    claim_spec = {"accessModes": ["ReadWriteOnce"], "resources": resources}
+    world.store.create({"kind": CLAIM, "metadata": metadata, "spec": claim_spec, "status": {"phase": "Pending"}})
     world.apply(spec(5, storage=DELETE))
     assert max(rounds(world, 20)) == 4
     assert len(world.roster.members) == 4
 
 
 @pytest.mark.parametrize("meanwhile", ["nothing", "paused", "restart"])
-def test_its_volume_goes_when_nobody_wants_it_any_more(world: World, meanwhile: str) -> None:
+def test_early_claim_is_deleted_when_scale_up_is_canceled(world: World, meanwhile: str) -> None:
     with_pod_ahead(world)
     world.tick()
     assert world.store.get(CLAIM, "data-a-4") is not None

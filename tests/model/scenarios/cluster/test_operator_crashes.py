@@ -1,6 +1,6 @@
-"""The operator may die at any write, and at every one, of whatever it does to an etcd that holds data.
+"""Every operation on a cluster with data survives an operator crash at any write.
 
-Rebuilds, restores and rotations have tests of their own for that, as other things must hold in the middle of them.
+Quorum recovery, restores and CA rotation have separate crash tests, because they have additional invariants.
 """
 
 from collections.abc import Callable
@@ -19,7 +19,7 @@ Change = Callable[[World], None]
 
 @dataclass(frozen=True)
 class Story:
-    """What is changed, or what goes wrong, of a cluster at rest with that spec; `least` writes follow from it."""
+    """A change or fault in a steady cluster with the given spec, which causes at least `min_writes` writes."""
 
     change: Change
     least: int = 4
@@ -27,7 +27,7 @@ class Story:
 
 
 def fill(world: World) -> None:
-    """Keys take more than the quota, and the members say so."""
+    """Exceed the backend quota, so that the members raise NOSPACE."""
     leader = next(iter(world.etcd.leaders.values()))
     world.etcd.append(leader, f"fill {leader.quota + 2**20}")
     assert not world.write()
@@ -39,15 +39,14 @@ def fill_and_give_room(world: World) -> None:
 
 
 def fill_and_empty(world: World) -> None:
-    """All is deleted again, and the history compacted."""
     fill(world)
     world.etcd.append(next(iter(world.etcd.leaders.values())), "compact")
 
 
 def differ(world: World) -> None:
-    """A follower's keys are others than those of the rest, and etcd finds out."""
+    """Make a follower's keys diverge, and raise the CORRUPT alarm."""
     (leader,) = world.etcd.leaders.values()
-    wrong = next(each for each in world.etcd.processes.values() if each is not leader)
+    wrong = next(process for process in world.etcd.processes.values() if process is not leader)
     wrong.data.differs = True
     world.etcd.append(leader, f"alarm CORRUPT {wrong.data.member_id}")
 
@@ -63,22 +62,22 @@ def upgrade_twice(world: World) -> None:
 
 
 def turn_back(world: World) -> None:
-    """An upgrade is taken back when one member runs it."""
+    """Revert an upgrade as soon as one member runs the new version."""
     upgrade("3.7.3")(world)
-    while not any(each.version == "3.7.3" for each in world.etcd.processes.values()):
+    while not any(process.version == "3.7.3" for process in world.etcd.processes.values()):
         world.round()
         world.tick()
     upgrade("3.6.16")(world)
 
 
 def adopt(world: World) -> None:
-    """It is deleted, and applied again over its volumes, larger than it was."""
+    """Delete the EtcdCluster, and recreate it with more members on the retained volumes."""
     world.delete("EtcdCluster", "a")
     world.apply(spec(5, tls=True))
 
 
 def let_old_data_go(world: World) -> None:
-    """A member whose data could not be read was replaced, beside that; now it may go."""
+    """Replace a corrupt member on its volume, then end the retention of its old directory."""
     world.spoil("a-1")
     world.settle()
     assert has_directories(world) == 4
@@ -106,7 +105,7 @@ STORIES = {
 
 
 def check(world: World, recorded: str) -> None:
-    """All is well in the end, and it is the same etcd."""
+    """Assert that the cluster becomes healthy and keeps its cluster ID."""
     world.settle()
     assert not world.damaged
     assert world.recorded == recorded
@@ -118,7 +117,7 @@ IN_MEMORY: dict[str, Change] = {
     "restart": lambda world: world.apply(spec(3, storage=MEMORY, options={"snapshotCount": 5})),
 }
 
-#: Of these a single death at every write is tried by tests of their own.
+#: Separate tests inject a single fault at each write of these scenarios.
 OTHERS = {
     **{f"in memory, {name}": Story(change, spec={"storage": MEMORY}) for name, change in IN_MEMORY.items()},
     "lost node": Story(lambda world: world.lose_node("a-1")),
@@ -128,37 +127,37 @@ OTHERS = {
 
 
 @pytest.mark.parametrize("name", [*STORIES, *OTHERS])
-def test_the_operator_may_die_after_every_single_write(name: str) -> None:
-    """One world in which it dies after each: nothing is remembered between any two."""
-    story = {**STORIES, **OTHERS}[name]
-    world = settled(**story.spec)
+def test_operation_survives_a_crash_after_every_write(name: str) -> None:
+    """The operator keeps no in-memory state from one write to the next."""
+    scenario = {**STORIES, **OTHERS}[name]
+    world = settled(**scenario.spec)
     recorded, writes, quiet = world.recorded, 0, 0
-    story.change(world)
+    scenario.change(world)
     while quiet < 20:
         wrote = len(world.round({1: "crash after"}))
         writes, quiet = writes + wrote, 0 if wrote else quiet + 1
         world.tick()
-    assert writes >= story.least
+    assert writes >= scenario.least
     check(world, recorded)
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("fault", ["crash after", "between"])
 @pytest.mark.parametrize("name", STORIES)
-def test_a_change_may_be_cut_short_at_any_write(fault: Fault, name: str) -> None:
-    """One world for each write that is to meet the fault, until there is no further write at which to die.
+def test_operation_survives_a_fault_at_any_write(fault: Fault, name: str) -> None:
+    """Run the scenario once for each write, with the fault at that write.
 
-    To die before a write is to die after the one before it.
+    "crash before" is omitted because it is equivalent to a crash after the previous write.
     """
-    story = STORIES[name]
+    scenario = STORIES[name]
     for nth in writes_to_meet(fault):
-        world = settled(**story.spec)
+        world = settled(**scenario.spec)
         recorded = world.recorded
-        story.change(world)
+        scenario.change(world)
         reached = die_at(world, nth, fault)
         check(world, recorded)
         if not reached:
-            assert nth > story.least
+            assert nth > scenario.least
             return
     raise AssertionError("never comes to rest")
 
@@ -166,7 +165,7 @@ def test_a_change_may_be_cut_short_at_any_write(fault: Fault, name: str) -> None
 @pytest.mark.sampled(every=8)
 @pytest.mark.parametrize("fault", ["crash after", "fail before", "fail after", "between"])
 @pytest.mark.parametrize("story", ["founding", "adopting"])
-def test_the_operator_may_die_at_any_write_of_a_beginning(fault: Fault, story: str) -> None:
+def test_bootstrap_and_adoption_survive_a_fault_at_any_write(fault: Fault, story: str) -> None:
     for nth in writes_to_meet(fault):
         world = World()
         world.apply(spec(3, tls=True))
@@ -187,14 +186,14 @@ def test_the_operator_may_die_at_any_write_of_a_beginning(fault: Fault, story: s
 @pytest.mark.slow
 @pytest.mark.parametrize("fault", ["crash after", "between"])
 @pytest.mark.parametrize("story", IN_MEMORY)
-def test_a_change_of_members_in_memory_may_be_cut_short_at_any_write(fault: Fault, story: str) -> None:
+def test_in_memory_replacement_survives_a_fault_at_any_write(fault: Fault, story: str) -> None:
     for nth in writes_to_meet(fault):
         world = settled(storage=MEMORY)
-        before, kept = world.recorded, set(world.acknowledged)
+        before, writes = world.recorded, set(world.acknowledged)
         IN_MEMORY[story](world)
         reached = die_at(world, nth, fault)
         check(world, before)
-        assert kept < world.acknowledged
+        assert writes < world.acknowledged
         assert not world.store.all(CLAIM)
         if not reached:
             assert nth > 4

@@ -1,4 +1,4 @@
-"""A change whose pods the API server does not take, on a cluster that serves."""
+"""The API server rejects a new pod template for a running cluster."""
 
 from collections.abc import Iterator
 from unittest import mock
@@ -16,11 +16,11 @@ LIMIT = {"memory": "1Gi"}
 
 @pytest.fixture
 def world() -> Iterator[World]:
-    made = World()
-    made.apply(EtcdClusterSpec())
-    made.settle()
-    yield made
-    made.close()
+    created = World()
+    created.apply(EtcdClusterSpec())
+    created.settle()
+    yield created
+    created.close()
 
 
 def live(world: World, seconds: int) -> None:
@@ -29,17 +29,17 @@ def live(world: World, seconds: int) -> None:
         world.tick()
 
 
-def test_members_are_healed_while_the_api_server_refuses_what_the_user_wants(world: World) -> None:
+def test_member_is_replaced_while_the_pod_template_is_rejected(world: World) -> None:
     apply = StoreKube.apply
 
-    async def judging(kube: StoreKube, manifest: Manifest, *, dry_run: bool = False) -> Manifest:
+    async def validating_apply(kube: StoreKube, manifest: Manifest, *, dry_run: bool = False) -> Manifest:
         if manifest["kind"] == "StatefulSet":
             resources = manifest["spec"]["template"]["spec"]["containers"][0]["resources"]
             if resources.get("limits") == LIMIT:
                 raise Invalid(status=422, reason="Invalid", message="must be less than or equal to memory limit")
         return await apply(kube, manifest, dry_run=dry_run)
 
-    with mock.patch.object(StoreKube, "apply", judging):
+    with mock.patch.object(StoreKube, "apply", validating_apply):
         world.apply(EtcdClusterSpec.model_validate({"resources": {"requests": {"memory": "2Gi"}, "limits": LIMIT}}))
         live(world, 10)
         assert world.told("InvalidSpec")

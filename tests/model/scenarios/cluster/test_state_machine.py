@@ -1,8 +1,8 @@
-"""Whatever happens, in whatever order: no acknowledged write is lost, nothing is founded twice, and all ends well.
+"""In random histories, no acknowledged write is lost, no cluster bootstraps twice, and the cluster converges.
 
-Hypothesis lets users, stray hands, disks, nodes and the operator's own death interleave with the operator's writes;
-`World.check` holds the invariants after every step. When it all stops, the cluster must come to rest: healthy, with
-its data, and with an operator that writes nothing any more.
+Hypothesis interleaves the operator's writes with user actions, drift, disk and node failures, and operator crashes.
+`World.check` asserts the invariants after every step. At the end, the cluster must be healthy and have its data,
+and the operator must stop writing.
 """
 
 from typing import Any, ClassVar
@@ -23,7 +23,7 @@ FAULTS = st.sampled_from(list(Fault.__args__))  # type: ignore[attr-defined]
 SECRETS = st.sampled_from(["a-peer-ca", "a-client-ca", "a-peer", "a-server", "a-client"])
 PROPAGATIONS = st.sampled_from(list(Propagation.__args__))  # type: ignore[attr-defined]
 
-#: What users write into the spec: each a change that applies at once, waits, starts over, or is refused.
+#: Spec changes. Each applies immediately, waits, restarts the bootstrap, or is rejected.
 EDITS: dict[str, dict[str, Any]] = {
     "grow": {"members": 5},
     "shrink": {"members": 1},
@@ -47,7 +47,7 @@ EDITS: dict[str, dict[str, Any]] = {
     "resume": {"paused": False},
 }
 
-#: What a stray hand does to objects.
+#: External changes to managed objects, as (kind, name, merge patch).
 STRAY: dict[str, tuple[str, str, dict[str, Any]]] = {
     "scale down": ("StatefulSet", "a", {"spec": {"replicas": 0}}),
     "scale up": ("StatefulSet", "a", {"spec": {"replicas": 5}}),
@@ -68,9 +68,9 @@ STRAY: dict[str, tuple[str, str, dict[str, Any]]] = {
 
 
 class ClusterMachine(RuleBasedStateMachine):
-    """One EtcdCluster and all that can befall it."""
+    """Applies random actions and faults to one EtcdCluster."""
 
-    #: What its users say of its storage, and the fewest members that it may have.
+    #: The cluster's `spec.storage` and its minimum size.
     storage: ClassVar[dict[str, Any]] = {}
     fewest = 1
 
@@ -178,7 +178,7 @@ class ClusterMachine(RuleBasedStateMachine):
     def a_claim_is_deleted_by_a_stray_hand(self, pod: str) -> None:
         self.world.lose_claim(pod)
 
-    @precondition(lambda self: not self.storage)  # what is in memory there is no member's any more, in the same pod
+    @precondition(lambda self: not self.storage)  # A node failure would erase in-memory data but keep the pod.
     @rule(node=st.sampled_from(MACHINES[:4]), up=st.booleans())
     def a_node_dies_or_comes_back(self, node: str, up: bool) -> None:
         (self.world.kubernetes.recover_node if up else self.world.kubernetes.fail_node)(node)
@@ -200,8 +200,8 @@ class ClusterMachine(RuleBasedStateMachine):
     @rule(side=st.sampled_from(["peer", "client"]))
     def a_rotation_is_asked_for(self, side: str) -> None:
         self.asked += 1
-        asked = {f"externaletcd.io/rotate-{side}": str(self.asked)}
-        self.world.edit("EtcdCluster", "a", {"metadata": {"annotations": asked}})
+        request = {f"externaletcd.io/rotate-{side}": str(self.asked)}
+        self.world.edit("EtcdCluster", "a", {"metadata": {"annotations": request}})
 
     @precondition(lambda self: self.world.cluster is not None)
     @rule()
@@ -268,7 +268,7 @@ class ClusterMachine(RuleBasedStateMachine):
         self.world.check()
 
     def _mend_spec(self) -> None:
-        """A spec that is refused or paused is not expected to work."""
+        """Unpause the cluster and remove invalid options, so that it can converge."""
         self._edit({"paused": False, "options": {"extra": {}}})
 
     def _apply(self, members: int) -> None:
@@ -278,7 +278,7 @@ class ClusterMachine(RuleBasedStateMachine):
         if self.world.cluster is not None and not self.world.cluster["metadata"].get("deletionTimestamp"):
             full = self.world.spec.model_dump(by_alias=True, exclude_none=True, mode="json")
             edited = EtcdClusterSpec.model_validate(_laid_over(full, patch))
-            # The API server refuses all else.
+            # The API server would reject any other edit.
             if edited.storage.size >= self.world.spec.storage.size and edited.members >= self.fewest:
                 self.world.apply(edited)
 
@@ -290,10 +290,10 @@ def _laid_over(base: Any, patch: Any) -> Any:
 
 
 class MemoryMachine(ClusterMachine):
-    """The same with data in memory, which goes with its pods.
+    """A cluster with in-memory data, which is lost with its pods.
 
-    Without volumes, three objects tell that the etcd was founded: here nobody deletes the status as well, nor the
-    EtcdCluster but for its pods.
+    Without volumes, only three objects record the bootstrap. This machine therefore never deletes the status, and
+    never orphans the EtcdCluster's dependents.
     """
 
     storage: ClassVar[dict[str, Any]] = {"medium": "Memory", "size": "512Mi"}
@@ -306,7 +306,7 @@ class MemoryMachine(ClusterMachine):
 
 
 class RestoreMachine(ClusterMachine):
-    """The same with people who make backups and ask for restores and rollbacks, whatever else goes on."""
+    """Adds backups, restores and rollbacks to the random actions."""
 
     @precondition(lambda self: bool(self.world.acknowledged and self.world.etcd.leaders))
     @rule(name=st.sampled_from(["old", "new"]))

@@ -1,4 +1,4 @@
-"""Restores from backups end well whatever dies on the way: the old etcd is there or the restored one, never neither."""
+"""An in-place restore leaves either the old cluster or the restored one, regardless of faults."""
 
 import pytest
 
@@ -10,14 +10,14 @@ from model.simulator.operator import Fault
 from model.simulator.world import World
 
 
-def test_a_restore_brings_the_backup_back_above_all_revisions() -> None:
+def test_restore_serves_backup_data_at_a_higher_revision() -> None:
     world = backed_up()
-    before, old, late = world.recorded, saved(world), world.acknowledged - saved(world)
+    before, old, newer_writes = world.recorded, saved(world), world.acknowledged - saved(world)
     assert old
-    assert late
+    assert newer_writes
     world.ask_restore("one", "old")
     world.settle()
-    check_at(world, "Done", has=old, lacks=late)
+    check_at(world, "Done", has=old, lacks=newer_writes)
     assert world.recorded != before
     assert world.restore["revision"] > 1_000_000_000
     assert all(process.data.revision > 1_000_000_000 for process in world.etcd.processes.values())
@@ -27,24 +27,24 @@ def test_a_restore_brings_the_backup_back_above_all_revisions() -> None:
 
 @pytest.mark.sampled(every=3)
 @pytest.mark.parametrize(("fault", "nth"), [*((fault, 1) for fault in FAULTS), ("crash after", 2)])
-def test_the_operator_may_die_at_any_write_of_a_restore_and_of_its_rollback(fault: Fault, nth: int) -> None:
+def test_restore_and_rollback_survive_a_fault_at_any_write(fault: Fault, nth: int) -> None:
     world = backed_up()
-    late = set(world.acknowledged)
+    newer_writes = set(world.acknowledged)
     world.ask_restore("one", "old")
     stumble(world, fault, nth, rounds=25)
     world.settle()
-    check_at(world, "Done", has=saved(world), lacks=late - saved(world))
+    check_at(world, "Done", has=saved(world), lacks=newer_writes - saved(world))
     highest = max(process.data.revision for process in world.etcd.processes.values())
     world.ask_restore("one", rollback=True)
     stumble(world, fault, nth, rounds=25)
     world.settle()
-    check_at(world, "RolledBack", has=late)
+    check_at(world, "RolledBack", has=newer_writes)
     assert min(process.data.revision for process in world.etcd.processes.values()) > highest + 900_000
     world.close()
 
 
 @pytest.mark.slow
-def test_the_same_old_backup_can_be_restored_again_and_lies_above_all_again() -> None:
+def test_repeated_restore_raises_the_revision_each_time() -> None:
     world = backed_up()
     for name in ("one", "two", "three"):
         highest = max(process.data.revision for process in world.etcd.processes.values())
@@ -55,7 +55,7 @@ def test_the_same_old_backup_can_be_restored_again_and_lies_above_all_again() ->
     world.close()
 
 
-def test_a_request_that_was_carried_out_does_nothing_again() -> None:
+def test_completed_request_is_not_repeated() -> None:
     world = backed_up()
     world.ask_restore("one", "old")
     world.settle()
@@ -69,7 +69,7 @@ def test_a_request_that_was_carried_out_does_nothing_again() -> None:
 
 
 @pytest.mark.parametrize("at", ["Filling", "Stopping"])
-def test_a_restore_can_be_withdrawn_until_the_members_are_switched(at: str) -> None:
+def test_restore_can_be_withdrawn_before_cutover(at: str) -> None:
     world = backed_up(healing={"keepOldData": "Never"})
     before, all_ = world.recorded, set(world.acknowledged)
     world.ask_restore("one", "old")
@@ -86,7 +86,7 @@ def test_a_restore_can_be_withdrawn_until_the_members_are_switched(at: str) -> N
     world.close()
 
 
-def test_a_second_request_takes_the_place_of_the_first() -> None:
+def test_second_request_replaces_the_first() -> None:
     world = backed_up()
     world.back_up("new")
     for _ in range(3):
@@ -100,37 +100,37 @@ def test_a_second_request_takes_the_place_of_the_first() -> None:
     world.close()
 
 
-def test_a_second_restore_that_is_withdrawn_leaves_the_first_its_rollback() -> None:
+def test_first_restore_can_be_rolled_back_after_second_is_withdrawn() -> None:
     world = backed_up()
-    late = set(world.acknowledged)
+    newer_writes = set(world.acknowledged)
     world.ask_restore("one", "old")
     world.settle()
     world.ask_restore("two", "old")
     go_on_until(world, "Stopping")
     world.ask_restore("one", rollback=True)
     world.settle()
-    check_at(world, "RolledBack", has=late)
+    check_at(world, "RolledBack", has=newer_writes)
     world.close()
 
 
 @pytest.mark.sampled(every=3)
 @pytest.mark.parametrize("rounds", [0, 2, *range(5, 10)])
-def test_a_rollback_right_after_a_request_ends_with_the_data_of_before(rounds: int) -> None:
-    """Also in the very round of the switch."""
+def test_early_rollback_keeps_pre_restore_data(rounds: int) -> None:
+    """Includes a rollback requested during the cutover."""
     world = backed_up()
-    late = set(world.acknowledged)
+    newer_writes = set(world.acknowledged)
     world.ask_restore("one", "old")
     for _ in range(rounds):
         world.round()
         world.tick()
     world.ask_restore("one", rollback=True)
     world.settle()
-    check_at(world, "RolledBack", has=late)
+    check_at(world, "RolledBack", has=newer_writes)
     world.close()
 
 
 @pytest.mark.slow
-def test_a_store_that_does_not_answer_holds_up_no_healing() -> None:
+def test_unreachable_store_does_not_block_healing() -> None:
     world = backed_up()
     world.kubernetes.backups.away = True
     world.ask_restore("one", "old")
@@ -154,7 +154,7 @@ def test_a_store_that_does_not_answer_holds_up_no_healing() -> None:
 
 @pytest.mark.sampled(every=3)
 @pytest.mark.parametrize("rounds", [2, 5, 7, 9, 11])
-def test_a_volume_that_is_lost_meanwhile_is_filled_anew(rounds: int) -> None:
+def test_restore_survives_volume_loss(rounds: int) -> None:
     world = backed_up()
     world.ask_restore("one", "old")
     for _ in range(rounds):
@@ -169,7 +169,7 @@ def test_a_volume_that_is_lost_meanwhile_is_filled_anew(rounds: int) -> None:
 @pytest.mark.sampled(every=3)
 @pytest.mark.parametrize("rounds", [0, 4, 8])
 @pytest.mark.parametrize("members", [1, 5])
-def test_a_restore_amid_a_change_of_members_ends_with_those_that_are_wanted(members: int, rounds: int) -> None:
+def test_restore_during_scaling_reaches_the_desired_size(members: int, rounds: int) -> None:
     world = backed_up()
     world.apply(spec(members=members))
     for _ in range(rounds):
@@ -182,7 +182,7 @@ def test_a_restore_amid_a_change_of_members_ends_with_those_that_are_wanted(memb
     world.close()
 
 
-def test_no_member_is_switched_while_one_runs_that_lost_its_label() -> None:
+def test_cutover_waits_for_an_unlabeled_pod_to_stop() -> None:
     world = backed_up()
     world.edit("Pod", "a-2", {"metadata": {"labels": {CLUSTER_LABEL: None}}})
     world.ask_restore("one", "old")
@@ -191,7 +191,7 @@ def test_no_member_is_switched_while_one_runs_that_lost_its_label() -> None:
     world.close()
 
 
-def test_an_etcd_whose_quorum_is_lost_is_rescued_by_a_backup() -> None:
+def test_restore_succeeds_after_quorum_loss() -> None:
     world = backed_up()
     world.lose_claim("a-0")
     world.lose_claim("a-1")
@@ -206,8 +206,8 @@ def test_an_etcd_whose_quorum_is_lost_is_rescued_by_a_backup() -> None:
     world.close()
 
 
-def test_what_the_last_member_has_on_a_volume_that_goes_comes_back_from_a_backup() -> None:
-    """Its pod ends when a person says so, and not before."""
+def test_restore_does_not_stop_the_last_member_on_a_deleted_claim() -> None:
+    """The pod keeps running until a user deletes it."""
     world = backed_up()
     world.lose_claim("a-2", with_pod=False)
     world.lose_claim("a-0")
@@ -224,7 +224,7 @@ def test_what_the_last_member_has_on_a_volume_that_goes_comes_back_from_a_backup
     world.close()
 
 
-def test_a_rebuild_from_one_member_goes_before_a_restore_that_cannot_go_on() -> None:
+def test_quorum_recovery_takes_priority_over_a_stalled_restore() -> None:
     world = backed_up()
     world.kubernetes.backups.away = True
     world.ask_restore("one", "old")
@@ -245,9 +245,9 @@ def test_a_rebuild_from_one_member_goes_before_a_restore_that_cannot_go_on() -> 
     world.close()
 
 
-def test_a_restored_etcd_that_loses_its_quorum_can_be_rolled_back() -> None:
+def test_restored_cluster_without_quorum_can_be_rolled_back() -> None:
     world = backed_up()
-    late = set(world.acknowledged)
+    newer_writes = set(world.acknowledged)
     world.ask_restore("one", "old")
     go_on_until(world, "Starting")
     for pod in ("a-1", "a-2"):
@@ -259,11 +259,11 @@ def test_a_restored_etcd_that_loses_its_quorum_can_be_rolled_back() -> None:
     assert "spec.rollback: true" in world.restore["message"], world.restore
     world.ask_restore("one", rollback=True)
     world.settle()
-    check_at(world, "RolledBack", has=late)
+    check_at(world, "RolledBack", has=newer_writes)
     world.close()
 
 
-def test_a_damaged_backup_is_refused_for_good_and_leaves_nothing_behind() -> None:
+def test_damaged_backup_fails_and_leaves_no_staged_data() -> None:
     world = backed_up()
     before = world.recorded
     world.kubernetes.backups.broken.add("old")
@@ -278,16 +278,16 @@ def test_a_damaged_backup_is_refused_for_good_and_leaves_nothing_behind() -> Non
 @pytest.mark.sampled(every=3)
 @pytest.mark.parametrize("kind", ["ConfigMap", "StatefulSet", "both", "EtcdCluster"])
 @pytest.mark.parametrize("rounds", range(1, 5))
-def test_objects_that_are_lost_in_the_midst_of_a_switch_leave_one_etcd_or_the_other(kind: str, rounds: int) -> None:
+def test_data_survives_object_deletion_during_cutover(kind: str, rounds: int) -> None:
     world = backed_up()
     world.ask_restore("one", "old")
     go_on_until(world, "Stopping")
     for _ in range(rounds):
         world.round()
         world.tick()
-    for each, name in (("ConfigMap", "a-config"), ("StatefulSet", "a"), ("EtcdCluster", "a")):
-        if (kind in (each, "both") and each != "EtcdCluster") or kind == each:
-            world.delete(each, name)
+    for object_kind, name in (("ConfigMap", "a-config"), ("StatefulSet", "a"), ("EtcdCluster", "a")):
+        if (kind in (object_kind, "both") and object_kind != "EtcdCluster") or kind == object_kind:
+            world.delete(object_kind, name)
     for _ in range(10):
         world.tick()
     if world.cluster is None:
@@ -300,32 +300,32 @@ def test_objects_that_are_lost_in_the_midst_of_a_switch_leave_one_etcd_or_the_ot
 def data_of_before(world: World, member: str) -> list[Data]:
     volume = world.kubernetes.volume_of(member)
     assert volume is not None
-    return [each for each in volume.directories.values() if hex_id(each.cluster_id) != world.recorded]
+    return [data for data in volume.directories.values() if hex_id(data.cluster_id) != world.recorded]
 
 
 def spoil(world: World, *members: str) -> None:
-    """The data that these had before the restore cannot be read any more."""
+    """Make the members' pre-restore data unreadable."""
     for member in members:
         world.kubernetes.backups.spoiled += data_of_before(world, member)
 
 
-def test_a_rollback_takes_what_another_member_had_where_the_first_data_cannot_be_read() -> None:
+def test_rollback_falls_back_to_a_member_with_readable_data() -> None:
     world = backed_up()
-    late = set(world.acknowledged)
+    newer_writes = set(world.acknowledged)
     world.ask_restore("one", "old")
     world.settle()
     spoil(world, "a-0", "a-1")
     world.ask_restore("one", rollback=True)
     world.settle()
-    check_at(world, "RolledBack", has=late)
+    check_at(world, "RolledBack", has=newer_writes)
     assert "its last writes may be missing" in world.restore["message"]
     assert "its database cannot be opened" in world.restore["message"]
     world.close()
 
 
-def test_a_rollback_has_what_a_quorum_acknowledged_after_another_member_had_stopped() -> None:
+def test_rollback_includes_writes_acknowledged_during_shutdown() -> None:
     world = backed_up()
-    late = set(world.acknowledged)
+    newer_writes = set(world.acknowledged)
     world.ask_restore("one", "old")
     world.settle()
     for member in ("a-1", "a-2"):
@@ -333,12 +333,12 @@ def test_a_rollback_has_what_a_quorum_acknowledged_after_another_member_had_stop
         old.log.append((old.term, "put last"))
     world.ask_restore("one", rollback=True)
     world.settle()
-    check_at(world, "RolledBack", has={*late, "last"})
+    check_at(world, "RolledBack", has={*newer_writes, "last"})
     assert "may be missing" not in world.restore["message"]
     world.close()
 
 
-def test_a_rollback_whose_data_nobody_can_read_ends_and_changes_nothing() -> None:
+def test_rollback_without_readable_data_fails_and_changes_nothing() -> None:
     world = backed_up()
     world.ask_restore("one", "old")
     world.settle()
@@ -355,9 +355,9 @@ def test_a_rollback_whose_data_nobody_can_read_ends_and_changes_nothing() -> Non
 
 
 @pytest.mark.parametrize("way_back", [True, False])
-def test_volumes_that_go_with_their_members_stay_while_a_restore_can_be_rolled_back(way_back: bool) -> None:
+def test_scale_down_keeps_volumes_while_rollback_is_possible(way_back: bool) -> None:
     world = backed_up(storage={"deletionPolicy": "Delete"})
-    late = set(world.acknowledged)
+    newer_writes = set(world.acknowledged)
     world.ask_restore("one", "old")
     world.settle()
     world.apply(spec(members=1, storage={"deletionPolicy": "Delete"}))
@@ -365,10 +365,10 @@ def test_volumes_that_go_with_their_members_stay_while_a_restore_can_be_rolled_b
     assert len(world.roster.voters) == 1
     assert directories(world) == [2, 2, 2]
     if way_back:
-        spoil(world, "a-0")  # so that it has to come from a member that is none any more
+        spoil(world, "a-0")  # Force the rollback to use a removed member's data.
         world.ask_restore("one", rollback=True)
         world.settle()
-        check_at(world, "RolledBack", has=late)
+        check_at(world, "RolledBack", has=newer_writes)
         assert world.roster.voters
     world.tick(8 * 24 * 3600)
     world.settle()

@@ -1,4 +1,4 @@
-"""An etcd that is to begin with a backup: what it waits for, and what goes before the backup."""
+"""Bootstrapping a new cluster from a backup."""
 
 import pytest
 
@@ -12,13 +12,13 @@ def from_backup(name: str) -> dict[str, object]:
 
 
 @pytest.mark.parametrize("fault", ["crash after", "fail before"])
-def test_an_etcd_begins_with_a_backup_once_it_can_be_read(fault: Fault) -> None:
+def test_bootstrap_succeeds_after_backup_name_is_corrected(fault: Fault) -> None:
     world = backed_up()
-    kept = world.kubernetes.backups.kept
+    backups = world.kubernetes.backups.kept
     old = saved(world)
     world.close()
     world = World()
-    world.kubernetes.backups.kept = kept
+    world.kubernetes.backups.kept = backups
     world.apply(spec(bootstrap=from_backup("typo")))
     for _ in range(20):
         world.round()
@@ -34,7 +34,7 @@ def test_an_etcd_begins_with_a_backup_once_it_can_be_read(fault: Fault) -> None:
     world.close()
 
 
-def test_an_etcd_begins_with_a_backup_that_reaches_its_store_later() -> None:
+def test_bootstrap_retries_until_backup_is_in_the_store() -> None:
     other = backed_up()
     backup, old = other.kubernetes.backups.kept["old"], saved(other)
     other.close()
@@ -53,16 +53,16 @@ def test_an_etcd_begins_with_a_backup_that_reaches_its_store_later() -> None:
 
 def condition(world: World, type_: str) -> tuple[str, str]:
     assert world.cluster is not None
-    found = next(each for each in world.cluster["status"]["conditions"] if each["type"] == type_)
-    return found["status"], found["reason"]
+    match = next(entry for entry in world.cluster["status"]["conditions"] if entry["type"] == type_)
+    return match["status"], match["reason"]
 
 
-def test_an_etcd_waits_for_the_backup_that_it_is_to_begin_with_and_goes_on_by_itself() -> None:
+def test_bootstrap_waits_for_referenced_backup_to_complete() -> None:
     world = backed_up()
-    kept, old = world.kubernetes.backups.kept, saved(world)
+    backups, old = world.kubernetes.backups.kept, saved(world)
     world.close()
     world = World()
-    world.kubernetes.backups.kept = kept
+    world.kubernetes.backups.kept = backups
     world.apply(spec(bootstrap={"from": {"backupRef": {"name": "old"}}}))
     failed = {"type": "Failed", "status": "True", "reason": "Failed", "message": "no such bucket"}
     stages: list[tuple[dict[str, object] | None, str, tuple[str, str]]] = [
@@ -87,7 +87,7 @@ def test_an_etcd_waits_for_the_backup_that_it_is_to_begin_with_and_goes_on_by_it
         assert condition(world, "Degraded") == degraded
         assert not world.etcd.processes
         assert world.operator.followers("EtcdBackup", "old") == [KEY]
-    world.tell_backup("old", state="Complete", revision=kept["old"].revision)
+    world.tell_backup("old", state="Complete", revision=backups["old"].revision)
     world.settle()
     check_at(world, "Done", has=old)
     assert not world.operator.followers("EtcdBackup", "old")
@@ -95,7 +95,7 @@ def test_an_etcd_waits_for_the_backup_that_it_is_to_begin_with_and_goes_on_by_it
 
 
 def applied_again(world: World, **more: object) -> None:
-    """The EtcdCluster is deleted, its volumes stay, and another one of the name is applied."""
+    """Delete the EtcdCluster, keep its volumes, and create another with the same name."""
     world.delete("EtcdCluster", "a")
     for _ in range(10):
         world.round()
@@ -105,10 +105,10 @@ def applied_again(world: World, **more: object) -> None:
 
 
 def warnings(world: World) -> int:
-    return sum(told.startswith("Warning BackupNotRestored") for told in world.operator.story)
+    return sum(event.startswith("Warning BackupNotRestored") for event in world.operator.story)
 
 
-def test_kept_volumes_go_before_a_backup_and_that_is_told_with_what_to_do() -> None:
+def test_retained_volumes_override_bootstrap_backup_with_a_warning() -> None:
     world = backed_up()
     now, late = world.recorded, set(world.acknowledged)
     applied_again(world, bootstrap=from_backup("old"))
@@ -125,12 +125,12 @@ def test_kept_volumes_go_before_a_backup_and_that_is_told_with_what_to_do() -> N
     world.close()
 
 
-def test_an_etcd_that_began_with_a_backup_goes_on_and_only_another_one_is_told_as_not_restored() -> None:
+def test_recreated_cluster_warns_only_about_a_different_backup() -> None:
     world = backed_up()
-    kept = world.kubernetes.backups.kept
+    backups = world.kubernetes.backups.kept
     world.close()
     world = World()
-    world.kubernetes.backups.kept = kept
+    world.kubernetes.backups.kept = backups
     world.apply(spec(bootstrap=from_backup("old")))
     world.settle()
     applied_again(world, bootstrap=from_backup("old"))

@@ -1,4 +1,4 @@
-"""A quorum that is lost for good: nothing happens by itself, and a rebuild ends well whatever dies on the way."""
+"""Quorum recovery starts only on request, and completes despite crashes."""
 
 from collections.abc import Callable
 
@@ -25,14 +25,14 @@ def lose_volumes(world: World) -> None:
 
 
 def lose_nodes(world: World) -> None:
-    """Two of three members find no place; their volumes, and what they have voted for, are still there."""
+    """Make two of three members unschedulable. Their volumes and Raft state remain."""
     world.kubernetes.nodes.unplaced |= {"a-0", "a-1"}
     world.delete("Pod", "a-0")
     world.delete("Pod", "a-1")
 
 
 def lost(lose: Callable[[World], None]) -> World:
-    """A cluster whose quorum is lost, and told as lost."""
+    """Return a cluster whose status reports a lost quorum."""
     world = World()
     world.apply(spec())
     world.settle()
@@ -43,7 +43,7 @@ def lost(lose: Callable[[World], None]) -> World:
 
 
 def forgetful(world: World) -> set[str]:
-    """What the member that is left has in its log; it was killed before it noted that the last of it is committed."""
+    """Simulate a-2 crashing before it stored its last commit index, and return the writes in its log."""
     data = world.etcd.processes["a-2"].data
     data.commit -= 1
     return puts(data)
@@ -54,12 +54,11 @@ def puts(data: Data) -> set[str]:
     return {entry for entry in data.entries if entry.startswith("put ")}
 
 
-def check_kept(world: World, kept: set[str]) -> None:
-    """Every member has it."""
-    assert any(entry.startswith("put ") for entry in kept)
+def check_kept(world: World, writes: set[str]) -> None:
+    assert any(entry.startswith("put ") for entry in writes)
     assert len(world.etcd.processes) == 3
     for process in world.etcd.processes.values():
-        assert process.data.entries >= kept
+        assert process.data.entries >= writes
 
 
 def ask(world: World) -> None:
@@ -67,7 +66,7 @@ def ask(world: World) -> None:
 
 
 @pytest.mark.parametrize("lose", [lose_volumes, lose_nodes])
-def test_nothing_is_rebuilt_by_itself(lose: Callable[[World], None]) -> None:
+def test_recovery_does_not_start_automatically(lose: Callable[[World], None]) -> None:
     world = lost(lose)
     world.operator.restart()
     for _ in range(30):
@@ -79,15 +78,15 @@ def test_nothing_is_rebuilt_by_itself(lose: Callable[[World], None]) -> None:
 
 
 @pytest.mark.parametrize("lose", [lose_volumes, lose_nodes])
-def test_a_rebuild_keeps_what_the_member_has_and_happens_once(lose: Callable[[World], None]) -> None:
+def test_recovery_keeps_surviving_writes_and_runs_once(lose: Callable[[World], None]) -> None:
     world = lost(lose)
-    before, kept = world.recorded, forgetful(world)
+    before, writes = world.recorded, forgetful(world)
     ask(world)
     go_on_until(world, lambda: bool(world.forced))
     world.settle()
     assert world.recorded != before
     assert all(10**9 < process.data.revision < 10**14 for process in world.etcd.processes.values())
-    check_kept(world, kept)
+    check_kept(world, writes)
     assert len(set(world.forced)) == 1
     times = len(world.forced)
     lose(world)
@@ -103,38 +102,38 @@ def test_a_rebuild_keeps_what_the_member_has_and_happens_once(lose: Callable[[Wo
 @pytest.mark.sampled(every=5)
 @pytest.mark.parametrize("nth", [1, 2])
 @pytest.mark.parametrize("fault", FAULTS)
-def test_the_operator_may_die_at_any_write_of_a_rebuild(fault: Fault, nth: int) -> None:
-    """Every other round dies at its first write, or at its second."""
+def test_recovery_survives_a_fault_at_any_write(fault: Fault, nth: int) -> None:
+    """Every other reconcile has a fault at its first or second write."""
     world = lost(lose_volumes)
-    before, kept = world.recorded, forgetful(world)
+    before, writes = world.recorded, forgetful(world)
     ask(world)
     stumble(world, fault, nth, rounds=60)
     world.settle()
     assert world.recorded != before
     assert len(set(world.forced)) == 1
-    check_kept(world, kept)
+    check_kept(world, writes)
     world.close()
 
 
 @pytest.mark.sampled(every=7)
 @pytest.mark.parametrize("fault", ["crash before", "crash after"])
 @pytest.mark.parametrize("back", range(1, 12))
-def test_old_members_that_come_back_in_the_middle_never_form_the_old_quorum(fault: Fault, back: int) -> None:
-    """They still have their data; whatever they find, they are members of what is there, or new ones."""
+def test_members_returning_during_recovery_do_not_form_a_second_quorum(fault: Fault, back: int) -> None:
+    """The old members still have their data. They must either belong to the current cluster or be replaced."""
     world = lost(lose_nodes)
-    before, kept = world.recorded, forgetful(world)
+    before, writes = world.recorded, forgetful(world)
     ask(world)
     stumble(world, fault, 1, rounds=back)
     world.kubernetes.nodes.unplaced.clear()
     stumble(world, fault, 1, rounds=10)
     world.settle()
     assert (world.recorded != before) == bool(world.forced)
-    check_kept(world, kept)
+    check_kept(world, writes)
     world.close()
 
 
 def stumble(world: World, fault: Fault, nth: int, *, rounds: int) -> None:
-    """Let every other round of the operator meet a fault at its nth write."""
+    """Inject the fault at the nth write of every other reconcile."""
     for _ in range(rounds):
         world.round({nth: fault})
         world.tick()
@@ -143,7 +142,7 @@ def stumble(world: World, fault: Fault, nth: int, *, rounds: int) -> None:
 
 
 def turned_to_another() -> World:
-    """A rebuild whose pod finds no place, so that another member is named."""
+    """Start a recovery whose pod is unschedulable, then select another member."""
     world = lost(lose_nodes)
     world.kubernetes.nodes.unplaced.add("a-2-recovery")
     ask(world)
@@ -153,7 +152,7 @@ def turned_to_another() -> World:
     return world
 
 
-def test_another_member_may_be_named_when_the_first_one_cannot_be_made_the_only_one() -> None:
+def test_stuck_recovery_can_switch_to_another_member() -> None:
     world = turned_to_another()
     world.kubernetes.nodes.unplaced.clear()
     world.settle()
@@ -162,8 +161,8 @@ def test_another_member_may_be_named_when_the_first_one_cannot_be_made_the_only_
     world.close()
 
 
-def test_what_was_taken_apart_cannot_be_taken_back() -> None:
-    """The roster and the volumes' marks know of one member alone: the others would never start again."""
+def test_recovery_cannot_be_canceled_after_members_are_dropped() -> None:
+    """The member records and claim annotations list only one member, so the others could never start again."""
     world = turned_to_another()
     world.apply(spec())
     world.kubernetes.nodes.unplaced.clear()
@@ -173,10 +172,10 @@ def test_what_was_taken_apart_cannot_be_taken_back() -> None:
     world.close()
 
 
-def test_members_that_a_rebuild_left_out_stay_out_where_its_objects_are_lost() -> None:
-    """What they have on their volumes is an older state of the same etcd, under identities that it has removed."""
+def test_dropped_members_stay_removed_after_objects_are_deleted() -> None:
+    """Their volumes hold an older state of the same cluster, under removed member IDs."""
     world = lost(lose_nodes)
-    kept = forgetful(world)
+    writes = forgetful(world)
     ask(world)
     go_on_until(world, lambda: "Rebuilt" in world.recovery())
     for _ in range(3):
@@ -186,16 +185,16 @@ def test_members_that_a_rebuild_left_out_stay_out_where_its_objects_are_lost() -
     world.delete("StatefulSet", "a")
     world.kubernetes.nodes.unplaced.clear()
     world.settle()
-    check_kept(world, kept)
+    check_kept(world, writes)
     world.close()
 
 
-def test_what_a_rebuild_keeps_aside_outlives_larger_volumes_for_as_long_as_asked() -> None:
-    def asked(**more: object) -> EtcdClusterSpec:
+def test_data_retained_by_recovery_delays_volume_replacement() -> None:
+    def expanded_spec(**more: object) -> EtcdClusterSpec:
         never = {"healing": {"keepOldData": "Never"}, "storage": {"size": "20Gi"}}
         return EtcdClusterSpec.model_validate({"members": 3, "tls": TLS_OFF, **never, **more})
 
-    def kept(world: World) -> list[int]:
+    def directory_counts(world: World) -> list[int]:
         return sorted(len(volume.directories) for volume in world.kubernetes.nodes.volumes.values())
 
     world = lost(lose_nodes)
@@ -203,17 +202,17 @@ def test_what_a_rebuild_keeps_aside_outlives_larger_volumes_for_as_long_as_asked
     go_on_until(world, lambda: bool(world.forced))
     world.kubernetes.nodes.unplaced.clear()
     world.settle()
-    assert kept(world) == [2, 2, 2]
+    assert directory_counts(world) == [2, 2, 2]
     world.store.expandable = False
-    world.apply(asked())
+    world.apply(expanded_spec())
     for _ in range(60):
         world.round()
         world.tick(2)
-    assert kept(world) == [2, 2, 2]
+    assert directory_counts(world) == [2, 2, 2]
     assert world.told("VolumesNotGrown")
-    world.apply(asked(healing={"keepOldData": "0s"}))
+    world.apply(expanded_spec(healing={"keepOldData": "0s"}))
     world.settle()
-    assert kept(world) == [1, 1, 1]
+    assert directory_counts(world) == [1, 1, 1]
     world.close()
 
 
@@ -223,9 +222,9 @@ def of_five(world: World, member: str, **recovery: object) -> None:
 
 
 def two_left_of_five() -> tuple[World, Data, set[str]]:
-    """A world, the data of a-4, which has the last write that was acknowledged, and what is in its log.
+    """Lose three of five members, and return the world, the data of a-4, and the writes in its log.
 
-    It has not heard of that yet: by its answers it is no further than a-3.
+    Only a-4 still has the last acknowledged write, but it reports the same commit index as a-3.
     """
     world = World()
     world.apply(EtcdClusterSpec.model_validate({"members": 5, "tls": TLS_OFF}))
@@ -235,41 +234,42 @@ def two_left_of_five() -> tuple[World, Data, set[str]]:
     assert world.write()
     behind.lagging = False
     ahead.data.commit = behind.data.commit
-    kept = puts(ahead.data)
-    assert kept > puts(behind.data)
+    writes = puts(ahead.data)
+    assert writes > puts(behind.data)
     for member in ("a-0", "a-1", "a-2"):
         world.lose_claim(member)
     go_on_until(world, lambda: "quorumLost" in (world.cluster or {})["status"])
-    return world, ahead.data, kept
+    return world, ahead.data, writes
 
 
-def check_all_kept(world: World, ahead: Data, kept: set[str]) -> None:
+def check_all_kept(world: World, ahead: Data, writes: set[str]) -> None:
     world.settle()
     assert set(world.forced) == {ahead.member_id}
     assert len(world.etcd.processes) == 5
-    assert all(process.data.entries >= kept for process in world.etcd.processes.values())
+    assert all(process.data.entries >= writes for process in world.etcd.processes.values())
     assert not world.told("RecoveryRefused")
     world.close()
 
 
 def progress(world: World) -> str:
-    """What is told of what is under way."""
-    conditions = {each["type"]: each["message"] for each in (world.cluster or {})["status"]["conditions"]}
+    conditions = {
+        condition["type"]: condition["message"] for condition in (world.cluster or {})["status"]["conditions"]
+    }
     return str(conditions["Progressing"])
 
 
 @pytest.mark.sampled(every=3)
 @pytest.mark.parametrize("fault", [None, *FAULTS])
-def test_of_several_members_that_are_left_the_log_that_goes_furthest_is_taken(fault: Fault | None) -> None:
-    world, ahead, kept = two_left_of_five()
+def test_recovery_uses_the_most_recent_log(fault: Fault | None) -> None:
+    world, ahead, writes = two_left_of_five()
     of_five(world, "a-3")
     if fault is not None:
         stumble(world, fault, 1, rounds=60)
-    check_all_kept(world, ahead, kept)
+    check_all_kept(world, ahead, writes)
 
 
-def test_a_log_that_cannot_be_read_is_not_taken_for_the_shorter_one() -> None:
-    world, ahead, kept = two_left_of_five()
+def test_unreadable_log_blocks_recovery() -> None:
+    world, ahead, writes = two_left_of_five()
     ahead.unreadable = True
     of_five(world, "a-3")
     for _ in range(30):
@@ -278,10 +278,10 @@ def test_a_log_that_cannot_be_read_is_not_taken_for_the_shorter_one() -> None:
     assert "the log of a-4 cannot be read" in progress(world)
     assert not world.forced
     ahead.unreadable = False
-    check_all_kept(world, ahead, kept)
+    check_all_kept(world, ahead, writes)
 
 
-def test_the_named_member_is_taken_after_all_where_the_better_one_is_of_no_use() -> None:
+def test_accept_data_loss_uses_the_named_member_if_the_best_is_stuck() -> None:
     world, ahead, _ = two_left_of_five()
     of_five(world, "a-3")
     go_on_until(world, lambda: "Forcing" in world.recovery())
@@ -297,7 +297,7 @@ def test_the_named_member_is_taken_after_all_where_the_better_one_is_of_no_use()
     world.close()
 
 
-def test_a_machine_that_dies_while_a_log_is_read_is_named() -> None:
+def test_node_failure_during_log_inspection_is_reported() -> None:
     world, _, _ = two_left_of_five()
     of_five(world, "a-3")
     go_on_until(world, lambda: world.store.get("Pod", "a-4-recovery") is not None)
@@ -327,14 +327,14 @@ def test_clients_cannot_write_before_the_revision_is_bumped() -> None:
 def test_failing_revision_bump_is_reported_and_can_be_skipped() -> None:
     world = lost(lose_volumes)
     cluster_id = world.recorded
-    kept = forgetful(world)
+    writes = forgetful(world)
     world.kubernetes.backups.spoiled.append(world.etcd.processes["a-2"].data)
     ask(world)
     go_on_until(world, lambda: "skipRevisionBump" in progress(world))
     world.apply(spec(forceFrom="a-2", acceptDataLoss=True, skipRevisionBump=True))
     world.settle()
     assert world.recorded == cluster_id
-    check_kept(world, kept)
+    check_kept(world, writes)
     world.close()
 
 
@@ -343,7 +343,7 @@ def test_failing_revision_bump_is_reported_and_can_be_skipped() -> None:
 @pytest.mark.parametrize(("kind", "name"), [("ConfigMap", "a-config"), ("EtcdCluster", "a")])
 def test_data_survives_losing_objects_during_the_switch(kind: str, name: str, rounds: int) -> None:
     world = lost(lose_nodes)
-    kept = forgetful(world)
+    writes = forgetful(world)
     ask(world)
     go_on_until(world, lambda: "Switched" in world.recovery())
     for _ in range(rounds):
@@ -354,5 +354,5 @@ def test_data_survives_losing_objects_during_the_switch(kind: str, name: str, ro
         world.tick()
     ask(world)
     world.settle()
-    check_kept(world, kept)
+    check_kept(world, writes)
     world.close()

@@ -1,7 +1,6 @@
-"""Restores through whatever happens: the operator dies at any write, people delete and roll back, several ask at once.
+"""Random histories of the EtcdRestore controller with crashes, deletions, rollbacks and concurrent requests.
 
-The EtcdCluster's part is played by its rules: a request can be withdrawn until the members are switched, and
-what was carried out once is not done again.
+A stub replaces the EtcdCluster controller. It allows withdrawal until the cutover and never repeats a request.
 """
 
 import asyncio
@@ -29,7 +28,7 @@ NEXT = {"Filling": "Stopping", "Stopping": "Starting", "Starting": "Done"}
 
 
 class DyingApi(Api):
-    """Ends the operator at one of its next writes, before or after that took effect."""
+    """Crashes the operator just before or after a chosen write."""
 
     dies_in: int | None = None
     after = False
@@ -53,10 +52,10 @@ class DyingApi(Api):
         if dead and not self.after:
             write.close()
             raise asyncio.CancelledError
-        made = await write
+        created = await write
         if dead:
             raise asyncio.CancelledError
-        return cast(Manifest, made)
+        return cast(Manifest, created)
 
 
 class Restores(RuleBasedStateMachine):
@@ -71,8 +70,8 @@ class Restores(RuleBasedStateMachine):
 
     @initialize()
     def begin(self) -> None:
-        there = json.loads(cluster().model_dump_json(by_alias=True, exclude_none=True))
-        self.api.put({**there, "kind": "EtcdCluster", "metadata": {"name": "a"}})
+        cluster_manifest = json.loads(cluster().model_dump_json(by_alias=True, exclude_none=True))
+        self.api.put({**cluster_manifest, "kind": "EtcdCluster", "metadata": {"name": "a"}})
         self._complete("a-20261121-0830")
         self._restart()
 
@@ -89,37 +88,37 @@ class Restores(RuleBasedStateMachine):
     def _there(self, name: str) -> Manifest | None:
         return self.api.objects.get(("EtcdRestore", "ns", name))
 
-    # --- what people do
+    # --- User actions
 
     @rule(name=names, snapshot=st.booleans())
     def create(self, name: str, snapshot: bool) -> None:
         if self._there(name) is None:
             self.born += 1
-            made = manifest(safetySnapshot=snapshot)
-            self.api.put({**made, "metadata": {"name": name, "uid": f"u-{name}-{self.born}"}, "status": {}})
+            created = manifest(safetySnapshot=snapshot)
+            self.api.put({**created, "metadata": {"name": name, "uid": f"u-{name}-{self.born}"}, "status": {}})
 
     @rule(name=names)
     def delete(self, name: str) -> None:
-        if found := self._there(name):
-            self.over.pop(found["metadata"]["uid"], None)
-            if found["metadata"].get("finalizers"):
+        if restore := self._there(name):
+            self.over.pop(restore["metadata"]["uid"], None)
+            if restore["metadata"].get("finalizers"):
                 self.api.change("EtcdRestore", name, {"metadata": {"deletionTimestamp": self.api.now}})
             else:
                 del self.api.objects["EtcdRestore", "ns", name]
 
     @rule(name=names, wanted=st.booleans())
     def roll_back(self, name: str, wanted: bool) -> None:
-        if found := self._there(name):
-            generation = found["metadata"]["generation"] + 1
+        if restore := self._there(name):
+            generation = restore["metadata"]["generation"] + 1
             patch = {"metadata": {"generation": generation}, "spec": {"rollback": wanted}}
             self.api.change("EtcdRestore", name, patch)
-            self.over.pop(found["metadata"]["uid"], None)
+            self.over.pop(restore["metadata"]["uid"], None)
 
-    # --- what the operator does, and what becomes of it
+    # --- The operator
 
     @rule(name=names)
     def look(self, name: str) -> None:
-        """One round; a death in it is followed by a start."""
+        """Reconcile once, and restart the operator if it crashes."""
         try:
             LOOP.run(self.controller.reconcile(Key("EtcdRestore", "ns", name), changed=True))
         except asyncio.CancelledError:
@@ -127,9 +126,9 @@ class Restores(RuleBasedStateMachine):
             self._restart()
         except Conflict:
             pass  # the work queue tries again
-        found = self._there(name)
-        if found and found.get("status", {}).get("state") in RESTORE_OVER and not found["spec"].get("rollback"):
-            self.over.setdefault(found["metadata"]["uid"], found["status"])
+        restore = self._there(name)
+        if restore and restore.get("status", {}).get("state") in RESTORE_OVER and not restore["spec"].get("rollback"):
+            self.over.setdefault(restore["metadata"]["uid"], restore["status"])
 
     @rule(writes=st.integers(1, 4), after=st.booleans())
     def die_soon(self, writes: int, after: bool) -> None:
@@ -141,47 +140,47 @@ class Restores(RuleBasedStateMachine):
             if kind == "EtcdBackup" and not self.api.named(kind, name).get("status"):
                 self._complete(name)
 
-    # --- what the EtcdCluster does
+    # --- The EtcdCluster stub
 
     def _request(self) -> Any:
         text = (self.api.named("EtcdCluster", "a")["metadata"].get("annotations") or {}).get(RESTORE_ANNOTATION)
         return json.loads(text) if text else None
 
     def _tell(self, id_: str, state: str) -> None:
-        told = {"id": id_, "state": state, "message": f"{id_} is {state}", "since": self.api.now}
-        self.api.change("EtcdCluster", "a", {"status": {"restore": told}})
+        status = {"id": id_, "state": state, "message": f"{id_} is {state}", "since": self.api.now}
+        self.api.change("EtcdCluster", "a", {"status": {"restore": status}})
 
     @precondition(lambda self: ("EtcdCluster", "ns", "a") in self.api.objects)
     @rule()
     def the_cluster_goes_on(self) -> None:
-        """A step of whatever it is asked for, or at."""
+        """Advance the requested or running operation by one step."""
         request = self._request()
-        told = self.api.named("EtcdCluster", "a")["status"].get("restore") or {"id": "", "state": ""}
-        if told["state"] == "Starting":
-            self._tell(told["id"], "Done")
-        elif told["state"] == "RollingBack" and request and request["id"] == told["id"]:
-            self._tell(told["id"], "RolledBack")
+        status = self.api.named("EtcdCluster", "a")["status"].get("restore") or {"id": "", "state": ""}
+        if status["state"] == "Starting":
+            self._tell(status["id"], "Done")
+        elif status["state"] == "RollingBack" and request and request["id"] == status["id"]:
+            self._tell(status["id"], "RolledBack")
         elif request is None:
-            if told["state"] in ("Filling", "Stopping", "RollingBack"):
+            if status["state"] in ("Filling", "Stopping", "RollingBack"):
                 last = self.switched[-1] if self.switched else ""
                 self._tell(last, "Done") if last else self.api.change("EtcdCluster", "a", {"status": {"restore": None}})
         elif request.get("rollback"):
-            self._go_back(request["id"], told)
+            self._go_back(request["id"], status)
         elif request["id"] not in self.switched:
-            state = NEXT.get(told["state"], "Filling") if told["id"] == request["id"] else "Filling"
+            state = NEXT.get(status["state"], "Filling") if status["id"] == request["id"] else "Filling"
             if state == "Starting":
                 self.switched.append(request["id"])
             self._tell(request["id"], state)
 
-    def _go_back(self, id_: str, told: Manifest) -> None:
+    def _go_back(self, id_: str, status: Manifest) -> None:
         if id_ not in self.switched:
             self._tell(id_, "RolledBack")
         elif self.switched[-1] != id_:
             self._tell(id_, "Failed")
-        elif told["id"] != id_ or told["state"] != "RolledBack":
+        elif status["id"] != id_ or status["state"] != "RolledBack":
             self._tell(id_, "RollingBack")
 
-    # --- what must hold
+    # --- Invariants
 
     @invariant()
     def nothing_is_restored_twice(self) -> None:
@@ -190,12 +189,12 @@ class Restores(RuleBasedStateMachine):
     @invariant()
     def what_is_over_stays(self) -> None:
         for name in NAMES:
-            found = self._there(name)
-            if found and (status := self.over.get(found["metadata"]["uid"])):
-                assert found["status"] == status
+            restore = self._there(name)
+            if restore and (status := self.over.get(restore["metadata"]["uid"])):
+                assert restore["status"] == status
 
     def teardown(self) -> None:
-        """Left in peace, every restore comes to an end, and nothing is asked for any more."""
+        """Assert that, without further faults, every restore finishes and no request remains."""
         if ("EtcdCluster", "ns", "a") not in self.api.objects:
             return
         self.api.dies_in = None
@@ -207,10 +206,10 @@ class Restores(RuleBasedStateMachine):
             self.the_cluster_goes_on()
             if len(self.api.writes) == writes and self._request() is None:
                 break
-        left = [found for name in NAMES if (found := self._there(name))]
+        left = [restore for name in NAMES if (restore := self._there(name))]
         assert self._request() is None, left
-        for found in left:
-            assert found["status"]["state"] in (*RESTORE_OVER, "Withdrawn"), found
+        for restore in left:
+            assert restore["status"]["state"] in (*RESTORE_OVER, "Withdrawn"), restore
 
 
 TestRestores = Restores.TestCase

@@ -1,4 +1,4 @@
-"""The program on a node: from a folder with a plan to a result that the kubelet takes along."""
+"""Tests for the node agent's entry point, which reads a plan and writes a termination message."""
 
 import errno
 import fcntl
@@ -16,39 +16,39 @@ from support.node import CERTIFICATE, NEW_FLAGS, OLD_FLAGS, Node, plan, pod
 
 @pytest.fixture
 def node(tmp_path: Path) -> Node:
-    made = Node(folder=tmp_path / "node")
-    made.run_with(pod(OLD_FLAGS))
-    return made
+    fake_node = Node(folder=tmp_path / "node")
+    fake_node.run_with(pod(OLD_FLAGS))
+    return fake_node
 
 
-def run(node: Node, told: Plan | str, certificate: dict[str, bytes], *more: str) -> tuple[int, Result]:
+def run(node: Node, task: Plan | str, certificate: dict[str, bytes], *more: str) -> tuple[int, Result]:
     folder, result = node.folder / "plan", node.folder / "result"
     folder.mkdir()
-    (folder / PLAN_FILE).write_text(told if isinstance(told, str) else told.to_json())
-    for name, held in certificate.items():
-        (folder / name).write_bytes(held)
+    (folder / PLAN_FILE).write_text(task if isinstance(task, str) else task.to_json())
+    for name, contents in certificate.items():
+        (folder / name).write_bytes(contents)
     code = main([str(folder), "--result", str(result), *more], files=node.files, watch=node.watch)
     return code, Result.parse(result.read_text())
 
 
-def test_a_plan_is_carried_out(node: Node) -> None:
+def test_plan_is_applied(node: Node) -> None:
     ready = "kube-apiserver is ready with --etcd-servers=https://new:2379"
     assert run(node, plan(check=False), CERTIFICATE) == (0, Result(result="Applied", message=ready))
     assert node.flags == NEW_FLAGS
 
 
-def test_without_a_certificate_none_is_written(node: Node) -> None:
+def test_plan_without_certificate_is_applied(node: Node) -> None:
     flags = dict.fromkeys(NEW_FLAGS) | {"etcd-servers": "http://new:2379"}
     assert run(node, plan(check=False, flags=flags), {})[1].result == "Applied"
     assert node.flags == {"etcd-servers": "http://new:2379"}
 
 
-def test_a_plan_that_cannot_be_read_is_told(node: Node) -> None:
+def test_invalid_plan_is_refused(node: Node) -> None:
     code, result = run(node, "{}", {})
     assert (code, result.result, result.reason) == (0, "Refused", "PlanInvalid")
 
 
-def test_an_etcd_that_nobody_finds_is_told(node: Node) -> None:
+def test_unreachable_endpoints_are_reported(node: Node) -> None:
     servers = "https://nowhere.invalid:2379,https://127.0.0.1:1"
     code, result = run(node, plan(flags=NEW_FLAGS | {"etcd-servers": servers}), CERTIFICATE)
     assert (code, result.reason) == (0, "EndpointUnreachable")
@@ -56,17 +56,17 @@ def test_an_etcd_that_nobody_finds_is_told(node: Node) -> None:
     assert "https://127.0.0.1:1: " in result.message
 
 
-def test_two_runs_at_a_time_are_one_too_many(node: Node) -> None:
+def test_concurrent_run_fails(node: Node) -> None:
     lock = node.files.path(f"{SAVED_FOLDER}/lock")
     lock.parent.mkdir()
-    with lock.open("w") as held:
-        fcntl.flock(held, fcntl.LOCK_EX)
+    with lock.open("w") as contents:
+        fcntl.flock(contents, fcntl.LOCK_EX)
         code, result = run(node, plan(check=False), CERTIFICATE)
     assert (code, result.reason) == (0, "Failed")
     assert "another run is under way" in result.message
 
 
-def test_what_the_node_refuses_is_told(node: Node) -> None:
+def test_filesystem_error_is_reported(node: Node) -> None:
     path = node.files.path(MANIFEST)
     path.unlink()
     path.mkdir()
@@ -76,7 +76,7 @@ def test_what_the_node_refuses_is_told(node: Node) -> None:
 
 
 class FullDisk(Disk):
-    """Without room for anything from some moment on, until somebody makes some."""
+    """A disk whose writes fail with ENOSPC while `full` is set."""
 
     full = False
 
@@ -86,11 +86,11 @@ class FullDisk(Disk):
         super().write(path, data, mode, owner)
 
 
-def test_a_disk_that_fails_before_the_former_manifest_is_back_has_the_kubelet_try_again(node: Node) -> None:
+def test_disk_error_during_rollback_exits_nonzero_for_retry(node: Node) -> None:
     before, disk = node.held(), FullDisk()
     node.disk = disk
 
-    def accepts(flags: Mapping[str, str], authority: bytes | None) -> bool:
+    def accepts(flags: Mapping[str, str], ca: bytes | None) -> bool:
         disk.full = flags != OLD_FLAGS
         return not disk.full
 
@@ -106,15 +106,15 @@ def test_a_disk_that_fails_before_the_former_manifest_is_back_has_the_kubelet_tr
 
 
 @pytest.mark.parametrize("changed", [{}, {"tls.crt": b"other"}])
-def test_a_plan_that_somebody_has_replaced_is_refused(node: Node, changed: dict[str, bytes]) -> None:
-    told, held = plan(check=False), node.held()
-    code, result = run(node, told, CERTIFICATE | changed, f"--digest={told.digest(CERTIFICATE)}")
+def test_plan_with_wrong_digest_is_refused(node: Node, changed: dict[str, bytes]) -> None:
+    task, contents = plan(check=False), node.held()
+    code, result = run(node, task, CERTIFICATE | changed, f"--digest={task.digest(CERTIFICATE)}")
     assert code == 0
     assert result.reason == ("PlanInvalid" if changed else "")
-    assert (node.held() == held) is bool(changed)
+    assert (node.held() == contents) is bool(changed)
 
 
-def test_a_result_that_cannot_be_told_is_a_failure(node: Node) -> None:
+def test_unwritable_result_file_raises(node: Node) -> None:
     (node.folder / "result").mkdir()
     with pytest.raises(IsADirectoryError):
         run(node, plan(check=False), CERTIFICATE)

@@ -1,4 +1,4 @@
-"""What the etcds are asked before a node's API server is sent to one of them: which they are, and what they hold."""
+"""Tests for the cluster ID and data checks that run before an API server switches to another etcd."""
 
 from types import SimpleNamespace
 from typing import Any
@@ -13,7 +13,7 @@ from etcd_operator.core.etcd.model import Endpoint
 
 
 class Etcds:
-    """An etcd cluster's ID by address; what is not there does not answer. Each holds nothing, at revision 1."""
+    """Maps addresses to cluster IDs. Other addresses refuse connections. Every cluster is empty at revision 1."""
 
     ids: dict[str, int] = {}  # noqa: RUF012 - each test sets its own
 
@@ -42,27 +42,27 @@ def etcds(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def side(*servers: str, prefix: str = "/registry") -> Side:
-    return Side(servers=tuple(f"http://{each}:1" for each in servers), tls=None, prefix=prefix)
+    return Side(servers=tuple(f"http://{item}:1" for item in servers), tls=None, prefix=prefix)
 
 
 def ask(present: Side | None, monkeypatch: pytest.MonkeyPatch, **ids: int) -> Answers:
-    """Of the wanted a and b."""
+    """Run the preflight check with `a` and `b` as the desired endpoints."""
     monkeypatch.setattr(Etcds, "ids", {f"{name}:1": number for name, number in ids.items()})
     return ask_etcd(side("a", "b"), present)
 
 
-def test_each_address_says_which_etcd_it_is(monkeypatch: pytest.MonkeyPatch) -> None:
-    said = ask(side("x", "y"), monkeypatch, a=0xC0FFEE, b=0xC0FFEE, x=0xC0FFEE)
-    assert said.wanted == dict.fromkeys(("http://a:1", "http://b:1"), "c0ffee")
-    assert said.present == {"http://x:1": "c0ffee"}
-    assert said.present_silent == {"http://y:1": "nothing listens there"}
-    assert said.same_cluster
-    assert said.comparison is None
+def test_cluster_id_is_read_from_each_endpoint(monkeypatch: pytest.MonkeyPatch) -> None:
+    answers = ask(side("x", "y"), monkeypatch, a=0xC0FFEE, b=0xC0FFEE, x=0xC0FFEE)
+    assert answers.wanted == dict.fromkeys(("http://a:1", "http://b:1"), "c0ffee")
+    assert answers.present == {"http://x:1": "c0ffee"}
+    assert answers.present_silent == {"http://y:1": "nothing listens there"}
+    assert answers.same_cluster
+    assert answers.comparison is None
     assert not ask(side("x", "y"), monkeypatch, a=1, b=1, x=1, y=2).same_cluster
     assert not ask(side("x"), monkeypatch, a=1, b=1).same_cluster
 
 
-def test_two_etcds_are_compared_and_so_are_two_prefixes(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_data_is_compared_if_cluster_or_prefix_differs(monkeypatch: pytest.MonkeyPatch) -> None:
     for other in (
         ask(side("x"), monkeypatch, a=1, b=1, x=2),
         ask(side("x", prefix="/other"), monkeypatch, a=1, b=1, x=1),
@@ -73,11 +73,11 @@ def test_two_etcds_are_compared_and_so_are_two_prefixes(monkeypatch: pytest.Monk
         assert other.comparison.before == other.comparison.wanted
 
 
-def test_what_is_silent_is_not_compared(monkeypatch: pytest.MonkeyPatch) -> None:
-    said = ask(side("x"), monkeypatch, a=1, x=2)
-    assert said.silent == {"http://b:1": "nothing listens there"}
-    assert said.present == {"http://x:1": "2"}
-    assert said.comparison is None
+def test_unreachable_endpoint_skips_comparison(monkeypatch: pytest.MonkeyPatch) -> None:
+    answers = ask(side("x"), monkeypatch, a=1, x=2)
+    assert answers.silent == {"http://b:1": "nothing listens there"}
+    assert answers.present == {"http://x:1": "2"}
+    assert answers.comparison is None
     assert ask(side("x"), monkeypatch, a=1, b=1).comparison is None
     assert ask(side("x"), monkeypatch, x=1).present == {}
     assert ask(None, monkeypatch, a=1, b=1, x=1).present == {}

@@ -1,4 +1,4 @@
-"""Which kube-apiservers run, and whether the right one is ready."""
+"""Tests for kube-apiserver process discovery and readiness checks."""
 
 import http.server
 import threading
@@ -20,7 +20,7 @@ def node(tmp_path: Path) -> Node:
     return made
 
 
-def test_a_kube_apiserver_is_told_by_boot_number_and_start(node: Node) -> None:
+def test_process_is_identified_by_boot_id_pid_and_start_time(node: Node) -> None:
     assert node.pid
     assert running(node.folder / "proc") == {ProcessID("boot-1", node.pid, node.started): OLD_FLAGS}
 
@@ -34,13 +34,13 @@ def test_a_kube_apiserver_is_told_by_boot_number_and_start(node: Node) -> None:
         [],
     ],
 )
-def test_what_is_none_does_not_count(node: Node, words: list[str]) -> None:
+def test_other_processes_are_ignored(node: Node, words: list[str]) -> None:
     before = running(node.folder / "proc")
     node.start_process(words)
     assert running(node.folder / "proc") == before
 
 
-def test_a_process_that_ends_meanwhile_does_not_count(node: Node) -> None:
+def test_process_that_exits_during_scan_is_ignored(node: Node) -> None:
     (node.folder / "proc" / str(node.pid) / "stat").unlink()
     assert running(node.folder / "proc") == {}
 
@@ -55,7 +55,7 @@ def test_a_process_that_ends_meanwhile_does_not_count(node: Node) -> None:
         ({"a": "1"}, {"a": "$(A)"}, True),
     ],
 )
-def test_flags_are_the_same_but_for_what_kubernetes_fills_in(
+def test_flags_must_match_except_for_variable_references(
     told: dict[str, str], wanted: dict[str, str], same: bool
 ) -> None:
     assert has_flags(told, wanted) is same
@@ -70,7 +70,7 @@ class _Handler(http.server.BaseHTTPRequestHandler):
         self.end_headers()
         self.wfile.write(body.encode())
 
-    def log_message(self, format: str, *args: object) -> None:  # noqa: A002 - its name
+    def log_message(self, format: str, *args: object) -> None:  # noqa: A002 - inherited signature
         pass
 
 
@@ -94,16 +94,16 @@ def server() -> Iterator[http.server.HTTPServer]:
         ((404, "nothing"), "/readyz answers 404: nothing"),
     ],
 )
-def test_what_an_api_server_says_of_itself(server: http.server.HTTPServer, answer: tuple[int, str], said: str) -> None:
+def test_readyz_response_is_interpreted(server: http.server.HTTPServer, answer: tuple[int, str], said: str) -> None:
     server.RequestHandlerClass.answer = answer  # type: ignore[attr-defined]
-    told = ask(Probe(port=server.server_port, scheme="HTTP"))
-    assert told.startswith(said)
-    assert bool(told) is bool(said)
+    problem = ask(Probe(port=server.server_port, scheme="HTTP"))
+    assert problem.startswith(said)
+    assert bool(problem) is bool(said)
 
 
-def test_an_api_server_that_does_not_listen_is_told(server: http.server.HTTPServer) -> None:
+def test_connection_failure_is_reported(server: http.server.HTTPServer) -> None:
     port = server.server_port
-    assert "does not answer" in ask(Probe(port=port))  # no TLS there
+    assert "does not answer" in ask(Probe(port=port))  # The server does not use TLS.
     server.shutdown()
     server.server_close()
     assert "refused" in ask(Probe(port=port))

@@ -1,4 +1,4 @@
-"""An API server is brought to another etcd: killed anywhere, refused, or not coming back, no node is left worse."""
+"""Tests for switching an API server to another etcd, including refusals, rollbacks, and agent crashes."""
 
 import itertools
 import stat
@@ -43,27 +43,27 @@ READY, READY_AS_BEFORE = (
 AUTHORITY = "externaletcd.io/etcd-authority"
 
 
-def switch(node: Node, told: Plan | None = None, answers: Answers = SAME, **given: object) -> Result:
-    """One run; the etcds say what `answers` holds."""
+def switch(node: Node, task: Plan | None = None, answers: Answers = SAME, **given: object) -> Result:
+    """Run one switch with `answers` as the preflight result."""
     options = {"certificate": CERTIFICATE, "ask": lambda wanted, present: answers} | given
-    return Switch(plan=told or plan(), files=node.files, watch=node.watch, **options).run()  # type: ignore[arg-type]
+    return Switch(plan=task or plan(), files=node.files, watch=node.watch, **options).run()  # type: ignore[arg-type]
 
 
 @pytest.fixture
 def node(tmp_path: Path) -> Node:
-    made = Node(folder=tmp_path)
-    made.run_with(pod(OLD_FLAGS))
-    return made
+    fake_node = Node(folder=tmp_path)
+    fake_node.run_with(pod(OLD_FLAGS))
+    return fake_node
 
 
-def only_old(flags: object, authority: bytes | None) -> bool:
+def only_old(flags: object, ca: bytes | None) -> bool:
     return isinstance(flags, dict) and flags["etcd-servers"] == OLD_SERVERS
 
 
-# What a run does
+# Normal operation
 
 
-def test_the_api_server_uses_the_wanted_etcd(node: Node) -> None:
+def test_switch_writes_flags_certificate_and_manifest_backup(node: Node) -> None:
     former = node.manifest
     node.files.path(MANIFEST).chmod(0o640)
     assert switch(node) == Result(result="Applied", message=READY)
@@ -78,7 +78,7 @@ def test_the_api_server_uses_the_wanted_etcd(node: Node) -> None:
     assert stat.S_IMODE(node.files.path(SAVED).stat().st_mode) == 0o600
 
 
-def test_nothing_else_of_the_manifest_changes(node: Node) -> None:
+def test_switch_preserves_rest_of_manifest(node: Node) -> None:
     before = manifest.read(node.manifest)
     switch(node)
     after = manifest.read(node.manifest)
@@ -88,7 +88,7 @@ def test_nothing_else_of_the_manifest_changes(node: Node) -> None:
     assert after == before
 
 
-def test_a_second_run_changes_nothing_and_renews_the_certificate(node: Node) -> None:
+def test_second_run_renews_certificate_without_restart(node: Node) -> None:
     switch(node)
     manifest, pid = node.manifest, node.pid
     renewed = CERTIFICATE | {"tls.crt": b"renewed"}
@@ -97,7 +97,7 @@ def test_a_second_run_changes_nothing_and_renews_the_certificate(node: Node) -> 
     assert node.files.read(f"{PKI_FOLDER}/tls.crt") == b"renewed"
 
 
-def test_the_former_arguments_are_put_back_without_asking_any_etcd(node: Node) -> None:
+def test_revert_restores_flags_without_preflight(node: Node) -> None:
     former = manifest.read(node.manifest)
     switch(node)
     back = plan(
@@ -109,8 +109,8 @@ def test_the_former_arguments_are_put_back_without_asking_any_etcd(node: Node) -
     assert switch(node, back, certificate={}, ask=None) == Result(result="Applied", message=READY_AS_BEFORE)
     assert node.flags == OLD_FLAGS
     after = manifest.read(node.manifest)
-    for each in (former, after):
-        each["spec"]["containers"][0]["command"].sort()
+    for item in (former, after):
+        item["spec"]["containers"][0]["command"].sort()
     assert after == former
 
 
@@ -123,7 +123,7 @@ def test_the_former_arguments_are_put_back_without_asking_any_etcd(node: Node) -
         (Answers(wanted={OLD_SERVERS: "c"}, present_silent={NEW_SERVERS: "refused"}), "EndpointUnreachable"),
     ],
 )
-def test_no_api_server_goes_back_to_an_etcd_that_others_have_left(node: Node, said: Answers, reason: str) -> None:
+def test_revert_with_stay_requires_same_etcd(node: Node, said: Answers, reason: str) -> None:
     switch(node)
     sides: list[Side | None] = []
 
@@ -134,22 +134,22 @@ def test_no_api_server_goes_back_to_an_etcd_that_others_have_left(node: Node, sa
     back = plan(flags={name: OLD_FLAGS.get(name) for name in NEW_FLAGS}, before=NEW_FLAGS, check=False, stay=True)
     assert switch(node, back, certificate={}, ask=ask).reason == reason
     assert node.flags == (NEW_FLAGS if reason else OLD_FLAGS)
-    assert [each.tls and each.tls.ca for each in sides if each] == [
+    assert [item.tls and item.tls.ca for item in sides if item] == [
         f"old {OLD_FLAGS['etcd-cafile']}".encode(),
         CERTIFICATE["ca.crt"],
     ]
 
 
-def test_an_api_server_that_is_ill_later_keeps_its_manifest(node: Node) -> None:
+def test_later_unhealthy_api_server_is_not_rolled_back(node: Node) -> None:
     switch(node)
     wanted, node.accepts = node.manifest, only_old
-    ended = switch(node)
-    assert (ended.result, ended.reason) == ("Unchanged", "NotReady")
-    assert "[-]etcd failed" in ended.message
+    result = switch(node)
+    assert (result.result, result.reason) == ("Unchanged", "NotReady")
+    assert "[-]etcd failed" in result.message
     assert node.manifest == wanted
 
 
-def test_a_manifest_that_somebody_else_wrote_as_wanted_is_not_put_back(node: Node) -> None:
+def test_matching_manifest_without_record_is_not_rolled_back(node: Node) -> None:
     switch(node)
     node.files.path(STATE).unlink()
     node.accepts = only_old
@@ -159,50 +159,50 @@ def test_a_manifest_that_somebody_else_wrote_as_wanted_is_not_put_back(node: Nod
 def test_unreadable_record_is_preserved_and_blocks_the_change(node: Node) -> None:
     node.files.write(STATE, b'{"version": 2}')
     before = node.held()
-    ended = switch(node)
-    assert (ended.result, ended.reason) == ("Refused", "RecordUnreadable")
+    result = switch(node)
+    assert (result.result, result.reason) == ("Refused", "RecordUnreadable")
     assert node.held() == before
     assert node.files.read(STATE) == b'{"version": 2}'
 
 
-# When the API server does not come
+# The API server does not become ready
 
 
 @pytest.mark.parametrize(
     ("crashes", "said"), [(False, "runs, started once, but /readyz answers 500"), (True, "and has ended")]
 )
-def test_an_api_server_that_does_not_come_gets_its_manifest_back(node: Node, crashes: bool, said: str) -> None:
-    held, node.accepts, node.crashes = node.held(), only_old, crashes
-    ended = switch(node)
-    assert (ended.result, ended.reason) == ("RolledBack", "NotReady")
-    assert said in ended.message
-    assert node.held() == held
+def test_unready_api_server_is_rolled_back(node: Node, crashes: bool, said: str) -> None:
+    files_before, node.accepts, node.crashes = node.held(), only_old, crashes
+    result = switch(node)
+    assert (result.result, result.reason) == ("RolledBack", "NotReady")
+    assert said in result.message
+    assert node.held() == files_before
     assert node.flags == OLD_FLAGS
 
 
-def test_a_kubelet_that_does_nothing_is_told(node: Node) -> None:
-    held, node.deaf = node.held(), True
-    ended = switch(node)
-    assert (ended.result, ended.reason) == ("RolledBack", "NotReady")
-    assert "the kubelet has started no kube-apiserver" in ended.message
-    assert node.held() == held
+def test_unresponsive_kubelet_is_reported(node: Node) -> None:
+    files_before, node.deaf = node.held(), True
+    result = switch(node)
+    assert (result.result, result.reason) == ("RolledBack", "NotReady")
+    assert "the kubelet has started no kube-apiserver" in result.message
+    assert node.held() == files_before
 
 
-def test_an_api_server_that_does_not_even_come_back_is_told(node: Node) -> None:
-    held, node.accepts = node.held(), lambda flags, authority: False
-    ended = switch(node)
-    assert (ended.result, ended.reason) == ("RolledBack", "NotRestored")
-    assert node.held() == held
+def test_api_server_unready_after_rollback_is_reported(node: Node) -> None:
+    files_before, node.accepts = node.held(), lambda flags, ca: False
+    result = switch(node)
+    assert (result.result, result.reason) == ("RolledBack", "NotRestored")
+    assert node.held() == files_before
 
 
-def test_a_process_of_before_does_not_count_though_its_arguments_are_the_wanted_ones(node: Node) -> None:
+def test_old_process_with_matching_flags_does_not_count_as_ready(node: Node) -> None:
     switch(node)
     node.deaf = True
     again = plan(annotations={AUTHORITY: "2"}, before=NEW_FLAGS, ours=(NEW_SERVERS,))
     assert switch(node, again).reason == "NotReady"
 
 
-# What is refused, with everything as it was
+# Refusals, which leave the node unchanged
 
 REFUSALS = {
     "EndpointUnreachable": Answers(silent={NEW_SERVERS: "no answer in time"}),
@@ -225,22 +225,22 @@ REFUSALS = {
 
 
 @pytest.mark.parametrize("reason", REFUSALS)
-def test_what_the_etcds_say_against_it_is_refused(node: Node, reason: str) -> None:
-    held = node.held()
-    ended = switch(node, answers=REFUSALS[reason])
-    assert (ended.result, ended.reason) == ("Refused", reason)
-    assert node.held() == held
+def test_failed_preflight_leaves_node_unchanged(node: Node, reason: str) -> None:
+    files_before = node.held()
+    result = switch(node, answers=REFUSALS[reason])
+    assert (result.result, result.reason) == ("Refused", reason)
+    assert node.held() == files_before
     assert node.files.read(STATE) is None
 
 
-def test_how_much_both_hold_is_told(node: Node) -> None:
-    ended = switch(node, answers=REFUSALS["DifferentData"])
-    assert ended.before
-    assert ended.wanted
-    assert (ended.before.keys, ended.wanted.keys) == (2, 0)
+def test_different_data_reports_both_key_counts(node: Node) -> None:
+    result = switch(node, answers=REFUSALS["DifferentData"])
+    assert result.before
+    assert result.wanted
+    assert (result.before.keys, result.wanted.keys) == (2, 0)
 
 
-def test_the_present_etcd_is_asked_with_the_present_certificate(node: Node) -> None:
+def test_current_etcd_is_queried_with_current_certificate(node: Node) -> None:
     asked: list[tuple[Side, Side | None]] = []
 
     def ask(wanted: Side, present: Side | None) -> Answers:
@@ -257,22 +257,22 @@ def test_the_present_etcd_is_asked_with_the_present_certificate(node: Node) -> N
     assert present.tls.key == b"old /etc/kubernetes/pki/apiserver-etcd-client.key"
 
 
-def test_data_is_not_compared_where_it_does_not_matter(node: Node) -> None:
-    seen: list[Side | None] = []
+def test_accept_different_data_skips_comparison(node: Node) -> None:
+    queried: list[Side | None] = []
 
     def ask(wanted: Side, present: Side | None) -> Answers:
-        seen.append(present)
+        queried.append(present)
         return Answers()
 
     assert switch(node, plan(accept_different_data=True), ask=ask).result == "Applied"
-    assert seen == [None]
+    assert queried == [None]
 
 
-# Which etcd it is
+# Cluster identity
 
 BOTH = f"{OLD_SERVERS},{NEW_SERVERS}"
 NOTE = "externaletcd.io/bound-by"
-#: For a node that uses the wanted etcd by one address, and is to use it by two.
+#: Plan fields that add a second endpoint of the etcd cluster that the node already uses.
 FOLLOWS: dict[str, Any] = {
     "flags": NEW_FLAGS | {"etcd-servers": BOTH},
     "ours": (OLD_SERVERS, NEW_SERVERS),
@@ -284,15 +284,15 @@ HALF_UNHEARD = Answers(silent={OLD_SERVERS: "no answer"}, wanted={NEW_SERVERS: "
 
 
 @pytest.mark.parametrize("accepts", [True, False])
-def test_an_address_of_another_etcd_is_refused_whatever_else_is_known_of_it(node: Node, accepts: bool) -> None:
+def test_endpoint_of_another_cluster_is_always_refused(node: Node, accepts: bool) -> None:
     node.run_with(pod(OLD_FLAGS, {NOTE: "ns/name"}))
-    held = node.held()
-    said = Answers(wanted={OLD_SERVERS: "c", NEW_SERVERS: "abc"}, present={OLD_SERVERS: "c"})
-    ended = switch(node, plan(**FOLLOWS, accept_different_data=accepts), said)
-    assert (ended.result, ended.reason) == ("Refused", "AnotherEtcd")
-    assert f"{NEW_SERVERS}: is another etcd cluster (abc), not c; " in ended.message
-    assert OLD_SERVERS not in ended.message
-    assert node.held() == held
+    files_before = node.held()
+    answers = Answers(wanted={OLD_SERVERS: "c", NEW_SERVERS: "abc"}, present={OLD_SERVERS: "c"})
+    result = switch(node, plan(**FOLLOWS, accept_different_data=accepts), answers)
+    assert (result.result, result.reason) == ("Refused", "AnotherEtcd")
+    assert f"{NEW_SERVERS}: is another etcd cluster (abc), not c; " in result.message
+    assert OLD_SERVERS not in result.message
+    assert node.held() == files_before
 
 
 @pytest.mark.parametrize(
@@ -317,49 +317,49 @@ def test_an_address_of_another_etcd_is_refused_whatever_else_is_known_of_it(node
         ("ns/name", {}, Answers(wanted={NEW_SERVERS: "c"}, present={OLD_SERVERS: "c", "x": "d"}), "DataUnknown"),
     ],
 )
-def test_only_an_etcd_that_proves_to_be_the_wanted_one_is_followed(
+def test_endpoint_change_requires_proof_of_same_cluster(
     node: Node, noted: str, changes: dict[str, Any], said: Answers, reason: str
 ) -> None:
     node.run_with(pod(OLD_FLAGS, {NOTE: noted} if noted else {}))
     assert switch(node, plan(**FOLLOWS | changes), said).reason == reason
 
 
-def test_certificate_files_that_are_gone_come_back_where_the_binding_wrote_them(node: Node) -> None:
+def test_missing_certificate_file_does_not_block_bound_node(node: Node) -> None:
     node.run_with(pod(OLD_FLAGS, {NOTE: "ns/name"}))
     node.files.path(OLD_FLAGS["etcd-keyfile"]).unlink()
     assert switch(node, plan(**FOLLOWS), UNHEARD).result == "Applied"
 
 
-def test_a_manifest_that_somebody_changed_is_refused(node: Node) -> None:
+def test_externally_changed_manifest_is_refused(node: Node) -> None:
     node.run_with(pod(OLD_FLAGS | {"etcd-servers": "https://third:2379"}))
-    held = node.held()
-    ended = switch(node)
-    assert (ended.result, ended.reason) == ("Refused", "ManifestChanged")
-    assert "https://third:2379" in ended.message
-    assert node.held() == held
+    files_before = node.held()
+    result = switch(node)
+    assert (result.result, result.reason) == ("Refused", "ManifestChanged")
+    assert "https://third:2379" in result.message
+    assert node.held() == files_before
 
 
-def test_a_node_without_the_manifest_is_refused(node: Node) -> None:
+def test_missing_manifest_is_refused(node: Node) -> None:
     node.files.path(MANIFEST).unlink()
     assert switch(node).reason == "ManifestMissing"
     assert node.files.read(MANIFEST) is None
 
 
 @pytest.mark.parametrize("text", ["[]", "{", "a: 1\n---\nb: 2", "spec: {containers: [{name: other}]}", ""])
-def test_what_is_no_manifest_of_an_api_server_is_refused(node: Node, text: str) -> None:
+def test_invalid_manifest_is_refused(node: Node, text: str) -> None:
     node.files.path(MANIFEST).write_text(text)
-    ended = switch(node)
-    assert (ended.result, ended.reason) == ("Refused", "ArgumentsUnreadable")
+    result = switch(node)
+    assert (result.result, result.reason) == ("Refused", "ArgumentsUnreadable")
 
 
-def test_certificate_files_that_cannot_be_read_are_told(node: Node) -> None:
+def test_unreadable_certificate_file_is_reported(node: Node) -> None:
     node.files.path(OLD_FLAGS["etcd-keyfile"]).unlink()
-    ended = switch(node)
-    assert ended.reason == "FilesUnreadable"
-    assert "--etcd-keyfile" in ended.message
+    result = switch(node)
+    assert result.reason == "FilesUnreadable"
+    assert "--etcd-keyfile" in result.message
 
 
-def test_files_that_the_api_server_would_not_see_are_told(node: Node) -> None:
+def test_unmounted_certificate_directory_is_reported(node: Node) -> None:
     unmounted = pod(OLD_FLAGS)
     unmounted["spec"]["volumes"][0]["hostPath"]["path"] = "/elsewhere"
     node.run_with(unmounted)
@@ -377,19 +377,19 @@ def test_files_that_the_api_server_would_not_see_are_told(node: Node) -> None:
         (plan(flags=NEW_FLAGS | {"etcd-cafile": f"{PKI_FOLDER}/../ca.crt"}), CERTIFICATE),
     ],
 )
-def test_plans_that_do_not_hold_together_are_refused(node: Node, told: Plan, certificate: dict[str, bytes]) -> None:
-    held = node.held()
+def test_inconsistent_plan_is_refused(node: Node, told: Plan, certificate: dict[str, bytes]) -> None:
+    files_before = node.held()
     assert switch(node, told, certificate=certificate).reason == "PlanInvalid"
-    assert node.held() == held
+    assert node.held() == files_before
 
 
-# Killed anywhere
+# Agent crashes
 
 
 class DyingDisk(Disk):
-    """Dies before, in the midst of, or after one of its steps; `moments`: how many may pass before that.
+    """Raises Killed after `moments` crash points, which lie before, during, and after disk operations.
 
-    Nothing is brought to a real disk. `check` is called at each moment.
+    Calls `check` at every crash point. Never syncs to the real disk.
     """
 
     def __init__(self, moments: int, check: Callable[[], None]) -> None:
@@ -430,14 +430,14 @@ class DyingDisk(Disk):
 
 @dataclass(frozen=True, kw_only=True)
 class Story:
-    """A replacement of `former` by what `told` says; `ill`: accepts nothing but what ran before."""
+    """An original manifest, the plan that changes it, and a check that accepts only the original configuration."""
 
     former: dict[str, Any]
     told: Plan
     ill: Accepts
 
 
-#: How a node is bound first, led to another etcd with the same files, and given another authority.
+#: The first binding, a switch to another etcd with the same file paths, and a CA change.
 STORIES = {
     "first": Story(
         former=short_pod(OLD_FLAGS), told=plan(), ill=lambda flags, ca: flags["etcd-servers"] == OLD_SERVERS
@@ -455,32 +455,30 @@ STORIES = {
 }
 
 
-def opened(folder: Path, story: Story, *, well: bool, crashes: bool) -> Node:
-    """A node that runs as before the story, with the files that its manifest names."""
+def opened(folder: Path, scenario: Story, *, well: bool, crashes: bool) -> Node:
+    """Build a node that runs the scenario's original manifest and has the files that it references."""
     node = Node(folder=folder, crashes=crashes)
-    if story.former != STORIES["first"].former:
+    if scenario.former != STORIES["first"].former:
         node.files.path(PKI_FOLDER).mkdir()
         for file in CERTIFICATE:
             node.files.path(f"{PKI_FOLDER}/{file}").write_bytes(f"former {file}".encode())
-    node.run_with(story.former)
+    node.run_with(scenario.former)
     if not well:
-        node.accepts = story.ill
+        node.accepts = scenario.ill
     return node
 
 
-def killed_at(node: Node, story: Story, moments: int, *, waits: float | None = None, eager: bool = True) -> bool:
-    """Run until it is killed at that moment, or has waited for so long; whether it was, or else came to an end.
+def killed_at(node: Node, scenario: Story, moments: int, *, waits: float | None = None, eager: bool = True) -> bool:
+    """Run a switch and kill it after `moments` crash points or `waits` seconds. Return whether it was killed.
 
-    eager: the kubelet looks at every moment, instead of only when the run waits.
-
-    At every moment the manifests' folder holds one manifest, whole, and the wanted one finds the files that it names,
-    unless it is just put back.
+    Asserts at every crash point that the manifest directory holds exactly one complete manifest.
+    If `eager` is set, the kubelet syncs at every crash point. Otherwise it syncs only while the agent waits.
     """
-    old, new = yaml.safe_load(yaml.safe_dump(story.former)), manifest.changed(story.former, story.told)
+    old, new = yaml.safe_load(yaml.safe_dump(scenario.former)), manifest.changed(scenario.former, scenario.told)
 
     def check() -> None:
-        shown = [each for each in node.files.path(MANIFEST).parent.iterdir() if not each.name.startswith(".")]
-        assert [each.name for each in shown] == ["kube-apiserver.yaml"]
+        shown = [item for item in node.files.path(MANIFEST).parent.iterdir() if not item.name.startswith(".")]
+        assert [item.name for item in shown] == ["kube-apiserver.yaml"]
         assert read_manifest(shown[0].read_bytes()) in (old, new)
         if eager:
             node.kubelet()
@@ -488,7 +486,7 @@ def killed_at(node: Node, story: Story, moments: int, *, waits: float | None = N
     node.disk = DyingDisk(moments, check)
     node.dies = None if waits is None else node.time + waits
     try:
-        switch(node, story.told)
+        switch(node, scenario.told)
     except Killed:
         return True
     finally:
@@ -497,9 +495,9 @@ def killed_at(node: Node, story: Story, moments: int, *, waits: float | None = N
     return False
 
 
-def assert_ends_well(node: Node, story: Story) -> None:
-    assert switch(node, story.told).result in ("Applied", "Unchanged")
-    assert manifest.read(node.manifest) == manifest.changed(story.former, story.told)
+def assert_ends_well(node: Node, scenario: Story) -> None:
+    assert switch(node, scenario.told).result in ("Applied", "Unchanged")
+    assert manifest.read(node.manifest) == manifest.changed(scenario.former, scenario.told)
     assert node.flags == NEW_FLAGS
     assert node.authority == CERTIFICATE["ca.crt"]
     assert {file: node.files.read(f"{PKI_FOLDER}/{file}") for file in CERTIFICATE} == CERTIFICATE
@@ -509,9 +507,9 @@ def assert_ends_well(node: Node, story: Story) -> None:
     assert not [path for path in node.held() if "/." in path]
 
 
-def assert_ends_as_before(node: Node, story: Story, before: dict[str, bytes]) -> None:
-    ended = switch(node, story.told)
-    assert (ended.result, ended.reason) == ("RolledBack", "NotReady")
+def assert_ends_as_before(node: Node, scenario: Story, before: dict[str, bytes]) -> None:
+    result = switch(node, scenario.told)
+    assert (result.result, result.reason) == ("RolledBack", "NotReady")
     assert node.held() == before
     assert node.text == before[MANIFEST]
     assert node.accepts(node.flags, node.authority)
@@ -520,12 +518,12 @@ def assert_ends_as_before(node: Node, story: Story, before: dict[str, bytes]) ->
 @pytest.mark.sampled(every=6)
 @pytest.mark.parametrize("story", STORIES.values(), ids=STORIES)
 @pytest.mark.parametrize("well", [True, False])
-def test_a_run_that_is_killed_at_any_moment_is_finished_or_undone(tmp_path: Path, story: Story, well: bool) -> None:
+def test_killed_run_is_completed_or_rolled_back(tmp_path: Path, story: Story, well: bool) -> None:
     for moments in itertools.count():
         node = opened(tmp_path / str(moments), story, well=well, crashes=False)
         before = node.held()
         killed = killed_at(node, story, moments)
-        node.end()  # as a process does that finds no etcd; the next one reads the files as they are now
+        node.end()  # The process exits as if etcd were unreachable. The next one reads the current files.
         node.kubelet()
         if killed or well:
             assert_ends_well(node, story) if well else assert_ends_as_before(node, story, before)
@@ -546,39 +544,39 @@ def test_a_run_that_is_killed_at_any_moment_is_finished_or_undone(tmp_path: Path
         max_size=4,
     ),
 )
-@settings(max_examples=40, phases=[Phase.generate])  # what it finds is short, and making it shorter takes minutes
-def test_runs_that_are_killed_again_and_again_end_the_same(
+@settings(max_examples=40, phases=[Phase.generate])  # Failing examples are short, and shrinking takes minutes.
+def test_repeatedly_killed_runs_converge(
     story: Story, well: bool, crashes: bool, eager: bool, kills: list[tuple[int, float | None, bool, bool]]
 ) -> None:
-    """`kills`: after how many moments, or how long a wait; does the kubelet look then, does the node restart."""
+    """Each kill is (crash points, seconds of waiting, whether the kubelet syncs, whether the node restarts)."""
     with TemporaryDirectory() as folder:
         node = opened(Path(folder), story, well=well, crashes=crashes)
         before = node.held()
-        for moments, waits, looks, restarts in kills:
+        for moments, waits, kubelet_syncs, restarts in kills:
             killed_at(node, story, moments, waits=waits, eager=eager)
             if restarts:
                 node.restart()
-            if looks:
+            if kubelet_syncs:
                 node.kubelet()
         assert_ends_well(node, story) if well else assert_ends_as_before(node, story, before)
 
 
-def test_what_never_proved_itself_is_not_gone_back_to(node: Node) -> None:
-    """A run dies while it waits, the plan changes, and the API server comes with neither of the two."""
-    held, node.accepts, node.dies = node.held(), only_old, 2.0
+def test_rollback_skips_manifest_that_never_became_ready(node: Node) -> None:
+    """The agent is killed while waiting, and the plan changes. Neither plan yields a ready API server."""
+    files_before, node.accepts, node.dies = node.held(), only_old, 2.0
     with pytest.raises(Killed):
         switch(node)
-    assert node.held() != held
+    assert node.held() != files_before
     node.dies = None
     assert (
         switch(node, plan(flags=NEW_FLAGS | {"etcd-prefix": "/other"}, accept_different_data=True)).result
         == "RolledBack"
     )
-    assert node.held() == held
+    assert node.held() == files_before
 
 
-def test_the_good_manifest_is_kept_while_what_follows_it_never_proves_itself(tmp_path: Path) -> None:
-    """One run dies while it waits, the next one with another plan anywhere, and nothing comes but what was at first."""
+def test_last_good_manifest_survives_two_killed_runs(tmp_path: Path) -> None:
+    """One run is killed while waiting, the next (with another plan) at any point. Only the original manifest works."""
     other = plan(flags=NEW_FLAGS | {"etcd-prefix": "/other"}, accept_different_data=True)
     for moments in itertools.count():
         node = opened(tmp_path / str(moments), STORIES["first"], well=False, crashes=False)
@@ -596,8 +594,8 @@ def test_the_good_manifest_is_kept_while_what_follows_it_never_proves_itself(tmp
         assert node.held() == before
 
 
-def test_a_manifest_that_somebody_else_writes_meanwhile_stays(node: Node) -> None:
-    """As `kubeadm upgrade` does, while the etcds are read and while the API server is waited for."""
+def test_concurrent_manifest_change_is_preserved(node: Node) -> None:
+    """Simulates `kubeadm upgrade` during the preflight check and during the wait for readiness."""
 
     def upgraded(version: int) -> bytes:
         return yaml.safe_dump(pod(OLD_FLAGS, {"version": str(version)})).encode()
@@ -606,29 +604,29 @@ def test_a_manifest_that_somebody_else_writes_meanwhile_stays(node: Node) -> Non
         node.files.path(MANIFEST).write_bytes(upgraded(1))
         return SAME
 
-    told = switch(node, ask=ask)
-    assert (told.result, told.reason) == ("Refused", "ManifestChanged")
+    result = switch(node, ask=ask)
+    assert (result.result, result.reason) == ("Refused", "ManifestChanged")
     assert node.manifest == upgraded(1)
     node.kubelet()
 
-    def accepts(flags: object, authority: bytes | None) -> bool:
-        if not only_old(flags, authority):
+    def accepts(flags: object, ca: bytes | None) -> bool:
+        if not only_old(flags, ca):
             node.files.path(MANIFEST).write_bytes(upgraded(2))
-        return only_old(flags, authority)
+        return only_old(flags, ca)
 
     node.accepts = accepts
-    told = switch(node)
-    assert (told.result, told.reason) == ("Unchanged", "ManifestChanged")
+    result = switch(node)
+    assert (result.result, result.reason) == ("Unchanged", "ManifestChanged")
     assert node.manifest == upgraded(2)
 
 
-def test_what_was_begun_is_undone_before_anything_is_refused(tmp_path: Path) -> None:
-    story = STORIES["other etcd"]
+def test_partial_change_is_undone_before_refusal(tmp_path: Path) -> None:
+    scenario = STORIES["other etcd"]
     for moments in itertools.count():
-        node = opened(tmp_path / str(moments), story, well=True, crashes=False)
+        node = opened(tmp_path / str(moments), scenario, well=True, crashes=False)
         before = node.held()
-        assert killed_at(node, story, moments)
+        assert killed_at(node, scenario, moments)
         if node.manifest != before[MANIFEST]:
             return
-        assert switch(node, story.told, REFUSALS["EndpointUnreachable"]).result == "Refused"
+        assert switch(node, scenario.told, REFUSALS["EndpointUnreachable"]).result == "Refused"
         assert node.held() == before

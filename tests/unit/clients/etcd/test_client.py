@@ -1,4 +1,4 @@
-"""How the client treats its connections, against listeners on loopback that speak no etcd."""
+"""Tests for the etcd client's connection handling, using loopback listeners that are not etcd servers."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -28,7 +28,7 @@ REPORT = MemberReport(
 
 @pytest.fixture
 async def mute() -> AsyncIterator[Endpoint]:
-    """Something that accepts connections and says nothing, as a stopped process does."""
+    """An endpoint that accepts connections and never responds, like a stopped process."""
     server = await asyncio.start_server(lambda _reader, _writer: None, "127.0.0.1", 0)
     async with server:
         yield Endpoint(address=f"127.0.0.1:{server.sockets[0].getsockname()[1]}")
@@ -43,11 +43,11 @@ async def mute() -> AsyncIterator[Endpoint]:
         ("a-0.a-peers.ns.svc:2379", "dns:///a-0.a-peers.ns.svc:2379"),
     ],
 )
-def test_addresses_are_dialled_as_what_they_are(address: str, target: str) -> None:
+def test_address_maps_to_grpc_target(address: str, target: str) -> None:
     assert _target(address) == target
 
 
-async def test_a_mute_member_is_tried_twice_and_told_as_timeout(mute: Endpoint) -> None:
+async def test_unresponsive_member_times_out_after_two_attempts(mute: Endpoint) -> None:
     counted: list[tuple[str, str]] = []
     async with EtcdClient(count=lambda method, outcome: counted.append((method, outcome))) as client:
         answers = await ask(client, {"a-0": mute}, timeout=0.1)
@@ -59,8 +59,8 @@ async def test_a_mute_member_is_tried_twice_and_told_as_timeout(mute: Endpoint) 
     assert counted == [("Status", "timeout")] * 2
 
 
-async def test_a_connection_that_broke_is_no_word_of_what_listens_now() -> None:
-    """A member stopped since the last round: its old connection breaks under the first question of this one."""
+async def test_broken_connection_is_retried() -> None:
+    """The member stopped after the previous reconcile, so the first request fails on the old connection."""
 
     class LeftOver(EtcdClient):
         broke = False
@@ -78,8 +78,8 @@ async def test_a_connection_that_broke_is_no_word_of_what_listens_now() -> None:
 
 
 @pytest.mark.parametrize("leaders", [[2, 3], [2, 0, 3], [2, 0, 0, 3]])
-async def test_an_election_between_two_questions_is_waited_for(leaders: list[int]) -> None:
-    """Etcd ends a read with an error when its leader changes: the member is none the worse for it."""
+async def test_probe_waits_for_leader_election(leaders: list[int]) -> None:
+    """etcd fails a read when the leader changes, although the member is healthy."""
 
     class Electing(EtcdClient):
         async def status(self, _: Endpoint, **__: float) -> MemberReport:  # type: ignore[override]
@@ -96,8 +96,8 @@ async def test_an_election_between_two_questions_is_waited_for(leaders: list[int
     assert answer.status == replace(REPORT, leader_id=3)
 
 
-async def test_a_member_that_was_removed_holds_nobody_up(mute: Endpoint) -> None:
-    """Once etcd has removed it, it answers on for a while, and never has a leader again."""
+async def test_removed_member_does_not_delay_probe(mute: Endpoint) -> None:
+    """A removed member keeps responding for a while, but never has a leader again."""
 
     class Removed(EtcdClient):
         async def status(self, endpoint: Endpoint, **limits: float) -> MemberReport:
@@ -109,13 +109,13 @@ async def test_a_member_that_was_removed_holds_nobody_up(mute: Endpoint) -> None
     endpoints = {"a-3": Endpoint(address="127.0.0.1:1"), "a-4": mute}
     async with Removed() as client, asyncio.timeout(10):
         answers = await ask(client, endpoints, leaving=endpoints, timeout=60, election=60, budget=120)
-    assert {name: each.error and each.error.kind for name, each in answers.items()} == {
+    assert {name: item.error and item.error.kind for name, item in answers.items()} == {
         "a-3": "no_leader",
         "a-4": "timeout",
     }
 
 
-async def test_closing_the_client_ends_calls_under_way_with_an_error(mute: Endpoint) -> None:
+async def test_close_fails_pending_calls(mute: Endpoint) -> None:
     client = EtcdClient()
     call = asyncio.create_task(client.status(mute, timeout=30))
     while not client.open_connections:  # noqa: ASYNC110
@@ -131,7 +131,7 @@ async def test_closing_the_client_ends_calls_under_way_with_an_error(mute: Endpo
     assert client.open_connections == 0
 
 
-async def test_a_cancelled_caller_stays_cancelled(mute: Endpoint) -> None:
+async def test_cancellation_propagates(mute: Endpoint) -> None:
     counted: list[tuple[str, str]] = []
     async with EtcdClient(count=lambda method, outcome: counted.append((method, outcome))) as client:
         with pytest.raises(TimeoutError):
@@ -140,12 +140,12 @@ async def test_a_cancelled_caller_stays_cancelled(mute: Endpoint) -> None:
     assert counted == [("Status", "cancelled")]
 
 
-async def test_nobody_to_ask_is_no_answer() -> None:
+async def test_probe_without_endpoints_returns_nothing() -> None:
     async with EtcdClient() as client:
         assert await ask(client, {}) == {}
 
 
-def test_keys_stay_out_of_logs() -> None:
+def test_repr_omits_private_key() -> None:
     identity = TLSIdentity(ca=b"ca", cert=b"cert", key=b"-----SECRET")
     assert "SECRET" not in repr(Endpoint(address="a:1", tls=identity))
 
@@ -154,11 +154,11 @@ def test_keys_stay_out_of_logs() -> None:
     ("error", "alarms"),
     [
         ("memberID:10501334649042878790 alarm:CORRUPT ", [(10501334649042878790, "CORRUPT")]),  # 3.5 and 3.6
-        ("memberID:17  alarm:NOSPACE", [(17, "NOSPACE")]),  # 3.7, whose white space is not fixed
+        ("memberID:17  alarm:NOSPACE", [(17, "NOSPACE")]),  # 3.7, where whitespace varies
         ("alarm:CORRUPT", [(0, "CORRUPT")]),
         ("memberID:17 alarm:7", [(17, "OTHER")]),
         ("etcdserver: no leader", []),
     ],
 )
-def test_alarms_are_read_from_what_a_member_says(error: str, alarms: list[tuple[int, str]]) -> None:
+def test_alarms_are_parsed_from_status_errors(error: str, alarms: list[tuple[int, str]]) -> None:
     assert [(alarm.member_id, alarm.kind) for alarm in replace(REPORT, errors=(error,)).alarms] == alarms

@@ -1,4 +1,4 @@
-"""The messages of a snapshot, put together from what the network makes of them."""
+"""Tests for reassembling snapshot messages from network chunks."""
 
 from bisect import bisect_right
 from itertools import accumulate, pairwise
@@ -17,15 +17,13 @@ from etcd_operator.core.etcd.model import Endpoint
 
 
 def sent(blob: bytes, remaining: int) -> bytes:
-    """As gRPC has it: behind a byte that says that it is not compressed, and four with its length."""
+    """Frame a message for gRPC: a one-byte compression flag, a four-byte length, and the payload."""
     message: bytes = rpc.SnapshotResponse(blob=blob, remaining_bytes=remaining).SerializeToString()
     return b"\0" + len(message).to_bytes(4, "big") + message
 
 
 @given(blobs=st.lists(st.binary(max_size=300), min_size=1, max_size=8), data=st.data())
-def test_a_stream_gives_the_same_wherever_it_is_cut_and_an_end_within_a_message_is_noticed(
-    blobs: list[bytes], data: st.DataObject
-) -> None:
+def test_only_complete_messages_are_returned_with_any_chunking(blobs: list[bytes], data: st.DataObject) -> None:
     whole = b"".join(blobs)
     stream = [sent(blob, len(whole) - passed) for blob, passed in zip(blobs, accumulate(map(len, blobs)), strict=True)]
     ends = [0, *accumulate(map(len, stream))]
@@ -43,7 +41,7 @@ def test_a_stream_gives_the_same_wherever_it_is_cut_and_an_end_within_a_message_
 
 
 class Answer:
-    """Stands in for libcurl: an answer that ends well, as far as its headers say."""
+    """A fake libcurl handle that delivers the content and a successful gRPC status."""
 
     def __init__(self, content: bytes) -> None:
         self._content = content
@@ -60,7 +58,7 @@ class Answer:
         pass
 
 
-async def test_a_snapshot_that_ends_within_a_message_is_none(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_truncated_message_fails_snapshot(monkeypatch: pytest.MonkeyPatch) -> None:
     stream = sent(b"first", 4) + sent(b"last", 0)
     monkeypatch.setattr(streaming, "_request", lambda _: Answer(stream[:-1]))
     blocks = snapshot(Endpoint(address="127.0.0.1:1"))

@@ -1,4 +1,4 @@
-"""Which image the programs beside etcd run from."""
+"""Tests for resolving the agent image."""
 
 import asyncio
 from typing import Any, cast
@@ -13,7 +13,7 @@ OWN: Manifest = {"spec": {"containers": [{"name": "mesh", "image": "mesh:1"}, {"
 
 
 class Answers:
-    """An API server that answers in turn, and with the last answer from then on."""
+    """A fake client that returns the responses in order and then repeats the last one."""
 
     def __init__(self, *answers: Manifest | Exception | None) -> None:
         self.answers, self.asked = list(answers), list[tuple[str, str]]()
@@ -31,25 +31,25 @@ def told(answers: Answers, *, given: str = "", times: int = 2) -> list[str]:
     return [asyncio.run(image.name()) for _ in range(times)]
 
 
-def test_it_is_that_of_the_operators_container_in_its_own_pod_asked_once() -> None:
+def test_image_is_read_once_from_operator_pod() -> None:
     answers = Answers(OWN)
     assert told(answers) == ["mine:2", "mine:2"]
     assert answers.asked == [("ops", "operator-1")]
 
 
-def test_a_given_one_counts_and_nobody_is_asked() -> None:
+def test_configured_image_skips_lookup() -> None:
     answers = Answers(OWN)
     assert told(answers, given="theirs:3") == ["theirs:3", "theirs:3"]
     assert not answers.asked
 
 
 @pytest.mark.parametrize("answer", [None, Forbidden(status=403, reason="Forbidden", message="no")])
-def test_outside_of_a_pod_or_without_rights_it_is_not_known_and_not_asked_again(answer: Manifest | Exception) -> None:
+def test_missing_pod_or_permission_is_not_retried(answer: Manifest | Exception) -> None:
     answers = Answers(answer)
     assert told(answers) == ["", ""]
     assert len(answers.asked) == 1
 
 
-def test_an_api_server_that_is_away_is_asked_again() -> None:
+def test_lookup_is_retried_after_api_server_outage() -> None:
     away = Unavailable(status=0, reason="", message="no answer")
     assert told(Answers(away, OWN)) == ["", "mine:2"]

@@ -1,4 +1,4 @@
-"""The client's behaviour towards an API server that misbehaves: a scripted one on a loopback port."""
+"""Tests for the Kubernetes client against a scripted API server on a loopback port."""
 
 import asyncio
 import json
@@ -35,7 +35,7 @@ Answer = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
 
 class Script:
-    """Answers to give in order (the last one for ever), and the requests that came."""
+    """Records requests, and serves the responses in order. The last response repeats."""
 
     def __init__(self, *answers: Answer) -> None:
         self.answers = list(answers)
@@ -61,8 +61,8 @@ def refuse(
     status: int, reason: str = "", *, message: str = "no", headers: dict[str, str] | None = None, **more: Any
 ) -> Answer:
     async def answer(_: web.Request) -> web.Response:
-        told = {"kind": "Status", "apiVersion": "v1", "code": status, "reason": reason, "message": message, **more}
-        return web.json_response(told, status=status, headers=headers)
+        body = {"kind": "Status", "apiVersion": "v1", "code": status, "reason": reason, "message": message, **more}
+        return web.json_response(body, status=status, headers=headers)
 
     return answer
 
@@ -85,7 +85,7 @@ async def garbage(_: web.Request) -> web.StreamResponse:
 
 @pytest.fixture
 def api(tmp_path: Path) -> Callable[..., Any]:
-    """`async with api(script, **options) as kube`; foreign: as if somebody else had named the server."""
+    """Use as `async with api(script, **options) as kube`. With `foreign`, the client does not trust the server."""
 
     @asynccontextmanager
     async def serve(script: Script, *, foreign: bool = False, **options: Any) -> AsyncIterator[Kube]:
@@ -127,14 +127,14 @@ def pod(name: str = "a", **metadata: Any) -> dict[str, Any]:
 
 
 @pytest.mark.parametrize("trouble", [refuse(500, "InternalError"), refuse(503), refuse(429), drop, garbage])
-async def test_reads_get_over_short_trouble(api: Any, trouble: Answer) -> None:
+async def test_read_retries_transient_errors(api: Any, trouble: Answer) -> None:
     script = Script(trouble, trouble, ok(pod()))
     async with api(script) as kube:
         assert (await kube.get(PODS, "ns", "a"))["metadata"]["name"] == "a"
     assert len(script.requests) >= 3
 
 
-async def test_longer_trouble_is_told_as_unavailable(api: Any) -> None:
+async def test_persistent_error_raises_unavailable(api: Any) -> None:
     async with api(Script(refuse(500, "InternalError", message="etcd is away"))) as kube:
         with pytest.raises(Unavailable, match="etcd is away") as caught:
             await kube.get(PODS, "ns", "a")
@@ -142,14 +142,14 @@ async def test_longer_trouble_is_told_as_unavailable(api: Any) -> None:
     assert "GET /api/v1/namespaces/ns/pods/a" in str(caught.value)
 
 
-async def test_no_answer_at_all_is_unavailable_and_says_so(api: Any) -> None:
+async def test_timeout_raises_unavailable(api: Any) -> None:
     async with api(Script(hang), timeout=0.1, retry_delays=()) as kube:
         with pytest.raises(Unavailable, match=r"no answer within \d") as caught:
             await kube.get(PODS, "ns", "a")
     assert caught.value.status == 0
 
 
-async def test_a_create_is_not_repeated_when_it_may_have_taken_effect(api: Any) -> None:
+async def test_create_is_not_retried_after_ambiguous_failure(api: Any) -> None:
     script = Script(refuse(500))
     async with api(script) as kube:
         with pytest.raises(Unavailable):
@@ -157,14 +157,14 @@ async def test_a_create_is_not_repeated_when_it_may_have_taken_effect(api: Any) 
     assert len(script.requests) == 1
 
 
-async def test_a_create_is_repeated_when_it_was_only_throttled(api: Any) -> None:
+async def test_throttled_create_is_retried(api: Any) -> None:
     script = Script(refuse(429), ok(pod()))
     async with api(script) as kube:
         await kube.create(pod())
     assert len(script.requests) == 2
 
 
-async def test_a_long_retry_after_goes_to_the_caller(api: Any) -> None:
+async def test_long_retry_after_is_passed_to_caller(api: Any) -> None:
     script = Script(refuse(429, headers={"Retry-After": "30"}))
     async with api(script) as kube:
         with pytest.raises(Unavailable) as caught:
@@ -177,7 +177,7 @@ async def test_a_long_retry_after_goes_to_the_caller(api: Any) -> None:
     ("status", "kind"),
     [(400, Invalid), (403, Forbidden), (409, Conflict), (422, Invalid), (418, KubeError), (401, Unauthorized)],
 )
-async def test_refusals_have_their_kind_and_are_not_repeated(api: Any, status: int, kind: type[KubeError]) -> None:
+async def test_client_errors_are_typed_and_not_retried(api: Any, status: int, kind: type[KubeError]) -> None:
     script = Script(refuse(status, "Why", message="because", details={"causes": [{"field": "spec"}]}))
     async with api(script) as kube:
         with pytest.raises(kind) as caught:
@@ -188,14 +188,14 @@ async def test_refusals_have_their_kind_and_are_not_repeated(api: Any, status: i
     assert len(script.requests) == 1
 
 
-async def test_missing_is_none_for_get_and_an_error_for_status(api: Any) -> None:
+async def test_not_found_returns_none_for_get_and_raises_for_status(api: Any) -> None:
     async with api(Script(refuse(404, "NotFound"))) as kube:
         assert await kube.get(PODS, "ns", "a") is None
         with pytest.raises(NotFound):
             await kube.apply_status(pod() | {"status": {}})
 
 
-async def test_lists_are_paged_and_their_items_say_what_they_are(api: Any) -> None:
+async def test_list_is_paginated_and_sets_item_kind(api: Any) -> None:
     first = {"metadata": {"continue": "more"}, "items": [{"metadata": {"name": "a"}}]}
     script = Script(ok(first), ok({"metadata": {}, "items": [{"metadata": {"name": "b"}}]}))
     async with api(script) as kube:
@@ -211,7 +211,7 @@ async def test_lists_are_paged_and_their_items_say_what_they_are(api: Any) -> No
     assert second_query["continue"] == "more"
 
 
-async def test_a_list_whose_page_token_expired_begins_anew(api: Any) -> None:
+async def test_list_restarts_after_expired_continue_token(api: Any) -> None:
     first = ok({"metadata": {"continue": "old"}, "items": [{"metadata": {"name": "a"}}]})
     whole = ok({"metadata": {}, "items": [{"metadata": {"name": "a"}}, {"metadata": {"name": "b"}}]})
     async with api(Script(first, refuse(410, "Expired"), whole)) as kube:
@@ -228,14 +228,14 @@ async def test_apply_is_server_side_and_forced(api: Any) -> None:
     assert script.headers[0]["Content-Type"] == "application/apply-patch+yaml"
 
 
-async def test_a_dry_run_is_told_as_one(api: Any) -> None:
+async def test_dry_run_sets_query_parameter(api: Any) -> None:
     script = Script(ok(pod()))
     async with api(script) as kube:
         await kube.apply(pod(), dry_run=True)
     assert script.requests[0][1].endswith("&force=true&dryRun=All")
 
 
-async def test_delete_tells_whether_it_was_this_object(api: Any) -> None:
+async def test_delete_returns_whether_object_was_deleted(api: Any) -> None:
     script = Script(ok({}), refuse(404), refuse(409))
     async with api(script) as kube:
         assert await kube.delete(PODS, "ns", "a", uid="u", grace=0, propagation="Orphan") is True
@@ -248,7 +248,7 @@ async def test_delete_tells_whether_it_was_this_object(api: Any) -> None:
     assert (options["gracePeriodSeconds"], options["propagationPolicy"]) == (0, "Orphan")
 
 
-async def test_nothing_is_written_once_leadership_is_uncertain(api: Any) -> None:
+async def test_writes_are_fenced_without_leadership(api: Any) -> None:
     script = Script(ok(pod()))
     async with api(script, may_write=lambda: False) as kube:
         for write in (kube.apply(pod()), kube.create(pod()), kube.replace(pod()), kube.delete(PODS, "ns", "a")):
@@ -258,9 +258,7 @@ async def test_nothing_is_written_once_leadership_is_uncertain(api: Any) -> None
     assert [method for method, _, _ in script.requests] == ["GET"]
 
 
-async def test_a_token_that_changed_is_read_anew_when_the_old_one_is_refused(
-    api: Any, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_token_is_reloaded_after_unauthorized(api: Any, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("etcd_operator.clients.kube.connection.RELOAD_INTERVAL", 0.0)
 
     async def check(request: web.Request) -> web.StreamResponse:
@@ -280,12 +278,12 @@ async def test_every_attempt_is_counted(api: Any) -> None:
     assert counted == [("list", "503"), ("list", "200")]
 
 
-async def test_no_credentials_are_told_with_the_place_that_was_looked_at(tmp_path: Path) -> None:
+async def test_missing_credentials_error_names_path(tmp_path: Path) -> None:
     with pytest.raises(CredentialsError, match="nowhere"):
         await Connection.open({"KUBECONFIG": str(tmp_path / "nowhere")})
 
 
-async def test_events_are_told_once_in_order_and_never_raise(api: Any) -> None:
+async def test_events_are_deduplicated_ordered_and_never_raise(api: Any) -> None:
     script = Script(refuse(403), ok({}))
     async with api(script) as kube:
         events = EventRecorder(kube, instance="operator-0")
@@ -296,20 +294,20 @@ async def test_events_are_told_once_in_order_and_never_raise(api: Any) -> None:
         events.emit(involved, "Normal", "Found", "again")
         events.emit(pod(uid="2"), "Normal", "Found", "again")
         await events.close(grace=30.0)
-    told = [body for _, _, body in script.requests]
-    assert [event["reason"] for event in told] == ["Dropped", "Lost", "Found", "Found"]
-    assert told[1]["type"] == "Warning"
-    assert len(told[1]["message"]) == 1024
-    assert told[1]["involvedObject"] == {
+    emitted = [body for _, _, body in script.requests]
+    assert [event["reason"] for event in emitted] == ["Dropped", "Lost", "Found", "Found"]
+    assert emitted[1]["type"] == "Warning"
+    assert len(emitted[1]["message"]) == 1024
+    assert emitted[1]["involvedObject"] == {
         "apiVersion": "v1", "kind": "Pod", "name": "a", "namespace": "ns", "uid": "1",
     }  # fmt: skip
-    assert len({event["metadata"]["name"] for event in told}) == 4
+    assert len({event["metadata"]["name"] for event in emitted}) == 4
 
 
-async def test_a_sentence_is_told_again_after_a_pause_that_doubles(api: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_repeated_event_backs_off_exponentially(api: Any, monkeypatch: pytest.MonkeyPatch) -> None:
     now = 0.0
     monkeypatch.setattr("etcd_operator.clients.kube.events.monotonic", lambda: now)
-    told = []
+    emitted = []
     script = Script(*[ok({})] * 20)
     async with api(script) as kube:
         events = EventRecorder(kube, instance="operator-0")
@@ -317,25 +315,25 @@ async def test_a_sentence_is_told_again_after_a_pause_that_doubles(api: Any, mon
             before = dict(events._told)
             events.emit(pod(uid="1"), "Normal", "Added", "once more")
             if dict(events._told) != before:
-                told.append(now)
+                emitted.append(now)
         await events.close(grace=30.0)
-    assert told == [0.0, 11.0, 32.0, 80.0, 1000.0, 1011.0]
+    assert emitted == [0.0, 11.0, 32.0, 80.0, 1000.0, 1011.0]
     assert len(script.requests) == 6
 
 
-async def test_an_event_that_was_not_answered_is_posted_again_under_its_name(api: Any) -> None:
+async def test_event_retry_reuses_name(api: Any) -> None:
     script = Script(refuse(503), refuse(409, "AlreadyExists"), refuse(500), ok({}))
     async with api(script) as kube:
         events = EventRecorder(kube, instance="operator-0", retry_delays=(0.0, 0.0))
         events.emit(pod(uid="1"), "Normal", "First", "posted by the attempt that was not answered")
         events.emit(pod(uid="1"), "Normal", "Second", "after it")
         await events.close(grace=30.0)
-    told = [(body["reason"], body["metadata"]["name"]) for _, _, body in script.requests]
-    assert [reason for reason, _ in told] == ["First", "First", "Second", "Second"]
-    assert len(set(told)) == 2
+    emitted = [(body["reason"], body["metadata"]["name"]) for _, _, body in script.requests]
+    assert [reason for reason, _ in emitted] == ["First", "First", "Second", "Second"]
+    assert len(set(emitted)) == 2
 
 
-async def test_an_event_that_nobody_takes_holds_up_no_other(api: Any) -> None:
+async def test_failing_event_does_not_block_later_events(api: Any) -> None:
     script = Script(refuse(503), refuse(503), refuse(503), ok({}))
     async with api(script) as kube:
         events = EventRecorder(kube, instance="operator-0", retry_delays=(0.0, 0.0))
@@ -345,7 +343,7 @@ async def test_an_event_that_nobody_takes_holds_up_no_other(api: Any) -> None:
     assert [body["reason"] for _, _, body in script.requests] == ["Lost", "Lost", "Lost", "Told"]
 
 
-# A server that somebody else chose
+# Untrusted (foreign) API servers
 
 
 def text(body: str | bytes, status: int = 200, **headers: str) -> Answer:
@@ -356,7 +354,7 @@ def text(body: str | bytes, status: int = 200, **headers: str) -> Answer:
 
 
 async def broken(request: web.Request) -> web.StreamResponse:
-    """What another protocol's server says."""
+    """Respond with a protocol other than HTTP."""
     assert request.transport is not None
     assert isinstance(request.transport, asyncio.WriteTransport)
     request.transport.write(b"-ERR secret command\r\n\r\n")
@@ -368,7 +366,7 @@ def page(token: str = "more", **more: Any) -> Answer:
     return ok({"metadata": {"continue": token}, "items": [{"metadata": {"name": "a"}}], **more})
 
 
-async def test_a_foreign_server_is_read_and_written_as_any_other(api: Any) -> None:
+async def test_foreign_server_supports_reads_and_writes(api: Any) -> None:
     script = Script(ok(pod()), ok(pod()), page("x"), page(""), refuse(409, "Conflict", message="changed"))
     async with api(script, foreign=True, retry_delays=()) as kube:
         assert await kube.get(PODS, "ns", "a") == pod()
@@ -378,7 +376,7 @@ async def test_a_foreign_server_is_read_and_written_as_any_other(api: Any) -> No
             await kube.replace(pod())
     assert script.requests[1][2] == pod()
     assert script.headers[1]["Content-Type"] == "application/apply-patch+yaml"
-    assert {each["Accept-Encoding"] for each in script.headers} == {"identity"}
+    assert {item["Accept-Encoding"] for item in script.headers} == {"identity"}
 
 
 @pytest.mark.parametrize(
@@ -397,7 +395,7 @@ async def test_a_foreign_server_is_read_and_written_as_any_other(api: Any) -> No
         (broken, "Error"),
     ],
 )
-async def test_what_a_foreign_server_says_is_not_followed_and_not_told_on(api: Any, answer: Answer, told: str) -> None:
+async def test_foreign_response_is_not_followed_or_leaked(api: Any, answer: Answer, told: str) -> None:
     script = Script(answer)
     async with api(script, foreign=True, retry_delays=()) as kube:
         with pytest.raises(KubeError, match=told) as raised:
@@ -406,7 +404,7 @@ async def test_what_a_foreign_server_says_is_not_followed_and_not_told_on(api: A
     assert len(script.requests) == 1
 
 
-async def test_a_foreign_server_is_asked_without_a_proxy(api: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_foreign_server_bypasses_proxy(api: Any, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("http_proxy", "http://127.0.0.1:1")
     monkeypatch.delenv("no_proxy", raising=False)
     monkeypatch.delenv("NO_PROXY", raising=False)
@@ -414,7 +412,7 @@ async def test_a_foreign_server_is_asked_without_a_proxy(api: Any, monkeypatch: 
         assert await kube.get(PODS, "ns", "a") == pod()
 
 
-async def test_a_foreign_server_that_says_too_much_is_not_heard_out(api: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_foreign_response_size_is_limited(api: Any, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("etcd_operator.clients.kube.client.FOREIGN_BYTES", 2 * 1024**2)
     for status in (200, 500):
         script = Script(text(b" " * (3 * 1024**2), status))
@@ -425,7 +423,7 @@ async def test_a_foreign_server_that_says_too_much_is_not_heard_out(api: Any, mo
         assert len(script.requests) == 1
 
 
-async def test_a_foreign_list_ends(api: Any) -> None:
+async def test_foreign_list_page_count_is_limited(api: Any) -> None:
     script = Script(page())
     async with api(script, foreign=True) as kube:
         with pytest.raises(KubeError, match="longer than 20 pages") as raised:
@@ -435,14 +433,14 @@ async def test_a_foreign_list_ends(api: Any) -> None:
 
 
 @pytest.mark.parametrize("more", [{"items": ["x"]}, {"items": {"a": 1}}, {"metadata": "x"}])
-async def test_a_foreign_list_that_is_none_is_told(api: Any, more: dict[str, Any]) -> None:
+async def test_malformed_foreign_list_is_rejected(api: Any, more: dict[str, Any]) -> None:
     async with api(Script(page("", **more)), foreign=True) as kube:
         with pytest.raises(KubeError, match="no list"):
             await kube.list(PODS, "ns")
 
 
 @pytest.mark.parametrize("told", ["nan", "inf", "-5", "soon"])
-async def test_a_wait_that_is_none_is_not_taken_over(api: Any, told: str) -> None:
+async def test_invalid_retry_after_is_ignored(api: Any, told: str) -> None:
     async with api(Script(refuse(503, headers={"Retry-After": told})), retry_delays=()) as kube:
         with pytest.raises(Unavailable) as raised:
             await kube.get(PODS, "ns", "a")
@@ -467,7 +465,7 @@ def test_every_resource_is_found_by_its_manifest() -> None:
         resource_of({"apiVersion": "v1", "kind": "Toaster"})
 
 
-async def test_the_servers_time_goes_on_while_nobody_asks(api: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_server_time_advances_between_requests(api: Any, monkeypatch: pytest.MonkeyPatch) -> None:
     async with api(Script(ok(pod()))) as kube:
         unknown = kube.server_time
         assert unknown is None

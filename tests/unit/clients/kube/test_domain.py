@@ -1,4 +1,4 @@
-"""The DNS domain of a Kubernetes, as a pod's resolver tells it."""
+"""Tests for detecting the cluster domain from a pod's resolv.conf."""
 
 from pathlib import Path
 
@@ -20,13 +20,11 @@ from etcd_operator.clients.kube.domain import USUAL, cluster_domain
         ("", USUAL),
     ],
 )
-def test_the_domain_is_the_one_in_which_the_resolver_looks_for_services(
-    tmp_path: Path, searched: str, domain: str
-) -> None:
+def test_domain_is_read_from_search_list(tmp_path: Path, searched: str, domain: str) -> None:
     resolv_conf = tmp_path / "resolv.conf"
     resolv_conf.write_text(f"nameserver 10.96.0.10\n\n{searched}\noptions ndots:5\n")
     assert cluster_domain(resolv_conf) == domain
 
 
-def test_without_a_resolver_it_is_the_usual_one(tmp_path: Path) -> None:
+def test_missing_resolv_conf_gives_default_domain(tmp_path: Path) -> None:
     assert cluster_domain(tmp_path / "none") == USUAL

@@ -1,4 +1,4 @@
-"""A kubeconfig that somebody else wrote: what is taken from it, and all that it must not bring about."""
+"""Tests for parsing untrusted kubeconfigs."""
 
 import base64
 from datetime import UTC, datetime, timedelta
@@ -37,7 +37,7 @@ def kubeconfig(cluster: dict[str, Any] = CLUSTER, user: dict[str, Any] = CERTIFI
 
 
 @pytest.mark.parametrize(("user", "headers"), [(CERTIFICATE, {}), ({"token": "t"}, {"Authorization": "Bearer t"})])
-async def test_what_it_says_is_who_one_is(user: dict[str, Any], headers: dict[str, str]) -> None:
+async def test_server_and_credentials_are_loaded(user: dict[str, Any], headers: dict[str, str]) -> None:
     connection = Connection.of_kubeconfig(kubeconfig(user=user), origin="a test")
     try:
         assert connection.server == "https://192.0.2.1:6443"
@@ -81,7 +81,7 @@ async def test_what_it_says_is_who_one_is(user: dict[str, Any], headers: dict[st
         (kubeconfig(cluster={**CLUSTER, "certificate-authority-data": encoded(b"x")}), "cannot be read"),
     ],
 )
-async def test_what_cannot_be_used_is_told_and_no_secret_with_it(text: bytes, told: str) -> None:
+async def test_invalid_kubeconfig_is_rejected_without_leaking_key(text: bytes, told: str) -> None:
     with pytest.raises(KubeconfigError, match=told) as raised:
         Connection.of_kubeconfig(text, origin="a test")
     assert encoded(LEAF.key_pem) not in str(raised.value)
@@ -119,15 +119,15 @@ HOSTILE = {
 
 
 @pytest.mark.parametrize("text", HOSTILE.values(), ids=HOSTILE)
-def test_a_hostile_text_is_refused_before_it_is_expanded(text: bytes) -> None:
+def test_malicious_yaml_is_rejected_before_expansion(text: bytes) -> None:
     with pytest.raises(KubeconfigError):
         Connection.of_kubeconfig(text, origin="a test")
 
 
-async def test_what_it_says_beside_is_of_no_account() -> None:
-    told: dict[str, Any] = {
+async def test_unrelated_fields_are_ignored() -> None:
+    extra: dict[str, Any] = {
         "preferences": {"colors": True},
         "extensions": [{"name": "e", "extension": {"size": 1, "at": 2.5}}],
     }
-    text = kubeconfig(cluster={**CLUSTER, "insecure-skip-tls-verify": False}, **told)
+    text = kubeconfig(cluster={**CLUSTER, "insecure-skip-tls-verify": False}, **extra)
     await Connection.of_kubeconfig(text, origin="a test").close()

@@ -1,4 +1,4 @@
-"""Rounds of the backup controller over a stand-in for the API server, with Jobs that end as a test says."""
+"""Tests for the backup controller with a fake API server and simulated Jobs."""
 
 import asyncio
 import json
@@ -19,7 +19,7 @@ KEY = Key("EtcdBackup", "home", "nightly")
 
 
 class World(Api):
-    """The API server and a controller that may die at any moment."""
+    """A fake API server with a restartable controller."""
 
     def __init__(self, **spec: Any) -> None:
         super().__init__()
@@ -33,15 +33,14 @@ class World(Api):
         )
 
     def found(self) -> None:
-        """There is an etcd."""
-        told = cluster().model_dump(by_alias=True, exclude_none=True, mode="json")
-        self.put({**told, "apiVersion": "externaletcd.io/v1alpha1", "kind": "EtcdCluster"})
+        fields = cluster().model_dump(by_alias=True, exclude_none=True, mode="json")
+        self.put({**fields, "apiVersion": "externaletcd.io/v1alpha1", "kind": "EtcdCluster"})
 
     def look(self) -> Result:
         return asyncio.run(self.controller.reconcile(KEY, changed=True))
 
     def settle(self) -> None:
-        """Rounds until nothing is written any more."""
+        """Reconcile until the controller stops writing."""
         for _ in range(10):
             before = len(self.writes)
             self.look()
@@ -52,14 +51,14 @@ class World(Api):
     def jobs(self) -> list[str]:
         return [name.rpartition("-")[2] for kind, _, name in self.objects if kind == "Job"]
 
-    def end(self, said: Manifest | None, condition: str = "Complete") -> None:
-        """The only Job ends; its pod's last words."""
+    def end(self, message: Manifest | None, condition: str = "Complete") -> None:
+        """Finish the only Job with the given termination message. None means that its pod is gone."""
         ((_, _, name),) = [address for address in self.objects if address[0] == "Job"]
         job = self.objects["Job", "home", name]
         self.put({**job, "status": {"conditions": [{"type": condition, "status": "True"}]}})
-        if said is not None:
+        if message is not None:
             good = condition == "Complete"
-            ended = {"terminated": {"message": json.dumps(said), "exitCode": int(not good)}}
+            ended = {"terminated": {"message": json.dumps(message), "exitCode": int(not good)}}
             labels = {"batch.kubernetes.io/job-name": name}
             status = {"phase": "Succeeded" if good else "Failed", "containerStatuses": [saving(ended)]}
             metadata = {"name": f"{name}-x", "namespace": "home", "labels": labels}
@@ -67,8 +66,8 @@ class World(Api):
 
     @property
     def status(self) -> Manifest:
-        told: Manifest = self.objects["EtcdBackup", "home", "nightly"]["status"]
-        return told
+        fields: Manifest = self.objects["EtcdBackup", "home", "nightly"]["status"]
+        return fields
 
     def delete_backup(self) -> None:
         backup = self.objects["EtcdBackup", "home", "nightly"]
@@ -78,7 +77,7 @@ class World(Api):
 _KEYS = {"AWS_ACCESS_KEY_ID": "", "AWS_SECRET_ACCESS_KEY": ""}
 
 
-def test_it_waits_for_its_etcd_and_is_looked_at_when_that_changes() -> None:
+def test_backup_waits_for_cluster_and_watches_it() -> None:
     world = World()
     world.settle()
     assert world.status["state"] == "Waiting"
@@ -90,7 +89,7 @@ def test_it_waits_for_its_etcd_and_is_looked_at_when_that_changes() -> None:
     assert not list(world.controller.followers(Key("EtcdCluster", "home", "tenant-a")))
 
 
-def test_a_backup_that_has_ended_costs_one_read_and_no_write() -> None:
+def test_finished_backup_needs_one_read_and_no_writes() -> None:
     world = World()
     world.found()
     world.settle()
@@ -103,7 +102,7 @@ def test_a_backup_that_has_ended_costs_one_read_and_no_write() -> None:
     assert (world.reads, world.writes) == (1, [])
 
 
-def test_an_operator_that_dies_makes_no_second_job() -> None:
+def test_operator_restart_does_not_duplicate_job() -> None:
     world = World()
     world.found()
     for _ in range(4):
@@ -112,7 +111,7 @@ def test_an_operator_that_dies_makes_no_second_job() -> None:
     assert [write for write in world.writes if write.startswith("create")] == ["create Job nightly-0a1b2c3d-save"]
 
 
-def test_a_job_whose_last_words_nobody_read_is_made_anew() -> None:
+def test_job_without_termination_message_is_recreated() -> None:
     world = World()
     world.found()
     world.settle()
@@ -122,7 +121,7 @@ def test_a_job_whose_last_words_nobody_read_is_made_anew() -> None:
     assert world.status["state"] == "Running"
 
 
-def test_a_backup_that_failed_stays_so() -> None:
+def test_failed_backup_is_not_retried() -> None:
     world = World()
     world.found()
     world.settle()
@@ -132,20 +131,20 @@ def test_a_backup_that_failed_stays_so() -> None:
     assert world.jobs() == ["save"]
 
 
-def test_a_node_that_is_lost_ends_the_backup_and_its_job_does_not_begin_anew_with_the_node() -> None:
+def test_lost_node_fails_backup_and_deletes_job() -> None:
     world = World()
     world.found()
     world.settle()
     labels = {"batch.kubernetes.io/job-name": "nightly-0a1b2c3d-save"}
     gone = {"name": "x", "namespace": "home", "labels": labels, "deletionTimestamp": "2026-01-01T00:00:00Z"}
-    told = {"spec": {"nodeName": "worker-2"}, "status": {"phase": "Running"}}
-    world.put({"apiVersion": "v1", "kind": "Pod", "metadata": gone, **told})
+    fields = {"spec": {"nodeName": "worker-2"}, "status": {"phase": "Running"}}
+    world.put({"apiVersion": "v1", "kind": "Pod", "metadata": gone, **fields})
     world.settle()
     assert (world.status["state"], world.jobs()) == ("Failed", [])
 
 
 @pytest.mark.parametrize("ended", [False, True])
-def test_what_is_stored_goes_first_where_that_is_wanted(ended: bool) -> None:
+def test_delete_policy_removes_stored_data_first(ended: bool) -> None:
     world = World(deletionPolicy="Delete")
     world.found()
     world.settle()
@@ -161,7 +160,7 @@ def test_what_is_stored_goes_first_where_that_is_wanted(ended: bool) -> None:
     assert ("EtcdBackup", "home", "nightly") not in world.objects
 
 
-def test_a_store_that_does_not_answer_holds_a_deletion_until_somebody_gives_up() -> None:
+def test_unreachable_store_blocks_deletion_until_policy_is_retain() -> None:
     world = World(deletionPolicy="Delete")
     world.settle()
     world.delete_backup()

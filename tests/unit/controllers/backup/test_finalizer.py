@@ -1,4 +1,4 @@
-"""An EtcdBackup that is deleted together with what is stored: by one Job, which is left alone until it is done."""
+"""Tests for the finalizer that deletes an EtcdBackup's stored data with a Job."""
 
 import asyncio
 from datetime import UTC, datetime, timedelta
@@ -14,7 +14,7 @@ from support.api import Api
 
 
 class World(Api):
-    """An EtcdBackup that has been deleted for an hour, and waits for what is stored."""
+    """A fake API server with an EtcdBackup that has been terminating for an hour."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -32,7 +32,6 @@ class World(Api):
         return asyncio.run(self.controller.reconcile(Key("EtcdBackup", "ns", "b"), changed=True))
 
     def end(self, state: str, at: str) -> None:
-        """The Job ends."""
         ended = {"type": state, "status": "True", "reason": "R", "message": "m", "lastTransitionTime": at}
         self.change("Job", "b-u-b-remove", {"status": {"conditions": [ended]}})
 
@@ -41,24 +40,24 @@ def ago(**span: float) -> str:
     return f"{datetime.now(UTC) - timedelta(**span):%Y-%m-%dT%H:%M:%SZ}"
 
 
-def test_the_job_that_deletes_what_is_stored_runs_once() -> None:
+def test_removal_job_is_created_once() -> None:
     world = World()
     for _ in range(4):
         world.look()
     assert world.writes == ["create Job b-u-b-remove"]
-    (told,) = world.events
-    assert "Job b-u-b-remove deletes what is stored" in told
+    (event,) = world.events
+    assert "Job b-u-b-remove deletes what is stored" in event
     world.end("Complete", ago())
     world.look()
     assert ("EtcdBackup", "ns", "b") not in world.objects
 
 
 def without_secret(world: World) -> None:
-    """The store's credentials are gone."""
+    """Point the store at a credentials Secret that does not exist."""
     world.change("EtcdBackup", "b", {"spec": {"store": {"s3": {"credentialsRef": {"name": "s3"}}}}})
 
 
-def test_a_namespace_that_is_deleted_lets_go_also_where_the_secret_of_the_store_went_first(monkeypatch: Any) -> None:
+def test_terminating_namespace_removes_finalizer_despite_missing_secret(monkeypatch: Any) -> None:
     async def refuse(self: Api, manifest: Manifest) -> Manifest:
         cause = {"reason": "NamespaceTerminating", "field": "metadata.namespace"}
         raise Forbidden(status=403, reason="Forbidden", message="it is going", details={"causes": [cause]})
@@ -70,7 +69,7 @@ def test_a_namespace_that_is_deleted_lets_go_also_where_the_secret_of_the_store_
     assert ("EtcdBackup", "ns", "b") not in world.objects
 
 
-def test_a_secret_that_is_missing_is_told_and_the_job_waits_for_it() -> None:
+def test_missing_secret_is_reported_while_job_waits() -> None:
     world = World()
     without_secret(world)
     world.look()
@@ -78,8 +77,8 @@ def test_a_secret_that_is_missing_is_told_and_the_job_waits_for_it() -> None:
     assert "there is no Secret s3 in this namespace, which spec.store names; Job b-u-b-remove waits" in world.events[-1]
 
 
-def test_a_job_that_could_not_is_followed_by_another_one_ever_later() -> None:
-    """Also where each look follows the one before at once, as every change of a Job is an event."""
+def test_failed_removal_job_is_retried_with_backoff() -> None:
+    """The backoff must hold across immediate reconciles, because every Job change triggers one."""
     world = World()
     world.look()
     world.end("Failed", ago())
@@ -89,7 +88,7 @@ def test_a_job_that_could_not_is_followed_by_another_one_ever_later() -> None:
         assert 25 * 60 < pause <= 30 * 60
     assert world.writes == ["create Job b-u-b-remove"]
     assert "m (R); set spec.deletionPolicy: Retain" in world.events[-1]
-    world.end("Failed", ago(minutes=45))  # it had been tried for a quarter of an hour then
+    world.end("Failed", ago(minutes=45))  # 15 minutes after the deletion began
     for _ in range(2):
         world.look()
     assert world.writes[1:] == ["delete Job b-u-b-remove", "create Job b-u-b-remove"]

@@ -1,4 +1,4 @@
-"""An EtcdBackup's rules, status and Job: from a picture to what is done and told."""
+"""Tests for the planning, status, and Jobs of an EtcdBackup."""
 
 import json
 from datetime import timedelta
@@ -16,7 +16,7 @@ from etcd_operator.core.helper.protocol import FINAL, STORE_VARIABLE, TASK_VARIA
 from support.backups import DONE, MEMBERS, NOW, cluster, job, pod, raw_backup, saving, seen
 
 
-def test_nothing_is_in_the_way_of_a_backup_of_a_cluster_that_runs() -> None:
+def test_running_cluster_does_not_block_backup() -> None:
     assert obstacle(seen()) is None
 
 
@@ -32,31 +32,31 @@ def test_nothing_is_in_the_way_of_a_backup_of_a_cluster_that_runs() -> None:
         ({"spec": {"store": {"volume": {"claimName": "backups"}}}, "claim": False}, "ClaimNotFound"),
     ],
 )
-def test_what_is_missing_is_waited_for_and_told(given: dict[str, Any], reason: str) -> None:
-    found = obstacle(live := seen(**given))
-    assert found is not None
-    assert found.reason == reason
-    told = status(live, verdict(live, found))
-    assert told.state == "Waiting"
-    assert (told.summary or "").startswith("Waiting: ")
+def test_missing_prerequisite_sets_waiting_state(given: dict[str, Any], reason: str) -> None:
+    problem = obstacle(observed := seen(**given))
+    assert problem is not None
+    assert problem.reason == reason
+    result = status(observed, verdict(observed, problem))
+    assert result.state == "Waiting"
+    assert (result.summary or "").startswith("Waiting: ")
 
 
-def test_the_program_understands_what_the_job_tells_it() -> None:
+def test_agent_can_parse_job_environment() -> None:
     manifest = saving_job(seen().backup, cluster(), image="operator:1")
     (container,) = manifest["spec"]["template"]["spec"]["containers"]
-    told = {each["name"]: each.get("value") for each in container["env"]}
-    task = Task.parse(told[TASK_VARIABLE])
+    env = {item["name"]: item.get("value") for item in container["env"]}
+    task = Task.parse(env[TASK_VARIABLE])
     assert task.endpoints["tenant-a-1"] == MEMBERS[1].removeprefix("https://")
     assert (task.name, task.cluster_id, task.verify) == ("nightly", "5b76b8cb1ea6d3b1", "Checksum")
     assert task.certificate in {mount["mountPath"] for mount in container["volumeMounts"]}
-    assert json.loads(told[STORE_VARIABLE])["prefix"] == "tenant-a/"
+    assert json.loads(env[STORE_VARIABLE])["prefix"] == "tenant-a/"
 
 
-def test_credentials_do_not_pass_through_the_job() -> None:
+def test_job_references_credentials_by_secret() -> None:
     (container,) = saving_job(seen().backup, cluster(), image="i")["spec"]["template"]["spec"]["containers"]
-    keys = [each for each in container["env"] if each["name"].startswith("AWS_")]
+    keys = [item for item in container["env"] if item["name"].startswith("AWS_")]
     assert len(keys) == 3
-    assert all(each["valueFrom"]["secretKeyRef"]["name"] == "s3" for each in keys)
+    assert all(item["valueFrom"]["secretKeyRef"]["name"] == "s3" for item in keys)
 
 
 @pytest.mark.parametrize(
@@ -68,49 +68,49 @@ def test_credentials_do_not_pass_through_the_job() -> None:
     ],
     ids=lambda store: next(iter(store)),
 )
-def test_jobs_take_on_the_identity_that_the_store_names(store: dict[str, Any]) -> None:
+def test_jobs_use_store_service_account(store: dict[str, Any]) -> None:
     backup = seen(spec={"store": store}).backup
-    for made in (saving_job(backup, cluster(), image="i"), removing_job(backup, image="i")):
-        assert made["spec"]["template"]["spec"]["serviceAccountName"] == "backups"
+    for manifest in (saving_job(backup, cluster(), image="i"), removing_job(backup, image="i")):
+        assert manifest["spec"]["template"]["spec"]["serviceAccountName"] == "backups"
 
 
 @pytest.mark.parametrize("asks", [{"serviceAccountName": "backups"}, {"credentialsRef": {"name": "azure"}}])
-def test_pods_ask_azure_for_the_identity_of_their_service_account(asks: dict[str, Any]) -> None:
+def test_azure_service_account_enables_workload_identity(asks: dict[str, Any]) -> None:
     backup = seen(spec={"store": {"azure": {"account": "etcd", "container": "etcd", **asks}}}).backup
-    for made in (saving_job(backup, cluster(), image="i"), removing_job(backup, image="i")):
-        label = made["spec"]["template"]["metadata"]["labels"].get("azure.workload.identity/use")
+    for manifest in (saving_job(backup, cluster(), image="i"), removing_job(backup, image="i")):
+        label = manifest["spec"]["template"]["metadata"]["labels"].get("azure.workload.identity/use")
         assert label == ("true" if "serviceAccountName" in asks else None)
 
 
 @pytest.mark.parametrize("purpose", ["save", "remove"])
-def test_a_job_runs_as_restricted_as_can_be_and_without_a_token(purpose: str) -> None:
+def test_job_is_restricted_and_has_no_token(purpose: str) -> None:
     backup = seen().backup
-    made = saving_job(backup, cluster(), image="i") if purpose == "save" else removing_job(backup, image="i")
-    pod = made["spec"]["template"]["spec"]
+    manifest = saving_job(backup, cluster(), image="i") if purpose == "save" else removing_job(backup, image="i")
+    pod = manifest["spec"]["template"]["spec"]
     assert pod["automountServiceAccountToken"] is False
     assert pod["securityContext"]["runAsNonRoot"]
     assert pod["containers"][0]["securityContext"]["readOnlyRootFilesystem"]
-    assert made["spec"]["podFailurePolicy"]["rules"][0]["onExitCodes"]["values"] == [FINAL]
+    assert manifest["spec"]["podFailurePolicy"]["rules"][0]["onExitCodes"]["values"] == [FINAL]
 
 
-def test_a_backup_that_is_to_be_restored_for_a_trial_brings_an_etcd_of_the_version_that_was_saved() -> None:
+def test_restore_verification_uses_cluster_etcd_version() -> None:
     backup = seen(spec={"verify": "Restore"}).backup
-    made = saving_job(backup, cluster(version="3.6.16"), image="i")["spec"]
-    pod = made["template"]["spec"]
-    assert [each["name"] for each in pod["initContainers"]] == ["backup", "fetch", "restore", "etcd"]
-    assert [each["name"] for each in pod["containers"]] == ["compare"]
+    manifest = saving_job(backup, cluster(version="3.6.16"), image="i")["spec"]
+    pod = manifest["template"]["spec"]
+    assert [item["name"] for item in pod["initContainers"]] == ["backup", "fetch", "restore", "etcd"]
+    assert [item["name"] for item in pod["containers"]] == ["compare"]
     assert pod["initContainers"][3]["image"].endswith(":v3.6.16")
     assert pod["initContainers"][3]["restartPolicy"] == "Always"
     assert "--client-cert-auth" in pod["initContainers"][3]["command"]
-    assert all(each["securityContext"]["readOnlyRootFilesystem"] for each in pod["initContainers"])
+    assert all(item["securityContext"]["readOnlyRootFilesystem"] for item in pod["initContainers"])
     final = [
-        rule["onExitCodes"]["containerName"] for rule in made["podFailurePolicy"]["rules"] if "onExitCodes" in rule
+        rule["onExitCodes"]["containerName"] for rule in manifest["podFailurePolicy"]["rules"] if "onExitCodes" in rule
     ]
     assert final == ["backup", "fetch", "compare"]
 
 
-def test_a_trial_that_failed_is_told_in_the_words_of_the_container_that_did() -> None:
-    said = {"terminated": {"exitCode": FINAL, "message": json.dumps({"error": "other keys", "final": True})}}
+def test_failed_verification_reports_container_error() -> None:
+    termination = {"terminated": {"exitCode": FINAL, "message": json.dumps({"error": "other keys", "final": True})}}
     saved = {"terminated": {"exitCode": 0, "message": json.dumps({"done": DONE})}}
     etcd = {"name": "etcd", "state": {"terminated": {"exitCode": 0, "message": ""}}}
     failed = {
@@ -118,15 +118,15 @@ def test_a_trial_that_failed_is_told_in_the_words_of_the_container_that_did() ->
         "status": {
             "phase": "Failed",
             "initContainerStatuses": [saving(saved), etcd],
-            "containerStatuses": [{"name": "compare", "state": said}],
+            "containerStatuses": [{"name": "compare", "state": termination}],
         },
     }
-    told = verdict(seen(spec={"verify": "Restore"}, job=job("Failed"), pods=(failed,)), None)
-    assert (told.state, told.summary) == ("Failed", "Failed: other keys")
+    result = verdict(seen(spec={"verify": "Restore"}, job=job("Failed"), pods=(failed,)), None)
+    assert (result.state, result.summary) == ("Failed", "Failed: other keys")
 
 
 def trial(state: dict[str, Any], phase: str = "Failed") -> dict[str, Any]:
-    """A pod that has saved the backup, and how the etcd fares that is made of it."""
+    """Build a pod that has saved the backup and whose `restore` container is in the given state."""
     saved = {"terminated": {"exitCode": 0, "message": json.dumps({"done": DONE})}}
     began = [saving(saved), {"name": "restore", "state": state}]
     return {"metadata": {"name": "p"}, "status": {"phase": phase, "initContainerStatuses": began}}
@@ -139,54 +139,52 @@ PULLING = {"waiting": {"reason": "ErrImagePull", "message": "no etcd here"}}
 @pytest.mark.parametrize(
     ("pod", "trouble"), [(trial(NO_ROOM), "no space left on device"), (trial(PULLING, "Pending"), "no etcd here")]
 )
-def test_where_only_the_trial_restore_cannot_be_done_the_backup_is_told_as_stored(
-    pod: dict[str, Any], trouble: str
-) -> None:
+def test_backup_completes_if_restore_verification_cannot_run(pod: dict[str, Any], trouble: str) -> None:
     waits = seen(spec={"verify": "Restore"}, job=job(), pods=(pod,))
-    told = status(waits, verdict(waits, None))
-    assert (told.state, told.revision, told.verified) == ("Running", 118204, "Checksum")
-    assert (told.summary or "").startswith("Stored; its trial restore waits: ")
-    assert trouble in (told.summary or "")
+    result = status(waits, verdict(waits, None))
+    assert (result.state, result.revision, result.verified) == ("Running", 118204, "Checksum")
+    assert (result.summary or "").startswith("Stored; its trial restore waits: ")
+    assert trouble in (result.summary or "")
 
-    standing = told.model_dump(by_alias=True, exclude_none=True, mode="json")
-    backup = EtcdBackup.model_validate({**raw_backup(verify="Restore"), "status": standing})
-    for pods in ((pod,), ()):  # Kubernetes may have taken them away when it gave the Job up
+    existing = result.model_dump(by_alias=True, exclude_none=True, mode="json")
+    backup = EtcdBackup.model_validate({**raw_backup(verify="Restore"), "status": existing})
+    for pods in ((pod,), ()):  # Kubernetes may delete the pods when the Job fails.
         given_up = seen(backup=backup, job=job("Failed"), pods=pods)
-        told = status(given_up, verdict(given_up, None))
-        assert (told.state, told.summary, told.verified) == (
+        result = status(given_up, verdict(given_up, None))
+        assert (result.state, result.summary, result.verified) == (
             "Complete",
             "Complete, without a trial restore",
             "Checksum",
         )
-        assert "all of it was read back and is what etcd sent; only its trial restore" in told.conditions[0].message
-        assert told.snapshot_sha256 == DONE["snapshot_sha256"]
+        assert "all of it was read back and is what etcd sent; only its trial restore" in result.conditions[0].message
+        assert result.snapshot_sha256 == DONE["snapshot_sha256"]
 
 
 @pytest.mark.parametrize(
     ("flag", "reason"), [({"corrupt": True}, "SavedCorrupt"), ({"confirmed": False}, "SavedWithoutQuorum")]
 )
-def test_what_speaks_against_a_backup_is_still_told_when_its_pods_are_gone(flag: dict[str, bool], reason: str) -> None:
+def test_backup_warning_survives_pod_deletion(flag: dict[str, bool], reason: str) -> None:
     pulling = trial(PULLING, "Pending")
     pulling["status"]["initContainerStatuses"][0] = saving(
         {"terminated": {"exitCode": 0, "message": json.dumps({"done": DONE | flag})}}
     )
     waits = seen(spec={"verify": "Restore"}, job=job(), pods=(pulling,))
-    standing = status(waits, verdict(waits, None)).model_dump(by_alias=True, exclude_none=True, mode="json")
-    backup = EtcdBackup.model_validate({**raw_backup(verify="Restore"), "status": standing})
-    told = verdict(seen(backup=backup, job=job("Failed")), None)
-    assert (told.state, told.reason) == ("Complete", reason)
+    existing = status(waits, verdict(waits, None)).model_dump(by_alias=True, exclude_none=True, mode="json")
+    backup = EtcdBackup.model_validate({**raw_backup(verify="Restore"), "status": existing})
+    result = verdict(seen(backup=backup, job=job("Failed")), None)
+    assert (result.state, result.reason) == ("Complete", reason)
 
 
 @pytest.mark.parametrize(
     ("minutes", "summary"), [(4, "Starting"), (6, "Failed: its pod is on node worker-2, which does not answer")]
 )
-def test_a_pod_that_its_node_never_ends_is_given_up(minutes: int, summary: str) -> None:
+def test_pod_stuck_terminating_fails_backup(minutes: int, summary: str) -> None:
     lost = pod("Running") | {"spec": {"nodeName": "worker-2"}}
     lost["metadata"]["deletionTimestamp"] = f"{NOW - timedelta(minutes=minutes):%Y-%m-%dT%H:%M:%SZ}"
     assert verdict(seen(job=job(), pods=(lost,)), None).summary == summary
 
 
-def test_a_job_has_a_name_that_fits_a_label_and_is_this_backups_alone() -> None:
+def test_job_name_is_unique_and_fits_label() -> None:
     raw = raw_backup()
     long = raw | {"metadata": raw["metadata"] | {"name": "a" * 39 + "." + "b" * 200}}
     assert len(job_name(EtcdBackup.model_validate(long), "remove")) <= 63
@@ -194,111 +192,111 @@ def test_a_job_has_a_name_that_fits_a_label_and_is_this_backups_alone() -> None:
     assert job_name(EtcdBackup.model_validate(raw), "save") != job_name(EtcdBackup.model_validate(later), "save")
 
 
-def test_progress_is_told_in_percent_and_bytes() -> None:
-    live = seen(job=job(), pods=(pod("Running"),), progress=HowFar(phase="Saving", done=10 << 20, total=25 << 20))
-    told = status(live, verdict(live, None))
-    assert (told.state, told.summary, str(told.size)) == ("Running", "Saving 40%", "10Mi")
+def test_progress_is_reported_in_percent_and_bytes() -> None:
+    observed = seen(job=job(), pods=(pod("Running"),), progress=HowFar(phase="Saving", done=10 << 20, total=25 << 20))
+    result = status(observed, verdict(observed, None))
+    assert (result.state, result.summary, str(result.size)) == ("Running", "Saving 40%", "10Mi")
 
 
 @pytest.mark.parametrize(("phase", "whom"), [("Opening", "store"), ("Connecting", "members")])
-def test_who_is_waited_for_before_the_first_byte_is_named(phase: str, whom: str) -> None:
-    live = seen(job=job(), pods=(pod("Running"),), progress=HowFar(phase=phase, done=0, total=0))
-    told = status(live, verdict(live, None))
-    assert (told.summary, told.size) == (f"Starting: asking the {whom}", None)
+def test_starting_summary_names_store_or_members(phase: str, whom: str) -> None:
+    observed = seen(job=job(), pods=(pod("Running"),), progress=HowFar(phase=phase, done=0, total=0))
+    result = status(observed, verdict(observed, None))
+    assert (result.summary, result.size) == (f"Starting: asking the {whom}", None)
 
 
-def test_while_it_is_read_back_the_size_stays_the_whole() -> None:
-    live = seen(job=job(), pods=(pod("Running"),), progress=HowFar(phase="Verifying", done=0, total=25 << 20))
-    told = status(live, verdict(live, None))
-    assert (told.summary, str(told.size)) == ("Verifying 0%", "25Mi")
+def test_full_size_is_reported_during_verification() -> None:
+    observed = seen(job=job(), pods=(pod("Running"),), progress=HowFar(phase="Verifying", done=0, total=25 << 20))
+    result = status(observed, verdict(observed, None))
+    assert (result.summary, str(result.size)) == ("Verifying 0%", "25Mi")
 
 
-def test_a_backup_is_complete_once_its_program_said_so() -> None:
-    live = seen(job=job(), pods=(pod("Succeeded", json.dumps({"done": DONE})),))
-    told = status(live, verdict(live, None))
-    assert (told.state, told.summary, str(told.size)) == ("Complete", "Complete", "24Mi")
-    assert (told.revision, told.verified, told.took) == (118204, "Checksum", "2s")
-    assert told.url == "s3://etcd/tenant-a/nightly.0a1b2c3d.db.zst"
-    assert {each.type: each.status for each in told.conditions} == {"Complete": "True", "Failed": "False"}
+def test_backup_completes_when_agent_reports_success() -> None:
+    observed = seen(job=job(), pods=(pod("Succeeded", json.dumps({"done": DONE})),))
+    result = status(observed, verdict(observed, None))
+    assert (result.state, result.summary, str(result.size)) == ("Complete", "Complete", "24Mi")
+    assert (result.revision, result.verified, result.took) == (118204, "Checksum", "2s")
+    assert result.url == "s3://etcd/tenant-a/nightly.0a1b2c3d.db.zst"
+    assert {item.type: item.status for item in result.conditions} == {"Complete": "True", "Failed": "False"}
 
 
-def test_a_backup_whose_pod_has_yet_to_end_is_complete_where_no_trial_restore_follows() -> None:
-    """Else an earlier try's trouble is told as that of a trial restore which nobody asked for."""
+def test_backup_without_restore_verification_completes_before_pod_ends() -> None:
+    """Otherwise an earlier attempt's error is reported as the failure of a test restore that was not requested."""
     failed = pod("Failed", json.dumps({"error": "no answer in time", "final": False}))
     saved = saving({"terminated": {"exitCode": 0, "message": json.dumps({"done": DONE})}})
     ending = {"metadata": {"name": "p"}, "status": {"phase": "Running", "containerStatuses": [saved]}}
-    live = seen(job=job(), pods=(failed, ending))
-    assert verdict(live, None).summary == "Complete"
+    observed = seen(job=job(), pods=(failed, ending))
+    assert verdict(observed, None).summary == "Complete"
 
 
-def test_a_backup_of_corrupt_data_says_so() -> None:
-    told = verdict(seen(job=job(), pods=(pod("Succeeded", json.dumps({"done": DONE | {"corrupt": True}})),)), None)
-    assert (told.state, told.reason, told.summary) == ("Complete", "SavedCorrupt", "Complete, of corrupt data")
+def test_backup_of_corrupt_data_is_flagged() -> None:
+    result = verdict(seen(job=job(), pods=(pod("Succeeded", json.dumps({"done": DONE | {"corrupt": True}})),)), None)
+    assert (result.state, result.reason, result.summary) == ("Complete", "SavedCorrupt", "Complete, of corrupt data")
 
 
-def test_a_job_whose_pods_are_gone_tells_why_it_was_given_up() -> None:
-    why = {"reason": "DeadlineExceeded", "message": "Job was active longer than specified deadline"}
-    given_up = job() | {"status": {"conditions": [{"type": "Failed", "status": "True", **why}]}}
-    told = verdict(seen(job=given_up), None)
-    assert told.summary == "Failed: Job was active longer than specified deadline (DeadlineExceeded)"
+def test_failed_job_without_pods_reports_job_condition() -> None:
+    cause = {"reason": "DeadlineExceeded", "message": "Job was active longer than specified deadline"}
+    given_up = job() | {"status": {"conditions": [{"type": "Failed", "status": "True", **cause}]}}
+    result = verdict(seen(job=given_up), None)
+    assert result.summary == "Failed: Job was active longer than specified deadline (DeadlineExceeded)"
 
 
-def test_a_try_that_failed_is_told_while_kubernetes_tries_again() -> None:
-    said = json.dumps({"error": "etcd/x: the bucket does not exist", "final": False})
-    live = seen(job=job(), pods=(pod("Failed", said),))
-    told = status(live, verdict(live, None))
-    assert (told.state, told.summary) == ("Running", "Trying again: etcd/x: the bucket does not exist")
-    again = seen(job=job(), pods=(pod("Failed", said), pod("Pending")))
+def test_failed_attempt_is_reported_during_retry() -> None:
+    termination = json.dumps({"error": "etcd/x: the bucket does not exist", "final": False})
+    observed = seen(job=job(), pods=(pod("Failed", termination),))
+    result = status(observed, verdict(observed, None))
+    assert (result.state, result.summary) == ("Running", "Trying again: etcd/x: the bucket does not exist")
+    again = seen(job=job(), pods=(pod("Failed", termination), pod("Pending")))
     assert "the bucket does not exist" in verdict(again, None).message
 
 
-def test_what_no_other_try_can_mend_is_told_as_such_before_kubernetes_gives_the_job_up() -> None:
-    live = seen(job=job(), pods=(pod("Failed", json.dumps({"error": "the keys differ", "final": True})),))
-    told = verdict(live, None)
-    assert (told.state, told.reason, told.summary) == ("Running", "GivingUp", "Failing: the keys differ")
+def test_permanent_error_is_reported_before_job_fails() -> None:
+    observed = seen(job=job(), pods=(pod("Failed", json.dumps({"error": "the keys differ", "final": True})),))
+    result = verdict(observed, None)
+    assert (result.state, result.reason, result.summary) == ("Running", "GivingUp", "Failing: the keys differ")
 
 
-def test_a_job_that_failed_is_a_backup_that_failed_with_the_last_reason() -> None:
-    said = [json.dumps({"error": each, "final": False}) for each in ("first", "last")]
-    live = seen(job=job("Failed"), pods=tuple(pod("Failed", each) for each in said))
-    told = status(live, verdict(live, None))
-    assert (told.state, told.summary) == ("Failed", "Failed: last")
-    assert next(each for each in told.conditions if each.type == "Failed").status == "True"
+def test_failed_job_reports_last_error() -> None:
+    termination = [json.dumps({"error": item, "final": False}) for item in ("first", "last")]
+    observed = seen(job=job("Failed"), pods=tuple(pod("Failed", item) for item in termination))
+    result = status(observed, verdict(observed, None))
+    assert (result.state, result.summary) == ("Failed", "Failed: last")
+    assert next(item for item in result.conditions if item.type == "Failed").status == "True"
 
 
-def test_an_evicted_pod_is_told_in_the_words_of_kubernetes() -> None:
-    live = seen(job=job(), pods=(pod("Failed", message="The node was low on resource: memory."),))
-    assert "low on resource" in verdict(live, None).summary
+def test_eviction_message_is_reported() -> None:
+    observed = seen(job=job(), pods=(pod("Failed", message="The node was low on resource: memory."),))
+    assert "low on resource" in verdict(observed, None).summary
 
 
-def test_a_pod_that_cannot_start_tells_why() -> None:
+def test_container_waiting_reason_is_reported() -> None:
     waiting = [saving({"waiting": {"reason": "ImagePullBackOff", "message": "no such image"}})]
-    live = seen(job=job(), pods=(pod("Pending", containerStatuses=waiting),))
-    assert verdict(live, None).summary == "Starting: ImagePullBackOff no such image"
+    observed = seen(job=job(), pods=(pod("Pending", containerStatuses=waiting),))
+    assert verdict(observed, None).summary == "Starting: ImagePullBackOff no such image"
 
 
-def test_a_pod_that_waits_for_a_volume_is_told_with_where_to_look() -> None:
-    """Kubernetes tells that in events alone, such as of a volume that only one node can have at a time."""
+def test_slow_container_creation_suggests_kubectl_describe() -> None:
+    """Kubernetes reports causes such as a volume attached to another node only in events."""
     waits = pod("Pending", containerStatuses=[saving({"waiting": {"reason": "ContainerCreating"}})])
     for created, summary in (("11:59:40", "Starting"), ("11:58:00", "Starting: `kubectl describe pod p` tells why")):
         waits["metadata"]["creationTimestamp"] = f"2026-12-01T{created}Z"
         assert verdict(seen(job=job(), pods=(waits,)), None).summary.startswith(summary)
 
 
-def test_an_etcd_of_its_own_that_cannot_start_tells_why() -> None:
+def test_restore_container_waiting_reason_is_reported() -> None:
     begun = [saving({"terminated": {"exitCode": 0}}), {"name": "restore", "state": {}}]
-    live = seen(spec={"verify": "Restore"}, job=job(), pods=(pod("Pending", initContainerStatuses=begun),))
-    assert verdict(live, None).summary == "Restoring a copy"
+    observed = seen(spec={"verify": "Restore"}, job=job(), pods=(pod("Pending", initContainerStatuses=begun),))
+    assert verdict(observed, None).summary == "Restoring a copy"
     begun[1]["state"] = {"waiting": {"reason": "ErrImagePull", "message": "no etcd here"}}
-    assert verdict(live, None).summary == "Starting: ErrImagePull no etcd here"
+    assert verdict(observed, None).summary == "Starting: ErrImagePull no etcd here"
 
 
-def test_a_backup_without_a_quorum_says_so() -> None:
-    live = seen(job=job(), pods=(pod("Succeeded", json.dumps({"done": DONE | {"confirmed": False}})),))
-    told = verdict(live, None)
-    assert (told.state, told.summary) == ("Complete", "Complete, without a quorum")
+def test_backup_without_quorum_is_flagged() -> None:
+    observed = seen(job=job(), pods=(pod("Succeeded", json.dumps({"done": DONE | {"confirmed": False}})),))
+    result = verdict(observed, None)
+    assert (result.state, result.summary) == ("Complete", "Complete, without a quorum")
 
 
 @pytest.mark.parametrize(("seconds", "text"), [(0, "0s"), (59, "59s"), (60, "1m"), (200, "3m20s"), (7500, "2h5m")])
-def test_spans_are_written_as_kubectl_writes_them(seconds: int, text: str) -> None:
+def test_durations_use_kubectl_format(seconds: int, text: str) -> None:
     assert span(seconds) == text

@@ -1,4 +1,4 @@
-"""What is read of a control plane that kubeadm made."""
+"""Tests for observing a kubeadm control plane."""
 
 import asyncio
 from typing import cast
@@ -17,14 +17,14 @@ ADMIN = {"name": "admin"}
 
 
 def nodes(scene: Scene, of: ApiServerBinding) -> list[str]:
-    """The nodes that the binding is about."""
+    """Return the names of the nodes that the binding selects."""
     scene.patching.setattr(control_plane, "Kube", lambda connection, **_: Mortal(scene.tenant, Fate()))
     found = asyncio.run(ControlPlanes(cast(Kube, Mortal(scene.host, Fate()))).seen(of))
     assert isinstance(found, ControlPlane)
     return [node.name for node in found.nodes]
 
 
-def test_the_nodes_are_those_with_the_labels_that_the_binding_names(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_nodes_are_filtered_by_node_selector(monkeypatch: pytest.MonkeyPatch) -> None:
     scene = Scene(patching=monkeypatch)
     labels = {**CONTROL_PLANE, "pool": "api"}
     scene.tenant.put("Node", "n2", {**scene.tenant.objects["Node", None, "n2"], "metadata": {"labels": labels}}, None)

@@ -1,6 +1,6 @@
-"""Rounds of the binding controller over a stand-in for the API server: what is written, how often, and by which end.
+"""Tests for the binding controller with a fake API server.
 
-What etcd answers is given; the real ones are asked in the end-to-end tests.
+etcd responses are stubbed. The end-to-end tests use real clusters.
 """
 
 import asyncio
@@ -37,7 +37,7 @@ ACCESS = {"ca.crt": b"ca", "tls.crt": b"cert", "tls.key": b"key"}
 
 
 class World:
-    """The objects by kind, namespace and name, and what was written to them."""
+    """A fake API server that stores objects by kind, namespace, and name, and records writes."""
 
     def __init__(self) -> None:
         self.objects: dict[tuple[str, str | None, str], Manifest] = {}
@@ -57,7 +57,7 @@ class World:
     def named(self, kind: str, name: str, namespace: str = "ns") -> Manifest:
         return self.objects[kind, namespace, name]
 
-    # --- as `Kube`
+    # The `Kube` interface
 
     async def get(self, resource: Resource, namespace: str | None, name: str) -> Manifest | None:
         return copy.deepcopy(self.objects.get((resource.kind, namespace, name)))
@@ -66,17 +66,17 @@ class World:
         self, resource: Resource, namespace: str | None, *, labels: dict[str, str] | None = None, **_: object
     ) -> list[Manifest]:
         self.listed.append(resource.kind)
-        found = [each for (kind, _, _), each in self.objects.items() if kind == resource.kind]
-        there = [each for each in found if namespace in (None, each["metadata"]["namespace"])]
+        found = [item for (kind, _, _), item in self.objects.items() if kind == resource.kind]
+        there = [item for item in found if namespace in (None, item["metadata"]["namespace"])]
         wanted = (labels or {}).items()
-        return copy.deepcopy([each for each in there if wanted <= each["metadata"].get("labels", {}).items()])
+        return copy.deepcopy([item for item in there if wanted <= item["metadata"].get("labels", {}).items()])
 
     async def patch(self, resource: Resource, namespace: str, name: str, patch: Manifest, *, kind: str) -> None:
-        standing = self.objects[resource.kind, namespace, name]
-        if patch["metadata"]["resourceVersion"] != standing["metadata"]["resourceVersion"]:
+        existing = self.objects[resource.kind, namespace, name]
+        if patch["metadata"]["resourceVersion"] != existing["metadata"]["resourceVersion"]:
             raise Conflict(status=409, reason="Conflict", message="edited", details={}, request="patch")
         self.writes.append(f"patch {resource.kind} {name}")
-        self.put(resource.kind, name, merged(standing, patch), namespace)
+        self.put(resource.kind, name, merged(existing, patch), namespace)
 
     async def apply(self, manifest: Manifest) -> None:
         metadata = manifest["metadata"]
@@ -87,21 +87,21 @@ class World:
     async def apply_status(self, manifest: Manifest) -> None:
         metadata = manifest["metadata"]
         self.writes.append(f"status {metadata['name']}")
-        standing = self.objects["ApiServerBinding", metadata["namespace"], metadata["name"]]
-        self.put("ApiServerBinding", metadata["name"], {**standing, "status": manifest["status"]})
+        existing = self.objects["ApiServerBinding", metadata["namespace"], metadata["name"]]
+        self.put("ApiServerBinding", metadata["name"], {**existing, "status": manifest["status"]})
 
     def emit(self, _: Manifest, __: str, reason: str, message: str) -> None:
         self.events.append(f"{reason}: {message}")
 
 
 def binding(name: str = "b", **spec: Any) -> Manifest:
-    said = {"clusterRef": {"name": "a"}, "target": {"deployment": {"name": "api"}}, "prefix": "/registry", **spec}
-    return {"spec": said}
+    fields = {"clusterRef": {"name": "a"}, "target": {"deployment": {"name": "api"}}, "prefix": "/registry", **spec}
+    return {"spec": fields}
 
 
 def cluster(scheme: str = "https") -> Manifest:
-    told = {"client": f"{scheme}://a.ns.svc:2379", "members": []}
-    return {"spec": {}, "status": {"endpoints": told, "bootstrap": {"clusterID": "1", "incarnation": "i"}}}
+    endpoints = {"client": f"{scheme}://a.ns.svc:2379", "members": []}
+    return {"spec": {}, "status": {"endpoints": endpoints, "bootstrap": {"clusterID": "1", "incarnation": "i"}}}
 
 
 def deployment(*arguments: str) -> Manifest:
@@ -129,7 +129,7 @@ Rounds = Callable[..., list[Result]]
 
 @pytest.fixture(params=[True, False], ids=["told of changes", "looks by itself"])
 def rounds(world: World, monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest) -> Rounds:
-    """Let the controller look at a binding so many times; `between` happens before each."""
+    """Return a function that reconciles a binding `times` times and calls `between` before each reconcile."""
 
     async def answers(self: Observer, observed: object, wanted: client_config.Wiring) -> dict[str, str]:
         return dict.fromkeys(wanted.servers, "")
@@ -157,19 +157,17 @@ def rounds(world: World, monkeypatch: pytest.MonkeyPatch, request: pytest.Fixtur
 
 
 def arguments(world: World, kind: str = "Deployment") -> list[str]:
-    told: list[str] = world.named(kind, "api")["spec"]["template"]["spec"]["containers"][0]["args"]
-    return told
+    args: list[str] = world.named(kind, "api")["spec"]["template"]["spec"]["containers"][0]["args"]
+    return args
 
 
 def bound(world: World, name: str = "b") -> str:
-    told = world.named("ApiServerBinding", name)["status"]["conditions"]
-    return str(next(each["reason"] for each in told if each["type"] == "Bound"))
+    conditions = world.named("ApiServerBinding", name)["status"]["conditions"]
+    return str(next(item["reason"] for item in conditions if item["type"] == "Bound"))
 
 
 @pytest.mark.parametrize(("target", "kind"), [("deployment", "Deployment"), ("statefulSet", "StatefulSet")])
-def test_the_status_tells_first_and_the_workload_is_written_once(
-    world: World, rounds: Rounds, target: str, kind: str
-) -> None:
+def test_status_is_written_before_single_workload_patch(world: World, rounds: Rounds, target: str, kind: str) -> None:
     world.put(kind, "api", deployment("--v=2"))
     world.put("ApiServerBinding", "b", binding(target={target: {"name": "api"}}))
     rounds(8)
@@ -179,7 +177,7 @@ def test_the_status_tells_first_and_the_workload_is_written_once(
     assert bound(world) == "Bound"
 
 
-def test_an_operator_that_may_not_read_where_its_own_api_server_answers_leaves_one_on_the_nodes_network_alone(
+def test_host_network_workload_is_refused_without_endpointslice_permission(
     world: World, rounds: Rounds, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def refusing(resource: Resource, namespace: str | None, **options: Any) -> list[Manifest]:
@@ -199,23 +197,23 @@ def test_an_operator_that_may_not_read_where_its_own_api_server_answers_leaves_o
 
 
 @pytest.mark.parametrize("rounds", [False], indirect=True)
-def test_a_binding_at_rest_is_looked_at_alone(world: World, rounds: Rounds) -> None:
+def test_steady_state_lists_only_pods(world: World, rounds: Rounds) -> None:
     rounds(8, between=world.listed.clear)
     assert world.listed == ["Pod"]
 
 
-def test_whoever_replaces_the_whole_object_is_named_after_three_times(world: World, rounds: Rounds) -> None:
+def test_repeated_overwrites_set_contested(world: World, rounds: Rounds) -> None:
     rounds(3)
     world.writes.clear()
     rounds(12, between=lambda: world.put("Deployment", "api", deployment("--v=2")))
-    # The first of them may be a new workload: after it each one is somebody's doing.
+    # The first replacement could be a new workload. Each later one counts as drift.
     assert world.writes.count("patch Deployment api") == 4
     assert bound(world) == "Contested"
     rounds(3)
     assert bound(world) == "Bound"
 
 
-def test_who_undoes_corrections_holds_up_no_change_of_the_etcds_own(world: World, rounds: Rounds) -> None:
+def test_contested_binding_still_applies_ca_rotation(world: World, rounds: Rounds) -> None:
     rounds(3)
     rounds(12, between=lambda: world.put("Deployment", "api", deployment("--v=2")))
     assert bound(world) == "Contested"
@@ -225,7 +223,7 @@ def test_who_undoes_corrections_holds_up_no_change_of_the_etcds_own(world: World
     assert "patch Deployment api" in world.writes
 
 
-def test_an_api_server_that_gets_another_authority_is_not_told_as_left_alone(world: World, rounds: Rounds) -> None:
+def test_ca_rotation_is_reported_as_rollout(world: World, rounds: Rounds) -> None:
     rounds(4)
     world.events.clear()
     world.put("Secret", "a-client", secret({**ACCESS, "ca.crt": b"a rotated authority"}))
@@ -234,20 +232,20 @@ def test_an_api_server_that_gets_another_authority_is_not_told_as_left_alone(wor
 
 
 @pytest.mark.parametrize("edited", ["--etcd-servers=http://127.0.0.1:1", "--etcd-prefix=/of-another"])
-def test_an_api_server_that_was_just_sent_elsewhere_comes_back(world: World, rounds: Rounds, edited: str) -> None:
+def test_only_recent_drift_is_corrected_without_comparison(world: World, rounds: Rounds, edited: str) -> None:
     rounds(4)
-    wired = list(arguments(world))
-    elsewhere = [edited if each.startswith(edited.partition("=")[0]) else each for each in wired]
-    steps = iter([wired, elsewhere])
+    configured = list(arguments(world))
+    drifted = [edited if item.startswith(edited.partition("=")[0]) else item for item in configured]
+    steps = iter([configured, drifted])
     rounds(2, between=lambda: arguments(world).__setitem__(slice(None), next(steps)))
-    assert arguments(world) == wired
-    arguments(world)[:] = elsewhere
-    rounds(2)  # an operator that has just started does not know when that was
+    assert arguments(world) == configured
+    arguments(world)[:] = drifted
+    rounds(2)  # A restarted operator does not know when the drift happened.
     assert edited in arguments(world)
     assert bound(world) in ("DataUnknown", "DifferentData")
 
 
-def test_another_api_server_of_that_name_has_its_data_compared_however_soon(world: World, rounds: Rounds) -> None:
+def test_recreated_workload_requires_data_comparison(world: World, rounds: Rounds) -> None:
     rounds(4)
     another = {**deployment("--etcd-servers=http://127.0.0.1:1"), "metadata": {"uid": "another"}}
     steps = iter([world.named("Deployment", "api"), *[another] * 3])
@@ -257,7 +255,7 @@ def test_another_api_server_of_that_name_has_its_data_compared_however_soon(worl
 
 
 @pytest.mark.parametrize("elsewhere", [{"clusterRef": {"name": "e2"}}, {"prefix": "/of-another"}])
-def test_a_binding_that_asks_for_another_place_has_the_data_compared_however_soon(
+def test_changed_cluster_or_prefix_requires_data_comparison(
     world: World, rounds: Rounds, elsewhere: dict[str, Any]
 ) -> None:
     other = cluster()
@@ -268,27 +266,27 @@ def test_a_binding_that_asks_for_another_place_has_the_data_compared_however_soo
     world.put("EtcdCluster", "e2", other)
     world.put("Secret", "e2-client", secret(ACCESS))
     rounds(4)
-    wired = list(arguments(world))
+    configured = list(arguments(world))
     steps = iter([binding(), *[binding(**elsewhere)] * 3])
     rounds(4, between=lambda: world.put("ApiServerBinding", "b", next(steps)))
-    assert arguments(world) == wired
+    assert arguments(world) == configured
     assert bound(world) in ("DataUnknown", "DifferentData")
 
 
-def test_of_two_bindings_of_one_workload_one_does_nothing(world: World, rounds: Rounds) -> None:
+def test_second_binding_for_workload_is_refused(world: World, rounds: Rounds) -> None:
     rounds(3)
     world.put("ApiServerBinding", "a-second", binding(clusterRef={"name": "a"}, prefix="/other"))
     before = arguments(world)
     rounds(4, key=Key("ApiServerBinding", "ns", "a-second"))
     assert bound(world, "a-second") == "TargetTaken"
-    told = world.named("ApiServerBinding", "a-second")["status"]
-    assert "arguments" not in told
-    assert {each["type"]: each["status"] for each in told["conditions"]} == {"Bound": "False", "Degraded": "True"}
+    status = world.named("ApiServerBinding", "a-second")["status"]
+    assert "arguments" not in status
+    assert {item["type"]: item["status"] for item in status["conditions"]} == {"Bound": "False", "Degraded": "True"}
     rounds(4)
     assert arguments(world) == before
 
 
-def test_of_two_that_begin_together_one_gets_the_prefix(world: World, rounds: Rounds) -> None:
+def test_only_one_concurrent_binding_gets_prefix(world: World, rounds: Rounds) -> None:
     world.put("Deployment", "second", deployment())
     world.put("ApiServerBinding", "c", binding(target={"deployment": {"name": "second"}}))
     keys = [KEY, Key("ApiServerBinding", "ns", "c")]
@@ -299,7 +297,7 @@ def test_of_two_that_begin_together_one_gets_the_prefix(world: World, rounds: Ro
     assert world.named("Deployment", "second")["spec"] == deployment()["spec"]
 
 
-def test_a_later_binding_of_the_same_name_does_not_inherit_the_prefix(world: World, rounds: Rounds) -> None:
+def test_recreated_binding_does_not_inherit_prefix(world: World, rounds: Rounds) -> None:
     rounds(3)
     world.put("EtcdCluster", "e2", json.loads(json.dumps(cluster()).replace("a.ns.svc", "e2.ns.svc")))
     world.put("Secret", "e2-client", secret(ACCESS))
@@ -314,7 +312,7 @@ def test_a_later_binding_of_the_same_name_does_not_inherit_the_prefix(world: Wor
     assert arguments(world) == before
 
 
-def test_a_refused_binding_that_is_deleted_changes_nothing(world: World, rounds: Rounds) -> None:
+def test_deleting_refused_binding_leaves_workload_unchanged(world: World, rounds: Rounds) -> None:
     world.put("Deployment", "api", deployment("--etcd-servers=http://long-ago:2379"))
     world.put("ApiServerBinding", "b", binding(acceptDifferentData=True))
     rounds(4)
@@ -327,34 +325,32 @@ def test_a_refused_binding_that_is_deleted_changes_nothing(world: World, rounds:
     assert arguments(world) == before
 
 
-def test_a_copy_that_somebody_adds_to_is_not_written_again(world: World, rounds: Rounds) -> None:
+def test_extra_key_in_secret_copy_causes_no_write(world: World, rounds: Rounds) -> None:
     world.put("EtcdCluster", "a", {**cluster(), "spec": {"access": {"bindings": ["ns"]}}}, "home")
     world.put("Secret", "a-client", secret(ACCESS), "home")
     world.put("ApiServerBinding", "b", binding(clusterRef={"name": "a", "namespace": "home"}))
     rounds(4)
-    held = world.named("Secret", "b-etcd-client")
-    world.put("Secret", "b-etcd-client", {**held, "data": {**held["data"], "more": ""}})
+    secret_copy = world.named("Secret", "b-etcd-client")
+    world.put("Secret", "b-etcd-client", {**secret_copy, "data": {**secret_copy["data"], "more": ""}})
     world.writes.clear()
     assert all(result.requeue_after for result in rounds(3))
     assert world.writes == []
 
 
-def test_a_certificate_that_an_api_server_runs_with_is_not_replaced_by_another_etcds(
-    world: World, rounds: Rounds
-) -> None:
+def test_certificate_in_use_is_not_replaced_for_another_cluster(world: World, rounds: Rounds) -> None:
     for name in ("a", "e2"):
         world.put("EtcdCluster", name, {**cluster(), "spec": {"access": {"bindings": ["ns"]}}}, "home")
         world.put("Secret", f"{name}-client", secret({**ACCESS, "ca.crt": name.encode()}), "home")
     world.put("ApiServerBinding", "b", binding(clusterRef={"name": "a", "namespace": "home"}))
     rounds(5)
-    held = world.named("Secret", "b-etcd-client")["data"]
+    secret_copy = world.named("Secret", "b-etcd-client")["data"]
     world.put("ApiServerBinding", "b", binding(clusterRef={"name": "e2", "namespace": "home"}, prefix="/x"))
     rounds(5)
-    assert world.named("Secret", "b-etcd-client")["data"] == held
+    assert world.named("Secret", "b-etcd-client")["data"] == secret_copy
     assert bound(world) == "NameTaken"
 
 
-def test_an_etcd_without_tls_needs_no_files(world: World, rounds: Rounds) -> None:
+def test_plaintext_etcd_needs_no_certificate_flags(world: World, rounds: Rounds) -> None:
     world.put("EtcdCluster", "a", cluster("http"))
     world.put("Secret", "a-client", secret({"endpoints": b"http://a.ns.svc:2379"}))
     rounds(4)
@@ -363,7 +359,7 @@ def test_an_etcd_without_tls_needs_no_files(world: World, rounds: Rounds) -> Non
 
 
 @pytest.mark.parametrize("note", [None, "{"])
-def test_a_deleted_binding_is_not_held_by_a_spoiled_note(world: World, rounds: Rounds, note: str | None) -> None:
+def test_unreadable_annotation_does_not_block_deletion(world: World, rounds: Rounds, note: str | None) -> None:
     world.put("ApiServerBinding", "b", binding(onDelete="Restore"))
     rounds(5)
     assert world.named("ApiServerBinding", "b")["metadata"]["finalizers"]

@@ -1,4 +1,4 @@
-"""One node of a control plane after the other: what is done next, judged from what the other cluster tells."""
+"""Tests for planning the node-by-node rollout of a binding to a kubeadm control plane."""
 
 import json
 from dataclasses import replace
@@ -35,12 +35,12 @@ TARGET = {"kubeadm": {"kubeconfigRef": {"name": "admin"}}}
 
 def exposed(*, members: str = "Internal", service: str = "NodePort") -> EtcdCluster:
     made = cluster(access={"members": members}, proxy={"service": {"type": service}})
-    told = made.model_dump(by_alias=True, exclude_none=True, mode="json")
-    told["status"]["endpoints"]["external"] = URLS if service != "ClusterIP" else []
-    for index, member in enumerate(told["status"]["members"]):
+    raw = made.model_dump(by_alias=True, exclude_none=True, mode="json")
+    raw["status"]["endpoints"]["external"] = URLS if service != "ClusterIP" else []
+    for index, member in enumerate(raw["status"]["members"]):
         if members == "NodePort":
             member["external"] = f"https://192.0.2.{index + 1}:3000{index}"
-    return EtcdCluster.model_validate(told)
+    return EtcdCluster.model_validate(raw)
 
 
 def static_pod(*flags: str, ready: bool = True, annotations: dict[str, str] | None = None) -> Manifest:
@@ -62,55 +62,55 @@ def of(*nodes: ControlPlaneNode, secrets: tuple[str, ...] = (), **changes: Any) 
     plane = ControlPlane(
         uid="k", access=("s", "1"), is_host=False, nodes=nodes, secrets=frozenset(secrets), configuration=None
     )
-    pods = tuple(each.api_server for each in nodes if each.api_server)
+    pods = tuple(item.api_server for item in nodes if item.api_server)
     base = {"binding": binding(target=TARGET), "cluster": exposed(), "workload": None, "agent_image": "operator:1"}
     return seen(**{**base, "control_plane": plane, "pods": pods, **changes})
 
 
-def wanted(at: Observation) -> client_config.Wiring:
-    found = client_config.wiring(at)
-    assert found is not None
-    return found
+def wanted(observed: Observation) -> client_config.Wiring:
+    config = client_config.wiring(observed)
+    assert config is not None
+    return config
 
 
-def next_move(at: Observation) -> Move | None:
-    assert rules.obstacle(at, client_config.wiring(at)) is None
-    return kubeadm.move(at, wanted(at))
+def next_move(observed: Observation) -> Move | None:
+    assert rules.obstacle(observed, client_config.wiring(observed)) is None
+    return kubeadm.move(observed, wanted(observed))
 
 
-def started(at: Observation) -> StartAgent:
-    step = next_move(at)
+def started(observed: Observation) -> StartAgent:
+    step = next_move(observed)
     assert isinstance(step, StartAgent), step
     return step
 
 
 def agent(
-    step: StartAgent, at: Observation, result: Result | None = None, *, ago: float = 3600, phase: str = ""
+    step: StartAgent, observed: Observation, result: Result | None = None, *, ago: float = 3600, phase: str = ""
 ) -> Manifest:
-    """The pod of a step, as it is after it ended with that result; or in that phase."""
-    pod = agent_pod(step.node, step.plan, step.files, binding=at.identity, image=at.agent_image)
+    """Build the agent pod for a step. The pod has finished with `result`, or is in `phase` if `result` is None."""
+    pod = agent_pod(step.node, step.plan, step.files, binding=observed.identity, image=observed.agent_image)
     pod["metadata"] |= {"uid": "u", "creationTimestamp": AT.isoformat()}
     if result is None:
         return {**pod, "status": {"phase": phase or "Running"}}
     ended = {"finishedAt": (AT - timedelta(seconds=ago)).isoformat(), "message": result.to_json()}
-    told = [{"name": "wiring", "state": {"terminated": ended}}]
-    return {**pod, "status": {"phase": "Succeeded", "containerStatuses": told}}
+    statuses = [{"name": "wiring", "state": {"terminated": ended}}]
+    return {**pod, "status": {"phase": "Succeeded", "containerStatuses": statuses}}
 
 
 def wired(step: StartAgent, **more: Any) -> Manifest:
-    """The static pod once the agent has done that."""
+    """Build the static pod that results from the step."""
     flags = [f"--{name}={value}" for name, value in step.plan.flags.items() if value is not None]
     return static_pod(*flags, annotations={k: v for k, v in step.plan.annotations.items() if v}, **more)
 
 
 def done(name: str, **more: Any) -> ControlPlaneNode:
-    """A node that was wired some time ago."""
-    at = of(node(name))
-    step = started(at)
-    return node(name, wired(step, **more), agent(step, at, Result(result="Applied")))
+    """Build a node that the agent configured an hour ago."""
+    observed = of(node(name))
+    step = started(observed)
+    return node(name, wired(step, **more), agent(step, observed, Result(result="Applied")))
 
 
-def test_files_come_to_the_node_where_kubeadm_mounts_them() -> None:
+def test_certificate_is_placed_in_kubeadm_pki_directory() -> None:
     step = started(of(node("n1"), node("n2")))
     assert step.node == "n1"
     assert step.plan.flags["etcd-servers"] == ",".join(URLS)
@@ -120,10 +120,10 @@ def test_files_come_to_the_node_where_kubeadm_mounts_them() -> None:
     assert set(step.plan.ours) == set(URLS)
 
 
-def test_one_node_at_a_time() -> None:
-    at = of(node("n1"), node("n2"), node("n3"))
-    step = started(at)
-    works = node("n1", agent=agent(step, at))
+def test_nodes_are_configured_one_at_a_time() -> None:
+    observed = of(node("n1"), node("n2"), node("n3"))
+    step = started(observed)
+    works = node("n1", agent=agent(step, observed))
     assert isinstance(next_move(of(works, node("n2"), node("n3"), secrets=(agent_name("n1"),))), Wait)
     first = done("n1")
     assert next_move(of(first, node("n2"), secrets=(agent_name("n1"),))) == DropSecret(name=agent_name("n1"))
@@ -131,13 +131,13 @@ def test_one_node_at_a_time() -> None:
     assert next_move(of(done("n1"), done("n2"), done("n3"))) is None
 
 
-def test_a_sick_api_server_comes_first_and_holds_up_all_others() -> None:
-    sick = static_pod(*LOCAL, ready=False)
-    assert started(of(node("n1"), node("n2", sick))).node == "n2"
+def test_unhealthy_api_server_goes_first_and_blocks_others() -> None:
+    unhealthy = static_pod(*LOCAL, ready=False)
+    assert started(of(node("n1"), node("n2", unhealthy))).node == "n2"
     assert isinstance(next_move(of(done("n1", ready=False), node("n2"))), Wait)
 
 
-def test_a_node_that_is_down_is_waited_for() -> None:
+def test_rollout_waits_for_unready_node() -> None:
     down = node("n1", static_pod(*LOCAL, ready=False), ready=False)
     for others in ((node("n2"),), (done("n2"),)):
         step = next_move(of(down, *others))
@@ -145,7 +145,7 @@ def test_a_node_that_is_down_is_waited_for() -> None:
         assert step.message == "node n1 is not ready"
 
 
-def test_a_node_that_is_down_holds_up_no_certificate() -> None:
+def test_unready_node_does_not_block_certificate_renewal() -> None:
     renewed = {"ca.crt": b"ca", "tls.crt": b"new", "tls.key": b"new"}
     down = replace(done("n1", ready=False), ready=False)
     step = next_move(of(down, done("n2"), done("n3"), access=renewed))
@@ -156,21 +156,23 @@ def test_a_node_that_is_down_holds_up_no_certificate() -> None:
     assert isinstance(next_move(of(down, done("n2"), done("n3"), access=another)), Wait)
 
 
-def test_a_node_that_went_down_while_its_agent_worked_lets_no_other_follow() -> None:
-    at = of(node("n1"), node("n2"))
-    lost = replace(node("n1", static_pod(*LOCAL, ready=False), agent(started(at), at)), ready=False)
+def test_node_lost_during_agent_run_blocks_rollout() -> None:
+    observed = of(node("n1"), node("n2"))
+    lost = replace(node("n1", static_pod(*LOCAL, ready=False), agent(started(observed), observed)), ready=False)
     step = next_move(of(lost, node("n2")))
     assert isinstance(step, Wait)
     assert "works on node n1" in step.message
     result = Result(result="RolledBack", reason="NotRestored", message="m")
-    assert isinstance(next_move(of(replace(lost, agent=agent(started(at), at, result, ago=1)), node("n2"))), Obstacle)
+    assert isinstance(
+        next_move(of(replace(lost, agent=agent(started(observed), observed, result, ago=1)), node("n2"))), Obstacle
+    )
 
 
-def test_a_kubelet_that_lags_is_given_time_and_after_that_it_was_somebody() -> None:
-    at = of(node("n1"))
-    fresh = agent(started(at), at, Result(result="Applied"), ago=5)
+def test_stale_mirror_pod_counts_as_drift_after_grace_period() -> None:
+    observed = of(node("n1"))
+    fresh = agent(started(observed), observed, Result(result="Applied"), ago=5)
     assert isinstance(next_move(of(node("n1", agent=fresh))), Wait)
-    long_ago = agent(started(at), at, Result(result="Applied"), ago=600)
+    long_ago = agent(started(observed), observed, Result(result="Applied"), ago=600)
     step = next_move(of(node("n1", agent=long_ago)))
     assert isinstance(step, DropAgent)
     assert step.drifted
@@ -179,7 +181,7 @@ def test_a_kubelet_that_lags_is_given_time_and_after_that_it_was_somebody() -> N
 @pytest.mark.parametrize(
     ("access", "endpoints"), [({"ca.crt": b"ca", "tls.crt": b"new", "tls.key": b"new"}, "Proxy"), (None, "Members")]
 )
-def test_another_certificate_or_list_is_brought_to_every_node_again(access: Any, endpoints: str) -> None:
+def test_changed_certificate_or_endpoints_rerun_agent(access: Any, endpoints: str) -> None:
     changed = of(done("n1"), binding=binding(target=TARGET, endpoints=endpoints), cluster=exposed(members="NodePort"))
     changed = replace(changed, access=access or changed.access)
     step = next_move(changed)
@@ -191,9 +193,9 @@ def test_another_certificate_or_list_is_brought_to_every_node_again(access: Any,
     assert json.loads(again.plan.annotations[client_config.ORIGINAL] or "")["etcd-servers"] == "https://127.0.0.1:2379"
 
 
-def test_members_are_listed_by_their_own_ports_once_they_vote() -> None:
-    at = of(node("n1"), binding=binding(target=TARGET, endpoints="Members"), cluster=exposed(members="NodePort"))
-    assert wanted(at).servers == tuple(f"https://192.0.2.{index + 1}:3000{index}" for index in range(3))
+def test_voters_are_listed_by_node_port() -> None:
+    observed = of(node("n1"), binding=binding(target=TARGET, endpoints="Members"), cluster=exposed(members="NodePort"))
+    assert wanted(observed).servers == tuple(f"https://192.0.2.{index + 1}:3000{index}" for index in range(3))
 
 
 @pytest.mark.parametrize(
@@ -206,9 +208,9 @@ def test_members_are_listed_by_their_own_ports_once_they_vote() -> None:
         (Result(result="Refused", reason="ManifestChanged", message="others"), 61, True),
     ],
 )
-def test_a_node_that_failed_is_named_and_tried_again_later(result: Result, ago: float, tries_again: bool) -> None:
-    at = of(node("n1"))
-    failed = node("n1", agent=agent(started(at), at, result, ago=ago))
+def test_failed_node_is_reported_and_retried_later(result: Result, ago: float, tries_again: bool) -> None:
+    observed = of(node("n1"))
+    failed = node("n1", agent=agent(started(observed), observed, result, ago=ago))
     step = next_move(of(failed, node("n2")))
     if tries_again:
         assert isinstance(step, DropAgent)
@@ -217,40 +219,46 @@ def test_a_node_that_failed_is_named_and_tried_again_later(result: Result, ago: 
         assert (step.reason, step.message) == (result.reason, f"node n1: {result.message}")
 
 
-def test_data_that_is_accepted_after_all_needs_no_patience() -> None:
-    at = of(node("n1"))
-    refused = node("n1", agent=agent(started(at), at, Result(result="Refused", reason="DifferentData"), ago=1))
+def test_accepting_different_data_retries_immediately() -> None:
+    observed = of(node("n1"))
+    refused = node(
+        "n1", agent=agent(started(observed), observed, Result(result="Refused", reason="DifferentData"), ago=1)
+    )
     assert isinstance(next_move(of(refused)), Obstacle)
     accepted = of(refused, binding=binding(target=TARGET, acceptDifferentData=True))
     assert isinstance(next_move(accepted), DropAgent)
 
 
-def test_an_agent_that_cannot_start_says_why_and_goes_when_the_plan_changes() -> None:
-    at = of(node("n1"))
-    pod = agent(started(at), at, phase="Pending")
+def test_pending_agent_is_reported_and_replaced_on_plan_change() -> None:
+    observed = of(node("n1"))
+    pod = agent(started(observed), observed, phase="Pending")
     waiting = {"reason": "ErrImageNeverPull", "message": "no such image"}
     pod["status"]["containerStatuses"] = [{"name": "wiring", "state": {"waiting": waiting}}]
     step = next_move(of(node("n1", agent=pod)))
     assert isinstance(step, Wait)
     assert "ErrImageNeverPull no such image" in step.message
-    assert isinstance(next_move(replace(of(node("n1", agent=pod)), access={**at.access, "tls.crt": b"x"})), DropAgent)
+    assert isinstance(
+        next_move(replace(of(node("n1", agent=pod)), access={**observed.access, "tls.crt": b"x"})), DropAgent
+    )
     assert isinstance(next_move(of(node("n1", agent=pod), agent_image="operator:2")), DropAgent)
-    assert isinstance(next_move(of(node("n1", agent=agent(started(at), at)), agent_image="operator:2")), Wait)
+    assert isinstance(
+        next_move(of(node("n1", agent=agent(started(observed), observed)), agent_image="operator:2")), Wait
+    )
 
 
-def test_an_agent_that_has_not_begun_is_withdrawn_while_another_api_server_is_ill() -> None:
-    at = of(node("n1"), node("n2"))
-    waits = node("n1", agent=agent(started(at), at, phase="Pending"))
+def test_pending_agent_is_deleted_if_another_api_server_is_unhealthy() -> None:
+    observed = of(node("n1"), node("n2"))
+    waits = node("n1", agent=agent(started(observed), observed, phase="Pending"))
     assert isinstance(next_move(of(waits, node("n2"))), Wait)
-    ill = node("n2", static_pod(*LOCAL, ready=False))
-    assert isinstance(next_move(of(waits, ill)), DropAgent)
-    assert started(of(node("n1"), ill)).node == "n2"
+    unhealthy = node("n2", static_pod(*LOCAL, ready=False))
+    assert isinstance(next_move(of(waits, unhealthy)), DropAgent)
+    assert started(of(node("n1"), unhealthy)).node == "n2"
 
 
-def test_a_certificate_that_does_not_reach_one_node_is_told_and_reaches_the_others() -> None:
+def test_stuck_renewal_is_reported_and_does_not_block_other_nodes() -> None:
     renewed = {"ca.crt": b"ca", "tls.crt": b"new", "tls.key": b"new"}
-    at = of(replace(done("n1"), agent=None), done("n2"), access=renewed)
-    hangs = agent(started(at), at, phase="Pending")
+    observed = of(replace(done("n1"), agent=None), done("n2"), access=renewed)
+    hangs = agent(started(observed), observed, phase="Pending")
     waiting = {"reason": "ImagePullBackOff", "message": "no such image"}
     hangs["status"]["containerStatuses"] = [{"name": "wiring", "state": {"waiting": waiting}}]
     stuck = replace(done("n1"), agent=hangs)
@@ -261,26 +269,26 @@ def test_a_certificate_that_does_not_reach_one_node_is_told_and_reaches_the_othe
     assert step.node == "n2"
     last = of(replace(done("n2"), agent=None), access=renewed)
     has_it = replace(done("n2"), agent=agent(started(last), last, Result(result="Unchanged")))
-    found = next_move(replace(of(stuck, has_it, access=renewed), at=later))
-    assert isinstance(found, Obstacle)
-    assert (found.reason, found.waits) == ("AgentStuck", False)
-    assert "ImagePullBackOff no such image" in found.message
+    problem = next_move(replace(of(stuck, has_it, access=renewed), at=later))
+    assert isinstance(problem, Obstacle)
+    assert (problem.reason, problem.waits) == ("AgentStuck", False)
+    assert "ImagePullBackOff no such image" in problem.message
     corrected = replace(of(stuck, has_it, access=renewed), at=later, agent_image="operator:2")
     assert isinstance(next_move(corrected), DropAgent)
 
 
-def test_an_agent_that_was_ended_without_a_word_is_told_as_such() -> None:
-    at = of(node("n1"))
-    pod = agent(started(at), at)
+def test_evicted_agent_is_reported() -> None:
+    observed = of(node("n1"))
+    pod = agent(started(observed), observed)
     pod["status"] = {"phase": "Failed", "reason": "Evicted", "startTime": AT.isoformat()}
     step = next_move(of(node("n1", agent=pod)))
     assert isinstance(step, Obstacle)
     assert step.message.endswith("failed: Evicted")
 
 
-def test_the_former_arguments_come_back_node_by_node() -> None:
-    at = of(done("n1"), node("n2"))
-    step = kubeadm.move_back(at)
+def test_revert_restores_arguments_node_by_node() -> None:
+    observed = of(done("n1"), node("n2"))
+    step = kubeadm.move_back(observed)
     assert isinstance(step, DropAgent)
     bare = of(node("n1", done("n1").api_server), node("n2"))
     again = kubeadm.move_back(bare)
@@ -294,25 +302,25 @@ def test_the_former_arguments_come_back_node_by_node() -> None:
     assert kubeadm.move_back(of(node("n1"), node("n2"))) is None
 
 
-def test_what_a_node_has_yet_to_tell_is_given_back_as_well() -> None:
-    at = of(node("n1"))
-    wires = started(at)
-    step = kubeadm.move_back(of(node("n1", agent=agent(wires, at, Result(result="Applied"), ago=5))))
+def test_revert_waits_for_stale_mirror_pod() -> None:
+    observed = of(node("n1"))
+    first_step = started(observed)
+    step = kubeadm.move_back(of(node("n1", agent=agent(first_step, observed, Result(result="Applied"), ago=5))))
     assert isinstance(step, Wait)
-    again = kubeadm.move_back(of(node("n1", wired(wires))))
+    again = kubeadm.move_back(of(node("n1", wired(first_step))))
     assert isinstance(again, StartAgent)
-    back = agent(again, at, Result(result="Applied"), ago=5)
+    back = agent(again, observed, Result(result="Applied"), ago=5)
     assert isinstance(kubeadm.move_back(of(node("n1", agent=back))), DropAgent)
 
 
-def test_keys_are_in_the_secret_alone() -> None:
+def test_private_key_appears_only_in_secret() -> None:
     step = started(of(node("n1")))
     assert "key" not in json.dumps(agent_pod("n1", step.plan, step.files, binding="ns/b", image="i")["metadata"])
     assert set(agent_secret("n1", step.plan, step.files)["data"]) == {"plan.json", "ca.crt", "tls.crt", "tls.key"}
     assert "tls.key" not in repr(step).replace(f"{PKI_FOLDER}/tls.key", "")
 
 
-def test_an_agent_is_carried_on_by_the_kubelet_and_takes_no_plan_but_its_own() -> None:
+def test_agent_restarts_on_failure_and_pins_plan_digest() -> None:
     step = started(of(node("n1")))
     spec = agent_pod("n1", step.plan, step.files, binding="ns/b", image="i")["spec"]
     assert spec["restartPolicy"] == "OnFailure"
@@ -348,103 +356,105 @@ FOREIGN = static_pod(*LOCAL, annotations={client_config.BOUND_BY: "ns/other"})
         ),
     ],
 )
-def test_each_obstacle_has_its_reason(at: Observation, expected: str) -> None:
-    found = rules.obstacle(at, client_config.wiring(at))
-    assert (found.reason if found else "") == expected
+def test_each_problem_has_expected_reason(at: Observation, expected: str) -> None:
+    problem = rules.obstacle(at, client_config.wiring(at))
+    assert (problem.reason if problem else "") == expected
 
 
-def test_the_operators_own_cluster_is_known_by_its_uid_and_not_by_addresses() -> None:
+def test_host_cluster_is_identified_by_uid() -> None:
     own = of(node("n1"))
     assert own.control_plane
     own = replace(own, control_plane=replace(own.control_plane, is_host=True))
-    found = rules.obstacle(own, wanted(own))
-    assert found
-    assert found.reason == "HostCluster"
+    problem = rules.obstacle(own, wanted(own))
+    assert problem
+    assert problem.reason == "HostCluster"
     assert rules.obstacle(of(node("n1"), host_addresses=frozenset({"192.0.2.1"})), wanted(own)) is None
 
 
-def test_status_tells_of_every_node_and_of_what_is_waited_for() -> None:
-    at = of(done("n1"), node("n2"), node("n3"))
-    pods = instances(at, wanted(at))
-    told = verdict(at, wanted(at), None, pods, pending=False, note="node n2 is not ready")
-    assert (told.summary, told.message) == (
+def test_status_reports_rollout_progress_and_wait_reason() -> None:
+    observed = of(done("n1"), node("n2"), node("n3"))
+    pods = instances(observed, wanted(observed))
+    result = verdict(observed, wanted(observed), None, pods, pending=False, note="node n2 is not ready")
+    assert (result.summary, result.message) == (
         "Rolling out: 1 of 3",
         "1 of 3 instances are ready and use EtcdCluster a; node n2 is not ready",
     )
-    assert status(at, wanted(at), told, pods, allowed=True).ready == "1/3"
+    assert status(observed, wanted(observed), result, pods, allowed=True).ready == "1/3"
 
 
-def test_of_a_cluster_that_does_not_answer_nothing_is_claimed() -> None:
-    at = of(control_plane=None, unreachable=Unreachable(reason="ApiServerUnreachable", message="m", waits=True))
-    told = verdict(at, wanted(at), rules.obstacle(at, wanted(at)), (), pending=False)
-    assert (told.bound, told.needs_person) == ("Unknown", False)
+def test_unreachable_control_plane_gives_unknown_status() -> None:
+    observed = of(control_plane=None, unreachable=Unreachable(reason="ApiServerUnreachable", message="m", waits=True))
+    result = verdict(observed, wanted(observed), rules.obstacle(observed, wanted(observed)), (), pending=False)
+    assert (result.bound, result.needs_person) == ("Unknown", False)
 
 
-# --- what must not happen
+# Safety checks
 
 
 def told(at: Observation, **status: Any) -> Observation:
-    """After the status told the wiring."""
-    said = {"arguments": list(wanted(at).arguments), "clusterUID": "k", **status}
-    raw = at.binding.model_dump(by_alias=True, exclude_none=True, mode="json") | {"status": said}
+    """Return the observation with the desired arguments recorded in the binding's status."""
+    fields = {"arguments": list(wanted(at).arguments), "clusterUID": "k", **status}
+    raw = at.binding.model_dump(by_alias=True, exclude_none=True, mode="json") | {"status": fields}
     return replace(at, binding=type(at.binding).model_validate(raw), raw=raw)
 
 
-def test_a_kubeconfig_that_leads_to_another_cluster_is_refused() -> None:
-    at = told(of(done("n1")))
-    assert rules.obstacle(at, wanted(at)) is None
-    found = rules.obstacle(told(at, clusterUID="another"), wanted(at))
-    assert found
-    assert found.reason == "AnotherCluster"
+def test_kubeconfig_for_another_cluster_is_refused() -> None:
+    observed = told(of(done("n1")))
+    assert rules.obstacle(observed, wanted(observed)) is None
+    problem = rules.obstacle(told(observed, clusterUID="another"), wanted(observed))
+    assert problem
+    assert problem.reason == "AnotherCluster"
 
 
-def test_several_nodes_are_not_moved_one_by_one_to_an_etcd_with_other_data() -> None:
+def test_multiple_nodes_are_not_moved_to_different_data() -> None:
     accepting = binding(target=TARGET, acceptDifferentData=True)
     for nodes, expected in (((node("n1"), node("n2")), "WouldSplit"), ((node("n1"),), ""), ((done("n1"),) * 2, "")):
-        at = of(*nodes, binding=accepting)
-        found = rules.obstacle(at, wanted(at))
-        assert (found.reason if found else "") == expected
+        observed = of(*nodes, binding=accepting)
+        problem = rules.obstacle(observed, wanted(observed))
+        assert (problem.reason if problem else "") == expected
 
 
-def test_an_api_server_without_an_etcd_is_not_moved_away_from_the_others() -> None:
-    """Its data would be compared with nothing, and the others are refused afterwards."""
+def test_api_server_without_etcd_is_not_split_from_others() -> None:
+    """This node has no data to compare, so it would switch. The other nodes would then be refused."""
     lost = node("n1", static_pod(ready=False))
-    at = of(lost, node("n2"))
-    found = rules.obstacle(at, wanted(at))
-    assert found
-    assert (found.reason, "node n2 uses another etcd" in found.message) == ("WouldSplit", True)
+    observed = of(lost, node("n2"))
+    problem = rules.obstacle(observed, wanted(observed))
+    assert problem
+    assert (problem.reason, "node n2 uses another etcd" in problem.message) == ("WouldSplit", True)
     assert started(of(lost, done("n2"))).node == "n1"
 
 
-def test_api_servers_on_nodes_that_are_left_out_count_as_well() -> None:
+def test_safety_checks_include_unselected_nodes() -> None:
     outside = static_pod(*LOCAL) | {"spec": static_pod(*LOCAL)["spec"] | {"nodeName": "n9"}}
-    at = of(done("n1"), binding=binding(target=TARGET, acceptDifferentData=True))
-    assert at.control_plane
-    beside = replace(at, control_plane=replace(at.control_plane, others=(outside,)))
-    found = rules.obstacle(beside, wanted(beside))
-    assert found
-    assert "node n9 uses another etcd" in found.message
-    ill = outside | {"status": {}}
-    at = of(node("n1"))
-    assert at.control_plane
-    assert isinstance(next_move(replace(at, control_plane=replace(at.control_plane, others=(ill,)))), Wait)
+    observed = of(done("n1"), binding=binding(target=TARGET, acceptDifferentData=True))
+    assert observed.control_plane
+    beside = replace(observed, control_plane=replace(observed.control_plane, others=(outside,)))
+    problem = rules.obstacle(beside, wanted(beside))
+    assert problem
+    assert "node n9 uses another etcd" in problem.message
+    unhealthy = outside | {"status": {}}
+    observed = of(node("n1"))
+    assert observed.control_plane
+    assert isinstance(
+        next_move(replace(observed, control_plane=replace(observed.control_plane, others=(unhealthy,)))), Wait
+    )
 
 
-def test_of_an_operator_that_may_not_know_its_own_cluster_that_is_asked() -> None:
-    at = of(node("n1"))
-    assert at.control_plane
-    unsure = replace(at, control_plane=replace(at.control_plane, is_host=None))
+def test_unknown_host_cluster_requires_allow_host_cluster() -> None:
+    observed = of(node("n1"))
+    assert observed.control_plane
+    unsure = replace(observed, control_plane=replace(observed.control_plane, is_host=None))
     assert rules.obstacle(unsure, wanted(unsure))
     allowed = replace(unsure, binding=binding(target=TARGET, allowHostCluster=True))
     assert rules.obstacle(allowed, wanted(allowed)) is None
 
 
-def test_a_later_binding_of_the_same_name_is_another_one() -> None:
-    at = of(done("n1"))
-    raw = json.loads(json.dumps(at.raw))
+def test_recreated_binding_has_new_identity() -> None:
+    observed = of(done("n1"))
+    raw = json.loads(json.dumps(observed.raw))
     raw["metadata"]["uid"] = "another-one"
-    later = replace(at, binding=type(at.binding).model_validate(raw), raw=raw)
-    assert later.identity != at.identity
+    later = replace(observed, binding=type(observed.binding).model_validate(raw), raw=raw)
+    assert later.identity != observed.identity
     assert isinstance(kubeadm.move(later, wanted(later)), DropAgent)
 
 
@@ -457,34 +467,34 @@ def test_a_later_binding_of_the_same_name_is_another_one() -> None:
         (of(node("n1")), False),
     ],
 )
-def test_a_claim_stands_while_an_api_server_may_run_with_it(at: Observation, kept: bool) -> None:
+def test_claim_is_held_while_api_server_may_use_it(at: Observation, kept: bool) -> None:
     assert rules.holds_claim(told(at)) is kept
     assert not rules.holds_claim(at)
 
 
 def without_note(server: Manifest | None) -> Manifest:
-    """The static pod as kubeadm writes it anew when it upgrades, or joins another node."""
+    """Return the static pod as kubeadm writes it during an upgrade or a join."""
     assert server
     return {**server, "metadata": {"name": "kube-apiserver"}}
 
 
-def test_a_node_that_joined_later_gets_what_the_others_had() -> None:
+def test_joined_node_inherits_original_arguments() -> None:
     joined = node("n2", without_note(done("n1").api_server))
-    at = told(of(done("n1"), joined))
-    step = kubeadm.move(at, wanted(at))
+    observed = told(of(done("n1"), joined))
+    step = kubeadm.move(observed, wanted(observed))
     assert isinstance(step, StartAgent)
     assert step.node == "n2"
     assert json.loads(step.plan.annotations[client_config.ORIGINAL] or "")["etcd-servers"] == "https://127.0.0.1:2379"
 
 
-def test_a_node_that_has_just_joined_had_what_the_others_had() -> None:
-    at = told(of(done("n1"), ControlPlaneNode(name="n2", ready=True, api_server=None, agent=None)))
-    step = kubeadm.move(at, wanted(at))
+def test_joined_node_without_pod_inherits_original_arguments() -> None:
+    observed = told(of(done("n1"), ControlPlaneNode(name="n2", ready=True, api_server=None, agent=None)))
+    step = kubeadm.move(observed, wanted(observed))
     assert isinstance(step, StartAgent)
     assert json.loads(step.plan.annotations[client_config.ORIGINAL] or "")["etcd-servers"] == "https://127.0.0.1:2379"
 
 
-def test_several_nodes_are_given_back_to_the_etcd_that_they_use_alone() -> None:
+def test_multi_node_revert_must_stay_on_same_etcd() -> None:
     first = replace(done("n1"), agent=None)
     for nodes, stay in (((first,), False), ((first, node("n2", without_note(first.api_server))), True)):
         step = kubeadm.move_back(told(of(*nodes)))
@@ -493,40 +503,40 @@ def test_several_nodes_are_given_back_to_the_etcd_that_they_use_alone() -> None:
 
 
 def upgraded(*, etcd: str = "  local:\n    dataDir: /var/lib/etcd\n") -> tuple[Observation, Manifest]:
-    """A control plane whose manifests kubeadm wrote anew after it was bound, and what kubeadm knows."""
-    at = told(of(done("n1"), done("n2")))
-    knows = config_map(f"apiVersion: kubeadm.k8s.io/v1beta4\netcd:\n{etcd}")
-    patch = configured(knows, wanted(at), at.identity)
+    """Return a bound control plane whose manifests kubeadm has rewritten, and the original kubeadm ConfigMap."""
+    observed = told(of(done("n1"), done("n2")))
+    kubeadm_config = config_map(f"apiVersion: kubeadm.k8s.io/v1beta4\netcd:\n{etcd}")
+    patch = configured(kubeadm_config, wanted(observed), observed.identity)
     assert patch
-    assert at.control_plane
-    anew = tuple(node(each.name, without_note(each.api_server)) for each in at.nodes)
-    plane = replace(at.control_plane, nodes=anew, configuration=merged(knows, patch))
-    return replace(at, control_plane=plane), knows
+    assert observed.control_plane
+    rewritten = tuple(node(item.name, without_note(item.api_server)) for item in observed.nodes)
+    plane = replace(observed.control_plane, nodes=rewritten, configuration=merged(kubeadm_config, patch))
+    return replace(observed, control_plane=plane), kubeadm_config
 
 
-def test_after_an_upgrade_by_kubeadm_the_former_arguments_are_those_that_it_knew() -> None:
-    at, _ = upgraded()
-    step = kubeadm.move_back(at)
+def test_revert_after_upgrade_uses_kubeadm_config() -> None:
+    observed, _ = upgraded()
+    step = kubeadm.move_back(observed)
     assert isinstance(step, StartAgent)
     assert step.plan.flags["etcd-servers"] == "https://127.0.0.1:2379"
     assert step.plan.flags["etcd-cafile"] == "/etc/kubernetes/pki/etcd/ca.crt"
     assert step.plan.flags["etcd-prefix"] is None
 
 
-def test_nodes_that_were_set_up_on_this_etcd_are_not_given_it_back_for_ever() -> None:
+def test_revert_finishes_if_original_etcd_is_the_bound_one() -> None:
     external = "".join(f"      - {url}\n" for url in URLS)
-    at, _ = upgraded(
+    observed, _ = upgraded(
         etcd=f"  external:\n    endpoints:\n{external}    caFile: /ca\n    certFile: /c\n    keyFile: /k\n"
     )
-    step = kubeadm.move_back(at)
+    step = kubeadm.move_back(observed)
     assert isinstance(step, StartAgent)
     flags = [f"--{name}={value}" for name, value in step.plan.flags.items() if value is not None]
-    back = tuple(node(each.name, static_pod(*flags)) for each in at.nodes)
-    assert at.control_plane
-    assert kubeadm.move_back(replace(at, control_plane=replace(at.control_plane, nodes=back))) is None
+    back = tuple(node(item.name, static_pod(*flags)) for item in observed.nodes)
+    assert observed.control_plane
+    assert kubeadm.move_back(replace(observed, control_plane=replace(observed.control_plane, nodes=back))) is None
 
 
-def test_nodes_that_had_different_etcds_are_not_sent_back_to_them() -> None:
+def test_revert_to_differing_etcds_is_refused() -> None:
     first, second = done("n1"), done("n2")
     noted = json.loads(client_config.annotations(second.api_server or {})[client_config.ORIGINAL])
     noted["etcd-servers"] = "https://elsewhere:2379"
@@ -536,7 +546,7 @@ def test_nodes_that_had_different_etcds_are_not_sent_back_to_them() -> None:
         kubeadm.move_back(told(of(first, second)))
 
 
-# --- what kubeadm knows
+# The kubeadm ConfigMap
 
 
 def config_map(text: str) -> Manifest:
@@ -560,29 +570,29 @@ apiServer:
 
 @pytest.mark.parametrize("text", [V1BETA3, V1BETA4])
 @pytest.mark.parametrize("prefix", ["/registry", "/tenants/a"])
-def test_kubeadm_learns_of_the_etcd_and_forgets_it_again(text: str, prefix: str) -> None:
-    at = of(node("n1"), binding=binding(target=TARGET, prefix=prefix))
+def test_kubeadm_config_is_updated_and_restored(text: str, prefix: str) -> None:
+    observed = of(node("n1"), binding=binding(target=TARGET, prefix=prefix))
     before = config_map(text)
-    patch = configured(before, wanted(at), at.identity)
+    patch = configured(before, wanted(observed), observed.identity)
     assert patch
     assert patch["metadata"]["resourceVersion"] == "9"
     after = merged(before, patch)
-    told = yaml.safe_load(after["data"]["ClusterConfiguration"])
-    assert told["etcd"]["external"]["endpoints"] == URLS
-    assert told["etcd"]["external"]["keyFile"] == f"{PKI_FOLDER}/tls.key"
-    assert "local" not in told["etcd"]
-    assert ("/tenants/a" in json.dumps(told)) is (prefix != "/registry")
-    assert configured(after, wanted(at), at.identity) is None
-    back = restored(after, at.identity)
+    config = yaml.safe_load(after["data"]["ClusterConfiguration"])
+    assert config["etcd"]["external"]["endpoints"] == URLS
+    assert config["etcd"]["external"]["keyFile"] == f"{PKI_FOLDER}/tls.key"
+    assert "local" not in config["etcd"]
+    assert ("/tenants/a" in json.dumps(config)) is (prefix != "/registry")
+    assert configured(after, wanted(observed), observed.identity) is None
+    back = restored(after, observed.identity)
     assert back
     former = yaml.safe_load(merged(after, back)["data"]["ClusterConfiguration"])
     former.get("apiServer", {}).pop("extraArgs", None) if text == V1BETA3 else None
     assert {key: value for key, value in former.items() if value != {}} == yaml.safe_load(text)
-    assert restored(before, at.identity) is None
+    assert restored(before, observed.identity) is None
     assert restored(after, "ns/b/another") is None
 
 
 @pytest.mark.parametrize("text", ["", "- a", "{"])
-def test_what_is_no_kubeadms_is_left_alone(text: str) -> None:
+def test_invalid_kubeadm_config_is_not_patched(text: str) -> None:
     assert configured(config_map(text), wanted(of(node("n1"))), "i") is None
     assert configured({}, wanted(of(node("n1"))), "i") is None

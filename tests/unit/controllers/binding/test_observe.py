@@ -1,4 +1,4 @@
-"""How a binding's addresses, certificates and selectors are read."""
+"""Tests for parsing a binding's addresses, certificates, and selectors."""
 
 import pytest
 
@@ -9,7 +9,7 @@ from etcd_operator.core.etcd.errors import EtcdError
 ACCESS = {"ca.crt": b"ca", "tls.crt": b"cert", "tls.key": b"key"}
 
 
-def test_an_etcd_without_tls_asks_for_no_certificate() -> None:
+def test_plaintext_etcd_has_no_tls_identity() -> None:
     assert _identity({"endpoints": b"http://a.ns.svc:2379"}) is None
     assert _identity({}) is None
     assert _identity(ACCESS)
@@ -24,19 +24,19 @@ def test_an_etcd_without_tls_asks_for_no_certificate() -> None:
         ("https://[fd00::1]:2379", "[fd00::1]:2379", True),
     ],
 )
-def test_addresses_are_read_as_etcd_clients_do(server: str, address: str, encrypted: bool) -> None:
+def test_address_parsing_matches_etcd_clients(server: str, address: str, encrypted: bool) -> None:
     endpoint = endpoint_of(server, _identity(ACCESS))
     assert (endpoint.address, bool(endpoint.tls)) == (address, encrypted)
 
 
 @pytest.mark.parametrize("server", ["https://[::1", "https://h:port", "https://h:99999", "https://"])
-def test_what_is_no_address_is_told(server: str) -> None:
+def test_invalid_address_is_rejected(server: str) -> None:
     with pytest.raises(EtcdError, match="is no address") as refused:
         endpoint_of(server, None)
     assert refused.value.kind == "unreachable"
 
 
-def test_a_selector_is_written_as_the_api_takes_it() -> None:
+def test_selector_is_serialized_as_query_string() -> None:
     expressions = [
         {"key": "a", "operator": "In", "values": ["1", "2"]},
         {"key": "b", "operator": "NotIn", "values": ["3"]},

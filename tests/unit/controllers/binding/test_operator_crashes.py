@@ -1,7 +1,7 @@
-"""The operator killed at each write while it brings the API servers of a kubeadm cluster to another etcd, or back.
+"""Kills the operator at each write while it binds, rebinds, or reverts a kubeadm control plane.
 
-The real controller over two stand-ins for API servers. On the nodes a kubelet runs what stands there, one step in each
-of the controller's rounds; what an agent does to a manifest is what the real one writes.
+The real controller runs against two fake API servers. Simulated kubelets advance one step per reconcile.
+Simulated agents change manifests with the real agent's code.
 """
 
 import asyncio
@@ -34,7 +34,7 @@ from unit.controllers.binding.test_kubeadm import LOCAL, URLS, V1BETA4, config_m
 KEY = Key("ApiServerBinding", "ns", "b")
 NODES = ("n1", "n2", "n3")
 TARGET = {"kubeadm": {"kubeconfigRef": {"name": "admin"}}}
-#: Rounds within which everything is done, however often the operator begins anew.
+#: Every scenario must finish within this many reconciles, regardless of operator restarts.
 ENOUGH = 80
 WRITES = frozenset({"apply", "apply_status", "create", "delete", "patch"})
 CONTROL_PLANE = {"node-role.kubernetes.io/control-plane": ""}
@@ -43,12 +43,12 @@ hosted.VERSIONS.update(dict.fromkeys(("Node", "Pod", "Namespace", "ConfigMap"), 
 
 
 class Killed(BaseException):
-    """No handler of the operator survives it, as none survives SIGKILL."""
+    """Simulates SIGKILL. The operator's exception handlers do not catch it."""
 
 
 @dataclass(slots=True)
 class Fate:
-    """Counts the operator's writes, and kills it right before the one of that number, or right after it."""
+    """Counts writes and kills the operator just before or after write number `at`."""
 
     at: int | None = None
     after: bool = False
@@ -66,7 +66,7 @@ class Fate:
 
 
 class Mortal:
-    """An API server's stand-in, as an operator of that fate uses it."""
+    """Wraps a fake API server and passes every write through a crash point."""
 
     def __init__(self, world: hosted.World, fate: Fate) -> None:
         self._world, self._fate = world, fate
@@ -83,7 +83,7 @@ class Mortal:
 
 
 class Tenant(hosted.World):
-    """A cluster of kubeadm's with three control-plane nodes."""
+    """A kubeadm cluster with three control plane nodes."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -95,11 +95,11 @@ class Tenant(hosted.World):
         self.put("ConfigMap", "kubeadm-config", config_map(V1BETA4), KUBE_SYSTEM)
 
     def serve(self, node: str, pod: Manifest, *, ready: bool) -> None:
-        """Have the node's API server run by that manifest."""
-        told = {"conditions": [{"type": "Ready", "status": str(ready)}]}
+        """Set the node's kube-apiserver pod to the given manifest."""
+        status = {"conditions": [{"type": "Ready", "status": str(ready)}]}
         metadata = {**pod["metadata"], "name": f"kube-apiserver-{node}", "labels": SERVERS}
         spec = {**pod["spec"], "nodeName": node}
-        self.put("Pod", f"kube-apiserver-{node}", {"metadata": metadata, "spec": spec, "status": told}, KUBE_SYSTEM)
+        self.put("Pod", f"kube-apiserver-{node}", {"metadata": metadata, "spec": spec, "status": status}, KUBE_SYSTEM)
 
     def server(self, node: str) -> Manifest:
         return self.named("Pod", f"kube-apiserver-{node}", KUBE_SYSTEM)
@@ -109,7 +109,7 @@ class Tenant(hosted.World):
         return {node: pod for node, pod in found.items() if pod is not None}
 
     def tick(self) -> None:
-        """What kubelets do meanwhile: an agent replaces the manifest in one step, and sees it serve in the next."""
+        """Advance the kubelets. An agent replaces the manifest in one tick and observes readiness in the next."""
         working = {
             node: pod for node, pod in self.agents().items() if pod.get("status", {}).get("phase") != "Succeeded"
         }
@@ -125,15 +125,15 @@ class Tenant(hosted.World):
             self.serve(node, after, ready=after is before)
             if after is before:
                 self._end(node, pod)
-        sick = [node for node in NODES if self.server(node)["status"]["conditions"][0]["status"] != "True"]
-        assert len(sick) <= 1, "two API servers away"
+        unhealthy = [node for node in NODES if self.server(node)["status"]["conditions"][0]["status"] != "True"]
+        assert len(unhealthy) <= 1, "two API servers away"
 
     def _end(self, node: str, pod: Manifest) -> None:
         ended = {"finishedAt": datetime.now(UTC).isoformat(), "message": Result(result="Applied").to_json()}
-        told = {"phase": "Succeeded", "containerStatuses": [{"name": CONTAINER, "state": {"terminated": ended}}]}
-        self.put("Pod", agent_name(node), {**pod, "status": told}, KUBE_SYSTEM)
+        status = {"phase": "Succeeded", "containerStatuses": [{"name": CONTAINER, "state": {"terminated": ended}}]}
+        self.put("Pod", agent_name(node), {**pod, "status": status}, KUBE_SYSTEM)
 
-    # --- as `Kube`
+    # The `Kube` interface
 
     async def create(self, manifest: Manifest) -> None:
         metadata = manifest["metadata"]
@@ -147,7 +147,7 @@ class Tenant(hosted.World):
 
 @dataclass(kw_only=True, slots=True)
 class Scene:
-    """The operator's cluster and the tenant, which outlive every operator."""
+    """The host and tenant clusters, whose state survives operator restarts."""
 
     patching: pytest.MonkeyPatch
     host: hosted.World = field(default_factory=hosted.World)
@@ -161,21 +161,20 @@ class Scene:
         self.host.put("Secret", "admin", hosted.secret({"kubeconfig": kubeconfig()}))
 
     def bind(self, **spec: Any) -> None:
-        """What a person applies."""
-        standing = self.host.objects.get(("ApiServerBinding", "ns", "b"), {})
-        self.host.put("ApiServerBinding", "b", {**standing, **hosted.binding(target=TARGET, **spec)})
+        """Create or update the binding, as a user would."""
+        existing = self.host.objects.get(("ApiServerBinding", "ns", "b"), {})
+        self.host.put("ApiServerBinding", "b", {**existing, **hosted.binding(target=TARGET, **spec)})
 
     def again(self) -> "Scene":
-        """Another one that begins as this one is now."""
         made = Scene(patching=self.patching)
         made.host.objects, made.tenant.objects = copy.deepcopy((self.host.objects, self.tenant.objects))
         return made
 
     def live(self, fate: Fate, until: "End") -> None:
-        """One operator from its start to that end, or to its own."""
+        """Run a new operator until the condition holds or the operator is killed."""
         self.patching.setattr(control_plane, "Kube", lambda connection, **_: Mortal(self.tenant, fate))
 
-        async def rounds() -> None:
+        async def reconcile_loop() -> None:
             settings = SimpleNamespace(watch_namespaces=(), agent_image="operator:1", pod_namespace="", pod_name="")
             controller = ApiServerBindingController(
                 kube=cast(Kube, Mortal(self.host, fate)),
@@ -190,22 +189,22 @@ class Scene:
                 self.tenant.tick()
             raise AssertionError(f"it does not end: {self.host.events[-3:]}")
 
-        asyncio.run(rounds())
+        asyncio.run(reconcile_loop())
 
     def servers(self) -> list[str]:
-        """What each node's API server runs with."""
+        """Return the --etcd-servers value of each node."""
         return [flags(self.tenant.server(node)["spec"]["containers"][0])["etcd-servers"] for node in NODES]
 
     def is_bound_to(self, *servers: str) -> bool:
-        """Whether that is told, and so, and nothing is left to do."""
-        told = self.host.named("ApiServerBinding", "b").get("status", {})
-        reasons = [each["reason"] for each in told.get("conditions", ())]
+        """Whether the status, nodes, and kubeadm ConfigMap show a finished rollout, and no Secrets remain."""
+        status = self.host.named("ApiServerBinding", "b").get("status", {})
+        reasons = [item["reason"] for item in status.get("conditions", ())]
         known = self.tenant.named("ConfigMap", "kubeadm-config", KUBE_SYSTEM)["data"]["ClusterConfiguration"]
-        all_use = told.get("ready") == "3/3" and self.servers() == [",".join(servers)] * 3
+        all_use = status.get("ready") == "3/3" and self.servers() == [",".join(servers)] * 3
         return all_use and "Bound" in reasons and all(server in known for server in servers) and not self.secrets()
 
     def is_back(self) -> bool:
-        """Whether the binding may go; then every node has what it had before any binding, and kubeadm knows."""
+        """Whether the finalizer is gone. If so, assert that all nodes and the kubeadm ConfigMap are reverted."""
         if self.host.named("ApiServerBinding", "b")["metadata"].get("finalizers"):
             return False
         assert self.servers() == ["https://127.0.0.1:2379"] * 3
@@ -214,7 +213,7 @@ class Scene:
         return True
 
     def secrets(self) -> list[str]:
-        """Certificates that are left in the tenant."""
+        """Return the names of the Secrets that remain in the tenant cluster."""
         return [name for kind, _, name in self.tenant.objects if kind == "Secret"]
 
 
@@ -249,7 +248,7 @@ def is_bound_to_members(scene: Scene) -> bool:
     [(False, wire, is_bound), (True, wire_anew, is_bound_to_members), (True, let_go, Scene.is_back)],
     ids=["wired", "wired anew", "given back"],
 )
-def test_an_operator_killed_at_any_write_is_followed_by_one_that_finishes(
+def test_rollout_finishes_after_crash_at_any_write(
     monkeypatch: pytest.MonkeyPatch, wired: bool, begin: Callable[[Scene], None], done: End, after: bool
 ) -> None:
     former = Scene(patching=monkeypatch)

@@ -1,4 +1,4 @@
-"""A binding that is deleted while its control plane, which kubeadm made, does not answer as it should."""
+"""Tests for deleting a binding whose kubeadm control plane rejects requests or was replaced."""
 
 from collections.abc import Callable
 from typing import Any
@@ -14,7 +14,7 @@ from unit.controllers.binding.test_operator_crashes import NODES, Fate, Scene, i
 
 @pytest.fixture
 def scene(monkeypatch: pytest.MonkeyPatch) -> Scene:
-    """A binding that wired all nodes, and is deleted now."""
+    """A binding that configured all nodes and is now being deleted."""
     made = Scene(patching=monkeypatch)
     wire(made)
     made.live(Fate(), is_bound)
@@ -24,7 +24,7 @@ def scene(monkeypatch: pytest.MonkeyPatch) -> Scene:
 
 
 def refusing(answer: Callable[..., Any], *, every: int) -> Callable[..., Any]:
-    """The same, but that one of so many requests is forbidden."""
+    """Wrap a request function so that one in `every` calls raises Forbidden."""
     asked = 0
 
     async def ask(*given: Any, **options: Any) -> Any:
@@ -42,20 +42,20 @@ def gone(scene: Scene) -> bool:
 
 
 @pytest.mark.parametrize(("request_", "every"), [("list", 13), ("create", 2)])
-def test_rights_that_an_api_server_has_yet_to_read_are_waited_for(scene: Scene, request_: str, every: int) -> None:
+def test_revert_retries_transient_forbidden_errors(scene: Scene, request_: str, every: int) -> None:
     scene.patching.setattr(scene.tenant, request_, refusing(getattr(scene.tenant, request_), every=every))
     scene.live(Fate(), Scene.is_back)
 
 
 @pytest.mark.parametrize("request_", ["list", "create"])
-def test_rights_that_are_gone_for_good_hold_no_deletion(scene: Scene, request_: str) -> None:
+def test_permanent_forbidden_error_does_not_block_deletion(scene: Scene, request_: str) -> None:
     scene.patching.setattr(controller, "REFUSED", 0.0)
     scene.patching.setattr(scene.tenant, request_, refusing(getattr(scene.tenant, request_), every=1))
     scene.live(Fate(), gone)
     assert [event.partition(":")[0] for event in scene.host.events] == ["NotRestored"]
 
 
-def test_of_another_cluster_nobody_says_that_it_has_its_arguments_again(scene: Scene) -> None:
+def test_replaced_cluster_is_reported_as_not_restored(scene: Scene) -> None:
     scene.tenant.put("Namespace", KUBE_SYSTEM, {"metadata": {"uid": "rebuilt"}}, None)
     scene.live(Fate(), gone)
     assert [event.partition(":")[0] for event in scene.host.events] == ["NotRestored"]

@@ -1,4 +1,4 @@
-"""What a binding makes of what it saw: the wiring, what is in the way of it, and what is told."""
+"""Tests for a binding's etcd client configuration, blocking problems, and status."""
 
 import copy
 from dataclasses import replace
@@ -26,20 +26,20 @@ HOST = "https://a.ns.svc:2379"
 
 
 def binding(name: str = "b", namespace: str = "ns", **spec: Any) -> ApiServerBinding:
-    said = {"clusterRef": {"name": "a"}, "target": {"deployment": {"name": "api"}}, **spec}
+    fields = {"clusterRef": {"name": "a"}, "target": {"deployment": {"name": "api"}}, **spec}
     metadata = {"name": name, "namespace": namespace, "uid": name, "generation": 1}
-    return ApiServerBinding.model_validate({"metadata": metadata, "spec": said})
+    return ApiServerBinding.model_validate({"metadata": metadata, "spec": fields})
 
 
-def as_raw(of: ApiServerBinding) -> Manifest:
-    """The object as the API server has it."""
-    raw: Manifest = of.model_dump(by_alias=True, exclude_none=True, mode="json")
+def as_raw(source: ApiServerBinding) -> Manifest:
+    """Serialize the binding as the API server returns it."""
+    raw: Manifest = source.model_dump(by_alias=True, exclude_none=True, mode="json")
     return raw
 
 
 def cluster(members: int = 3, learners: int = 0, **spec: Any) -> EtcdCluster:
     names = [f"a-{number}" for number in range(members + learners)]
-    told = [
+    member_statuses = [
         {"name": name, "role": "Voter" if number < members else "Learner", "healthy": True}
         for number, name in enumerate(names)
     ]
@@ -49,7 +49,7 @@ def cluster(members: int = 3, learners: int = 0, **spec: Any) -> EtcdCluster:
         {
             "metadata": {"name": "a", "namespace": "ns"},
             "spec": spec,
-            "status": {"endpoints": endpoints, "members": told, "bootstrap": bootstrap},
+            "status": {"endpoints": endpoints, "members": member_statuses, "bootstrap": bootstrap},
         }
     )
 
@@ -66,8 +66,8 @@ def pod(name: str, of: Manifest, *, ready: bool = True, ip: str = "192.0.2.1") -
     template = copy.deepcopy(of["spec"]["template"])
     conditions = [{"type": "Ready", "status": "True" if ready else "False"}]
     started = "2026-11-30T00:00:00Z"
-    told = {"podIP": ip, "conditions": conditions, "startTime": started}
-    return {"metadata": {**template["metadata"], "name": name}, "spec": template["spec"], "status": told}
+    pod_status = {"podIP": ip, "conditions": conditions, "startTime": started}
+    return {"metadata": {**template["metadata"], "name": name}, "spec": template["spec"], "status": pod_status}
 
 
 def seen(**changes: Any) -> Observation:
@@ -87,14 +87,14 @@ def seen(**changes: Any) -> Observation:
     return made if made.raw else replace(made, raw=as_raw(made.binding))
 
 
-def wanted_by(of: Observation) -> client_config.Wiring:
-    found = client_config.wiring(of)
+def wanted_by(observed: Observation) -> client_config.Wiring:
+    found = client_config.wiring(observed)
     assert found is not None
     return found
 
 
 def wired(of: Observation) -> Manifest:
-    """The workload once the binding has wired it."""
+    """Return the workload with the binding's patch applied."""
     before = copy.deepcopy(of.workload)
     patch = client_config.wiring_patch(of, wanted_by(of))
     assert patch is not None
@@ -104,15 +104,15 @@ def wired(of: Observation) -> Manifest:
     return after
 
 
-def reason(of: Observation) -> str:
-    found = rules.obstacle(of, client_config.wiring(of))
+def reason(observed: Observation) -> str:
+    found = rules.obstacle(observed, client_config.wiring(observed))
     return found.reason if found else ""
 
 
-# --- the wiring
+# etcd client configuration
 
 
-def test_all_five_arguments_and_the_secret_come_together() -> None:
+def test_patch_sets_arguments_and_mounts_secret() -> None:
     before = seen()
     after = wired(before)
     container = after["spec"]["template"]["spec"]["containers"][0]
@@ -124,36 +124,38 @@ def test_all_five_arguments_and_the_secret_come_together() -> None:
     assert client_config.wiring_patch(seen(workload=after), wanted_by(before)) is None
 
 
-def test_what_kubernetes_fills_in_is_no_reason_to_write_again() -> None:
+def test_server_defaults_cause_no_patch() -> None:
     after = wired(seen())
     after["spec"]["template"]["spec"]["volumes"][0]["secret"]["defaultMode"] = 420
     after["spec"]["template"]["spec"]["containers"][0]["volumeMounts"][0]["recursiveReadOnly"] = "Disabled"
     assert client_config.wiring_patch(seen(workload=after), wanted_by(seen())) is None
 
 
-def test_the_etcds_network_policies_know_the_pods_by_a_label() -> None:
+def test_pods_get_network_policy_label() -> None:
     before = workload()
     before["spec"]["template"]["metadata"] = {"labels": {"app": "api"}}
     after = wired(seen(workload=before))
     assert after["spec"]["template"]["metadata"]["labels"] == {"app": "api", CLIENT_OF: "a"}
     del after["spec"]["template"]["metadata"]["labels"][CLIENT_OF]
     assert wired(seen(workload=after))["spec"]["template"]["metadata"]["labels"][CLIENT_OF] == "a"
-    elsewhere = binding(clusterRef={"name": "a", "namespace": "other"})
-    assert wanted_by(seen(binding=elsewhere)).client_of is None
+    cross_namespace = binding(clusterRef={"name": "a", "namespace": "other"})
+    assert wanted_by(seen(binding=cross_namespace)).client_of is None
 
 
-def test_another_authority_restarts_the_api_server_and_another_leaf_does_not() -> None:
+def test_ca_change_restarts_api_server_but_renewal_does_not() -> None:
     after = wired(seen())
     leaf = seen(workload=after, access={**ACCESS, "tls.crt": b"new", "tls.key": b"new"})
     assert client_config.wiring_patch(leaf, wanted_by(leaf)) is None
-    authority = seen(workload=after, access={**ACCESS, "ca.crt": b"new"})
-    assert wired(authority)["spec"]["template"]["metadata"]["annotations"][client_config.AUTHORITY]
+    ca = seen(workload=after, access={**ACCESS, "ca.crt": b"new"})
+    assert wired(ca)["spec"]["template"]["metadata"]["annotations"][client_config.AUTHORITY]
 
 
-def test_a_listed_member_stays_listed_while_it_is_replaced() -> None:
+def test_member_stays_listed_during_replacement() -> None:
     listed = [f"https://a-{number}.a-peers.ns.svc.cluster.local:2379" for number in range(3)]
-    told = binding(endpoints="Members").status.model_copy(update={"arguments": (f"--etcd-servers={','.join(listed)}",)})
-    bound_ = binding(endpoints="Members").model_copy(update={"status": told})
+    binding_status = binding(endpoints="Members").status.model_copy(
+        update={"arguments": (f"--etcd-servers={','.join(listed)}",)}
+    )
+    bound_ = binding(endpoints="Members").model_copy(update={"status": binding_status})
     replacing = cluster(2, learners=1)
     assert wanted_by(seen(binding=bound_, cluster=replacing)).servers == tuple(listed)
     assert len(wanted_by(seen(binding=binding(endpoints="Members"), cluster=replacing)).servers) == 2
@@ -161,43 +163,48 @@ def test_a_listed_member_stays_listed_while_it_is_replaced() -> None:
     assert wanted_by(seen(binding=bound_, cluster=unknown)).servers == tuple(listed)
 
 
-def test_a_listed_member_stays_listed_between_its_removal_and_its_return() -> None:
+def test_member_stays_listed_between_removal_and_rejoin() -> None:
     listed = [f"https://a-{number}.a-peers.ns.svc.cluster.local:2379" for number in range(3)]
-    told = binding(endpoints="Members").status.model_copy(update={"arguments": (f"--etcd-servers={','.join(listed)}",)})
-    bound_ = binding(endpoints="Members").model_copy(update={"status": told})
-    removed = cluster(2)  # of the three that its spec asks for
+    binding_status = binding(endpoints="Members").status.model_copy(
+        update={"arguments": (f"--etcd-servers={','.join(listed)}",)}
+    )
+    bound_ = binding(endpoints="Members").model_copy(update={"status": binding_status})
+    removed = cluster(2)  # The spec requests three members.
     assert wanted_by(seen(binding=bound_, cluster=removed)).servers == tuple(listed)
     smaller = cluster(1)
     scaled = smaller.model_copy(update={"spec": smaller.spec.model_copy(update={"members": 1})})
     assert wanted_by(seen(binding=bound_, cluster=scaled)).servers == tuple(listed[:1])
-    proxied = told.model_copy(update={"arguments": (f"--etcd-servers={HOST}",)})
+    proxied = binding_status.model_copy(update={"arguments": (f"--etcd-servers={HOST}",)})
     moving = bound_.model_copy(update={"status": proxied})
     assert wanted_by(seen(binding=moving, cluster=removed)).servers == tuple(listed[:2])
 
 
-def test_an_api_server_gets_its_etcd_back_while_a_member_is_replaced() -> None:
-    """Somebody undid its arguments, or an authority was lost: the member that is away is not waited for."""
+def test_workload_is_reconfigured_during_member_replacement() -> None:
+    """After drift or the loss of a CA, the binding does not wait for the missing member."""
     bound_ = binding(endpoints="Members")
     after = wired(seen(binding=bound_))
-    told = bound_.status.model_copy(update={"arguments": wanted_by(seen(binding=bound_)).arguments})
-    removed = seen(binding=bound_.model_copy(update={"status": told}), cluster=cluster(2), workload=after)
+    binding_status = bound_.status.model_copy(update={"arguments": wanted_by(seen(binding=bound_)).arguments})
+    removed = seen(binding=bound_.model_copy(update={"status": binding_status}), cluster=cluster(2), workload=after)
     assert not rules.needs_comparison(removed)
     first, second, away = wanted_by(removed).servers
-    for of in (removed, replace(removed, workload=workload())):
-        assert rules.obstacle_by_etcd(of, wanted_by(of), {first: "", second: "", away: "refused"}, None) is None
+    for observed in (removed, replace(removed, workload=workload())):
+        assert (
+            rules.obstacle_by_etcd(observed, wanted_by(observed), {first: "", second: "", away: "refused"}, None)
+            is None
+        )
     undone = replace(removed, workload=workload())
     for answers in ({first: "", second: "refused", away: ""}, dict.fromkeys((first, second, away), "refused")):
-        stands = rules.obstacle_by_etcd(undone, wanted_by(undone), answers, None)
-        assert stands is not None
-        assert stands.reason == "EndpointUnreachable"
+        problem = rules.obstacle_by_etcd(undone, wanted_by(undone), answers, None)
+        assert problem is not None
+        assert problem.reason == "EndpointUnreachable"
 
 
-def test_learners_are_no_endpoints() -> None:
+def test_learners_are_not_listed_as_endpoints() -> None:
     members = seen(binding=binding(endpoints="Members"), cluster=cluster(3, learners=2))
     assert len(wanted_by(members).servers) == 3
 
 
-def test_the_former_arguments_come_back() -> None:
+def test_revert_restores_original_arguments() -> None:
     before = workload("--etcd-servers=http://127.0.0.1:2379", "--etcd-prefix", "/x")
     after = wired(seen(workload=before))
     assert client_config.was_given(seen(workload=after), wanted_by(seen()))
@@ -211,24 +218,24 @@ def test_the_former_arguments_come_back() -> None:
 
 
 @pytest.mark.parametrize("note", ["{", "[]", '{"foo": "x"}'])
-def test_a_spoiled_note_is_told_as_one(note: str) -> None:
+def test_unreadable_original_annotation_raises(note: str) -> None:
     after = wired(seen())
     after["metadata"]["annotations"][client_config.ORIGINAL] = note
-    with pytest.raises(ValueError):  # noqa: PT011 - whatever it says of itself
+    with pytest.raises(ValueError):  # noqa: PT011 - any message is acceptable
         client_config.unwiring_patch(seen(workload=after))
 
 
-def test_only_the_binding_that_wired_a_workload_unwires_it() -> None:
+def test_only_owning_binding_reverts_workload() -> None:
     assert client_config.unwiring_patch(seen(workload=wired(seen()), binding=binding(name="another"))) is None
 
 
 def later(name: str = "b", **spec: Any) -> ApiServerBinding:
-    """One that was created after `binding()` was deleted, which left the API server as it was."""
+    """Build a binding created after `binding()` was deleted without reverting the API server."""
     raw = as_raw(binding(name, **spec))
     return ApiServerBinding.model_validate({**raw, "metadata": {**raw["metadata"], "uid": "later"}})
 
 
-def test_a_later_binding_does_not_bring_back_what_was_before_one_of_its_name() -> None:
+def test_recreated_binding_ignores_predecessors_original_arguments() -> None:
     first = wired(seen(workload=workload("--etcd-servers=https://long-ago:2379")))
     another = later(clusterRef={"name": "e2"})
     assert client_config.unwiring_patch(seen(workload=first, binding=another)) is None
@@ -239,7 +246,7 @@ def test_a_later_binding_does_not_bring_back_what_was_before_one_of_its_name() -
 
 
 @pytest.mark.parametrize("name", ["b", "renamed"])
-def test_what_an_earlier_binding_had_given_comes_back_with_its_files(name: str) -> None:
+def test_revert_restores_previous_bindings_arguments_and_volume(name: str) -> None:
     first = wired(seen())
     moved = later(name, clusterRef={"name": "e2", "namespace": "elsewhere"}, prefix="/y")
     second = copy.deepcopy(wired(seen(workload=first, binding=moved)))
@@ -253,7 +260,7 @@ def test_what_an_earlier_binding_had_given_comes_back_with_its_files(name: str) 
     assert reason(seen(workload=again)) == ""
 
 
-def test_a_binding_takes_over_what_an_earlier_one_left_as_it_wants_it() -> None:
+def test_binding_adopts_matching_workload_without_rollout() -> None:
     first, renamed = wired(seen()), holding(later("renamed"))
     second = wired(seen(workload=first, binding=renamed))
     assert second["spec"] == first["spec"]
@@ -261,7 +268,7 @@ def test_a_binding_takes_over_what_an_earlier_one_left_as_it_wants_it() -> None:
     assert not rules.holds_claim(seen(workload=second))
 
 
-def test_the_former_arguments_are_noted_once() -> None:
+def test_original_arguments_are_recorded_once() -> None:
     first = wired(seen(workload=workload("--etcd-prefix=/x")))
     second = wired(seen(workload=first, binding=binding(prefix="/y")))
     assert (
@@ -283,11 +290,11 @@ def test_the_former_arguments_are_noted_once() -> None:
         ("https://[::1", False),
     ],
 )
-def test_its_addresses_are_known_by_their_names(server: str, ours: bool) -> None:
+def test_cluster_endpoints_are_recognized_by_hostname(server: str, ours: bool) -> None:
     assert client_config.is_ours(server, cluster()) is ours
 
 
-# --- what is in the way
+# Blocking problems
 
 
 def other(prefix: str, name: str = "a-first", told: bool = False, **spec: Any) -> Rival:
@@ -295,10 +302,10 @@ def other(prefix: str, name: str = "a-first", told: bool = False, **spec: Any) -
     return Rival.of(as_raw(holding(made) if told else made))
 
 
-def holding(of: ApiServerBinding) -> ApiServerBinding:
-    """It, once its API server was told to use its prefix."""
-    told = of.status.model_copy(update={"arguments": (f"--etcd-prefix={of.spec.prefix}",)})
-    return of.model_copy(update={"status": told})
+def holding(source: ApiServerBinding) -> ApiServerBinding:
+    """Return the binding with its prefix recorded in the status."""
+    binding_status = source.status.model_copy(update={"arguments": (f"--etcd-prefix={source.spec.prefix}",)})
+    return source.model_copy(update={"status": binding_status})
 
 
 @pytest.mark.parametrize(
@@ -327,29 +334,31 @@ def holding(of: ApiServerBinding) -> ApiServerBinding:
         ),
     ],
 )
-def test_each_obstacle_has_its_reason(changes: dict[str, Any], expected: str) -> None:
+def test_each_problem_has_expected_reason(changes: dict[str, Any], expected: str) -> None:
     assert reason(seen(**changes)) == expected
 
 
 @pytest.mark.parametrize("missing", ["cluster", "workload"])
-def test_what_is_missing_may_come_for_a_minute_and_is_missed_then(missing: str) -> None:
+def test_missing_object_has_one_minute_grace_period(missing: str) -> None:
     found = seen(**{missing: None})
     made = found.binding.metadata.model_copy(update={"creation_timestamp": found.at - timedelta(seconds=50)})
     young = replace(found, binding=found.binding.model_copy(update={"metadata": made}))
     for at, waits in ((young.at, True), (young.at + timedelta(seconds=20), False)):
-        stands = rules.obstacle(replace(young, at=at), client_config.wiring(young))
-        assert stands is not None
-        assert stands.waits is waits
+        problem = rules.obstacle(replace(young, at=at), client_config.wiring(young))
+        assert problem is not None
+        assert problem.waits is waits
 
 
-def test_whoever_runs_with_the_prefix_keeps_it() -> None:
-    younger_told, older_told = other("/registry", name="z-later", told=True), other("/registry", told=True)
-    assert reason(seen(others=(younger_told,))) == "PrefixTaken"
-    told = seen(binding=holding(binding()))
-    assert reason(replace(told, others=(younger_told,))) == "PrefixTaken"  # both step back, and the older begins anew
-    wired_ = wired(told)
-    assert reason(seen(binding=holding(binding()), workload=wired_, others=(older_told,))) == ""
-    assert reason(seen(binding=holding(binding()), workload=wired_, others=(other("/registry"),))) == ""
+def test_binding_that_uses_prefix_keeps_it() -> None:
+    younger_holder, older_holder = other("/registry", name="z-later", told=True), other("/registry", told=True)
+    assert reason(seen(others=(younger_holder,))) == "PrefixTaken"
+    observed = seen(binding=holding(binding()))
+    assert (
+        reason(replace(observed, others=(younger_holder,))) == "PrefixTaken"
+    )  # Both yield, then the older one retries.
+    configured = wired(observed)
+    assert reason(seen(binding=holding(binding()), workload=configured, others=(older_holder,))) == ""
+    assert reason(seen(binding=holding(binding()), workload=configured, others=(other("/registry"),))) == ""
 
 
 def test_a_workload_has_one_binding() -> None:
@@ -365,32 +374,32 @@ def test_a_workload_has_one_binding() -> None:
     assert reason(seen(others=(other("/x", target={"statefulSet": {"name": "api"}}),))) == ""
 
 
-def test_a_volume_of_the_workloads_own_is_left_alone() -> None:
+def test_conflicting_volume_is_not_overwritten() -> None:
     own = workload()
     own["spec"]["template"]["spec"]["volumes"] = [{"name": client_config.VOLUME, "emptyDir": {}}]
     assert reason(seen(workload=own)) == "NameTaken"
     assert reason(seen(workload=wired(seen()))) == ""
 
 
-def test_no_arguments_are_told_while_something_forbids_them() -> None:
-    of = seen(cluster=None)
+def test_blocked_binding_publishes_no_arguments() -> None:
+    observed = seen(cluster=None)
     wanted = wanted_by(seen())
-    verdict_ = verdict(of, wanted, rules.obstacle(of, wanted), (), pending=False)
-    assert status(of, wanted, verdict_, (), allowed=False).arguments == ()
+    verdict_ = verdict(observed, wanted, rules.obstacle(observed, wanted), (), pending=False)
+    assert status(observed, wanted, verdict_, (), allowed=False).arguments == ()
 
 
-def test_two_manual_ones_are_two_api_servers() -> None:
+def test_manual_bindings_cannot_share_prefix() -> None:
     manual: dict[str, Any] = {"target": {"manual": {}}}
     taken = seen(binding=binding(**manual), others=(other("/registry", **manual),), workload=None)
     assert reason(taken) == "PrefixTaken"
 
 
-def test_the_hosts_api_server_may_be_allowed() -> None:
+def test_allow_host_cluster_permits_host_api_server() -> None:
     host = {"pods": (pod("p", workload(), ip="192.0.2.99"),)}
     assert reason(seen(**host, binding=binding(allowHostCluster=True))) == ""
 
 
-def test_of_an_operator_that_may_not_know_its_own_api_server_pods_on_the_nodes_network_are_asked_about() -> None:
+def test_host_network_requires_opt_in_if_host_addresses_are_unknown() -> None:
     on_nodes = workload()
     on_nodes["spec"]["template"]["spec"]["hostNetwork"] = True
     unsure = seen(workload=on_nodes, host_addresses=None)
@@ -415,19 +424,19 @@ FOREIGN = "--etcd-servers=https://old:2379"
         ((FOREIGN,), True),
     ],
 )
-def test_data_is_compared_where_the_api_server_has_other_data(arguments: tuple[str, ...], needed: bool) -> None:
+def test_data_is_compared_if_etcd_or_prefix_differs(arguments: tuple[str, ...], needed: bool) -> None:
     assert rules.needs_comparison(seen(workload=workload(*arguments))) is needed
 
 
-def test_a_workload_that_names_no_etcd_is_not_given_one_while_its_pods_serve_from_another() -> None:
-    """As after somebody has applied it without etcd's arguments, while the new pods crash."""
+def test_workload_without_etcd_flags_is_refused_while_pods_use_another_etcd() -> None:
+    """A user applied the workload without etcd arguments, and the new pods crash."""
     old, crashes = pod("old", workload(FOREIGN)), pod("new", workload())
     assert reason(seen(workload=workload(), pods=(crashes, old))) == "EtcdNotNamed"
     assert reason(seen(workload=workload(), pods=(crashes,))) == ""
     assert reason(seen(workload=workload(), pods=(pod("p", workload(f"--etcd-servers={HOST}")),))) == ""
     assert reason(seen(workload=workload(), pods=(old,), binding=binding(acceptDifferentData=True))) == ""
-    told = {"type": "Bound", "status": "False", "reason": "EtcdNotNamed", "message": "", "lastTransitionTime": AT}
-    before = binding().model_copy(update={"status": ApiServerBindingStatus.model_validate({"conditions": [told]})})
+    condition = {"type": "Bound", "status": "False", "reason": "EtcdNotNamed", "message": "", "lastTransitionTime": AT}
+    before = binding().model_copy(update={"status": ApiServerBindingStatus.model_validate({"conditions": [condition]})})
     assert reason(seen(workload=workload(replicas=0), binding=before)) == "EtcdNotNamed"
     assert reason(seen(workload=workload(FOREIGN, replicas=0), binding=before)) == ""
 
@@ -470,21 +479,21 @@ def content(digest: str, keys: int = 3, *, revision: int = 9) -> Content:
         ),
     ],
 )
-def test_no_api_server_loses_its_data(changes: dict[str, Any], comparison: Comparison, expected: str) -> None:
-    of = seen(**{"workload": workload(FOREIGN), **changes})
-    found = rules.obstacle_by_etcd(of, wanted_by(of), {HOST: ""}, comparison)
+def test_switch_that_could_lose_data_is_refused(changes: dict[str, Any], comparison: Comparison, expected: str) -> None:
+    observed = seen(**{"workload": workload(FOREIGN), **changes})
+    found = rules.obstacle_by_etcd(observed, wanted_by(observed), {HOST: ""}, comparison)
     assert (found.reason if found else "") == expected
 
 
-def test_the_numbers_of_both_sides_are_told() -> None:
-    of = seen(workload=workload(FOREIGN))
+def test_different_data_message_has_both_key_counts() -> None:
+    observed = seen(workload=workload(FOREIGN))
     comparison = Comparison(servers="https://old:2379", before=content("1"), wanted=content("2", 0))
-    found = rules.obstacle_by_etcd(of, wanted_by(of), {}, comparison)
+    found = rules.obstacle_by_etcd(observed, wanted_by(observed), {}, comparison)
     assert found is not None
     assert "3 keys there at revision 9, 0 below /registry of EtcdCluster a at revision 9" in found.message
 
 
-def test_every_endpoint_must_answer_first_and_one_is_enough_later() -> None:
+def test_all_endpoints_must_respond_at_first_and_one_later() -> None:
     answers = {"https://x": "", "https://y": "no answer in time"}
     first = seen()
     found = rules.obstacle_by_etcd(first, wanted_by(first), answers, None)
@@ -495,24 +504,30 @@ def test_every_endpoint_must_answer_first_and_one_is_enough_later() -> None:
     assert rules.obstacle_by_etcd(later, wanted_by(later), {"https://x": "no answer"}, None)
 
 
-# --- what is told
+# Status
 
 
-def told(of: Observation) -> dict[str, Any]:
-    wanted = client_config.wiring(of)
-    pods = instances(of, wanted)
+def told(observed: Observation) -> dict[str, Any]:
+    wanted = client_config.wiring(observed)
+    pods = instances(observed, wanted)
     return as_json(
-        status(of, wanted, verdict(of, wanted, rules.obstacle(of, wanted), pods, pending=False), pods, allowed=True)
+        status(
+            observed,
+            wanted,
+            verdict(observed, wanted, rules.obstacle(observed, wanted), pods, pending=False),
+            pods,
+            allowed=True,
+        )
     )
 
 
-def bound(of: Observation) -> tuple[str, str, str]:
-    said = told(of)
-    condition = next(each for each in said["conditions"] if each["type"] == "Bound")
-    return condition["status"], condition["reason"], said["ready"]
+def bound(observed: Observation) -> tuple[str, str, str]:
+    fields = told(observed)
+    condition = next(item for item in fields["conditions"] if item["type"] == "Bound")
+    return condition["status"], condition["reason"], fields["ready"]
 
 
-def test_it_is_bound_when_all_instances_run_with_it() -> None:
+def test_bound_requires_all_instances_updated_and_ready() -> None:
     after = wired(seen())
     both = (pod("p", after), pod("q", after))
     assert bound(seen(workload=after, pods=both)) == ("True", "Bound", "2/2")
@@ -521,32 +536,32 @@ def test_it_is_bound_when_all_instances_run_with_it() -> None:
     assert bound(seen(workload=after, pods=(both[0], pod("q", after, ready=False)))) == ("False", "RollingOut", "1/2")
 
 
-def test_since_when_each_instance_runs_with_its_arguments_is_told() -> None:
+def test_instance_start_times_are_reported() -> None:
     first, second = pod("p", workload()), pod("q", workload())
     second["status"]["startTime"] = "2026-11-30T08:15:00Z"
-    found = {each["name"]: each["since"] for each in told(seen(pods=(first, second)))["instances"]}
+    found = {item["name"]: item["since"] for item in told(seen(pods=(first, second)))["instances"]}
     assert found == {"p": "2026-11-30T00:00:00Z", "q": "2026-11-30T08:15:00Z"}
 
 
-def test_whose_authority_all_trust_is_told_once_they_do() -> None:
+def test_ca_digest_is_reported_once_all_instances_trust_it() -> None:
     after = wired(seen())
     both = (pod("p", after), pod("q", after))
     assert told(seen(workload=after, pods=both))["authority"] == authority_digest(ACCESS["ca.crt"])
     assert "authority" not in told(seen(workload=after, pods=both[:1]))
 
 
-def test_one_that_is_scaled_to_zero_is_bound() -> None:
+def test_workload_scaled_to_zero_is_bound() -> None:
     after = wired(seen(workload=workload(replicas=0)))
     assert bound(seen(workload=after)) == ("True", "Bound", "0/0")
 
 
-def test_why_an_instance_does_not_come_up_is_told() -> None:
+def test_instance_waiting_reason_is_reported() -> None:
     after = wired(seen())
     broken = pod("q", after, ready=False)
     waiting = {"reason": "CrashLoopBackOff", "message": "back-off 10s"}
     broken["status"]["containerStatuses"] = [{"state": {"waiting": waiting}}]
-    said = told(seen(workload=after, pods=(pod("p", after), broken)))
-    assert "q: CrashLoopBackOff back-off 10s" in said["conditions"][0]["message"]
+    fields = told(seen(workload=after, pods=(pod("p", after), broken)))
+    assert "q: CrashLoopBackOff back-off 10s" in fields["conditions"][0]["message"]
 
 
 @pytest.mark.parametrize(
@@ -558,38 +573,38 @@ def test_why_an_instance_does_not_come_up_is_told() -> None:
         ("deployment", None, False, False),
     ],
 )
-def test_a_pod_that_its_stateful_set_does_not_replace_is_told_as_one_to_delete(
-    target: str, policy: str | None, ready: bool, is_told: bool
-) -> None:
+def test_stuck_statefulset_pod_gets_deletion_hint(target: str, policy: str | None, ready: bool, is_told: bool) -> None:
     after = wired(seen())
     after["spec"]["podManagementPolicy"] = policy
     old = pod("api-0", workload(), ready=ready)
-    said = told(seen(binding=binding(target={target: {"name": "api"}}), workload=after, pods=(old,)))
-    assert said["conditions"][0]["message"].endswith(": delete pod api-0") is is_told
+    fields = told(seen(binding=binding(target={target: {"name": "api"}}), workload=after, pods=(old,)))
+    assert fields["conditions"][0]["message"].endswith(": delete pod api-0") is is_told
 
 
-def test_times_stand_while_the_condition_does() -> None:
+def test_unchanged_condition_keeps_transition_time() -> None:
     before = told(seen())
-    standing = binding().model_copy(update={"status": type(binding().status).model_validate(before)})
-    later = seen(binding=standing, at=datetime(2027, 1, 1, tzinfo=UTC))
+    existing = binding().model_copy(update={"status": type(binding().status).model_validate(before)})
+    later = seen(binding=existing, at=datetime(2027, 1, 1, tzinfo=UTC))
     assert told(later) == before
 
 
-def test_revisions_of_an_etcd_that_lives_are_no_reason_to_write() -> None:
-    of = seen(workload=workload(FOREIGN))
-    wanted = wanted_by(of)
+def test_changing_key_count_causes_no_status_write() -> None:
+    observed = seen(workload=workload(FOREIGN))
+    wanted = wanted_by(observed)
 
-    def said(keys: int) -> ApiServerBindingStatus:
+    def status_for(keys: int) -> ApiServerBindingStatus:
         comparison = Comparison(servers="x", before=content("1", keys), wanted=content("2", 0))
-        stands = rules.obstacle_by_etcd(of, wanted, {}, comparison)
-        return status(of, wanted, verdict(of, wanted, stands, (), pending=False), (), allowed=False)
+        problem = rules.obstacle_by_etcd(observed, wanted, {}, comparison)
+        return status(observed, wanted, verdict(observed, wanted, problem, (), pending=False), (), allowed=False)
 
-    standing = replace(of, raw={**of.raw, "status": as_json(said(3))})
-    assert not has_changed(said(4), standing)
-    assert has_changed(status(of, wanted, verdict(of, wanted, None, (), pending=False), (), allowed=True), standing)
+    existing = replace(observed, raw={**observed.raw, "status": as_json(status_for(3))})
+    assert not has_changed(status_for(4), existing)
+    assert has_changed(
+        status(observed, wanted, verdict(observed, wanted, None, (), pending=False), (), allowed=True), existing
+    )
 
 
-# --- helpers
+# Helpers
 
 
 @pytest.mark.parametrize(
@@ -602,7 +617,7 @@ def test_revisions_of_an_etcd_that_lives_are_no_reason_to_write() -> None:
         ("/elsewhere", None),
     ],
 )
-def test_files_are_found_behind_volumes(path: str, source: FileSource | None) -> None:
+def test_file_path_resolves_to_volume_source(path: str, source: FileSource | None) -> None:
     mounts = {"s": "/pki", "c": "/pki/inner", "p": "/projected", "h": "/host"}
     spec = {
         "volumes": [
@@ -616,7 +631,7 @@ def test_files_are_found_behind_volumes(path: str, source: FileSource | None) ->
     assert file_source(spec, container, path) == source
 
 
-def test_who_wrote_the_arguments_last_is_named() -> None:
+def test_last_field_manager_of_arguments_is_identified() -> None:
     fields: Manifest = {
         "f:spec": {"f:template": {"f:spec": {"f:containers": {'k:{"name":"kube-apiserver"}': {"f:args": {}}}}}}
     }

@@ -1,4 +1,4 @@
-"""Which place at a proxy a member that is about to stop has, and that no proxy can hold up what is done to members."""
+"""Tests for draining a member at the proxies before it stops. A proxy failure must not block the operation."""
 
 import asyncio
 import socket
@@ -38,19 +38,19 @@ def places(address: str, *rows: str) -> Sequence[tuple[str, str]]:
     return places_of(address, members_of(csv(*rows)))
 
 
-def test_a_member_is_found_behind_each_port_by_its_address() -> None:
+def test_member_is_found_in_each_backend_by_address() -> None:
     assert places("10.0.0.1", *UP) == [("members", "member1"), ("members-http", "member2")]
     assert places("10.0.0.9", *UP) == []
     assert places("fd00::1", "members,member4,UP,1,[fd00::1]:2379", *UP) == [("members", "member4")]
 
 
 @pytest.mark.parametrize("other", ["DOWN", "MAINT (resolution)", "NOLB", "DRAIN"])
-def test_the_only_member_that_takes_connections_takes_them_to_the_end(other: str) -> None:
+def test_last_serving_member_is_not_drained(other: str) -> None:
     rows = ("members,member1,UP,1,10.0.0.1:2379", f"members,member2,{other},1,10.0.0.2:2379", "members,BACKEND,UP,1,")
     assert places("10.0.0.1", *rows) == []
 
 
-def test_only_proxies_that_are_ready_are_told() -> None:
+def test_only_ready_proxies_are_contacted() -> None:
     observed = proxied()
     pages = Proxies.of(judged(observed)).pages
     assert pages
@@ -61,7 +61,7 @@ def test_only_proxies_that_are_ready_are_told() -> None:
     assert Proxies.of(judged(observation())) == Proxies()
 
 
-def test_a_proxy_that_is_gone_holds_nobody_up() -> None:
+def test_unreachable_proxy_does_not_block_drain() -> None:
     with socket.create_server(("127.0.0.1", 0)) as closed:
         port = closed.getsockname()[1]
     gone = Proxies((f"http://127.0.0.1:{port}/haproxy_stats",), "Basic c3RhdHM6c2VjcmV0")
@@ -70,7 +70,7 @@ def test_a_proxy_that_is_gone_holds_nobody_up() -> None:
 
 
 @pytest.mark.parametrize(("page", "most"), [(csv(*UP), 1), ("<html>\n<body>\n", 0)])
-async def test_a_proxy_that_is_slow_or_another_program_holds_nobody_up(page: str, most: int) -> None:
+async def test_slow_or_invalid_proxy_does_not_block_drain(page: str, most: int) -> None:
     orders = 0
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -87,7 +87,7 @@ async def test_a_proxy_that_is_slow_or_another_program_holds_nobody_up(page: str
     assert orders <= most, "one second for all"
 
 
-async def test_a_member_stays_out_until_it_is_gone_also_where_a_check_takes_that_back() -> None:
+async def test_drain_is_repeated_if_health_check_reverts_it() -> None:
     observed, orders, gone = iter(("UP", "NOLB", "UP 1/2", "NOLB", "DOWN")), 0, asyncio.Event()
 
     async def statistics(_: web.Request) -> web.Response:
@@ -110,7 +110,7 @@ async def test_a_member_stays_out_until_it_is_gone_also_where_a_check_takes_that
     assert orders == 2
 
 
-async def test_a_change_that_etcd_refuses_again_and_again_keeps_one_eye_on_the_member() -> None:
+async def test_repeated_drains_share_one_background_task() -> None:
     async def statistics(_: web.Request) -> web.Response:
         return web.Response(text=csv("members,member1,NOLB,1,10.0.0.1:2379"))
 
@@ -125,7 +125,7 @@ async def test_a_change_that_etcd_refuses_again_and_again_keeps_one_eye_on_the_m
         keeping[0].cancel()
 
 
-async def test_a_member_is_not_removed_by_an_operator_that_lost_its_lease_while_it_was_drained() -> None:
+async def test_member_is_not_removed_after_lease_is_lost_during_drain() -> None:
     desired, kube, removed = blueprint(), SimpleNamespace(may_write=lambda: True), []
 
     async def status(_: Endpoint) -> Any:

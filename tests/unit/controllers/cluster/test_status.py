@@ -1,4 +1,4 @@
-"""What the status tells: conditions, columns, events, and when it is written at all."""
+"""Tests for conditions, printer columns, events, and when the status is written."""
 
 from dataclasses import replace
 from datetime import timedelta
@@ -57,18 +57,18 @@ def outcome(observed: Observation, error: Problem | None = None) -> Outcome:
 
 
 def shown(observed: Observation) -> dict[str, Any]:
-    """The status as it is written."""
-    told: dict[str, Any] = status(judged(observed), outcome(observed)).model_dump(
+    """Return the status as it is sent to the API server."""
+    cluster_status: dict[str, Any] = status(judged(observed), outcome(observed)).model_dump(
         by_alias=True, exclude_none=True, mode="json"
     )
-    return told
+    return cluster_status
 
 
 def standing(observed: Observation) -> Observation:
-    """The same cluster a minute later, with its status written."""
-    told = EtcdClusterStatus.model_validate(shown(observed))
+    """Store the computed status on the cluster and advance the clock by one minute."""
+    cluster_status = EtcdClusterStatus.model_validate(shown(observed))
     later = observed.at + timedelta(minutes=1)
-    return replace(observed, at=later, cluster=observed.cluster.model_copy(update={"status": told}))
+    return replace(observed, at=later, cluster=observed.cluster.model_copy(update={"status": cluster_status}))
 
 
 def all_silent() -> Observation:
@@ -82,17 +82,17 @@ def all_silent() -> Observation:
 
 
 def test_available_names_the_voters_and_the_leader() -> None:
-    told = available(judged(observation()))
-    assert (told.status, told.reason) == ("True", "QuorumHealthy")
-    assert told.message == "3 of 3 voters answer; leader a-0"
+    condition = available(judged(observation()))
+    assert (condition.status, condition.reason) == ("True", "QuorumHealthy")
+    assert condition.message == "3 of 3 voters answer; leader a-0"
 
 
-def test_not_available_before_the_record() -> None:
-    told = available(judged(observation(recorded=False)))
-    assert (told.status, told.reason) == ("False", "Bootstrapping")
+def test_not_available_before_bootstrap() -> None:
+    condition = available(judged(observation(recorded=False)))
+    assert (condition.status, condition.reason) == ("False", "Bootstrapping")
 
 
-def test_not_available_while_clients_have_no_way_in() -> None:
+def test_not_available_without_client_service() -> None:
     observed = without(observation(), "services", "a")
     assert (available(judged(observed)).status, available(judged(observed)).reason) == ("False", "Publishing")
     missing = available(judged(replace(observed, cluster=etcd_cluster(status=_with_proof(PUBLISHED)))))
@@ -104,24 +104,24 @@ def _with_proof(more: dict[str, Any]) -> dict[str, Any]:
     return {"bootstrap": {"clusterID": blueprint().cluster_id, "incarnation": "first"}, **more}
 
 
-def test_a_lost_quorum_names_who_is_down_and_why() -> None:
-    told = available(judged(down(observation(), "a-1", "a-2")))
-    assert (told.status, told.reason) == ("False", "QuorumLost")
-    assert "2 of 3 voters are needed" in told.message
-    assert "a-1: its pod is missing" in told.message
+def test_quorum_loss_lists_down_members_and_causes() -> None:
+    condition = available(judged(down(observation(), "a-1", "a-2")))
+    assert (condition.status, condition.reason) == ("False", "QuorumLost")
+    assert "2 of 3 voters are needed" in condition.message
+    assert "a-1: its pod is missing" in condition.message
 
 
-def test_silence_is_unknown_and_said_so() -> None:
-    told = available(judged(all_silent()))
-    assert (told.status, told.reason) == ("Unknown", "NoAnswer")
-    assert "a-2: no answer in time" in told.message
+def test_availability_is_unknown_when_no_member_responds() -> None:
+    condition = available(judged(all_silent()))
+    assert (condition.status, condition.reason) == ("Unknown", "NoAnswer")
+    assert "a-2: no answer in time" in condition.message
 
 
-def test_half_a_silence_is_unknown_too() -> None:
+def test_availability_is_unknown_when_majority_does_not_respond() -> None:
     observed = with_answer(with_answer(observation(), "a-1", silent()), "a-0", silent())
     leaderless = replace(answer(blueprint(), "a-2"), linearizable=False)
-    told = available(judged(with_answer(observed, "a-2", leaderless)))
-    assert (told.status, told.reason) == ("Unknown", "QuorumUnknown")
+    condition = available(judged(with_answer(observed, "a-2", leaderless)))
+    assert (condition.status, condition.reason) == ("Unknown", "QuorumUnknown")
 
 
 # --- Progressing and Degraded -----------------------------------------------------------------------------------------
@@ -172,45 +172,47 @@ def progress(observed: Observation, error: Problem | None = None) -> ConditionSt
     ],
 )
 def test_progressing(seen: Observation, state: str, reason: str, message: str) -> None:
-    told = progress(seen)
+    result = progress(seen)
     if reason == "Reconciling" and not message:
-        assert told.reason in {"AsSpecified", "Reconciling"}
+        assert result.reason in {"AsSpecified", "Reconciling"}
         return
-    assert (told.status, told.reason) == (state, reason)
-    assert message in told.message
+    assert (result.status, result.reason) == (state, reason)
+    assert message in result.message
 
 
-def test_what_kubernetes_refuses_is_told_in_its_words() -> None:
-    told = progress(observation(), Problem(reason="Forbidden", message="the operator may not do this: x"))
-    assert (told.status, told.reason, told.message) == ("False", "Forbidden", "the operator may not do this: x")
+def test_api_error_is_reported_verbatim() -> None:
+    result = progress(observation(), Problem(reason="Forbidden", message="the operator may not do this: x"))
+    assert (result.status, result.reason, result.message) == ("False", "Forbidden", "the operator may not do this: x")
 
 
 def test_a_quota_that_refuses_pods_is_named() -> None:
     observed = complaining(down(observation(), "a-1"), "StatefulSet", "a", "FailedCreate", "exceeded quota: small")
-    told = progress(observed)
-    assert (told.status, told.reason) == ("False", "PodsRefused")
-    assert "exceeded quota: small" in told.message
+    result = progress(observed)
+    assert (result.status, result.reason) == ("False", "PodsRefused")
+    assert "exceeded quota: small" in result.message
 
 
-def test_degraded_tells_the_cause_and_not_the_symptom() -> None:
-    fuse = '{"level":"fatal","msg":"m","error":"cannot fetch cluster info from peer urls"}'
-    crashed = pod("a-1", state=terminated(fuse), ready=False)
-    told = degraded(judged(with_answer(with_object(observation(), "pods", crashed), "a-1", None)), Outcome(plan=Plan()))
-    assert (told.status, told.reason) == ("True", "MembersUnhealthy")
-    assert "directory is empty" in told.message
+def test_degraded_reports_root_cause() -> None:
+    guard_error = '{"level":"fatal","msg":"m","error":"cannot fetch cluster info from peer urls"}'
+    crashed = pod("a-1", state=terminated(guard_error), ready=False)
+    condition = degraded(
+        judged(with_answer(with_object(observation(), "pods", crashed), "a-1", None)), Outcome(plan=Plan())
+    )
+    assert (condition.status, condition.reason) == ("True", "MembersUnhealthy")
+    assert "directory is empty" in condition.message
 
 
-def test_a_lost_authority_degrades_although_all_are_healthy() -> None:
-    told = degraded(judged(without(observation(), "secrets", "a-peer-ca")), Outcome(plan=Plan()))
-    assert (told.status, told.reason) == ("True", "AuthorityLost")
-    assert "a-peer-ca" in told.message
+def test_lost_ca_degrades_healthy_cluster() -> None:
+    condition = degraded(judged(without(observation(), "secrets", "a-peer-ca")), Outcome(plan=Plan()))
+    assert (condition.status, condition.reason) == ("True", "AuthorityLost")
+    assert "a-peer-ca" in condition.message
 
 
-def test_members_that_share_a_node_are_told_without_alarm() -> None:
+def test_shared_node_is_reported_without_degrading() -> None:
     observed = with_pod(observation(), "a-1", node="node-a-0")
-    told = degraded(judged(observed), Outcome(plan=Plan()))
-    assert (told.status, told.reason) == ("False", "NodeShared")
-    assert "a-0 and a-1 share node node-a-0" in told.message
+    condition = degraded(judged(observed), Outcome(plan=Plan()))
+    assert (condition.status, condition.reason) == ("False", "NodeShared")
+    assert "a-0 and a-1 share node node-a-0" in condition.message
 
 
 # --- the STATUS column ------------------------------------------------------------------------------------------------
@@ -232,7 +234,7 @@ def test_summary(seen: Observation, text: str) -> None:
     assert summary(judged(seen), outcome(seen)) == text
 
 
-def test_a_long_story_is_cut_for_the_column() -> None:
+def test_long_summary_is_truncated() -> None:
     observed = unfounded(options={"extra": {f"no-such-key-{i}": 1 for i in range(9)}})
     assert len(summary(judged(observed), outcome(observed))) <= 80
 
@@ -240,18 +242,18 @@ def test_a_long_story_is_cut_for_the_column() -> None:
 # --- the whole status -------------------------------------------------------------------------------------------------
 
 
-def test_the_status_of_a_cluster_at_rest() -> None:
-    told = shown(observation())
-    assert told["readyMembers"] == 3
-    assert told["quorum"] == "3/3"
-    assert told["toleratedFailures"] == 1
-    assert told["leader"] == "a-0"
-    assert told["clusterID"] == blueprint().cluster_id
-    assert told["bootstrap"]["incarnation"] == "first"
-    assert told["version"] == "3.7.3"
-    assert told["selector"] == "externaletcd.io/cluster=a"
-    assert told["endpoints"]["client"] == "https://a.ns.svc:2379"
-    assert told["members"][1] == {
+def test_steady_state_status() -> None:
+    cluster_status = shown(observation())
+    assert cluster_status["readyMembers"] == 3
+    assert cluster_status["quorum"] == "3/3"
+    assert cluster_status["toleratedFailures"] == 1
+    assert cluster_status["leader"] == "a-0"
+    assert cluster_status["clusterID"] == blueprint().cluster_id
+    assert cluster_status["bootstrap"]["incarnation"] == "first"
+    assert cluster_status["version"] == "3.7.3"
+    assert cluster_status["selector"] == "externaletcd.io/cluster=a"
+    assert cluster_status["endpoints"]["client"] == "https://a.ns.svc:2379"
+    assert cluster_status["members"][1] == {
         "name": "a-1",
         "id": "11",
         "role": "Voter",
@@ -263,14 +265,14 @@ def test_the_status_of_a_cluster_at_rest() -> None:
     }
 
 
-def test_the_lowest_version_counts_as_number() -> None:
+def test_lowest_version_is_chosen_numerically() -> None:
     observed = with_answer(observation(), "a-1", answer(blueprint(), "a-1", version="3.7.10"))
     assert shown(observed)["version"] == "3.7.3"
 
 
 def test_health_is_left_out_while_it_is_unknown() -> None:
-    found = {member["name"]: member.get("healthy") for member in shown(all_silent())["members"]}
-    assert found == {"a-0": None, "a-1": None, "a-2": None}
+    fields = {member["name"]: member.get("healthy") for member in shown(all_silent())["members"]}
+    assert fields == {"a-0": None, "a-1": None, "a-2": None}
     assert shown(down(observation(), "a-1"))["members"][1]["healthy"] is False
 
 
@@ -280,33 +282,33 @@ def test_a_written_status_is_not_written_again() -> None:
 
 
 @pytest.mark.parametrize("seen", [down(observation(), "a-1"), down(observation(), "a-1", "a-2"), all_silent()])
-def test_trouble_that_stays_the_same_is_written_once(seen: Observation) -> None:
+def test_unchanged_problem_is_written_once(seen: Observation) -> None:
     assert not has_changed(shown(standing(seen)), shown(seen))
 
 
-def test_sizes_and_progress_of_the_log_are_no_reason_to_write() -> None:
-    grown = observation()
-    for member in list(grown.answers):
+def test_size_and_log_changes_do_not_trigger_write() -> None:
+    larger = observation()
+    for member in list(larger.answers):
         changed = answer(blueprint(), member, db_size=99 * 2**20, db_size_in_use=50 * 2**20, raft_index=9, revision=9)
-        grown = with_answer(grown, member, changed)
-    assert not has_changed(shown(standing(grown)), shown(observation()))
-    assert has_changed(shown(standing(down(grown, "a-1"))), shown(observation()))
+        larger = with_answer(larger, member, changed)
+    assert not has_changed(shown(standing(larger)), shown(observation()))
+    assert has_changed(shown(standing(down(larger, "a-1"))), shown(observation()))
 
 
-def test_a_new_leader_is_a_reason_to_write() -> None:
+def test_leader_change_triggers_write() -> None:
     moved = observation()
     for member in list(moved.answers):
         moved = with_answer(moved, member, answer(blueprint(), member, leader_id=0x11, raft_term=3))
     assert has_changed(shown(moved), shown(observation()))
 
 
-def test_a_missing_status_is_a_reason_to_write() -> None:
+def test_missing_status_triggers_write() -> None:
     assert has_changed(shown(observation()), None)
 
 
-def test_a_transition_time_changes_with_the_state_alone() -> None:
+def test_transition_time_changes_only_with_condition_status() -> None:
     def times(observed: Observation) -> dict[str, str]:
-        return {each["type"]: each["lastTransitionTime"] for each in shown(observed)["conditions"]}
+        return {entry["type"]: entry["lastTransitionTime"] for entry in shown(observed)["conditions"]}
 
     before = standing(observation())
     assert times(before) == times(observation())
@@ -314,16 +316,16 @@ def test_a_transition_time_changes_with_the_state_alone() -> None:
     assert after["Available"] == "2026-11-21T12:01:00Z"
 
 
-def test_the_status_keeps_the_proof_when_nobody_answers() -> None:
-    told = shown(all_silent())
-    assert told["clusterID"] == blueprint().cluster_id
-    assert told["bootstrap"]["clusterID"] == blueprint().cluster_id
+def test_bootstrap_record_is_kept_when_no_member_responds() -> None:
+    cluster_status = shown(all_silent())
+    assert cluster_status["clusterID"] == blueprint().cluster_id
+    assert cluster_status["bootstrap"]["clusterID"] == blueprint().cluster_id
 
 
 # --- events -----------------------------------------------------------------------------------------------------------
 
 
-def test_a_lost_quorum_is_told_once_and_as_a_warning() -> None:
+def test_quorum_loss_emits_one_warning() -> None:
     before = standing(observation()).cluster.status
     lost = down(standing(observation()), "a-1", "a-2")
     after = status(judged(lost), outcome(lost))
@@ -332,20 +334,20 @@ def test_a_lost_quorum_is_told_once_and_as_a_warning() -> None:
     assert tales_of_status(after, after) == []
 
 
-def test_recovery_is_told() -> None:
+def test_regained_quorum_emits_events() -> None:
     lost = standing(down(observation(), "a-1", "a-2")).cluster.status
     events = tales_of_status(lost, status(judged(observation()), outcome(observation())))
     assert {("Normal", "Available"), ("Normal", "AllHealthy")} <= {(event.type, event.reason) for event in events}
 
 
-def test_founding_is_told_by_conditions_and_repairs_by_events() -> None:
+def test_repairs_emit_events_but_initial_creation_does_not() -> None:
     step = Apply(manifest={}, absent=True, reason="ConfigMap a-config is needed")
     assert tales_of_steps(Plan(steps=(step,), rule="keep_objects_right"), published=False) == []
     assert len(tales_of_steps(Plan(steps=(step,), rule="keep_objects_right"), published=True)) == 1
     assert len(tales_of_steps(Plan(steps=(step,), operation=Operation.RESTART_BOOTSTRAP), published=False)) == 1
 
 
-def test_record_and_deletions_are_always_told() -> None:
+def test_bootstrap_and_deletions_always_emit_events() -> None:
     steps = (
         RecordBootstrap(cluster_id="1", incarnation="i", recorded_at=f"{NOW}", reason="all have joined"),
         Delete(kind="Pod", name="a-0", uid="u", reason="it must"),
@@ -357,16 +359,20 @@ def test_record_and_deletions_are_always_told() -> None:
     ]
 
 
-def test_what_the_api_server_refuses_is_no_less_than_degraded() -> None:
+def test_rejected_write_sets_degraded() -> None:
     refused = Outcome(plan=Plan(), error=Problem(reason="Refused", message="the API server refused an object: field x"))
-    told = degraded(judged(observation()), refused)
-    assert (told.status, told.reason, told.message) == ("True", "Refused", "the API server refused an object: field x")
+    condition = degraded(judged(observation()), refused)
+    assert (condition.status, condition.reason, condition.message) == (
+        "True",
+        "Refused",
+        "the API server refused an object: field x",
+    )
 
 
-def test_an_answer_of_members_that_go_is_told_as_the_last_one() -> None:
+def test_imminent_quorum_loss_is_reported() -> None:
     observed = observation()
     for member in ("a-1", "a-2"):
         observed = without(observed, "pods", member)
-    known = judged(observed)
-    assert summary(known, Outcome(plan=Plan())) == "Losing its quorum: a-1, a-2 going"
-    assert "only 1 of 3 voters stay: a-1, a-2 go" in available(known).message
+    state = judged(observed)
+    assert summary(state, Outcome(plan=Plan())) == "Losing its quorum: a-1, a-2 going"
+    assert "only 1 of 3 voters stay: a-1, a-2 go" in available(state).message

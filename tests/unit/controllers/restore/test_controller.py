@@ -1,4 +1,4 @@
-"""Rounds of the restore controller over a stand-in for the API server; the EtcdCluster's part is played by the test."""
+"""Tests for the restore controller with a fake API server and a simulated EtcdCluster status."""
 
 import asyncio
 import json
@@ -23,16 +23,16 @@ COMPLETE = {"state": "Complete", "verified": "Checksum", "revision": 7, "etcdVer
 
 
 class World(Api):
-    """The API server with an etcd, its backup and a restore of it."""
+    """A fake API server with an EtcdCluster, an EtcdBackup, and an EtcdRestore."""
 
     def __init__(self) -> None:
         super().__init__()
-        #: So many statuses are written until the operator dies; 0: it does not.
+        #: Number of status writes after which the operator crashes. 0 means never.
         self.breaks_after = 0
         condition = {"type": "Available", "status": "True", "reason": "R", "message": "m"}
         condition["lastTransitionTime"] = self.now
-        founded = {"clusterID": "c1", "incarnation": "i"}
-        status = {"clusterID": "c1", "version": "3.7.3", "bootstrap": founded, "conditions": [condition]}
+        bootstrap = {"clusterID": "c1", "incarnation": "i"}
+        status = {"clusterID": "c1", "version": "3.7.3", "bootstrap": bootstrap, "conditions": [condition]}
         self.put({"apiVersion": OWN, "kind": "EtcdCluster", "metadata": {"name": "a"}, "spec": {}, "status": status})
         self.backup(BACKUP, COMPLETE)
         self.put(manifest())
@@ -46,7 +46,7 @@ class World(Api):
         self.controller = EtcdRestoreController(kube=cast(Kube, self), events=cast(EventRecorder, self))
 
     def settle(self, name: str = "back") -> Result:
-        """Rounds until nothing is left to do now."""
+        """Reconcile until the controller requests no immediate requeue."""
         result = Result(requeue_after=0.0)
         for _ in range(10):
             if result.requeue_after == 0.0:
@@ -55,7 +55,7 @@ class World(Api):
         return result
 
     def schedule(self) -> None:
-        """Have an EtcdBackupSchedule `s` judge its backups, at the time of now."""
+        """Create the EtcdBackupSchedule `s` and reconcile it at the current time."""
         head = {"apiVersion": OWN, "kind": "EtcdBackupSchedule", "metadata": {"name": "s"}}
         self.put({**head, "spec": {"clusterRef": {"name": "a"}, "schedule": "@yearly", "store": STORE}})
         controller = EtcdBackupScheduleController(
@@ -83,19 +83,19 @@ class World(Api):
         self.settle()
 
     def request(self) -> Any:
-        """What the EtcdCluster is asked for."""
+        """Return the restore request on the EtcdCluster, or None if there is none."""
         annotations = self.named("EtcdCluster", "a")["metadata"].get("annotations") or {}
         return json.loads(annotations[RESTORE_ANNOTATION]) if RESTORE_ANNOTATION in annotations else None
 
     def progress(self, state: str, of: str = "", message: str = "") -> None:
-        """The EtcdCluster tells how far it is."""
+        """Set the restore progress in the EtcdCluster's status."""
         of = of or EtcdRestore.model_validate(self.named("EtcdRestore", "back")).request_id
-        told = {"id": of, "state": state, "message": message or f"it is {state}", "since": self.now}
-        self.change("EtcdCluster", "a", {"status": {"restore": told}})
+        reported = {"id": of, "state": state, "message": message or f"it is {state}", "since": self.now}
+        self.change("EtcdCluster", "a", {"status": {"restore": reported}})
 
     def status(self, name: str = "back") -> Manifest:
-        told: Manifest = self.named("EtcdRestore", name)["status"]
-        return told
+        reported: Manifest = self.named("EtcdRestore", name)["status"]
+        return reported
 
 
 @pytest.fixture
@@ -103,7 +103,7 @@ def world() -> World:
     return World()
 
 
-def test_a_restore_from_its_first_look_to_its_end(world: World) -> None:
+def test_restore_passes_through_all_states(world: World) -> None:
     world.settle()
     assert world.status()["state"] == "Snapshotting"
     made = world.named("EtcdBackup", world.snapshot())
@@ -112,10 +112,10 @@ def test_a_restore_from_its_first_look_to_its_end(world: World) -> None:
     assert world.request() is None
     world.change("EtcdBackup", world.snapshot(), {"status": COMPLETE})
     world.settle()
-    asked = world.request()
-    assert asked["id"] == REQUEST_ID
-    assert asked["location"]["name"] == BACKUP
-    assert (asked["revision"], asked["etcdVersion"], asked["snapshotBytes"]) == (7, "3.7.3", 5)
+    request = world.request()
+    assert request["id"] == REQUEST_ID
+    assert request["location"]["name"] == BACKUP
+    assert (request["revision"], request["etcdVersion"], request["snapshotBytes"]) == (7, "3.7.3", 5)
     for state in ("Filling", "Stopping", "Starting", "Done"):
         world.progress(state)
         world.settle()
@@ -128,7 +128,7 @@ def test_a_restore_from_its_first_look_to_its_end(world: World) -> None:
     ]
 
 
-def test_what_is_over_costs_one_read_and_stays_whatever_comes_later(world: World) -> None:
+def test_finished_restore_needs_one_read_and_never_changes(world: World) -> None:
     world.until_asked()
     world.progress("Done")
     world.settle()
@@ -140,7 +140,7 @@ def test_what_is_over_costs_one_read_and_stays_whatever_comes_later(world: World
     assert not list(world.controller.followers(Key("EtcdCluster", "ns", "a")))
 
 
-def test_the_backup_stays_the_one_that_was_chosen(world: World) -> None:
+def test_chosen_backup_is_not_replaced_by_newer_one(world: World) -> None:
     last = {"name": BACKUP, "time": world.now}
     head = {"apiVersion": OWN, "kind": "EtcdBackupSchedule", "metadata": {"name": "s"}}
     spec = {"clusterRef": {"name": "a"}, "schedule": "@daily", "store": STORE}
@@ -162,17 +162,17 @@ def test_the_backup_stays_the_one_that_was_chosen(world: World) -> None:
         ({**COMPLETE, "etcdVersion": "3.8.0"}, "OtherVersion", "set spec.version to 3.8.0 first"),
     ],
 )
-def test_a_backup_that_cannot_be_restored_is_told(world: World, status: Manifest, reason: str, words: str) -> None:
+def test_unrestorable_backup_is_reported(world: World, status: Manifest, reason: str, words: str) -> None:
     world.backup(BACKUP, status)
     world.settle()
-    told = world.status()["conditions"][0]
-    assert told["reason"] == reason
-    assert words in told["message"]
+    reported = world.status()["conditions"][0]
+    assert reported["reason"] == reason
+    assert words in reported["message"]
     assert world.request() is None
     assert list(world.controller.followers(Key("EtcdBackup", "ns", BACKUP)))
 
 
-def test_of_two_restores_one_waits_and_says_for_whom(world: World) -> None:
+def test_second_restore_waits_for_first(world: World) -> None:
     world.until_asked()
     world.put({**manifest(safetySnapshot=False), "metadata": {"name": "second"}})
     world.settle("second")
@@ -189,7 +189,7 @@ def test_of_two_restores_one_waits_and_says_for_whom(world: World) -> None:
 
 
 @pytest.mark.parametrize("state", ["", "Filling", "Stopping", "Starting"])
-def test_a_deleted_restore_is_asked_for_no_more(world: World, state: str) -> None:
+def test_deleted_restore_withdraws_request(world: World, state: str) -> None:
     world.until_asked()
     if state:
         world.progress(state)
@@ -199,21 +199,19 @@ def test_a_deleted_restore_is_asked_for_no_more(world: World, state: str) -> Non
     assert ("EtcdRestore", "ns", "back") not in world.objects
 
 
-def test_a_restore_that_failed_is_not_carried_out_one_day(world: World) -> None:
+def test_failed_restore_is_not_requested_again(world: World) -> None:
     world.until_asked()
     world.progress("Failed")
     world.settle()
     assert world.request() is None
-    told = world.status()
+    reported = world.status()
     world.change("EtcdCluster", "a", {"status": {"restore": None}})
     world.settle()
-    assert (world.request(), world.status()) == (None, told)
+    assert (world.request(), world.status()) == (None, reported)
 
 
 @pytest.mark.parametrize("dies", [False, True])
-def test_after_a_damaged_backup_a_restore_of_the_schedule_takes_the_good_one_before_it(
-    world: World, dies: bool
-) -> None:
+def test_next_restore_from_schedule_skips_damaged_backup(world: World, dies: bool) -> None:
     of_schedule = {"labels": {SCHEDULE_LABEL: "s"}}
     for name, made, digest in (("s-20261121-0700", "07", "aa"), ("s-20261121-0800", "08", "bb")):
         world.backup(name, {**COMPLETE, "clusterID": "c1", "snapshotSHA256": digest})
@@ -227,16 +225,16 @@ def test_after_a_damaged_backup_a_restore_of_the_schedule_takes_the_good_one_bef
     world.progress(
         "Failed", message=f"{damaged('s-20261121-0800')}: it was cut short; restore another one; all serve on"
     )
-    if dies:  # after its first write
+    if dies:  # Crash after the first status write.
         world.breaks_after = 1
         with pytest.raises(ConnectionError):
             world.settle()
         world.restart()
     world.settle()
     assert world.status()["state"] == "Failed"
-    told = world.named("EtcdBackup", "s-20261121-0800")["status"]
-    assert (told["state"], told["clusterID"]) == ("Failed", "c1")
-    assert "it was cut short" in told["conditions"][1]["message"]
+    reported = world.named("EtcdBackup", "s-20261121-0800")["status"]
+    assert (reported["state"], reported["clusterID"]) == ("Failed", "c1")
+    assert "it was cut short" in reported["conditions"][1]["message"]
     world.schedule()
     world.put({**manifest(**chosen), "metadata": {"name": "second"}})
     world.settle("second")
@@ -251,7 +249,7 @@ def test_after_a_damaged_backup_a_restore_of_the_schedule_takes_the_good_one_bef
         (f"{damaged(BACKUP)}: it was cut short; all serve on", "of one that was made anew"),
     ],
 )
-def test_a_backup_stays_good_that_nobody_found_damaged(world: World, message: str, digest: str) -> None:
+def test_unrelated_failure_does_not_mark_backup_damaged(world: World, message: str, digest: str) -> None:
     world.backup(BACKUP, {**COMPLETE, "snapshotSHA256": "bb"})
     world.until_asked()
     world.change("EtcdBackup", BACKUP, {"status": {"snapshotSHA256": digest}})
@@ -260,7 +258,7 @@ def test_a_backup_stays_good_that_nobody_found_damaged(world: World, message: st
     assert (world.status()["state"], world.named("EtcdBackup", BACKUP)["status"]["state"]) == ("Failed", "Complete")
 
 
-def test_a_safety_snapshot_that_failed_is_not_told_as_one(world: World) -> None:
+def test_failed_safety_snapshot_is_omitted_from_status(world: World) -> None:
     world.settle()
     failed = {"type": "Available", "status": "False", "reason": "R", "message": "m"}
     failed["lastTransitionTime"] = "2026-01-01T00:00:00Z"
@@ -275,7 +273,7 @@ def test_a_safety_snapshot_that_failed_is_not_told_as_one(world: World) -> None:
     assert "EtcdBackup" not in world.status()["conditions"][0]["message"]
 
 
-def test_a_safety_snapshot_that_failed_is_made_anew_once_it_is_deleted(world: World) -> None:
+def test_failed_safety_snapshot_is_recreated_after_deletion(world: World) -> None:
     world.settle()
     failed = world.snapshot()
     world.change("EtcdBackup", failed, {"status": {"state": "Failed"}})
@@ -287,7 +285,7 @@ def test_a_safety_snapshot_that_failed_is_made_anew_once_it_is_deleted(world: Wo
     assert "status" not in world.named("EtcdBackup", failed)
 
 
-def test_a_deleted_restore_whose_cluster_is_gone_goes(world: World) -> None:
+def test_restore_can_be_deleted_without_cluster(world: World) -> None:
     world.until_asked()
     del world.objects["EtcdCluster", "ns", "a"]
     world.change("EtcdRestore", "back", {"metadata": {"deletionTimestamp": world.now}})
@@ -295,7 +293,7 @@ def test_a_deleted_restore_whose_cluster_is_gone_goes(world: World) -> None:
     assert ("EtcdRestore", "ns", "back") not in world.objects
 
 
-def test_the_way_back(world: World) -> None:
+def test_rollback_is_requested_and_completes(world: World) -> None:
     world.until_asked()
     world.progress("Done")
     world.settle()
@@ -311,7 +309,7 @@ def test_the_way_back(world: World) -> None:
     assert (world.writes, world.request()) == ([], None)
 
 
-def test_a_way_back_can_be_called_off_until_the_members_have_changed(world: World) -> None:
+def test_rollback_can_be_canceled_before_cutover(world: World) -> None:
     world.until_asked()
     world.progress("Done")
     world.settle()
@@ -327,7 +325,7 @@ def test_a_way_back_can_be_called_off_until_the_members_have_changed(world: Worl
     assert (world.status()["state"], world.request()) == ("Done", None)
 
 
-def test_a_way_back_that_is_refused_is_told_with_what_is_left_and_not_asked_for_again(world: World) -> None:
+def test_refused_rollback_names_safety_snapshot_and_is_not_retried(world: World) -> None:
     world.until_asked()
     world.progress("Done")
     world.settle()
@@ -344,14 +342,14 @@ def test_a_way_back_that_is_refused_is_told_with_what_is_left_and_not_asked_for_
     assert world.writes == []
 
 
-def test_a_new_cluster_begins_with_the_backup_and_is_made_once(world: World) -> None:
+def test_new_cluster_is_created_once_from_backup(world: World) -> None:
     world.put(manifest(newCluster=NEW))
     world.settle()
     made = world.named("EtcdCluster", "b")
     assert made["spec"]["members"] == 1
     assert made["spec"]["bootstrap"]["from"]["location"]["name"] == BACKUP
-    told = {"id": "bootstrap", "state": "Filling", "message": "m", "since": world.now}
-    world.change("EtcdCluster", "b", {"status": {"restore": told}})
+    reported = {"id": "bootstrap", "state": "Filling", "message": "m", "since": world.now}
+    world.change("EtcdCluster", "b", {"status": {"restore": reported}})
     world.settle()
     del world.objects["EtcdCluster", "ns", "b"]
     world.restart()
@@ -360,7 +358,7 @@ def test_a_new_cluster_begins_with_the_backup_and_is_made_once(world: World) -> 
     assert world.status()["summary"] == "EtcdCluster b was deleted"
 
 
-def test_a_new_cluster_that_is_refused_can_be_corrected(world: World) -> None:
+def test_rejected_new_cluster_is_retried(world: World) -> None:
     world.put(manifest(newCluster=NEW))
     world.refuses["EtcdCluster"] = "spec.members: must be 1, 3, 5 or 7"
     world.settle()

@@ -1,4 +1,4 @@
-"""What a restore needs next, what stands in its way, and what its status tells of both."""
+"""Tests for the planning and status of an EtcdRestore."""
 
 from datetime import timedelta
 from typing import Any
@@ -20,14 +20,14 @@ CONDITION = {"type": "Restored", "status": "False", "reason": "Failed", "message
 CONDITION |= {"lastTransitionTime": "2026-11-21T08:59:00Z"}
 
 
-def reason(found: Observation) -> str:
-    """Of what is in the way."""
-    step = move(found)
+def reason(observed: Observation) -> str:
+    """Return the reason of the problem that blocks the restore."""
+    step = move(observed)
     assert isinstance(step, Obstacle), step
     return step.reason
 
 
-def test_a_restore_tells_its_backup_takes_a_snapshot_and_asks() -> None:
+def test_restore_records_backup_then_snapshots_then_requests() -> None:
     assert reason(seen(cluster(), status={})) == "BackupChosen"
     step = move(seen(cluster()))
     assert isinstance(step, TakeSnapshot)
@@ -39,10 +39,10 @@ def test_a_restore_tells_its_backup_takes_a_snapshot_and_asks() -> None:
 
 
 @pytest.mark.parametrize("state", ["Filling", "Stopping", "Starting", "Done", "Failed"])
-def test_once_it_is_asked_for_the_cluster_has_the_word(state: str) -> None:
-    found = seen(cluster(state=state, request=ASKED), source=RUNS, holder="")
-    assert move(found) == Follow()
-    assert status(found, move(found)).state == state
+def test_requested_restore_mirrors_cluster_state(state: str) -> None:
+    observed = seen(cluster(state=state, request=ASKED), source=RUNS, holder="")
+    assert move(observed) == Follow()
+    assert status(observed, move(observed)).state == state
 
 
 @pytest.mark.parametrize(
@@ -59,26 +59,26 @@ def test_once_it_is_asked_for_the_cluster_has_the_word(state: str) -> None:
         (seen(cluster(available="False", since="2026-11-21T08:59:50Z")), "AvailabilityUnknown"),
     ],
 )
-def test_what_stands_in_the_way(found: Observation, expected: str) -> None:
+def test_blocking_problem_is_reported_in_condition(found: Observation, expected: str) -> None:
     assert reason(found) == expected
-    told = status(found, move(found))
-    assert told.conditions[0].status == "False"
-    assert told.conditions[0].reason == expected
+    result = status(found, move(found))
+    assert result.conditions[0].status == "False"
+    assert result.conditions[0].reason == expected
 
 
-def test_an_etcd_that_is_down_is_restored_without_a_snapshot_and_that_is_told() -> None:
+def test_safety_snapshot_is_skipped_if_no_member_responds() -> None:
     step = move(seen(cluster(available="False")))
     assert isinstance(step, Ask)
     assert step.without == "no member of the etcd answers"
 
 
-def test_an_etcd_that_is_full_can_be_backed_up_like_any_other() -> None:
+def test_nospace_alarm_does_not_skip_safety_snapshot() -> None:
     full = cluster(available="False", why="NoSpaceAlarm")
     assert isinstance(move(seen(full)), TakeSnapshot)
     assert reason(seen(full, snapshot=Snapshot(name="s", state="Failed", message="no such bucket"))) == "SnapshotFailed"
 
 
-def test_what_a_last_member_has_is_saved_and_nobody_is_kept_waiting_where_that_fails() -> None:
+def test_safety_snapshot_without_quorum_is_best_effort() -> None:
     survivor = {"name": "a-1", "version": "3.7.3"}
     down = cluster(available="False", members=[survivor])
     assert isinstance(move(seen(down)), TakeSnapshot)
@@ -87,65 +87,65 @@ def test_what_a_last_member_has_is_saved_and_nobody_is_kept_waiting_where_that_f
     assert step.without == "no such bucket"
 
 
-def test_nobody_is_asked_for_a_snapshot_that_is_not_wanted() -> None:
+def test_disabled_safety_snapshot_is_skipped() -> None:
     step = move(seen(cluster(available="Unknown"), safetySnapshot=False))
     assert isinstance(step, Ask)
     assert step.without == ""
 
 
-def test_another_etcd_of_the_name_gets_a_snapshot_of_its_own() -> None:
+def test_safety_snapshot_name_depends_on_cluster_id() -> None:
     before = seen(cluster())
     after = seen(cluster().model_copy(update={"status": cluster().status.model_copy(update={"cluster_id": "c2"})}))
     assert before.snapshot_name != after.snapshot_name
 
 
 @pytest.mark.parametrize("state", ["", "Filling", "Stopping", "Starting", "Done", "Failed"])
-def test_the_way_back_is_asked_for_whatever_the_cluster_is_at(state: str) -> None:
-    found = seen(cluster(state=state, request=ASKED), rollback=True)
-    assert move(found) == Ask(RestoreRequest(id=REQUEST_ID, rollback=True))
+def test_rollback_is_requested_in_any_state(state: str) -> None:
+    observed = seen(cluster(state=state, request=ASKED), rollback=True)
+    assert move(observed) == Ask(RestoreRequest(id=REQUEST_ID, rollback=True))
     stale = {"state": "Failed", "conditions": [CONDITION]}
     assert move(seen(cluster(state=state, request={"rollback": True}), rollback=True, status=stale)) == Follow()
 
 
-def test_nothing_is_asked_for_where_nothing_was_restored() -> None:
-    found = seen(cluster(), rollback=True)
-    assert reason(found) == "Withdrawn"
-    assert status(found, move(found)).conditions[1].status == "False"
+def test_rollback_before_restore_requests_nothing() -> None:
+    observed = seen(cluster(), rollback=True)
+    assert reason(observed) == "Withdrawn"
+    assert status(observed, move(observed)).conditions[1].status == "False"
 
 
 @pytest.mark.parametrize("state", ["Done", "RollingBack"])
-def test_a_way_back_that_is_not_wanted_any_more_is_withdrawn(state: str) -> None:
+def test_canceled_rollback_is_withdrawn(state: str) -> None:
     assert move(seen(cluster(state=state, request={"rollback": True}))) == Withdraw()
 
 
-def test_a_rollback_that_the_cluster_refuses_leaves_a_restore_that_is_done() -> None:
+def test_refused_rollback_leaves_restore_done() -> None:
     done = {"state": "Done", "source": SOURCE.model_dump(by_alias=True, mode="json")}
-    found = seen(cluster(state="Failed", request={"rollback": True}), rollback=True, status=done)
-    assert reason(found) == "CannotRollBack"
-    told = status(found, move(found))
-    assert (told.state, told.conditions[0].status, told.conditions[1].status) == ("Done", "True", "True")
+    observed = seen(cluster(state="Failed", request={"rollback": True}), rollback=True, status=done)
+    assert reason(observed) == "CannotRollBack"
+    result = status(observed, move(observed))
+    assert (result.state, result.conditions[0].status, result.conditions[1].status) == ("Done", "True", "True")
 
 
 @pytest.mark.parametrize("meanwhile", ["Waiting", "RollingBack"])
-def test_a_refused_rollback_is_over_whatever_asking_for_it_had_made_of_the_status(meanwhile: str) -> None:
+def test_refused_rollback_ends_from_any_intermediate_state(meanwhile: str) -> None:
     """Otherwise its request stays on the EtcdCluster, and every other restore waits for it."""
     asked: dict[str, Any] = {"state": meanwhile, "completedAt": "2026-11-21T08:59:00Z"}
     asked |= {"source": SOURCE.model_dump(by_alias=True, mode="json")}
-    found = seen(cluster(state="Failed", request={"rollback": True}), rollback=True, status=asked)
-    told = status(found, move(found))
-    assert told.state == "Done"
-    assert is_over(found.restore.model_copy(update={"status": told}))
+    observed = seen(cluster(state="Failed", request={"rollback": True}), rollback=True, status=asked)
+    result = status(observed, move(observed))
+    assert result.state == "Done"
+    assert is_over(observed.restore.model_copy(update={"status": result}))
 
 
-def test_the_way_back_waits_for_another_restore() -> None:
+def test_rollback_waits_for_another_restore() -> None:
     assert reason(seen(cluster(state="Done"), rollback=True, holder="EtcdRestore other")) == "OtherRestore"
 
 
 def test_a_new_cluster_is_created_and_followed() -> None:
     assert move(seen(None, newCluster=NEW)) == CreateCluster(SOURCE)
-    made = cluster(made_by=NEW_CLUSTER_REQUEST_ID, state="Starting", of="bootstrap", founded=False)
-    assert move(seen(made, newCluster=NEW)) == Follow()
-    assert status(seen(made, newCluster=NEW), Follow()).state == "Starting"
+    new_cluster = cluster(made_by=NEW_CLUSTER_REQUEST_ID, state="Starting", of="bootstrap", founded=False)
+    assert move(seen(new_cluster, newCluster=NEW)) == Follow()
+    assert status(seen(new_cluster, newCluster=NEW), Follow()).state == "Starting"
 
 
 @pytest.mark.parametrize(
@@ -157,43 +157,44 @@ def test_a_new_cluster_is_created_and_followed() -> None:
         (seen(None, newCluster={"name": "b", "spec": {"version": "3.6.16"}}), "OtherVersion"),
     ],
 )
-def test_what_keeps_a_new_cluster_from_being_made(found: Observation, expected: str) -> None:
+def test_problem_blocks_new_cluster(found: Observation, expected: str) -> None:
     assert reason(found) == expected
 
 
 @pytest.mark.parametrize("version", ["v3.7.3", "latest", "3"])
-def test_a_version_that_is_none_is_left_for_the_api_server_to_refuse(version: str) -> None:
+def test_invalid_version_is_left_to_api_server_validation(version: str) -> None:
     assert move(seen(None, newCluster={"name": "b", "spec": {"version": version}})) == CreateCluster(SOURCE)
 
 
-def test_a_new_cluster_that_cannot_begin_yet_is_no_restore_that_is_over() -> None:
-    """Its EtcdCluster can be corrected, and begins then."""
-    made = cluster(made_by=NEW_CLUSTER_REQUEST_ID, state="Failed", of="bootstrap", founded=False)
-    found = seen(made, status={"state": "Filling"}, newCluster=NEW)
-    told = status(found, move(found))
-    assert (told.state, told.summary, told.conditions[1].status) == ("Filling", "Cannot begin: as told", "True")
-    assert "correct that in EtcdCluster b" in told.conditions[1].message
+def test_failed_bootstrap_does_not_end_restore() -> None:
+    """The user can still correct the EtcdCluster, which then bootstraps."""
+    new_cluster = cluster(made_by=NEW_CLUSTER_REQUEST_ID, state="Failed", of="bootstrap", founded=False)
+    observed = seen(new_cluster, status={"state": "Filling"}, newCluster=NEW)
+    result = status(observed, move(observed))
+    assert (result.state, result.summary, result.conditions[1].status) == ("Filling", "Cannot begin: as told", "True")
+    assert "correct that in EtcdCluster b" in result.conditions[1].message
     kept = cluster(made_by=NEW_CLUSTER_REQUEST_ID, state="Failed", of="bootstrap")
     assert status(seen(kept, newCluster=NEW), move(seen(kept, newCluster=NEW))).state == "Failed"
 
 
 @pytest.mark.parametrize(("switched", "state"), [("c2", "Failed"), (None, "Waiting")])
-def test_a_new_cluster_that_was_restored_once_more_ends_the_restore_that_made_it(
-    switched: str | None, state: str
-) -> None:
-    """Not before its members have other data: until then the later one may be withdrawn."""
-    made = cluster(made_by=NEW_CLUSTER_REQUEST_ID, state="Starting", of="later")
-    assert made.status.restore
-    later = made.status.restore.model_copy(update={"cluster_id": switched})
-    found = seen(made.model_copy(update={"status": made.status.model_copy(update={"restore": later})}), newCluster=NEW)
-    assert status(found, move(found)).state == state
+def test_later_restore_ends_restore_that_created_cluster(switched: str | None, state: str) -> None:
+    """This happens only at cutover, because the later restore can be withdrawn until then."""
+    new_cluster = cluster(made_by=NEW_CLUSTER_REQUEST_ID, state="Starting", of="later")
+    assert new_cluster.status.restore
+    later = new_cluster.status.restore.model_copy(update={"cluster_id": switched})
+    observed = seen(
+        new_cluster.model_copy(update={"status": new_cluster.status.model_copy(update={"restore": later})}),
+        newCluster=NEW,
+    )
+    assert status(observed, move(observed)).state == state
 
 
-def test_an_etcd_of_the_name_that_never_began_is_told_with_what_to_do() -> None:
+def test_uninitialized_cluster_with_same_name_gets_deletion_hint() -> None:
     left = cluster(made_by="another", founded=False)
-    found = move(seen(left, newCluster=NEW))
-    assert isinstance(found, Obstacle)
-    assert "has no etcd yet: delete it, and this restore makes it anew" in found.message
+    problem = move(seen(left, newCluster=NEW))
+    assert isinstance(problem, Obstacle)
+    assert "has no etcd yet: delete it, and this restore makes it anew" in problem.message
 
 
 @pytest.mark.parametrize(
@@ -213,36 +214,36 @@ def test_an_etcd_of_the_name_that_never_began_is_told_with_what_to_do() -> None:
         ),
     ],
 )
-def test_the_status_says_what_happens_and_what_can_be_done(found: Observation, summary: str, words: str) -> None:
-    told = status(found, move(found))
-    assert told.summary == summary
-    assert told.conditions[0].message == words
-    assert (told.cluster, told.backup, str(told.size)) == ("a", "a-20261121-0830", "24Mi")
+def test_status_describes_state_and_next_action(found: Observation, summary: str, words: str) -> None:
+    result = status(found, move(found))
+    assert result.summary == summary
+    assert result.conditions[0].message == words
+    assert (result.cluster, result.backup, str(result.size)) == ("a", "a-20261121-0830", "24Mi")
 
 
-def test_the_time_of_completion_is_the_clusters_and_stays() -> None:
-    found = seen(cluster(state="Done"))
-    told: dict[str, Any] = status(found, Follow()).model_dump(by_alias=True, mode="json")
-    assert told["completedAt"] == "2026-11-21T08:59:00Z"
-    assert status(seen(cluster(state="RolledBack"), status=told), Follow()).completed_at is not None
+def test_completion_time_comes_from_cluster_and_persists() -> None:
+    observed = seen(cluster(state="Done"))
+    result: dict[str, Any] = status(observed, Follow()).model_dump(by_alias=True, mode="json")
+    assert result["completedAt"] == "2026-11-21T08:59:00Z"
+    assert status(seen(cluster(state="RolledBack"), status=result), Follow()).completed_at is not None
 
 
-def test_members_that_were_switched_hold_up_nobody_once_their_restore_is_deleted() -> None:
-    """Without a quorum they would never end."""
+def test_restore_deleted_after_cutover_does_not_block_others() -> None:
+    """Without a quorum, the deleted restore would never finish."""
     assert others_of(cluster(state="Starting", of="other"), REQUEST_ID) == ()
     assert others_of(cluster(state="Starting", of="other", request={}), REQUEST_ID) == ("other",)
     assert others_of(cluster(state="Stopping", of="other"), REQUEST_ID) == ("other",)
 
 
-def changed(there: EtcdCluster, **patch: Any) -> EtcdCluster:
-    return EtcdCluster.model_validate(merged(there.model_dump(by_alias=True, exclude_none=True, mode="json"), patch))
+def changed(target: EtcdCluster, **patch: Any) -> EtcdCluster:
+    return EtcdCluster.model_validate(merged(target.model_dump(by_alias=True, exclude_none=True, mode="json"), patch))
 
 
-def test_what_keeps_volumes_from_being_filled_comes_first_and_asks_for_a_person() -> None:
-    filling = cluster(state="Filling", request=ASKED)
-    assert status(seen(filling), Follow()).conditions[1].status == "False"
-    told = status(seen(changed(filling, status={"restore": {"trouble": "a-1: no room"}})), Follow())
-    assert (told.state, told.summary, told.conditions[1].status) == ("Filling", "Held up: a-1: no room", "True")
+def test_staging_problem_sets_degraded() -> None:
+    staging = cluster(state="Filling", request=ASKED)
+    assert status(seen(staging), Follow()).conditions[1].status == "False"
+    result = status(seen(changed(staging, status={"restore": {"trouble": "a-1: no room"}})), Follow())
+    assert (result.state, result.summary, result.conditions[1].status) == ("Filling", "Held up: a-1: no room", "True")
 
 
 @pytest.mark.parametrize(
@@ -255,7 +256,7 @@ def test_what_keeps_volumes_from_being_filled_comes_first_and_asks_for_a_person(
         ("Running", "Saving", "Saving 5%", 600, False),
     ],
 )
-def test_a_safety_snapshot_that_gets_nowhere_asks_for_a_person(
+def test_stalled_safety_snapshot_sets_degraded(
     state: str, why: str, summary: str, seconds: int, degraded: bool
 ) -> None:
     complete = {"type": "Complete", "status": "False", "reason": why, "message": "the whole cause"}
@@ -265,17 +266,17 @@ def test_a_safety_snapshot_that_gets_nowhere_asks_for_a_person(
         "spec": {"clusterRef": {"name": "a"}, "store": SOURCE.location.store},
         "status": {"state": state, "summary": summary, "conditions": conditions},
     }
-    found = seen(cluster(), snapshot=snapshot_of(EtcdBackup.model_validate(backup)))
-    told = status(found, move(found))
-    assert (told.state, told.conditions[1].status) == ("Snapshotting", str(degraded))
-    assert ("the whole cause; mend that, or set spec.safetySnapshot: false" in told.conditions[1].message) == degraded
+    observed = seen(cluster(), snapshot=snapshot_of(EtcdBackup.model_validate(backup)))
+    result = status(observed, move(observed))
+    assert (result.state, result.conditions[1].status) == ("Snapshotting", str(degraded))
+    assert ("the whole cause; mend that, or set spec.safetySnapshot: false" in result.conditions[1].message) == degraded
 
 
 @pytest.mark.parametrize(
     ("made_by", "backup"), [(NEW_CLUSTER_REQUEST_ID, "corrected"), ("another", SOURCE.location.name)]
 )
-def test_a_backup_that_was_corrected_in_the_new_cluster_is_the_one_that_is_told(made_by: str, backup: str) -> None:
+def test_status_reports_backup_corrected_in_new_cluster(made_by: str, backup: str) -> None:
     location = {"store": {"s3": {"bucket": "etcd"}}, "name": "corrected"}
-    there = changed(cluster(made_by=made_by), spec={"bootstrap": {"from": {"location": location}}})
-    found = seen(there, newCluster=NEW)
-    assert status(found, move(found)).backup == backup
+    target = changed(cluster(made_by=made_by), spec={"bootstrap": {"from": {"location": location}}})
+    observed = seen(target, newCluster=NEW)
+    assert status(observed, move(observed)).backup == backup

@@ -1,4 +1,4 @@
-"""Rounds of the schedule controller over a stand-in for the API server: what is made, what goes, what is told."""
+"""Tests for the schedule controller with a fake API server."""
 
 import asyncio
 from datetime import datetime, timedelta
@@ -19,7 +19,7 @@ HALF_AN_HOUR = timedelta(minutes=30)
 
 
 class World(Api):
-    """The API server, the time, and a controller that may die at any moment."""
+    """A fake API server with a clock and a restartable controller."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -31,35 +31,34 @@ class World(Api):
         self.controller = EtcdBackupScheduleController(
             kube=cast(Kube, self),
             events=cast(EventRecorder, self),
-            on_conditions=lambda key, told: None,
+            on_conditions=lambda key, reported: None,
             on_backups=lambda key, state: self.metrics.update({key.name: state}),
             now=lambda: self.at,
         )
 
     def look(self, at: datetime | None = None) -> Result:
-        """One round at that time."""
+        """Reconcile once at the given time. None leaves the clock unchanged."""
         self.at = at or self.at
         self.now = f"{self.at:%Y-%m-%dT%H:%M:%SZ}"
         return asyncio.run(self.controller.reconcile(KEY, changed=True))
 
     def finish(self, state: str = "Complete", **status: Any) -> None:
-        """All backups that run end so."""
-        told = {"state": state, "verified": "Checksum", "clusterID": "e1", "snapshotBytes": 2**20, **status}
-        for (kind, _, name), each in list(self.objects.items()):
-            if kind == "EtcdBackup" and not each.get("status"):
-                self.change(kind, name, {"status": told})
+        """Finish all running backups with the given status."""
+        reported = {"state": state, "verified": "Checksum", "clusterID": "e1", "snapshotBytes": 2**20, **status}
+        for (kind, _, name), item in list(self.objects.items()):
+            if kind == "EtcdBackup" and not item.get("status"):
+                self.change(kind, name, {"status": reported})
 
     def going(self) -> list[str]:
-        """Those that are being deleted."""
-        found = [each["metadata"] for (kind, _, _), each in self.objects.items() if kind == "EtcdBackup"]
-        return [each["name"].removeprefix("a-2026") for each in found if each.get("deletionTimestamp")]
+        found = [item["metadata"] for (kind, _, _), item in self.objects.items() if kind == "EtcdBackup"]
+        return [item["name"].removeprefix("a-2026") for item in found if item.get("deletionTimestamp")]
 
     def backups(self) -> list[str]:
         return sorted(name.removeprefix("a-2026") for kind, _, name in self.objects if kind == "EtcdBackup")
 
     def told(self, condition: str) -> Manifest:
         conditions = self.named("EtcdBackupSchedule", "a")["status"]["conditions"]
-        return next(each for each in conditions if each["type"] == condition)
+        return next(item for item in conditions if item["type"] == condition)
 
 
 @pytest.fixture
@@ -69,7 +68,7 @@ def world() -> World:
     return made
 
 
-def test_a_backup_is_made_at_its_time_and_the_next_look_is_at_the_next_one(world: World) -> None:
+def test_backup_is_created_on_schedule(world: World) -> None:
     assert world.look().requeue_after == pytest.approx(30 * 60 + seen().delay.total_seconds(), abs=1)
     assert world.backups() == []
     world.look(NOW)
@@ -89,7 +88,7 @@ def test_a_backup_is_made_at_its_time_and_the_next_look_is_at_the_next_one(world
     assert world.metrics["a"] == (NOW.timestamp(), False)
 
 
-def test_at_rest_two_reads_and_no_write(world: World) -> None:
+def test_steady_state_needs_two_reads_and_no_writes(world: World) -> None:
     world.look(NOW)
     world.finish()
     world.look()
@@ -99,7 +98,7 @@ def test_at_rest_two_reads_and_no_write(world: World) -> None:
     assert (world.writes, world.reads - reads) == ([], 2)
 
 
-def test_an_operator_that_dies_before_it_tells_makes_no_second_backup(world: World, monkeypatch: Any) -> None:
+def test_crash_before_status_write_does_not_duplicate_backup(world: World, monkeypatch: Any) -> None:
     async def die(self: Api, manifest: Manifest) -> Manifest:
         raise asyncio.CancelledError
 
@@ -112,14 +111,14 @@ def test_an_operator_that_dies_before_it_tells_makes_no_second_backup(world: Wor
     assert world.writes == ["create EtcdBackup a-20261121-0900", "status EtcdBackupSchedule a"]
 
 
-def test_its_backups_wake_it(world: World) -> None:
+def test_own_backups_trigger_reconcile(world: World) -> None:
     world.look()
     assert list(world.controller.followers(Key("EtcdBackup", "ns", "a-20261121-0900"))) == [KEY]
     assert not list(world.controller.followers(Key("EtcdBackup", "other", "a-20261121-0900")))
     assert not list(world.controller.followers(Key("EtcdBackup", "ns", "a-by-hand")))
 
 
-def test_old_backups_go_with_their_data_and_only_after_a_newer_good_one(world: World) -> None:
+def test_old_backup_is_deleted_only_after_newer_one_succeeds(world: World) -> None:
     world.change("EtcdBackupSchedule", "a", {"spec": {"retention": {"keepLast": 2}}})
     for number in range(3):
         world.look(NOW + number * HALF_AN_HOUR)
@@ -139,7 +138,7 @@ def test_old_backups_go_with_their_data_and_only_after_a_newer_good_one(world: W
     assert world.writes == []
 
 
-def test_a_backup_that_is_being_restored_stays(world: World) -> None:
+def test_backup_in_use_by_restore_is_retained(world: World) -> None:
     world.change("EtcdBackupSchedule", "a", {"spec": {"retention": {"keepLast": 1}}})
     world.put(restore(status={"state": "Filling", "backup": "a-20261121-0900"}))
     for number in range(3):
@@ -155,11 +154,11 @@ def test_a_backup_that_is_being_restored_stays(world: World) -> None:
 
 
 @pytest.mark.parametrize("by", ["backupRef", "location"])
-def test_a_backup_that_an_etcd_is_being_founded_with_stays(world: World, by: str) -> None:
+def test_backup_in_use_by_bootstrap_is_retained(world: World, by: str) -> None:
     world.change("EtcdBackupSchedule", "a", {"spec": {"retention": {"keepLast": 1}}})
-    founding = {"bootstrap": {"from": {by: {"name": "a-20261121-0900"}}}}
+    spec = {"bootstrap": {"from": {by: {"name": "a-20261121-0900"}}}}
     head = {"apiVersion": "externaletcd.io/v1alpha1", "kind": "EtcdCluster"}
-    world.put({**head, "metadata": {"name": "new", "namespace": "ns"}, "spec": founding})
+    world.put({**head, "metadata": {"name": "new", "namespace": "ns"}, "spec": spec})
     for number in range(2):
         world.look(NOW + number * HALF_AN_HOUR)
         world.finish()
@@ -172,7 +171,7 @@ def test_a_backup_that_an_etcd_is_being_founded_with_stays(world: World, by: str
     assert world.going() == ["1121-0900"]
 
 
-def test_replacing_takes_the_running_one_away_and_the_next_one_waits(world: World) -> None:
+def test_replace_deletes_running_backup_but_not_its_replacement(world: World) -> None:
     world.change("EtcdBackupSchedule", "a", {"spec": {"concurrencyPolicy": "Replace"}})
     world.look(NOW)
     world.look(NOW + HALF_AN_HOUR)
@@ -186,7 +185,7 @@ def test_replacing_takes_the_running_one_away_and_the_next_one_waits(world: Worl
     assert world.backups() == ["1121-0900", "1121-0930", "1121-1000"]
 
 
-def test_an_operator_that_dies_before_it_deletes_the_replaced_one_does_so_later(world: World, monkeypatch: Any) -> None:
+def test_replaced_backup_is_deleted_after_crash(world: World, monkeypatch: Any) -> None:
     async def die(self: Api, *_: Any, **__: Any) -> Manifest:
         raise asyncio.CancelledError
 
@@ -201,13 +200,13 @@ def test_an_operator_that_dies_before_it_deletes_the_replaced_one_does_so_later(
     assert (world.backups(), world.going()) == (["1121-0900", "1121-0930"], ["1121-0900"])
 
 
-def test_a_store_that_was_mistyped_is_told_and_once_corrected_the_next_run_uses_it(world: World) -> None:
+def test_wrong_store_is_reported_and_next_run_uses_correction(world: World) -> None:
     world.look(NOW)
     world.finish("Waiting", summary="Waiting: no PersistentVolumeClaim backups")
     world.look()
     assert world.named("EtcdBackupSchedule", "a")["status"]["summary"] == "Waiting: no PersistentVolumeClaim backups"
-    told = "EtcdBackup a-20261121-0900 has not begun: no PersistentVolumeClaim backups"
-    assert (world.told("Degraded")["reason"], world.told("Degraded")["message"]) == ("BackupWaiting", told)
+    reported = "EtcdBackup a-20261121-0900 has not begun: no PersistentVolumeClaim backups"
+    assert (world.told("Degraded")["reason"], world.told("Degraded")["message"]) == ("BackupWaiting", reported)
     world.change("EtcdBackupSchedule", "a", {"spec": {"store": {"volume": {"claimName": "backup"}}}})
     world.look(NOW + HALF_AN_HOUR)
     assert world.backups() == ["1121-0930"]
@@ -215,10 +214,10 @@ def test_a_store_that_was_mistyped_is_told_and_once_corrected_the_next_run_uses_
     assert world.told("Degraded")["status"] == "False"
 
 
-def test_failures_are_told_and_then_that_the_last_good_backup_is_too_old(world: World) -> None:
+def test_repeated_failures_escalate_to_too_old(world: World) -> None:
     failed = [{"type": "Failed", "status": "True", "reason": "R", "message": "no such bucket"}]
-    for each in failed:
-        each["lastTransitionTime"] = "2026-11-21T09:00:00Z"
+    for item in failed:
+        item["lastTransitionTime"] = "2026-11-21T09:00:00Z"
     for number in range(3):
         world.look(NOW + number * HALF_AN_HOUR)
         world.finish("Failed", conditions=failed)
@@ -239,7 +238,7 @@ def test_failures_are_told_and_then_that_the_last_good_backup_is_too_old(world: 
         ({"schedule": "0 0 31 2 *"}, "spec.schedule '0 0 31 2 *' is no cron expression: Bad day-of-month"),
     ],
 )
-def test_a_schedule_that_means_nothing_is_told_and_begins_nothing(world: World, spec: Manifest, told: str) -> None:
+def test_invalid_schedule_is_reported_and_creates_no_backup(world: World, spec: Manifest, told: str) -> None:
     world.change("EtcdBackupSchedule", "a", {"spec": spec})
     assert world.look(NOW).requeue_after is None
     assert world.backups() == []
@@ -247,7 +246,7 @@ def test_a_schedule_that_means_nothing_is_told_and_begins_nothing(world: World, 
     assert world.metrics["a"] == (None, True)
 
 
-def test_a_backup_of_corrupt_data_is_not_a_good_one(world: World) -> None:
+def test_corrupt_backup_counts_as_failed(world: World) -> None:
     complete = {"type": "Complete", "status": "True", "message": "", "lastTransitionTime": "2026-11-21T09:00:00Z"}
     world.look(NOW)
     world.finish(conditions=[complete | {"reason": "SavedCorrupt"}])
@@ -256,8 +255,8 @@ def test_a_backup_of_corrupt_data_is_not_a_good_one(world: World) -> None:
     assert world.told("Degraded")["message"].endswith("failed: etcd says that its data is corrupt")
 
 
-def test_what_a_member_had_that_was_behind_is_not_the_last_backup_to_restore(world: World) -> None:
-    """The quorum is lost, and who is left had been away for days."""
+def test_backup_from_lagging_member_is_not_last_backup(world: World) -> None:
+    """Quorum is lost, and the surviving member had been offline for days."""
     world.look(NOW)
     world.finish(revision=900)
     world.look(NOW + HALF_AN_HOUR)
@@ -271,7 +270,7 @@ def test_what_a_member_had_that_was_behind_is_not_the_last_backup_to_restore(wor
     assert world.named("EtcdBackupSchedule", "a")["status"]["lastBackup"]["name"] == "a-20261121-0930"
 
 
-def test_backups_that_a_schedule_of_the_name_made_of_another_etcd_are_not_its_own(world: World) -> None:
+def test_backups_of_another_cluster_are_ignored(world: World) -> None:
     world.change("EtcdBackupSchedule", "a", {"spec": {"retention": {"keepLast": 1}}})
     for number in range(2):
         world.look(NOW + number * HALF_AN_HOUR)
@@ -283,10 +282,10 @@ def test_backups_that_a_schedule_of_the_name_made_of_another_etcd_are_not_its_ow
     world.look(NOW + 2 * HALF_AN_HOUR)
     world.finish(clusterID="e2")
     world.look()
-    assert not [each for each in world.writes if each.startswith(("patch", "delete"))]
+    assert not [item for item in world.writes if item.startswith(("patch", "delete"))]
 
 
-def test_a_backup_that_the_api_server_refuses_is_told(world: World) -> None:
+def test_rejected_backup_is_reported(world: World) -> None:
     world.refuses["EtcdBackup"] = "spec.verify: Unsupported value"
     assert world.look(NOW).requeue_after == 30
     assert world.told("UpToDate")["message"] == (
@@ -294,7 +293,7 @@ def test_a_backup_that_the_api_server_refuses_is_told(world: World) -> None:
     )
 
 
-def test_no_backup_begins_while_the_etcd_changes_to_restored_data(world: World) -> None:
+def test_no_backup_starts_during_restore_cutover(world: World) -> None:
     head = {"apiVersion": "externaletcd.io/v1alpha1", "kind": "EtcdCluster", "metadata": {"name": "a"}}
     world.put({**head, "status": {"restore": {"state": "Starting"}}})
     assert world.look(NOW).requeue_after == 30
@@ -304,7 +303,7 @@ def test_no_backup_begins_while_the_etcd_changes_to_restored_data(world: World) 
     assert world.backups() == ["1121-0900"]
 
 
-def test_a_schedule_that_is_gone_leaves_its_backups_and_no_metric(world: World) -> None:
+def test_deleted_schedule_keeps_backups_and_clears_metrics(world: World) -> None:
     world.look(NOW)
     del world.objects["EtcdBackupSchedule", "ns", "a"]
     assert world.look() == Result()
@@ -312,11 +311,11 @@ def test_a_schedule_that_is_gone_leaves_its_backups_and_no_metric(world: World) 
     assert world.backups() == ["1121-0900"]
 
 
-def test_a_backup_that_could_not_be_restored_for_a_trial_is_good_pushes_out_none_and_is_told(world: World) -> None:
+def test_untested_backup_is_reported_and_expires_no_others(world: World) -> None:
     world.put(manifest(verify="Restore", retention={"keepLast": 1}))
     world.look(NOW)
     world.finish()
-    why = {
+    cause = {
         "type": "Complete",
         "status": "True",
         "reason": UNTRIED,
@@ -324,7 +323,7 @@ def test_a_backup_that_could_not_be_restored_for_a_trial_is_good_pushes_out_none
         "lastTransitionTime": world.now,
     }
     world.look(NOW + HALF_AN_HOUR)
-    world.finish(conditions=[why])
+    world.finish(conditions=[cause])
     for _ in range(3):
         world.look()
     assert world.backups() == ["1121-0900", "1121-0930"]

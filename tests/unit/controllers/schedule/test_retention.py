@@ -1,4 +1,4 @@
-"""Which backups go: only with a newer good one, only when all limits say so, never the last good one of an etcd."""
+"""Tests for backup retention."""
 
 from datetime import timedelta
 
@@ -26,7 +26,7 @@ def expired(backups: tuple[Made, ...], retention: Retention | None) -> tuple[Mad
 
 
 def names(backups: tuple[Made, ...]) -> list[str]:
-    return [each.name[-4:] for each in backups]
+    return [item.name[-4:] for item in backups]
 
 
 @pytest.mark.parametrize(
@@ -40,33 +40,33 @@ def names(backups: tuple[Made, ...]) -> list[str]:
         (Retention.model_validate({"keepLast": 48, "maxAge": "1h"}), []),
     ],
 )
-def test_a_backup_goes_when_all_that_is_said_is_fulfilled(retention: Retention | None, gone: list[str]) -> None:
+def test_backup_expires_only_when_all_limits_are_exceeded(retention: Retention | None, gone: list[str]) -> None:
     assert names(expired(row(6), retention)) == gone
 
 
-def test_while_backups_fail_the_good_ones_stay_however_old_they_are() -> None:
+def test_failed_backups_do_not_expire_good_ones() -> None:
     failed = tuple(made(NOW + timedelta(days=day), state="failed") for day in range(1, 60))
     assert expired((*row(3), *failed), LAST_3) == ()
     assert expired((*row(3), *failed), AN_HOUR) == ()
 
 
-def test_failed_ones_go_once_they_are_as_old_as_good_ones_that_go() -> None:
+def test_old_failed_backups_expire() -> None:
     backups = (made(NOW - timedelta(hours=9), state="failed"), *row(3))
     assert names(expired(backups, LAST_3)) == ["0001"]
 
 
-def test_what_runs_is_left_alone() -> None:
+def test_running_backup_never_expires() -> None:
     assert expired((made(NOW - timedelta(hours=9), state="running"), *row(6)), LAST_3)[0].name.endswith("0631")
 
 
-def test_the_last_backup_of_an_etcd_that_was_deleted_by_mistake_stays() -> None:
+def test_last_backup_of_previous_cluster_is_retained() -> None:
     former, empty = row(4, last=NOW - timedelta(days=9), etcd="lost"), row(6, etcd="empty")
     gone = expired((*former, *empty), LAST_3)
     assert former[-1] not in gone
     assert set(former[:-1]) < set(gone)
 
 
-def test_one_that_was_made_without_a_quorum_pushes_out_none_and_stays_while_it_is_the_last() -> None:
+def test_backup_without_quorum_expires_no_others_and_is_kept_while_newest() -> None:
     backups = (*row(2), made(NOW + timedelta(hours=1), confirmed=False))
     assert expired(backups, Retention(keep_last=1)) == backups[:1]
     later = (*backups, made(NOW + timedelta(hours=2)))
@@ -74,19 +74,19 @@ def test_one_that_was_made_without_a_quorum_pushes_out_none_and_stays_while_it_i
     assert expired(backups[2:], Retention(keep_last=1)) == ()
 
 
-def test_a_clock_that_jumps_by_years_lets_nothing_go_at_once() -> None:
-    """As does an operator that was away for long: the first new backup must not push out all that there was."""
+def test_clock_jump_does_not_expire_all_backups() -> None:
+    """A long operator outage has the same effect. The first new backup must not expire all earlier ones."""
     jumped = (*row(48, last=NOW.replace(minute=0)), made(NOW + timedelta(days=2000)))
     for age, gone in (("24h", 0), ("23h", 2), ("1h", 46)):
         assert len(expired(jumped, Retention.model_validate({"maxAge": age}))) == gone
 
 
 @pytest.mark.parametrize("retention", [LAST_3, AN_HOUR, BOTH])
-def test_backups_of_a_time_that_is_yet_to_come_push_out_none_that_were_made_since(retention: Retention) -> None:
+def test_future_dated_backups_do_not_expire_newer_ones(retention: Retention) -> None:
     ahead, since = row(5, last=NOW + timedelta(days=2000)), row(4)
     backups = in_order((*since, *ahead), NOW)
     assert backups == (*ahead, *since)
-    kept = [each for each in backups if each not in expired(backups, retention)]
+    kept = [item for item in backups if item not in expired(backups, retention)]
     assert tuple(kept[-3:]) == since[-3:]
 
 
@@ -104,24 +104,24 @@ retentions = st.one_of(
 
 
 @given(lives, retentions)
-def test_whatever_happened_something_good_stays(life: list[tuple[int, str, str]], retention: Retention) -> None:
+def test_each_cluster_always_retains_a_good_backup(life: list[tuple[int, str, str]], retention: Retention) -> None:
     backups = tuple(
         made(NOW + timedelta(minutes=minutes), state=state, etcd=etcd) for minutes, state, etcd in sorted(life)
     )
-    good = [each for each in backups if each.good]
+    good = [item for item in backups if item.good]
     gone = expired(backups, retention)
-    kept = [each for each in good if each not in gone]
+    kept = [item for item in good if item not in gone]
     assert kept[-1:] == good[-1:]
-    assert {each.etcd for each in kept} == {each.etcd for each in good}
+    assert {item.etcd for item in kept} == {item.etcd for item in good}
     assert len(kept) >= min(len(good), retention.keep_last or 1)
-    assert not any(each.running for each in gone)
-    # Once they are gone there is nothing more to do.
-    assert expired(tuple(each for each in backups if each not in gone), retention) == ()
+    assert not any(item.running for item in gone)
+    # Retention is idempotent.
+    assert expired(tuple(item for item in backups if item not in gone), retention) == ()
 
 
 @given(st.lists(st.tuples(st.integers(-5000, 5000), st.integers(-5000, 5000)), min_size=1, max_size=20), retentions)
-def test_whatever_the_clocks_said_the_newest_data_stays(clocks: list[tuple[int, int]], retention: Retention) -> None:
-    """By days: what the API server said when each backup was made, and what the operator's clock says now."""
+def test_highest_revision_is_retained_despite_clock_skew(clocks: list[tuple[int, int]], retention: Retention) -> None:
+    """Each pair holds two offsets in days: the backup's creation timestamp and the operator's clock."""
     there = [
         made(NOW + timedelta(days=days), name=f"a-{number}", revision=number + 1)
         for number, (days, _) in enumerate(clocks)
@@ -129,6 +129,6 @@ def test_whatever_the_clocks_said_the_newest_data_stays(clocks: list[tuple[int, 
     newest, most = there[-1], min(len(there), retention.keep_last or 1)
     for _, now in clocks:
         gone = expired(in_order(there, NOW + timedelta(days=now)), retention)
-        there = [each for each in there if each not in gone]
+        there = [item for item in there if item not in gone]
     assert newest in there
     assert len(there) >= most

@@ -1,4 +1,4 @@
-"""What an EtcdBackupSchedule tells of its backups."""
+"""Tests for the status of an EtcdBackupSchedule."""
 
 from datetime import timedelta
 
@@ -20,7 +20,5 @@ from support.schedules import NOW, made
     ],
     ids=["none", "one", "two", "one of unknown size", "one of known size", "one of more than a week ago"],
 )
-def test_the_newest_snapshot_is_compared_to_the_oldest_one_of_its_week(
-    sizes: dict[float, int], told: str | None
-) -> None:
+def test_size_trend_compares_newest_to_oldest_within_week(sizes: dict[float, int], told: str | None) -> None:
     assert trend(tuple(made(NOW - timedelta(hours=age), bytes=size) for age, size in sizes.items())) == told

@@ -1,4 +1,4 @@
-"""Cron in a time zone: through changes of clocks, and found again from wherever one looks."""
+"""Tests for cron schedules in time zones, including daylight saving time changes."""
 
 from datetime import UTC, datetime, timedelta
 
@@ -25,22 +25,22 @@ def at(text: str) -> datetime:
         ("*/30 * * * *", "UTC", "2026-11-21 09:00", "2026-11-21 09:30"),
         ("0 3 * * *", "Europe/Berlin", "2026-11-21 09:00", "2026-11-22 02:00"),
         ("@daily", "Asia/Kathmandu", "2026-11-21 09:00", "2026-11-21 18:15"),
-        # Half past two does not come on that Sunday: three o'clock follows two o'clock at once.
+        # 02:30 does not exist on this Sunday: the clock jumps from 02:00 to 03:00.
         ("30 2 * * *", "Europe/Berlin", "2026-03-29 00:59", "2026-03-29 01:00"),
         ("30 2 * * *", "Europe/Berlin", "2026-03-29 01:00", "2026-03-30 00:30"),
-        # It comes twice on this one, and counts once.
+        # 02:30 occurs twice on this Sunday, and the schedule fires once.
         ("30 2 * * *", "Europe/Berlin", "2026-10-25 00:00", "2026-10-25 00:30"),
         ("30 2 * * *", "Europe/Berlin", "2026-10-25 00:30", "2026-10-26 01:30"),
         ("30 2 * * *", "Europe/Berlin", "2026-10-25 01:10", "2026-10-26 01:30"),
-        # What is to happen each half hour does.
+        # A half-hourly schedule keeps firing in the repeated hour.
         ("*/30 * * * *", "Europe/Berlin", "2026-10-25 00:30", "2026-10-25 01:00"),
         ("*/30 * * * *", "Europe/Berlin", "2026-10-25 01:00", "2026-10-25 01:30"),
-        # Midnight does not come on that day: what names it is made up, and what is to happen every six hours is not.
+        # Midnight does not exist on this day. A fixed-time run is made up, but an interval run is skipped.
         ("0 0 * * *", "Africa/Cairo", "2026-04-23 16:00", "2026-04-23 22:00"),
         ("0 */6 * * *", "Africa/Cairo", "2026-04-23 16:00", "2026-04-24 03:00"),
     ],
 )
-def test_the_next_moment(expression: str, zone: str, after: str, expected: str) -> None:
+def test_next_run_respects_time_zone(expression: str, zone: str, after: str, expected: str) -> None:
     assert Timetable(expression, zone).next(at(after)) == at(expected)
 
 
@@ -56,16 +56,14 @@ def test_the_next_moment(expression: str, zone: str, after: str, expected: str) 
         ("0 0 * * *", "", "is no time zone"),
     ],
 )
-def test_what_means_nothing_is_told(expression: str, zone: str, told: str) -> None:
+def test_invalid_expression_or_zone_is_rejected(expression: str, zone: str, told: str) -> None:
     with pytest.raises(UnusableError) as error:
         Timetable(expression, zone)
     assert told in str(error.value)
 
 
 @given(timetables, moments, st.data())
-def test_wherever_one_looks_from_the_next_moment_is_the_same(
-    timetable: Timetable, after: datetime, data: st.DataObject
-) -> None:
+def test_next_run_is_stable_between_runs(timetable: Timetable, after: datetime, data: st.DataObject) -> None:
     coming = timetable.next(after)
     assert coming is not None
     assert coming > after
@@ -74,7 +72,7 @@ def test_wherever_one_looks_from_the_next_moment_is_the_same(
 
 
 @given(timetables, moments, st.integers(0, 40 * 86400))
-def test_the_last_moment_is_the_one_that_none_follows(timetable: Timetable, after: datetime, seconds: int) -> None:
+def test_last_returns_latest_run_in_interval(timetable: Timetable, after: datetime, seconds: int) -> None:
     until = after + timedelta(seconds=seconds)
     found = timetable.last(after, until)
     following = timetable.next(found or after)
@@ -83,7 +81,7 @@ def test_the_last_moment_is_the_one_that_none_follows(timetable: Timetable, afte
     assert found is None or after < found <= until
 
 
-def test_years_without_a_look_cost_no_time(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_last_is_cheap_over_long_interval(monkeypatch: pytest.MonkeyPatch) -> None:
     calls = 0
     timetable = Timetable("* * * * *", "Europe/Berlin")
     original = Timetable.next

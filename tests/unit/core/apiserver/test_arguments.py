@@ -1,4 +1,4 @@
-"""The etcd flags of a kube-apiserver: what is in force, and a change that sets them and nothing else."""
+"""Tests for reading and changing the etcd flags of a kube-apiserver."""
 
 import copy
 from dataclasses import dataclass
@@ -26,10 +26,10 @@ def container(command: list[str] | None = None, args: list[str] | None = None) -
 
 
 def patched(before: dict[str, Any], wanted: dict[str, str | None]) -> dict[str, Any]:
-    """The container as it is after the change; that which it was made from stays as it was."""
-    kept = copy.deepcopy(before)
+    """Return the changed container, and assert that the input is not modified."""
+    original = copy.deepcopy(before)
     after = changed(before, wanted)
-    assert before == kept
+    assert before == original
     return after
 
 
@@ -88,20 +88,18 @@ def patched(before: dict[str, Any], wanted: dict[str, str | None]) -> dict[str, 
         pytest.param([], [], {}, id="nothing"),
     ],
 )
-def test_flags_are_read_as_kube_apiserver_reads_them(
-    command: list[str], args: list[str], found: dict[str, str]
-) -> None:
+def test_flag_parsing_matches_kube_apiserver(command: list[str], args: list[str], found: dict[str, str]) -> None:
     assert flags(container(command, args)) == found
 
 
-def test_overrides_are_told() -> None:
+def test_overrides_are_returned() -> None:
     assert (
         overrides(container(["kube-apiserver"], ["--etcd-servers-overrides", "/events#http://e"])) == "/events#http://e"
     )
 
 
 @pytest.mark.parametrize("args", [["--etcd-servers=x"], ["--etcd-servers-overrides="]], ids=["absent", "empty"])
-def test_there_may_be_no_overrides(args: list[str]) -> None:
+def test_absent_or_empty_overrides_return_none(args: list[str]) -> None:
     assert overrides(container(["kube-apiserver"], args)) is None
 
 
@@ -141,7 +139,7 @@ LINE = f"exec kube-apiserver --etcd-servers={URL}"
         ),
     ],
 )
-def test_what_cannot_be_read_is_refused_with_a_remedy(command: list[str], args: list[str], text: str) -> None:
+def test_unparsable_arguments_are_rejected_with_remediation(command: list[str], args: list[str], text: str) -> None:
     before = container(command, args)
     with pytest.raises(UnreadableArgumentsError, match=text) as refused:
         flags(before)
@@ -186,18 +184,18 @@ def test_what_cannot_be_read_is_refused_with_a_remedy(command: list[str], args: 
         pytest.param(["a"], ["--etcd-prefix=x"], None, (["a"], []), id="removed: the last one of the list"),
     ],
 )
-def test_a_flag_is_set_where_it_stands(
+def test_flag_is_updated_in_place(
     command: list[str], args: list[str], wanted: str | None, after: tuple[list[str], list[str]]
 ) -> None:
     assert patched(container(command, args), {"etcd-prefix": wanted}) == container(*after)
 
 
-def test_servers_given_twice_become_one_even_where_they_add_up_to_what_is_wanted() -> None:
+def test_repeated_servers_flags_are_merged() -> None:
     before = container(["a", "--etcd-servers=1", "--etcd-servers=2"])
     assert patched(before, {"etcd-servers": "1,2"}) == container(["a", "--etcd-servers=1,2"])
 
 
-def test_a_flag_that_stands_nowhere_needs_no_removal() -> None:
+def test_removing_absent_flag_changes_nothing() -> None:
     before = container(["a"], ["--v=2"])
     assert patched(before, {"etcd-prefix": None}) == before
 
@@ -233,7 +231,7 @@ NAMES = st.sampled_from(sorted(ETCD_FLAGS))
 
 @dataclass(frozen=True)
 class Piece:
-    """One or two words that belong together, with what etcd flag they are."""
+    """The one or two arguments of a flag. `name` and `value` are empty unless it is a known etcd flag."""
 
     words: list[str]
     name: str = ""
@@ -253,7 +251,7 @@ WANTED = st.dictionaries(NAMES, st.none() | VALUES, max_size=5)
 
 @dataclass(frozen=True)
 class Made:
-    """A container with what it was put together from: its flags, divided between both lists anywhere, and the rest."""
+    """A container and its parts. The flags are split between `command` and `args` at an arbitrary point."""
 
     container: dict[str, Any]
     program: list[str]
@@ -286,7 +284,7 @@ def test_every_flag_is_found_with_its_value(made: Made) -> None:
 
 
 @given(containers(), WANTED)
-def test_a_change_sets_what_is_wanted_and_changes_nothing_else(made: Made, wanted: dict[str, str | None]) -> None:
+def test_change_affects_only_requested_flags(made: Made, wanted: dict[str, str | None]) -> None:
     after = patched(made.container, wanted)
     found = flags(after)
     assert {name: found.get(name) for name in wanted} == wanted
@@ -298,7 +296,7 @@ def test_a_change_sets_what_is_wanted_and_changes_nothing_else(made: Made, wante
 
 
 def taken_out(words: list[str], names: list[str]) -> tuple[list[str], dict[str, int]]:
-    """The words but for these flags, and how often each was there: told in the way that the words made here allow."""
+    """Return the remaining arguments and how often each flag occurred. Handles only arguments generated here."""
     rest, times = list(words), dict.fromkeys(names, 0)
     for name in names:
         for spelled in (f"--{name}", f"--{name.replace('etcd-', 'etcd_')}"):

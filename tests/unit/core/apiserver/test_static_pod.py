@@ -1,4 +1,4 @@
-"""The manifest of a static kube-apiserver pod: changed where the plan says so, and nowhere else."""
+"""Tests for reading and changing the kube-apiserver static pod manifest."""
 
 import copy
 import re
@@ -21,7 +21,7 @@ JSON = st.recursive(
 
 
 @given(st.dictionaries(st.text(max_size=8), JSON, max_size=4))
-def test_what_is_written_is_read_again(content: dict[str, Any]) -> None:
+def test_manifest_round_trips(content: dict[str, Any]) -> None:
     written = {**content, "spec": {}}
     try:
         assert static_pod.read(static_pod.write(written)) == written
@@ -32,27 +32,27 @@ def test_what_is_written_is_read_again(content: dict[str, Any]) -> None:
 @pytest.mark.parametrize(
     "text", ["1e3", "0o7", "0x1F", "y", "No", "on", "null", "~", "1_000", "2020-01-01", ".inf", "12:30", "", "=", "<<"]
 )
-def test_strings_that_go_would_take_for_something_else_are_quoted(text: str) -> None:
+def test_strings_ambiguous_to_go_yaml_are_quoted(text: str) -> None:
     assert f'a: "{text}"' in static_pod.write({"a": text, "spec": {}}).decode()
 
 
-def test_arguments_stay_readable() -> None:
+def test_arguments_are_not_quoted() -> None:
     assert "\n    - --etcd-servers=https://127.0.0.1:2379\n" in static_pod.write(pod(OLD_FLAGS)).decode()
 
 
-def test_a_date_is_the_string_that_kubernetes_takes_it_for() -> None:
+def test_date_is_parsed_as_string() -> None:
     assert static_pod.read(b"metadata: {annotations: {a: 2020-01-01}}")["metadata"]["annotations"]["a"] == "2020-01-01"
 
 
-def test_json_is_read_as_well() -> None:
+def test_json_manifest_is_parsed() -> None:
     assert static_pod.read(b'{"spec": {"containers": []}}') == {"spec": {"containers": []}}
 
 
-def test_a_change_leaves_what_it_was_made_from() -> None:
+def test_change_does_not_mutate_input() -> None:
     before = pod(OLD_FLAGS)
-    kept = copy.deepcopy(before)
+    original = copy.deepcopy(before)
     after = static_pod.changed(before, plan())
-    assert before == kept
+    assert before == original
     assert after == pod(NEW_FLAGS, {"externaletcd.io/bound-by": "ns/name"}) | {"spec": after["spec"]}
     assert static_pod.changed(after, plan()) is after
 
@@ -65,7 +65,7 @@ def test_annotations_are_set_and_removed() -> None:
     assert "annotations" not in static_pod.changed(before, plan(annotations={"a": None, "b": None}))["metadata"]
 
 
-def test_other_containers_stay() -> None:
+def test_other_containers_are_unchanged() -> None:
     before = pod(OLD_FLAGS)
     before["spec"]["containers"].append({"name": "other", "command": ["kube-apiserver", "--etcd-servers=x"]})
     assert static_pod.changed(before, plan())["spec"]["containers"][1] == before["spec"]["containers"][1]
@@ -82,19 +82,19 @@ def test_other_containers_stay() -> None:
         ("/etc/kubernetes/pkix", None),
     ],
 )
-def test_where_the_node_has_a_file_of_the_container(path: str, found: str | None) -> None:
-    made = pod(OLD_FLAGS)
-    made["spec"]["containers"][0]["volumeMounts"] += [
+def test_container_path_maps_to_host_path(path: str, found: str | None) -> None:
+    manifest = pod(OLD_FLAGS)
+    manifest["spec"]["containers"][0]["volumeMounts"] += [
         {"mountPath": "/certs/", "name": "certs"},
         {"mountPath": "/certs/deep", "name": "deep", "subPath": "sub"},
         {"mountPath": "/secret", "name": "secret"},
     ]
-    made["spec"]["volumes"] += [
+    manifest["spec"]["volumes"] += [
         {"name": "certs", "hostPath": {"path": "/srv"}},
         {"name": "deep", "hostPath": {"path": "/deep"}},
         {"name": "secret", "secret": {"secretName": "s"}},
     ]
-    assert static_pod.host_path(made, "kube-apiserver", path) == found
+    assert static_pod.host_path(manifest, "kube-apiserver", path) == found
 
 
 @pytest.mark.parametrize(
@@ -114,15 +114,15 @@ def test_where_the_node_has_a_file_of_the_container(path: str, found: str | None
         ),
     ],
 )
-def test_where_readiness_is_asked(container: dict[str, Any], probe: Probe) -> None:
-    made = {"spec": {"containers": [{"name": "kube-apiserver", **container}]}}
-    assert static_pod.probe(made, "kube-apiserver") == probe
+def test_readiness_probe_is_derived_from_container(container: dict[str, Any], probe: Probe) -> None:
+    manifest = {"spec": {"containers": [{"name": "kube-apiserver", **container}]}}
+    assert static_pod.probe(manifest, "kube-apiserver") == probe
 
 
-def test_the_containers_that_are_there_are_told() -> None:
+def test_missing_container_error_lists_existing_ones() -> None:
     with pytest.raises(ManifestError, match=re.escape("no container other, but kube-apiserver")):
         static_pod.container(pod(OLD_FLAGS), "other")
 
 
-def test_yaml_of_other_writers_is_read() -> None:
+def test_standard_yaml_is_parsed() -> None:
     assert static_pod.read(yaml.safe_dump(pod(OLD_FLAGS)).encode()) == pod(OLD_FLAGS)

@@ -1,4 +1,4 @@
-"""What the operator tells the program on a node, and what it hears from it."""
+"""Tests for the plan and result that the operator and the node agent exchange."""
 
 import json
 
@@ -10,16 +10,16 @@ from etcd_operator.core.apiserver.task import BOUND_BY, LONGEST_RESULT, ORIGINAL
 from support.node import NEW_FLAGS, OLD_FLAGS, plan
 
 
-def test_a_plan_is_read_as_it_was_written() -> None:
-    told = plan(
+def test_plan_round_trips() -> None:
+    task = plan(
         ours=("https://a:2379",),
         cluster_id="c",
         accept_different_data=True,
         check=False,
         annotations={"a": "b", "c": None},
     )
-    assert Plan.parse(told.to_json()) == told
-    assert json.loads(told.to_json()) == {
+    assert Plan.parse(task.to_json()) == task
+    assert json.loads(task.to_json()) == {
         "container": "kube-apiserver",
         "flags": NEW_FLAGS,
         "annotations": {"a": "b", "c": None},
@@ -33,12 +33,12 @@ def test_a_plan_is_read_as_it_was_written() -> None:
     }
 
 
-def test_what_is_not_told_is_careful() -> None:
-    told = Plan.parse('{"flags": {"etcd-servers": "http://a:2379"}, "before": {}}')
-    assert told.check
-    assert not told.accept_different_data
-    assert not told.cluster_id
-    assert told.patience == 180
+def test_plan_defaults_are_safe() -> None:
+    task = Plan.parse('{"flags": {"etcd-servers": "http://a:2379"}, "before": {}}')
+    assert task.check
+    assert not task.accept_different_data
+    assert not task.cluster_id
+    assert task.patience == 180
 
 
 @pytest.mark.parametrize(
@@ -52,7 +52,7 @@ def test_what_is_not_told_is_careful() -> None:
         ('{"flags": {}, "before": {}, "newer": 1}', "newer"),
     ],
 )
-def test_a_plan_that_is_none_is_told(text: str, problem: str) -> None:
+def test_invalid_plan_is_rejected(text: str, problem: str) -> None:
     with pytest.raises(PlanInvalidError, match=problem):
         Plan.parse(text)
 
@@ -74,9 +74,9 @@ def test_only_a_result_without_a_reason_is_a_success() -> None:
     assert not Result(result="Unchanged", reason="NotReady").succeeded
 
 
-def test_a_digest_is_of_what_the_node_is_to_have() -> None:
-    told, files = plan(annotations={ORIGINAL: "{}", BOUND_BY: "ns/name"}), {"ca.crt": b"a"}
+def test_digest_covers_only_desired_node_state() -> None:
+    task, files = plan(annotations={ORIGINAL: "{}", BOUND_BY: "ns/name"}), {"ca.crt": b"a"}
     same = plan(annotations={ORIGINAL: "null", BOUND_BY: "ns/name"}, before={}, ours=("x",), patience=1)
-    assert same.digest(files) == told.digest(files)
-    others = (told.digest({"ca.crt": b"b"}), plan(annotations={}).digest(files), plan(flags={}).digest(files))
-    assert len({told.digest(files), *others}) == 4
+    assert same.digest(files) == task.digest(files)
+    others = (task.digest({"ca.crt": b"b"}), plan(annotations={}).digest(files), plan(flags={}).digest(files))
+    assert len({task.digest(files), *others}) == 4

@@ -1,4 +1,4 @@
-"""Which EtcdBackups can be restored; who names one, an EtcdRestore or an EtcdCluster, is told the same."""
+"""Tests for the restorability check that EtcdRestore and EtcdCluster share."""
 
 import asyncio
 from types import SimpleNamespace
@@ -32,10 +32,10 @@ def manifest(**status: Any) -> Manifest:
 
 
 @pytest.mark.parametrize("verified", ["None", "Checksum", "Restore"])
-def test_every_complete_backup_can_be_restored_as_it_is_read_back_then_at_the_latest(verified: str) -> None:
-    found = source_of(EtcdBackup.model_validate(manifest(**COMPLETE, verified=verified)))
-    assert isinstance(found, RestoreSource)
-    assert (found.revision, found.keys, found.sha256, found.etcd_version) == (7, 3, "ab", "3.7.3")
+def test_complete_backup_is_restorable_at_any_verification_level(verified: str) -> None:
+    result = source_of(EtcdBackup.model_validate(manifest(**COMPLETE, verified=verified)))
+    assert isinstance(result, RestoreSource)
+    assert (result.revision, result.keys, result.sha256, result.etcd_version) == (7, 3, "ab", "3.7.3")
 
 
 @pytest.mark.parametrize(
@@ -46,21 +46,21 @@ def test_every_complete_backup_can_be_restored_as_it_is_read_back_then_at_the_la
         ({"state": "Failed", "conditions": [FAILED]}, "BackupFailed", False),
     ],
 )
-def test_others_are_told_with_what_becomes_of_them(status: dict[str, Any], reason: str, waits: bool) -> None:
-    found = source_of(EtcdBackup.model_validate(manifest(**status)))
-    assert isinstance(found, Obstacle)
-    assert (found.reason, found.waits) == (reason, waits)
+def test_incomplete_backup_is_not_restorable(status: dict[str, Any], reason: str, waits: bool) -> None:
+    result = source_of(EtcdBackup.model_validate(manifest(**status)))
+    assert isinstance(result, Obstacle)
+    assert (result.reason, result.waits) == (reason, waits)
 
 
 @pytest.mark.parametrize("status", [None, {"state": "Failed", "conditions": [FAILED]}, COMPLETE])
-def test_an_etcd_that_begins_with_a_backup_is_judged_by_the_same_words(status: dict[str, Any] | None) -> None:
+def test_bootstrap_uses_same_restorability_check(status: dict[str, Any] | None) -> None:
     api = Api()
-    judged: RestoreSource | Obstacle = not_there("EtcdBackup", "old")
+    expected: RestoreSource | Obstacle = not_there("EtcdBackup", "old")
     if status is not None:
-        judged = source_of(EtcdBackup.model_validate(api.put(manifest(**status))))
+        expected = source_of(EtcdBackup.model_validate(api.put(manifest(**status))))
     observer = RestoreObserver(cast(Kube, api), cast(EtcdClient, SimpleNamespace()))
-    found = asyncio.run(observer.backup(etcd_cluster(bootstrap={"from": {"backupRef": {"name": "old"}}})))
-    if isinstance(judged, Obstacle):
-        assert found == (None, judged)
+    result = asyncio.run(observer.backup(etcd_cluster(bootstrap={"from": {"backupRef": {"name": "old"}}})))
+    if isinstance(expected, Obstacle):
+        assert result == (None, expected)
     else:
-        assert found == (request_for(judged, request="bootstrap"), None)
+        assert result == (request_for(expected, request="bootstrap"), None)

@@ -1,4 +1,4 @@
-"""The configuration file of one member: what every version must and must not find in it."""
+"""Tests for a member's configuration file in each supported etcd version."""
 
 from typing import Any
 
@@ -36,8 +36,8 @@ def settings(version: str = "3.7.3", **given: Any) -> dict[str, Any]:
 
 
 @pytest.mark.parametrize("version", VERSIONS)
-def test_every_key_is_one_that_this_version_knows(version: str) -> None:
-    """etcd ignores unknown keys silently, so one that is wrong here would only be missed when it is needed."""
+def test_all_keys_are_known_to_etcd_version(version: str) -> None:
+    """etcd silently ignores unknown keys, so a wrong key would go unnoticed until the setting is needed."""
     full = Options(
         quota_bytes=2**31,
         heartbeat_ms=100,
@@ -51,34 +51,34 @@ def test_every_key_is_one_that_this_version_knows(version: str) -> None:
 
 
 @pytest.mark.parametrize("version", VERSIONS)
-def test_the_fuse_lists_only_the_member_itself(version: str) -> None:
-    fuse = settings(version, initial_cluster={"a-0": URLS["a-0"]}, state="existing")
-    assert fuse["initial-cluster"] == f"a-0={URLS['a-0']}"
-    assert fuse["initial-cluster-state"] == "existing"
+def test_bootstrap_guard_lists_only_own_member(version: str) -> None:
+    guard = settings(version, initial_cluster={"a-0": URLS["a-0"]}, state="existing")
+    assert guard["initial-cluster"] == f"a-0={URLS['a-0']}"
+    assert guard["initial-cluster-state"] == "existing"
     assert text(version, initial_cluster={"a-0": URLS["a-0"]}, state="existing").startswith("# Only this member")
     assert not text(version).startswith("#")
 
 
 @pytest.mark.parametrize("version", VERSIONS)
-def test_bootstrap_lists_all_and_is_the_same_whatever_the_order(version: str) -> None:
+def test_initial_cluster_lists_all_members_in_stable_order(version: str) -> None:
     assert settings(version)["initial-cluster"] == ",".join(f"{name}={url}" for name, url in URLS.items())
     assert text(version, initial_cluster=dict(reversed(URLS.items()))) == text(version)
 
 
-def test_the_data_directory_is_the_incarnations() -> None:
+def test_data_directory_is_configurable() -> None:
     assert settings(data_dir="/var/lib/etcd/i7")["data-dir"] == "/var/lib/etcd/i7"
 
 
 @pytest.mark.parametrize("version", VERSIONS)
-def test_ports_are_split(version: str) -> None:
-    found = settings(version)
-    assert found["listen-client-urls"] == "https://0.0.0.0:2379"
-    assert found["listen-client-http-urls"] == "https://0.0.0.0:2382"
-    assert found["listen-peer-urls"] == "https://0.0.0.0:2380"
-    assert found["listen-metrics-urls"] == "http://0.0.0.0:2381"
+def test_listeners_use_separate_ports(version: str) -> None:
+    config = settings(version)
+    assert config["listen-client-urls"] == "https://0.0.0.0:2379"
+    assert config["listen-client-http-urls"] == "https://0.0.0.0:2382"
+    assert config["listen-peer-urls"] == "https://0.0.0.0:2380"
+    assert config["listen-metrics-urls"] == "http://0.0.0.0:2381"
 
 
-def test_what_differs_by_version() -> None:
+def test_version_specific_settings_are_applied() -> None:
     old, middle, new = (settings(version) for version in VERSIONS)
     assert "max-learners" not in old
     assert middle["max-learners"] == new["max-learners"] == MAX_LEARNERS
@@ -87,7 +87,7 @@ def test_what_differs_by_version() -> None:
     assert old["experimental-compact-hash-check-enabled"] is True
     assert old["experimental-watch-progress-notify-interval"] == 5_000_000_000
     assert new["feature-gates"] == middle["feature-gates"] == "CompactHashCheck=true"
-    assert not any(key.startswith("experimental") for found in (middle, new) for key in found)
+    assert not any(key.startswith("experimental") for config in (middle, new) for key in config)
 
 
 @pytest.mark.parametrize("version", VERSIONS)
@@ -100,7 +100,7 @@ def test_tls_can_be_off_on_either_side(version: str) -> None:
     assert settings(version)["peer-transport-security"]["client-cert-auth"] is True
 
 
-def test_the_users_options_are_in_etcds_units() -> None:
+def test_options_use_etcd_units() -> None:
     wanted = Options(
         quota_bytes=8 * 2**30,
         heartbeat_ms=250,
@@ -109,35 +109,35 @@ def test_the_users_options_are_in_etcds_units() -> None:
         auto_compaction_mode="revision",
         auto_compaction_retention="1000",
     )
-    found = settings(options=wanted)
-    assert found["quota-backend-bytes"] == 8 * 2**30
-    assert (found["heartbeat-interval"], found["election-timeout"]) == (250, 2500)
-    assert found["snapshot-count"] == 5000
-    assert (found["auto-compaction-mode"], found["auto-compaction-retention"]) == ("revision", "1000")
+    config = settings(options=wanted)
+    assert config["quota-backend-bytes"] == 8 * 2**30
+    assert (config["heartbeat-interval"], config["election-timeout"]) == (250, 2500)
+    assert config["snapshot-count"] == 5000
+    assert (config["auto-compaction-mode"], config["auto-compaction-retention"]) == ("revision", "1000")
     assert "quota-backend-bytes" not in settings()
 
 
-def test_extra_goes_before_our_defaults_and_gates_are_merged() -> None:
+def test_extra_options_override_defaults_and_merge_feature_gates() -> None:
     extra = {
         "watch-progress-notify-interval": "1s",
         "feature-gates": "InitialCorruptCheck=true,CompactHashCheck=false",
         "log-level": "debug",
     }
     assert check_extra("3.7.3", extra) == []
-    found = settings(options=Options(extra=extra))
-    assert found["watch-progress-notify-interval"] == 1_000_000_000
-    assert found["feature-gates"] == "CompactHashCheck=false,InitialCorruptCheck=true"
-    assert found["log-level"] == "debug"
+    config = settings(options=Options(extra=extra))
+    assert config["watch-progress-notify-interval"] == 1_000_000_000
+    assert config["feature-gates"] == "CompactHashCheck=false,InitialCorruptCheck=true"
+    assert config["log-level"] == "debug"
 
 
 @pytest.mark.parametrize("name", ["1e3", "0x1f", "on", "null", "2026-11-21"])
 def test_strings_stay_strings(name: str) -> None:
-    found = settings(name=name, initial_cluster={name: URLS["a-0"]}, token=name)
-    assert (found["name"], found["initial-cluster-token"]) == (name, name)
+    config = settings(name=name, initial_cluster={name: URLS["a-0"]}, token=name)
+    assert (config["name"], config["initial-cluster-token"]) == (name, name)
 
 
 @pytest.mark.parametrize("version", VERSIONS)
-def test_the_file_that_makes_a_member_the_only_one_lets_nobody_in(version: str) -> None:
+def test_recovery_config_listens_on_loopback_except_for_metrics(version: str) -> None:
     made = recovery_file(
         name="a-0",
         data_dir="/var/lib/etcd/i1",

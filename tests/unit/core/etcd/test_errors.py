@@ -1,4 +1,4 @@
-"""What the outcomes of calls to etcd mean; the texts are those that grpcio 1.85 and etcd 3.7 were seen to give."""
+"""Tests for classifying etcd errors. The messages were observed with grpcio 1.85 and etcd 3.7."""
 
 import pytest
 
@@ -93,7 +93,7 @@ CONNECTING = "failed to connect to all addresses; last error: "
         ("INTERNAL", "", "other", "the call failed (INTERNAL)"),
     ],
 )
-def test_outcomes(code: str, detail: str, kind: Kind, words: str) -> None:
+def test_grpc_error_is_classified(code: str, detail: str, kind: Kind, words: str) -> None:
     error = error_from(code, detail)
     assert error.kind == kind
     assert error.message.startswith(words)
@@ -114,7 +114,7 @@ def test_outcomes(code: str, detail: str, kind: Kind, words: str) -> None:
         ("not_found", "", True, False),
     ],
 )
-def test_what_may_have_happened_all_the_same(kind: Kind, detail: str, answered: bool, uncertain: bool) -> None:
-    """A command whose outcome is unknown must be looked up before it is repeated or counted as failed."""
+def test_error_indicates_whether_outcome_is_uncertain(kind: Kind, detail: str, answered: bool, uncertain: bool) -> None:
+    """The caller must check an uncertain outcome before it retries the command or treats it as failed."""
     error = EtcdError(kind, "words", detail=detail)
     assert (error.answered, error.uncertain) == (answered, uncertain)

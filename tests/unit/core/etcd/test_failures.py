@@ -1,4 +1,4 @@
-"""etcd's last words, as it really wrote them (stack traces shortened), and what they are taken for."""
+"""Tests for classifying etcd termination messages. The samples are real, with shortened stack traces."""
 
 import pytest
 
@@ -13,7 +13,7 @@ go.uber.org/zap/zapcore.CheckWriteAction.OnWrite(0x2?, 0x780d45?, {0x0?, 0x0?, 0
 main.main()
 \tetcd/main.go:11 +0x28
 """
-#: What a healthy member writes every now and then.
+#: Lines that a healthy member logs occasionally.
 DAILY = (
     '{"level":"warn","ts":"2026-11-21T11:39:13.406650Z","caller":"embed/config_logging.go:194","msg":"rejected '
     'connection on peer endpoint","remote-addr":"10.0.0.1:60266","server-name":"","error":"tls: bad certificate"}\n'
@@ -92,23 +92,23 @@ def fatal(error: str) -> str:
         ("panic: runtime error: index out of range\n" + GOROUTINE, "unknown", "etcd ended: runtime error: index out"),
     ],
 )
-def test_last_words(log: str, kind: Kind, words: str) -> None:
+def test_termination_message_is_classified(log: str, kind: Kind, words: str) -> None:
     failure = judge(DAILY + log, 1)
     assert failure.kind == kind
     assert words in failure.sentence
 
 
-def test_a_line_whose_beginning_was_cut_still_counts() -> None:
+def test_line_with_truncated_start_is_classified() -> None:
     whole = fatal("tls: private key does not match public key")
     assert judge(whole[90:], 1).kind == "tls"
 
 
 @pytest.mark.parametrize(("code", "kind"), [(0, "stopped"), (137, "killed"), (143, "stopped")])
-def test_daily_warnings_are_no_reason(code: int, kind: Kind) -> None:
+def test_routine_warnings_are_ignored(code: int, kind: Kind) -> None:
     assert judge(DAILY, code).kind == kind
 
 
-def test_what_says_nothing_is_unknown() -> None:
+def test_log_without_cause_is_unknown() -> None:
     assert judge("", None).sentence == "etcd ended and left no message"
     assert judge(DAILY, 255).sentence == "etcd ended with exit code 255 and left no message", "a node lost power"
     assert (

@@ -1,4 +1,4 @@
-"""What is wrong with `spec.options.extra`, version by version."""
+"""Tests for validating `spec.options.extra` against each etcd version."""
 
 from typing import Any
 from unittest import mock
@@ -34,11 +34,11 @@ def test_good_settings_pass(version: str) -> None:
 
 @pytest.mark.parametrize("version", VERSIONS)
 @pytest.mark.parametrize("key", OWNED_OPTIONS)
-def test_the_operators_business_is_refused(version: str, key: str) -> None:
+def test_operator_managed_option_is_rejected(version: str, key: str) -> None:
     assert problem(version, key, "x") == f"spec.options.extra.{key} is the operator's business: {OWNED_OPTIONS[key]}"
 
 
-def test_of_many_problems_only_the_first_are_looked_for(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_validation_stops_after_five_problems(monkeypatch: pytest.MonkeyPatch) -> None:
     search = mock.Mock(return_value=[])
     monkeypatch.setattr("difflib.get_close_matches", search)
     assert len(check_extra("3.7.3", {f"unknown-{number:03}": 1 for number in range(500)})) == 5
@@ -79,11 +79,11 @@ def test_unknown_keys_get_a_suggestion() -> None:
         ("3.7.3", "enable-v2", True, "etcd 3.7 has no such setting; etcd 3.5 had it"),
     ],
 )
-def test_renamed_keys_are_told_by_their_name_in_that_version(version: str, key: str, value: Any, hint: str) -> None:
+def test_renamed_key_suggests_name_for_version(version: str, key: str, value: Any, hint: str) -> None:
     assert hint in problem(version, key, value)
 
 
-def test_every_experimental_key_of_35_has_a_name_in_37_or_is_gone_for_good() -> None:
+def test_experimental_35_keys_have_37_successors_except_v2v3() -> None:
     old = [key for key in options._keys("3.5") if key.startswith("experimental-")]
     gone = [key for key in old if not options._successor("3.7", key) and key not in OWNED_OPTIONS]
     assert gone == ["experimental-enable-v2v3"]
@@ -103,7 +103,7 @@ def test_every_experimental_key_of_35_has_a_name_in_37_or_is_gone_for_good() -> 
         ("socket-options", [], "an object"),
     ],
 )
-def test_wrong_types_are_told(key: str, value: Any, wanted: str) -> None:
+def test_wrong_type_is_rejected(key: str, value: Any, wanted: str) -> None:
     assert problem("3.7.3", key, value) == f"spec.options.extra.{key} must be {wanted}"
 
 
@@ -122,7 +122,7 @@ def test_nested_keys_are_checked() -> None:
     )
 
 
-def test_an_unsupported_version_is_told() -> None:
+def test_unsupported_version_is_rejected() -> None:
     assert check_extra("3.4.1", {"max-txn-ops": 1}) == ["etcd 3.4.1 is not supported; supported are 3.5, 3.6, 3.7"]
 
 

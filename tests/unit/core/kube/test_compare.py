@@ -1,4 +1,4 @@
-"""When an object in the API server already says what is wanted, and when it does not."""
+"""Tests for comparing desired objects with live objects."""
 
 from typing import Any
 
@@ -39,7 +39,7 @@ def config_map(**metadata: Any) -> dict[str, Any]:
         pytest.param({"command": ["a", "b"]}, {"command": ["a", "b"]}, id="other lists are compared as they are"),
     ],
 )
-def test_it_is_satisfied(desired: dict[str, Any], found: dict[str, Any]) -> None:
+def test_matching_object_is_satisfied(desired: dict[str, Any], found: dict[str, Any]) -> None:
     assert is_satisfied(desired, found)
 
 
@@ -65,31 +65,31 @@ def test_it_is_satisfied(desired: dict[str, Any], found: dict[str, Any]) -> None
         pytest.param({"command": ["a"]}, {"command": "a"}, id="no list"),
     ],
 )
-def test_it_is_not_satisfied(desired: dict[str, Any], found: dict[str, Any] | None) -> None:
+def test_differing_object_is_not_satisfied(desired: dict[str, Any], found: dict[str, Any] | None) -> None:
     assert not is_satisfied(desired, found)
 
 
-def test_a_sealed_object_is_satisfied_by_itself() -> None:
+def test_hashed_object_satisfies_itself() -> None:
     assert is_satisfied(with_hash(config_map()), with_hash(config_map()))
 
 
-def test_a_field_that_is_no_longer_wanted_shows_in_the_digest() -> None:
+def test_removed_field_changes_hash() -> None:
     before = with_hash({**config_map(), "data": {"k": "v", "old": "x"}})
     after = with_hash(config_map())
     assert not is_satisfied(after, before)
 
 
-def test_the_digest_does_not_hang_on_the_order_of_keys() -> None:
+def test_digest_ignores_key_order() -> None:
     assert digest({"a": 1, "b": {"c": 1, "d": 2}}) == digest({"b": {"d": 2, "c": 1}, "a": 1})
 
 
-def test_sealing_keeps_the_annotations_and_changes_no_input() -> None:
+def test_with_hash_keeps_annotations_and_does_not_mutate_input() -> None:
     manifest = config_map(annotations={"mine": "1"})
     assert with_hash(manifest)["metadata"]["annotations"]["mine"] == "1"
     assert manifest == config_map(annotations={"mine": "1"})
 
 
-def test_what_an_apply_would_change_is_named_without_its_value() -> None:
+def test_differences_lists_paths_without_values() -> None:
     wanted = with_hash(config_map(annotations={"mine": "1"}))
     changed = {**wanted, "data": {"k": "secret"}, "metadata": {**wanted["metadata"], "annotations": {"other": "2"}}}
     assert differences(wanted, changed) == ("metadata.annotations.mine", "data.k")

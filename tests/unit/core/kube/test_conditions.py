@@ -1,4 +1,4 @@
-"""Statuses: times that are carried over, and no write without a change."""
+"""Tests for condition transition times and status change detection."""
 
 from datetime import UTC, datetime
 
@@ -17,19 +17,19 @@ def stood(status: str = "True") -> Condition:
     return condition
 
 
-def test_a_condition_keeps_its_time_while_its_status_stands() -> None:
+def test_unchanged_status_keeps_transition_time() -> None:
     (condition,) = conditions([told(message="other words")], [stood()], generation=2, at=NOW)
     assert condition.last_transition_time == BEFORE
     assert condition.message == "other words"
     assert condition.observed_generation == 2
 
 
-def test_a_condition_that_turned_gets_the_time_of_now() -> None:
+def test_changed_status_updates_transition_time() -> None:
     (condition,) = conditions([told("False")], [stood()], generation=1, at=NOW)
     assert condition.last_transition_time == NOW
 
 
-def test_what_the_api_server_has_is_no_change_and_what_rides_along_is_none_either() -> None:
+def test_change_detection_ignores_excluded_fields() -> None:
     status = ApiServerBindingStatus(summary="Bound", target="manual", conditions=(stood(),))
     raw = {"status": as_json(status)}
     assert not has_changed(raw, status)
@@ -38,7 +38,7 @@ def test_what_the_api_server_has_is_no_change_and_what_rides_along_is_none_eithe
     assert not has_changed(raw, status.model_copy(update={"target": "other"}), riding=("target",))
 
 
-def test_a_status_is_written_to_the_very_object_that_was_judged() -> None:
+def test_status_manifest_targets_object_by_uid() -> None:
     metadata = {"name": "a", "namespace": "n", "uid": "u", "resourceVersion": "7", "managedFields": []}
     raw = {"apiVersion": "v", "kind": "K", "metadata": metadata}
     manifest = status_manifest(raw, as_json(ApiServerBindingStatus(summary="Bound")))
@@ -46,6 +46,6 @@ def test_a_status_is_written_to_the_very_object_that_was_judged() -> None:
     assert manifest["status"] == {"summary": "Bound"}
 
 
-def test_a_message_is_cut_to_what_the_api_server_takes() -> None:
+def test_message_is_truncated_to_api_limit() -> None:
     (condition,) = conditions([told(message="x" * 40000)], [], generation=1, at=NOW)
     assert len(condition.message) == 32768

@@ -1,4 +1,4 @@
-"""Names by which one part of the operator finds what another made."""
+"""Tests for derived object names and labels."""
 
 import pytest
 
@@ -11,7 +11,7 @@ def test_hosts_use_the_discovered_domain() -> None:
     assert NAMES.host("a-1-0") == "a-1-0.a-1-peers.ns.svc.corp.example"
 
 
-def test_the_clients_host_leaves_the_domain_to_the_search_list() -> None:
+def test_client_host_omits_cluster_domain() -> None:
     assert NAMES.client_host() == "a-1.ns.svc"
 
 
@@ -31,7 +31,7 @@ def test_claims_belong_to_members(claim: str, member: str | None) -> None:
     assert NAMES.member_of_claim(claim) == member
 
 
-def test_a_member_has_the_claim_that_leads_back_to_it() -> None:
+def test_claim_name_maps_back_to_member() -> None:
     assert NAMES.member_of_claim(NAMES.claim("a-1-3")) == "a-1-3"
 
 
@@ -39,14 +39,14 @@ def test_members_sort_by_number() -> None:
     assert NAMES.sorted(["a-1-10", "a-1-2", "stranger"]) == ("a-1-2", "a-1-10", "stranger")
 
 
-def test_all_objects_of_a_cluster_have_names_of_their_own() -> None:
+def test_object_names_are_distinct() -> None:
     secrets = [NAMES.peer_authority, NAMES.client_authority, NAMES.peer_certificate, NAMES.server_certificate]
     assert len({*secrets, NAMES.client_access}) == 5
     assert NAMES.peer_service != NAMES.client_service
 
 
-def test_the_selector_stays_as_it_is_forever() -> None:
-    """It is immutable in every StatefulSet that is out there."""
+def test_selector_labels_are_stable() -> None:
+    """The selector of an existing StatefulSet is immutable."""
     assert selector_labels("a") == {
         "app.kubernetes.io/name": "etcd",
         "app.kubernetes.io/instance": "a",

@@ -1,4 +1,4 @@
-"""The building half of the local cluster, as far as it needs no compiler and no network."""
+"""Tests of the local cluster's build package that need no compiler or network."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ def _own_cache(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("EXTERNAL_ETCD_CACHE", str(tmp_path / "cache"))
 
 
-def test_the_cache_folder_follows_the_environment(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+def test_cache_directory_follows_environment(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     assert cache.cache_dir() == tmp_path / "cache"
     monkeypatch.delenv("EXTERNAL_ETCD_CACHE")
     monkeypatch.setenv("XDG_CACHE_HOME", "/x")
@@ -29,7 +29,7 @@ def test_the_cache_folder_follows_the_environment(monkeypatch: pytest.MonkeyPatc
     assert cache.cache_dir() == Path.home() / ".cache/external-etcd-operator"
 
 
-def test_a_digest_tells_trees_apart(tmp_path: Path) -> None:
+def test_digest_covers_file_names_content_and_mode(tmp_path: Path) -> None:
     def tree(name: str, files: dict[str, str], *, executable: bool = False) -> str:
         for path, text in files.items():
             file = tmp_path / name / path
@@ -51,21 +51,21 @@ def test_a_digest_tells_trees_apart(tmp_path: Path) -> None:
     assert cache.digest("ab", "c") != cache.digest("a", "bc")
 
 
-def test_an_entry_is_built_once_and_stays() -> None:
-    built: list[Path] = []
+def test_cache_entry_is_built_once() -> None:
+    build_dirs: list[Path] = []
 
     def build(folder: Path) -> None:
-        built.append(folder)
+        build_dirs.append(folder)
         (folder / "file").write_text("content")
 
-    place = cache.entry("kind", "key", build)
-    assert cache.entry("kind", "key", build) == place
-    assert len(built) == 1
-    assert (place / "file").read_text() == "content"
-    assert built[0] != place, "built beside its place, so that a half-built one is never found"
+    entry = cache.entry("kind", "key", build)
+    assert cache.entry("kind", "key", build) == entry
+    assert len(build_dirs) == 1
+    assert (entry / "file").read_text() == "content"
+    assert build_dirs[0] != entry, "built beside its place, so that a half-built one is never found"
 
 
-def test_a_failed_build_leaves_nothing_and_is_tried_again() -> None:
+def test_failed_build_is_not_cached() -> None:
     def fail(folder: Path) -> None:
         (folder / "half").touch()
         raise BuildError("no")
@@ -73,18 +73,18 @@ def test_a_failed_build_leaves_nothing_and_is_tried_again() -> None:
     with pytest.raises(BuildError):
         cache.entry("kind", "key", fail)
     assert [path.name for path in (cache.cache_dir() / "lab/kind").iterdir()] == [".lock"]
-    place = cache.entry("kind", "key", lambda folder: None)
-    assert list(place.iterdir()) == []
+    entry = cache.entry("kind", "key", lambda folder: None)
+    assert list(entry.iterdir()) == []
 
 
-def test_what_a_killed_build_left_is_removed_by_the_next() -> None:
-    left = cache.cache_dir() / "lab/kind/.building-dead"
-    left.mkdir(parents=True)
+def test_next_build_cleans_up_after_killed_build() -> None:
+    stale_dir = cache.cache_dir() / "lab/kind/.building-dead"
+    stale_dir.mkdir(parents=True)
     cache.entry("kind", "key", lambda folder: None)
-    assert not left.exists()
+    assert not stale_dir.exists()
 
 
-def test_two_at_once_build_once() -> None:
+def test_concurrent_requests_build_once() -> None:
     started, may_end = threading.Event(), threading.Event()
     builds: list[str] = []
 
@@ -93,13 +93,13 @@ def test_two_at_once_build_once() -> None:
         started.set()
         assert may_end.wait(10)
 
-    def ask() -> None:
+    def request_entry() -> None:
         cache.entry("kind", "key", lambda folder: builds.append("second"))
 
     first = threading.Thread(target=cache.entry, args=("kind", "key", slow))
     first.start()
     assert started.wait(10)
-    second = threading.Thread(target=ask)
+    second = threading.Thread(target=request_entry)
     second.start()
     second.join(0.2)
     assert second.is_alive(), "it must wait for the build that is under way"
@@ -109,23 +109,23 @@ def test_two_at_once_build_once() -> None:
     assert builds == ["first"]
 
 
-def test_only_the_latest_entries_of_a_kind_are_kept(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_least_recently_used_entries_are_evicted(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(cache, "UNUSED_FOR", 1e12)
     for index, key in enumerate(("a", "b", "c")):
-        place = cache.entry("kind", key, lambda folder: None, keep=2)
-        os.utime(place, (1e9 + index, 1e9 + index))
-    kept = {path.name for path in (cache.cache_dir() / "lab/kind").iterdir() if path.is_dir()}
-    assert kept == {"b", "c"}
+        entry = cache.entry("kind", key, lambda folder: None, keep=2)
+        os.utime(entry, (1e9 + index, 1e9 + index))
+    cached_keys = {path.name for path in (cache.cache_dir() / "lab/kind").iterdir() if path.is_dir()}
+    assert cached_keys == {"b", "c"}
 
 
-def test_an_entry_that_nobody_used_for_long_goes_when_another_is_built() -> None:
+def test_build_evicts_expired_entries() -> None:
     old = cache.entry("kind", "old", lambda folder: None)
     os.utime(old, (1e9, 1e9))
     cache.entry("kind", "new", lambda folder: None)
     assert not old.exists()
 
 
-def test_a_failed_program_names_its_log_and_shows_the_end_of_it() -> None:
+def test_build_error_includes_log_path_and_tail() -> None:
     log = cache.log_file("program")
     with pytest.raises(BuildError, match=f"(?s){log}.*  the reason") as caught:
         cache.run(["sh", "-c", "seq 100; echo the reason; exit 3"], log=log)
@@ -134,7 +134,7 @@ def test_a_failed_program_names_its_log_and_shows_the_end_of_it() -> None:
     assert "50\n" in log.read_text()
 
 
-def test_each_line_of_a_program_is_told_as_it_comes() -> None:
+def test_output_lines_are_passed_to_callback() -> None:
     lines: list[str] = []
     cache.run(
         ["sh", "-c", "echo $WORD; echo two >&2"], log=cache.log_file("x"), env={"WORD": "one"}, on_line=lines.append
@@ -142,12 +142,12 @@ def test_each_line_of_a_program_is_told_as_it_comes() -> None:
     assert lines == ["one", "two"]
 
 
-def test_a_program_that_is_not_there_is_named() -> None:
+def test_missing_program_is_reported() -> None:
     with pytest.raises(BuildError, match="no-such-program is not installed"):
         cache.run(["no-such-program"], log=cache.log_file("x"))
 
 
-def test_without_apt_the_missing_packages_are_named(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+def test_missing_packages_are_reported_without_apt(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     monkeypatch.setenv("PATH", str(tmp_path))
     packages = {"there": str(tmp_path), "missing-one": "/no/such/file", "missing-two": "no-such-program"}
     with pytest.raises(BuildError, match="missing-one, missing-two"):
@@ -163,7 +163,7 @@ def test_go_versions_compare_as_numbers(text: str, version: tuple[int, ...]) -> 
 
 
 @pytest.mark.parametrize(("on_path", "installs"), [((1, 26, 8), False), ((1, 9), True), ((), True)])
-def test_go_is_installed_only_where_path_has_none_that_will_do(
+def test_go_is_installed_only_if_path_has_no_suitable_version(
     on_path: tuple[int, ...], installs: bool, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     (tmp_path / "go.mod").write_text("module x\n\ngo 1.26.6\n")
@@ -179,13 +179,13 @@ def test_go_is_installed_only_where_path_has_none_that_will_do(
     assert (toolchain.ensure_go(tmp_path, Progress()) != tmp_path / "go") == installs
 
 
-def test_the_go_that_is_installed_can_build_every_module() -> None:
+def test_fallback_go_version_satisfies_every_module() -> None:
     modules = [gobuild.SOURCE, *(gobuild.SOURCE / "extra" / name for name in versions.EXTRA_GO_MODULES)]
     for module in modules:
         assert toolchain.parse_version(toolchain.GO_BIN) >= toolchain.required_go(module), module
 
 
-def test_the_versions_table_and_the_go_modules_agree() -> None:
+def test_versions_match_go_modules() -> None:
     gobuild.check_versions(gobuild.SOURCE, versions.GO_MODULES)
     for name, modules in versions.EXTRA_GO_MODULES.items():
         gobuild.check_versions(gobuild.SOURCE / "extra" / name, modules)
@@ -194,17 +194,17 @@ def test_the_versions_table_and_the_go_modules_agree() -> None:
         gobuild.check_versions(gobuild.SOURCE / "extra" / "kube-apiserver", {"k8s.io/kubernetes": "1.37"})
 
 
-def test_every_etcd_version_has_a_way_to_be_built() -> None:
+def test_every_etcd_version_has_go_module() -> None:
     modules = {f"etcd-{version}" for version in versions.ETCD_VERSIONS}
     assert modules == {name for name in versions.EXTRA_GO_MODULES if name.startswith("etcd-")}
 
 
-def test_an_unknown_module_is_refused_with_the_known_ones() -> None:
+def test_unknown_module_error_lists_available_modules() -> None:
     with pytest.raises(BuildError, match=r"etcd-3\.5\.35.*etcd-3\.6\.16"):
         gobuild.extra_programs("etcd-2.0.0", Progress())
 
 
-def test_packages_that_go_compiles_are_counted_and_other_lines_are_not() -> None:
+def test_go_progress_counts_only_package_lines() -> None:
     step = Step("x")
     counter = gobuild._Counter(step, 3)
     for line in ("k8s.io/api/core/v1", "# k8s.io/api", "go: downloading a/b v1", "k8s.io/klog/v2"):
@@ -212,12 +212,12 @@ def test_packages_that_go_compiles_are_counted_and_other_lines_are_not() -> None
     assert (step.done, step.total) == (2, 3)
 
 
-def test_pip_settings_of_all_places_become_one() -> None:
-    listed = "global.index-url='https://a/'\n:env:.index-url='https://b/'\ninstall.timeout='9'\nlist.format='columns'\n"
-    assert operatorimage.merged_pip_settings(listed) == {"index-url": "https://b/", "timeout": "9"}
+def test_pip_settings_are_merged_by_precedence() -> None:
+    output = "global.index-url='https://a/'\n:env:.index-url='https://b/'\ninstall.timeout='9'\nlist.format='columns'\n"
+    assert operatorimage.merged_pip_settings(output) == {"index-url": "https://b/", "timeout": "9"}
 
 
-def test_everything_that_the_containerfile_copies_counts_as_a_change() -> None:
+def test_image_inputs_include_all_copied_files() -> None:
     text = (operatorimage.ROOT / "Containerfile").read_text()
     copied = {word for line in re.findall(r"^COPY (?!--from)(.*)$", text, re.MULTILINE) for word in line.split()[:-1]}
     assert copied

@@ -1,4 +1,4 @@
-"""docker-archives: what containerd will find in them, and that the same content gives the same bytes."""
+"""Tests of the content and reproducibility of docker-archives."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def program(folder: Path, text: str = "#!") -> Path:
     return path
 
 
-def test_a_layer_holds_files_links_and_folders_with_their_parents(tmp_path: Path) -> None:
+def test_layer_contains_entries_and_parent_directories(tmp_path: Path) -> None:
     layer: Layer = {
         "/usr/bin/tool": program(tmp_path),
         "/bin/sh": Link("tool"),
@@ -52,7 +52,7 @@ def test_a_layer_holds_files_links_and_folders_with_their_parents(tmp_path: Path
     assert {(entry.uid, entry.gid, entry.mtime) for entry in entries.values()} == {(0, 0, 0)}
 
 
-def test_the_configuration_says_what_the_runtime_needs(tmp_path: Path) -> None:
+def test_image_config_contains_runtime_settings(tmp_path: Path) -> None:
     layer: Layer = {"/a": b"1"}
     image = Image(
         names=("x:1", "y:2"), layers=(layer,), entrypoint=("/a",), command=("b",), user="1", workdir="/w", ports=(2379,)
@@ -62,27 +62,27 @@ def test_the_configuration_says_what_the_runtime_needs(tmp_path: Path) -> None:
     with tarfile.open(tmp_path / "a.tar") as tar:
         raw = content(tar, entry["Config"]).read()
         layer_digest = hashlib.sha256(content(tar, entry["Layers"][0]).read()).hexdigest()
-    told = json.loads(raw)
+    document = json.loads(raw)
     assert entry["RepoTags"] == ["x:1", "y:2"]
     assert entry["Config"] == hashlib.sha256(raw).hexdigest() + ".json"
-    assert told["rootfs"]["diff_ids"] == [f"sha256:{layer_digest}"]
-    assert all(step["created"] for step in told["history"]), "buildah caches nothing on an image without dates"
-    config = told["config"]
+    assert document["rootfs"]["diff_ids"] == [f"sha256:{layer_digest}"]
+    assert all(step["created"] for step in document["history"]), "buildah caches nothing on an image without dates"
+    config = document["config"]
     assert (config["Entrypoint"], config["Cmd"], config["User"], config["WorkingDir"]) == (["/a"], ["b"], "1", "/w")
     assert config["ExposedPorts"] == {"2379/tcp": {}}
 
 
-def test_images_share_a_layer_that_is_stored_once(tmp_path: Path) -> None:
+def test_shared_layer_is_stored_once(tmp_path: Path) -> None:
     shared: Layer = {"/big": b"x" * 100_000}
     images = [Image(names=(f"i:{n}",), layers=(shared, {"/own": str(n).encode()})) for n in range(3)]
     write_archive(tmp_path / "a.tar", images)
-    told = manifest(tmp_path / "a.tar")
-    assert len({image["Layers"][0] for image in told}) == 1
-    assert len({image["Layers"][1] for image in told}) == 3
+    entries = manifest(tmp_path / "a.tar")
+    assert len({image["Layers"][0] for image in entries}) == 1
+    assert len({image["Layers"][1] for image in entries}) == 3
     assert (tmp_path / "a.tar").stat().st_size < 200_000
 
 
-def test_the_same_content_gives_the_same_bytes_on_another_day(tmp_path: Path) -> None:
+def test_archive_is_reproducible(tmp_path: Path) -> None:
     for name, time in (("a", 1e9), ("b", 2e9)):
         file = program(tmp_path)
         os.utime(file, (time, time))
@@ -91,11 +91,11 @@ def test_the_same_content_gives_the_same_bytes_on_another_day(tmp_path: Path) ->
     assert (tmp_path / "a.tar").read_bytes() == (tmp_path / "b.tar").read_bytes()
 
 
-def test_a_tar_is_taken_as_the_layer_it_is(tmp_path: Path) -> None:
-    ready = tmp_path / "ready.tar"
-    with tarfile.open(ready, "w") as tar:
+def test_prebuilt_layer_is_used_unchanged(tmp_path: Path) -> None:
+    layer_tar = tmp_path / "ready.tar"
+    with tarfile.open(layer_tar, "w") as tar:
         tar.add(program(tmp_path), "bin/x")
-    write_archive(tmp_path / "a.tar", [Image(names=("x:1",), layers=(ready,))])
+    write_archive(tmp_path / "a.tar", [Image(names=("x:1",), layers=(layer_tar,))])
     [image] = manifest(tmp_path / "a.tar")
-    assert image["Layers"] == [hashlib.sha256(ready.read_bytes()).hexdigest() + ".tar"]
+    assert image["Layers"] == [hashlib.sha256(layer_tar.read_bytes()).hexdigest() + ".tar"]
     assert sorted(path.name for path in tmp_path.iterdir()) == ["a.tar", "program", "ready.tar"]

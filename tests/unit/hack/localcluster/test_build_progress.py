@@ -1,4 +1,4 @@
-"""What a person reads while something is built."""
+"""Tests of progress reporting in logs and terminals."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from localcluster.progress import Progress, Step, duration
 
 
 class Lines(io.StringIO):
-    """A log that tells when it has got `wanted` lines."""
+    """A stream that sets an event once it has received `wanted` lines."""
 
     def __init__(self, wanted: int) -> None:
         super().__init__()
@@ -37,7 +37,7 @@ def without_times(text: str) -> list[str]:
     return [line[9:] for line in text.splitlines()]
 
 
-def test_a_short_step_in_a_log_is_one_line() -> None:
+def test_short_step_logs_one_line() -> None:
     log = io.StringIO()
     out = Progress(stream=log)
     with out.step("Packing"):
@@ -46,7 +46,7 @@ def test_a_short_step_in_a_log_is_one_line() -> None:
     assert without_times(log.getvalue()) == ["Packing", "Ready"]
 
 
-def test_a_long_step_says_where_it_is_and_how_long_it_took(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_long_step_logs_progress_and_duration(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(progress, "PLAIN_INTERVAL", 0.01)
     monkeypatch.setattr(progress, "SHORT", 0.0)
     log = Lines(wanted=3)
@@ -62,14 +62,14 @@ def test_a_long_step_says_where_it_is_and_how_long_it_took(monkeypatch: pytest.M
     assert "\x1b" not in log.getvalue()
 
 
-def test_a_step_that_fails_says_so() -> None:
+def test_failed_step_is_logged() -> None:
     log = io.StringIO()
     with pytest.raises(RuntimeError), Progress(stream=log).step("Building"):
         raise RuntimeError
     assert without_times(log.getvalue())[-1].startswith("Building: failed after 0.")
 
 
-def test_a_terminal_keeps_a_line_for_each_step_that_is_done(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_terminal_shows_one_line_per_finished_step(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("TERM", "xterm")
     screen = Terminal()
     out = Progress(total=2, stream=screen)
@@ -77,19 +77,19 @@ def test_a_terminal_keeps_a_line_for_each_step_that_is_done(monkeypatch: pytest.
         step.at(1, 2)
     with pytest.raises(RuntimeError), out.step("Load"):
         raise RuntimeError
-    shown = re.sub(r"\x1b\[[0-9;?]*[a-zA-Z]", "", screen.getvalue())
-    assert "✓ 1/2 Build [all] 0." in shown
-    assert "✗ 2/2 Load 0." in shown
+    output = re.sub(r"\x1b\[[0-9;?]*[a-zA-Z]", "", screen.getvalue())
+    assert "✓ 1/2 Build [all] 0." in output
+    assert "✗ 2/2 Load 0." in output
 
 
 @pytest.mark.parametrize(
     ("estimate", "done", "total", "elapsed", "left"),
     [
-        (300, 0, None, 100, 200),  # nothing but the estimate to go by
-        (300, 0, None, 400, 1),  # late: any moment now
+        (300, 0, None, 100, 200),  # only the estimate is known
+        (300, 0, None, 400, 1),  # the estimate is exceeded
         (None, 0, None, 10, None),
         (None, 25, 100, 10, 30),  # a quarter took 10 s
-        (100, 50, 100, 100, 50.5),  # half way: as much by the pace seen (100 s) as by the estimate (1 s)
+        (100, 50, 100, 100, 50.5),  # halfway: the mean of 100 s (measured rate) and 1 s (estimate)
     ],
 )
 def test_time_left(estimate: float | None, done: int, total: int | None, elapsed: float, left: float | None) -> None:
@@ -99,7 +99,7 @@ def test_time_left(estimate: float | None, done: int, total: int | None, elapsed
     assert step.left(elapsed) == left
 
 
-def test_fraction_never_passes_one() -> None:
+def test_fraction_never_exceeds_one() -> None:
     step = Step("x", estimate=10, started=0.0)
     assert step.fraction(5) == 0.5
     assert step.fraction(500) == 0.99
@@ -111,5 +111,5 @@ def test_fraction_never_passes_one() -> None:
 @pytest.mark.parametrize(
     ("seconds", "text"), [(0.42, "0.4 s"), (9.96, "10 s"), (59.4, "59 s"), (59.6, "1 min 0 s"), (320, "5 min 20 s")]
 )
-def test_durations_read_naturally(seconds: float, text: str) -> None:
+def test_duration_format(seconds: float, text: str) -> None:
     assert duration(seconds) == text

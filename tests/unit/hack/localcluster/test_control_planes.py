@@ -1,4 +1,4 @@
-"""Local clusters with several control planes, or with an etcd outside: what is computed before the machine changes."""
+"""Tests of the configuration of local clusters with several control planes or an external etcd."""
 
 from __future__ import annotations
 
@@ -56,13 +56,13 @@ def record_of(name: str) -> dict[str, Any]:
 # State
 
 
-def test_control_planes_and_the_etcd_are_remembered() -> None:
-    made = state.allocate("dev", 4, control_planes=3, etcd_servers=SERVERS)
-    assert made == state.find("dev") == state.allocate("dev", None)
-    assert (made.nodes, made.control_planes, made.etcd_servers) == (4, 3, SERVERS)
+def test_control_planes_and_etcd_servers_are_persisted() -> None:
+    record = state.allocate("dev", 4, control_planes=3, etcd_servers=SERVERS)
+    assert record == state.find("dev") == state.allocate("dev", None)
+    assert (record.nodes, record.control_planes, record.etcd_servers) == (4, 3, SERVERS)
 
 
-def test_without_a_number_of_nodes_all_are_control_planes() -> None:
+def test_node_count_defaults_to_control_plane_count() -> None:
     assert state.allocate("dev", None, control_planes=3).nodes == 3
 
 
@@ -80,7 +80,7 @@ def test_unavailable_kubernetes_version_is_rejected(requested: str) -> None:
         state.resolve_kubernetes(requested)
 
 
-def test_a_record_from_a_later_checkout_is_read_as_far_as_it_is_understood() -> None:
+def test_unknown_record_fields_are_ignored() -> None:
     state.allocate("dev", 3)
     (state.clusters_dir() / "dev" / "cluster.json").write_text(json.dumps({**record_of("dev"), "colour": "red"}))
     assert state.find("dev") == ALONE
@@ -94,14 +94,14 @@ def test_a_record_from_a_later_checkout_is_read_as_far_as_it_is_understood() -> 
         ({"etcd_servers": SERVERS[:1]}, "has the etcd at https://198.18.240.11:32379, https://198.18.240.12:32379 and"),
     ],
 )
-def test_what_a_cluster_is_made_of_does_not_change(wanted: dict[str, Any], told: str) -> None:
+def test_control_planes_and_etcd_servers_are_immutable(wanted: dict[str, Any], told: str) -> None:
     state.allocate("dev", 6, control_planes=3, etcd_servers=SERVERS)
     with pytest.raises(ClusterError, match=re.escape(told)):
         state.allocate("dev", None, **wanted)
     assert state.allocate("dev", 7, control_planes=3, etcd_servers=SERVERS).nodes == 7
 
 
-def test_a_cluster_with_an_etcd_of_its_own_does_not_get_another() -> None:
+def test_stacked_cluster_cannot_switch_to_external_etcd() -> None:
     state.allocate("dev", 1)
     with pytest.raises(ClusterError, match="has an etcd of its own and cannot move to another one"):
         state.allocate("dev", None, etcd_servers=SERVERS)
@@ -115,7 +115,7 @@ def test_a_cluster_with_an_etcd_of_its_own_does_not_get_another() -> None:
         (2, 3, "3 control planes need as many nodes"),
     ],
 )
-def test_impossible_numbers_of_control_planes_are_refused_and_leave_nothing(
+def test_invalid_control_plane_count_is_rejected_without_side_effects(
     nodes: int | None, control_planes: int, told: str, cache: Path
 ) -> None:
     with pytest.raises(ClusterError, match=told):
@@ -123,39 +123,39 @@ def test_impossible_numbers_of_control_planes_are_refused_and_leave_nothing(
     assert not cache.exists()
 
 
-# The balancer
+# Load balancer
 
 
-def test_only_several_control_planes_have_a_balancer() -> None:
+def test_only_ha_cluster_has_balancer() -> None:
     assert balancer.of(ALONE) is None
     assert balancer.api_address(ALONE) == nodes_of(ALONE)[0].address
     assert balancer.api_address(HA) == "198.18.241.10"
 
 
-def test_the_balancer_has_an_address_that_no_node_has() -> None:
-    every = {addresses.node_address(0, number) for number in range(1, addresses.MAX_NODES + 1)}
-    assert addresses.balancer_address(0) not in every | {str(addresses.SWITCH), str(addresses.HOST)}
+def test_balancer_address_is_unique() -> None:
+    node_addresses = {addresses.node_address(0, number) for number in range(1, addresses.MAX_NODES + 1)}
+    assert addresses.balancer_address(0) not in node_addresses | {str(addresses.SWITCH), str(addresses.HOST)}
 
 
-def test_the_balancer_asks_every_control_plane_and_no_worker() -> None:
-    told = balancer.config(balancer.Balancer(cluster=HA))
-    servers = re.findall(r"^    server (\S+) (\S+)$", told, re.MULTILINE)
+def test_balancer_targets_only_control_planes() -> None:
+    config = balancer.config(balancer.Balancer(cluster=HA))
+    servers = re.findall(r"^    server (\S+) (\S+)$", config, re.MULTILINE)
     assert servers == [(f"ha-{number}", f"198.18.241.{10 + number}:6443") for number in (1, 2, 3)]
-    assert "bind 198.18.241.10:6443" in told
-    assert "option httpchk GET /readyz" in told
+    assert "bind 198.18.241.10:6443" in config
+    assert "option httpchk GET /readyz" in config
 
 
-def test_links_at_the_switch_have_names_that_linux_takes() -> None:
+def test_balancer_link_name_fits_linux_limit() -> None:
     last = ClusterState(name="z" * 30, number=addresses.MAX_CLUSTERS - 1, nodes=15, control_planes=7)
     assert len(balancer.Balancer(cluster=last).link) <= 15
 
 
-def test_a_balancer_that_never_ran_is_an_ailment() -> None:
+def test_stopped_balancer_is_reported() -> None:
     assert balancer.ailments(balancer.Balancer(cluster=HA), set()) == ["ha-balancer does not run"]
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")
-def test_a_process_counts_as_long_as_it_is_the_one_that_was_recorded(tmp_path: Path) -> None:
+def test_process_is_running_only_if_it_matches_record(tmp_path: Path) -> None:
     record = tmp_path / "process.json"
     assert processes.running(record, "it") is None
     sleeper = subprocess.Popen(["sleep", "60"])
@@ -181,37 +181,37 @@ def test_processes_are_found_by_their_root_folder(tmp_path: Path) -> None:
 # kubeadm
 
 
-def test_several_control_planes_are_reached_through_the_balancer_and_elect_leaders() -> None:
-    told = by_kind(kubeadm.init_config(nodes_of(HA)[0]))["ClusterConfiguration"]
-    assert told["controlPlaneEndpoint"] == "198.18.241.10:6443"
-    assert {"198.18.241.10", "198.18.241.11", "198.18.241.13"} <= set(told["apiServer"]["certSANs"])
+def test_ha_cluster_uses_balancer_and_leader_election() -> None:
+    config = by_kind(kubeadm.init_config(nodes_of(HA)[0]))["ClusterConfiguration"]
+    assert config["controlPlaneEndpoint"] == "198.18.241.10:6443"
+    assert {"198.18.241.10", "198.18.241.11", "198.18.241.13"} <= set(config["apiServer"]["certSANs"])
     for program in ("controllerManager", "scheduler"):
-        assert "leader-elect" not in {argument["name"] for argument in told[program]["extraArgs"]}
+        assert "leader-elect" not in {argument["name"] for argument in config[program]["extraArgs"]}
 
 
-def test_a_single_control_plane_is_told_what_it_always_was() -> None:
-    told = by_kind(kubeadm.init_config(nodes_of(ALONE)[0]))
-    assert "controlPlaneEndpoint" not in told["ClusterConfiguration"]
-    assert told["ClusterConfiguration"]["apiServer"]["certSANs"] == ["198.18.240.11", "localhost", "127.0.0.1"]
-    assert told["ClusterConfiguration"]["scheduler"]["extraArgs"] == [{"name": "leader-elect", "value": "false"}]
-    assert "certificateKey" not in told["InitConfiguration"]
+def test_single_control_plane_has_no_ha_settings() -> None:
+    config = by_kind(kubeadm.init_config(nodes_of(ALONE)[0]))
+    assert "controlPlaneEndpoint" not in config["ClusterConfiguration"]
+    assert config["ClusterConfiguration"]["apiServer"]["certSANs"] == ["198.18.240.11", "localhost", "127.0.0.1"]
+    assert config["ClusterConfiguration"]["scheduler"]["extraArgs"] == [{"name": "leader-elect", "value": "false"}]
+    assert "certificateKey" not in config["InitConfiguration"]
 
 
-def test_control_planes_join_as_such_with_an_address_of_their_own_and_workers_do_not() -> None:
-    invitation = kubeadm.Invitation(endpoint="198.18.241.10:6443", token="t", ca_hash="h", certificate_key="k")
-    told = [yaml.safe_load(kubeadm.join_config(node, invitation)) for node in nodes_of(HA)]
-    assert told[1]["controlPlane"] == {
+def test_only_control_planes_join_with_local_api_endpoint() -> None:
+    credentials = kubeadm.Invitation(endpoint="198.18.241.10:6443", token="t", ca_hash="h", certificate_key="k")
+    configs = [yaml.safe_load(kubeadm.join_config(node, credentials)) for node in nodes_of(HA)]
+    assert configs[1]["controlPlane"] == {
         "localAPIEndpoint": {"advertiseAddress": "198.18.241.12", "bindPort": 6443},
         "certificateKey": "k",
     }
-    assert told[1]["nodeRegistration"]["taints"] == []
-    assert "controlPlane" not in told[3]
-    assert {each["discovery"]["bootstrapToken"]["apiServerEndpoint"] for each in told} == {"198.18.241.10:6443"}
+    assert configs[1]["nodeRegistration"]["taints"] == []
+    assert "controlPlane" not in configs[3]
+    assert {config["discovery"]["bootstrapToken"]["apiServerEndpoint"] for config in configs} == {"198.18.241.10:6443"}
 
 
-def test_an_etcd_outside_takes_the_place_of_kubeadms_own() -> None:
-    told = by_kind(kubeadm.init_config(nodes_of(EXTERNAL)[0]))["ClusterConfiguration"]["etcd"]
-    assert told == {
+def test_external_etcd_replaces_stacked_etcd() -> None:
+    config = by_kind(kubeadm.init_config(nodes_of(EXTERNAL)[0]))["ClusterConfiguration"]["etcd"]
+    assert config == {
         "external": {
             "endpoints": list(SERVERS),
             "caFile": "/etc/kubernetes/pki/etcd/ca.crt",
@@ -221,7 +221,7 @@ def test_an_etcd_outside_takes_the_place_of_kubeadms_own() -> None:
     }
 
 
-def test_dns_and_storage_outlive_one_of_several_control_planes_and_do_not_depend_on_one_address() -> None:
+def test_ha_addons_tolerate_control_plane_failure() -> None:
     deployments = {
         document["metadata"]["name"]: document["spec"]
         for document in yaml.safe_load_all(addons(HA))
@@ -236,26 +236,26 @@ def test_dns_and_storage_outlive_one_of_several_control_planes_and_do_not_depend
     assert "replicas: 1" in addons(ALONE)
 
 
-# An etcd outside
+# External etcd
 
 
-def test_addresses_and_certificates_of_an_etcd_outside_are_read(certs: Path) -> None:
-    read = external_etcd.read(",".join(SERVERS), certs)
-    assert read == external_etcd.ExternalEtcd(
+def test_external_etcd_endpoints_and_certificates_are_read(certs: Path) -> None:
+    etcd = external_etcd.read(",".join(SERVERS), certs)
+    assert etcd == external_etcd.ExternalEtcd(
         servers=SERVERS, certificates={name: name.encode() for name in ("ca.crt", "tls.crt", "tls.key")}
     )
     assert external_etcd.read(None, None) is None
 
 
 @pytest.mark.parametrize("only", ["--etcd-servers=https://198.18.240.11:2379", "--etcd-certs=/tmp"])
-def test_addresses_without_certificates_and_the_other_way_round_are_refused(only: str, cache: Path) -> None:
-    refused = CliRunner().invoke(cli.app, ["up", "--name", "dev", only])
-    assert isinstance(refused.exception, ClusterError)
-    assert "both --etcd-servers and --etcd-certs" in str(refused.exception)
+def test_etcd_servers_and_certs_are_required_together(only: str, cache: Path) -> None:
+    result = CliRunner().invoke(cli.app, ["up", "--name", "dev", only])
+    assert isinstance(result.exception, ClusterError)
+    assert "both --etcd-servers and --etcd-certs" in str(result.exception)
     assert not cache.exists()
 
 
-def test_files_that_are_missing_are_named(certs: Path) -> None:
+def test_missing_certificate_file_is_reported(certs: Path) -> None:
     (certs / "tls.key").unlink()
     with pytest.raises(ClusterError, match=r"has no tls\.key; it has to hold ca\.crt, tls\.crt, tls\.key"):
         external_etcd.read(SERVERS[0], certs)
@@ -264,12 +264,12 @@ def test_files_that_are_missing_are_named(certs: Path) -> None:
 @pytest.mark.parametrize(
     "url", ["", "198.18.240.11:2379", "http://a:2379", "https://a", "https://a:x", "https://a:1/b", "https://a:1,"]
 )
-def test_what_is_no_address_of_an_etcd_is_refused(url: str, certs: Path) -> None:
+def test_invalid_etcd_url_is_rejected(url: str, certs: Path) -> None:
     with pytest.raises(ClusterError, match="is no address of an etcd"):
         external_etcd.read(url, certs)
 
 
-def test_certificates_stay_with_the_cluster_and_reach_its_control_plane(certs: Path) -> None:
+def test_saved_certificates_are_installed_on_control_plane(certs: Path) -> None:
     etcd = external_etcd.read(",".join(SERVERS), certs)
     assert etcd is not None
     for _ in range(2):
@@ -282,30 +282,30 @@ def test_certificates_stay_with_the_cluster_and_reach_its_control_plane(certs: P
     assert (node.kubernetes / "pki" / "etcd" / "ca.crt").read_text() == "ca.crt"
 
 
-def test_other_certificates_for_a_cluster_that_has_some_are_refused(certs: Path) -> None:
-    for content, refused in (("one", False), ("two", True)):
+def test_changed_certificates_are_rejected(certs: Path) -> None:
+    for content, expect_error in (("one", False), ("two", True)):
         (certs / "tls.crt").write_text(content)
         etcd = external_etcd.read(",".join(SERVERS), certs)
         assert etcd is not None
-        if refused:
+        if expect_error:
             with pytest.raises(ClusterError, match="has other certificates for its etcd"):
                 external_etcd.keep(etcd, EXTERNAL)
         else:
             external_etcd.keep(etcd, EXTERNAL)
 
 
-def test_certificates_that_were_lost_are_asked_for() -> None:
+def test_missing_saved_certificates_are_reported() -> None:
     with pytest.raises(ClusterError, match="say --etcd-servers and --etcd-certs once more"):
         external_etcd.give(nodes_of(EXTERNAL)[0])
 
 
-def test_a_cluster_with_an_etcd_of_its_own_is_given_no_certificates(cache: Path) -> None:
+def test_stacked_cluster_gets_no_external_certificates(cache: Path) -> None:
     external_etcd.give(nodes_of(HA)[0])
     assert not cache.exists()
 
 
 class Recorder:
-    """A kubectl that answers with one namespace and writes down what it is told to delete."""
+    """A fake kubectl that lists one namespace and records deletions."""
 
     def __init__(self, created: str) -> None:
         self.created = created
@@ -314,11 +314,11 @@ class Recorder:
     def get(self, *_words: str) -> list[dict[str, Any]]:
         return [{"metadata": {"name": "kube-system", "creationTimestamp": self.created}}]
 
-    def delete(self, kind: str, *which: str) -> None:
-        self.deleted.append(" ".join((kind, *which)))
+    def delete(self, kind: str, *args: str) -> None:
+        self.deleted.append(" ".join((kind, *args)))
 
 
-def test_only_what_an_earlier_cluster_left_in_the_etcd_is_removed() -> None:
+def test_only_objects_of_previous_cluster_are_deleted() -> None:
     nodes = nodes_of(ClusterState(name="ex", number=2, nodes=2, etcd_servers=SERVERS))
     nodes[0].folder.mkdir(parents=True)
     nodes[0].set_member()
@@ -327,8 +327,8 @@ def test_only_what_an_earlier_cluster_left_in_the_etcd_is_removed() -> None:
         external_etcd.end_former_life(cast(Kubectl, kubectl), nodes, NOON)
     assert fresh.deleted == []
     assert "configmaps -A --field-selector=metadata.name=kube-root-ca.crt" in used.deleted
-    assert [words for words in used.deleted if words.startswith("nodes")] == ["nodes ex-2"]
-    assert [words.split()[2] for words in used.deleted if words.startswith("pods")] == [
+    assert [args for args in used.deleted if args.startswith("nodes")] == ["nodes ex-2"]
+    assert [args.split()[2] for args in used.deleted if args.startswith("pods")] == [
         f"--field-selector=spec.nodeName={node.name}" for node in nodes
     ]
 
@@ -336,11 +336,11 @@ def test_only_what_an_earlier_cluster_left_in_the_etcd_is_removed() -> None:
 # The command line
 
 
-def test_what_is_asked_for_reaches_the_cluster(certs: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    asked: list[tuple[Any, ...]] = []
+def test_cli_passes_options_to_cluster_up(certs: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    calls: list[tuple[Any, ...]] = []
 
-    def up(name: str, nodes: int | None, _progress: object, **more: Any) -> cluster.Cluster:
-        asked.append((name, nodes, more["control_planes"], more["etcd"] and more["etcd"].servers))
+    def up(name: str, nodes: int | None, _progress: object, **options: Any) -> cluster.Cluster:
+        calls.append((name, nodes, options["control_planes"], options["etcd"] and options["etcd"].servers))
         return cluster.Cluster(state=HA)
 
     monkeypatch.setattr(cluster.Cluster, "up", up)
@@ -348,4 +348,4 @@ def test_what_is_asked_for_reaches_the_cluster(certs: Path, monkeypatch: pytest.
     outside = ["--etcd-servers", ",".join(SERVERS), "--etcd-certs", str(certs)]
     for words in ([], ["--nodes", "4", "--control-planes", "3"], outside):
         assert CliRunner().invoke(cli.app, ["up", "--name", "ha", *words]).exit_code == 0
-    assert asked == [("ha", None, None, None), ("ha", 4, 3, None), ("ha", None, None, SERVERS)]
+    assert calls == [("ha", None, None, None), ("ha", 4, 3, None), ("ha", None, None, SERVERS)]

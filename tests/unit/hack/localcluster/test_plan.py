@@ -1,4 +1,4 @@
-"""What the local cluster computes before it touches the machine: addresses, configurations, judgements, parsing."""
+"""Tests of local cluster logic that does not change the host: addresses, configuration, health checks and parsing."""
 
 from __future__ import annotations
 
@@ -45,17 +45,17 @@ def cache(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 # Addresses
 
 
-def test_no_two_nodes_share_an_address_or_a_pod_range() -> None:
-    every = [(c, n) for c in range(addresses.MAX_CLUSTERS) for n in range(1, addresses.MAX_NODES + 1)]
-    assert len({addresses.node_address(c, n) for c, n in every}) == len(every)
-    ranges = [ipaddress.IPv4Network(addresses.node_pods(c, n)) for c, n in every]
-    assert len(set(ranges)) == len(every)
-    for (number, _), pods in zip(every, ranges, strict=True):
+def test_node_addresses_and_pod_cidrs_are_unique() -> None:
+    all_nodes = [(c, n) for c in range(addresses.MAX_CLUSTERS) for n in range(1, addresses.MAX_NODES + 1)]
+    assert len({addresses.node_address(c, n) for c, n in all_nodes}) == len(all_nodes)
+    ranges = [ipaddress.IPv4Network(addresses.node_pods(c, n)) for c, n in all_nodes]
+    assert len(set(ranges)) == len(all_nodes)
+    for (number, _), pods in zip(all_nodes, ranges, strict=True):
         assert pods.subnet_of(ipaddress.IPv4Network(addresses.cluster_pods(number)))
         assert pods.subnet_of(addresses.PODS)
 
 
-def test_every_node_address_is_on_the_flat_network_and_none_is_the_switch_or_the_machine() -> None:
+def test_node_addresses_are_in_range_and_not_reserved() -> None:
     for number in range(addresses.MAX_CLUSTERS):
         for node in range(1, addresses.MAX_NODES + 1):
             address = ipaddress.IPv4Address(addresses.node_address(number, node))
@@ -64,16 +64,16 @@ def test_every_node_address_is_on_the_flat_network_and_none_is_the_switch_or_the
 
 
 @pytest.mark.parametrize(("number", "node"), [(16, 1), (-1, 1), (0, 0), (0, 16)])
-def test_numbers_out_of_range_have_no_address(number: int, node: int) -> None:
+def test_out_of_range_numbers_are_rejected(number: int, node: int) -> None:
     with pytest.raises(ValueError, match="no addresses"):
         addresses.node_address(number, node)
 
 
-def test_hardware_addresses_are_local_and_follow_from_the_address() -> None:
+def test_mac_address_is_derived_from_ip_address() -> None:
     assert addresses.hardware_address("198.18.240.11") == "02:65:c6:12:f0:0b"
 
 
-def test_routes_that_overlap_are_found() -> None:
+def test_overlapping_routes_are_detected() -> None:
     assert addresses.clashing(["192.0.2.0/24", "198.18.0.0/15", "198.19.4.1", "10.0.0.0/8"]) == [
         "198.18.0.0/15",
         "198.19.4.1",
@@ -90,7 +90,7 @@ def test_clusters_get_the_lowest_free_number_and_keep_it() -> None:
     assert state.allocate("c", None).number == 2
 
 
-def test_a_cluster_grows_and_stays_as_it_is_but_does_not_shrink() -> None:
+def test_cluster_scales_up_but_not_down() -> None:
     assert state.allocate("dev", None).nodes == 1
     assert state.allocate("dev", 3).nodes == 3
     assert state.allocate("dev", None).nodes == 3
@@ -99,19 +99,19 @@ def test_a_cluster_grows_and_stays_as_it_is_but_does_not_shrink() -> None:
 
 
 @pytest.mark.parametrize("name", ["", "Dev", "1st", "a_b", "-a", "a-", "a" * 31, "../x"])
-def test_names_that_cannot_be_host_names_are_refused_and_leave_nothing(name: str, cache: Path) -> None:
+def test_invalid_name_is_rejected_without_side_effects(name: str, cache: Path) -> None:
     with pytest.raises(ClusterError, match="cannot name a cluster"):
         cluster.Cluster.up(name, 1)
     assert list(cache.iterdir()) == []
 
 
 @pytest.mark.parametrize("nodes", [0, -1, 16])
-def test_sizes_without_addresses_are_refused(nodes: int) -> None:
+def test_invalid_node_count_is_rejected(nodes: int) -> None:
     with pytest.raises(ClusterError, match="has 1 to 15 nodes"):
         cluster.Cluster.up("dev", nodes)
 
 
-def test_a_lock_outlives_the_removal_of_its_folder(cache: Path) -> None:
+def test_lock_recreates_removed_directory(cache: Path) -> None:
     with state.cluster_lock("dev"):
         (state.clusters_dir() / "dev").rmdir()
     with state.cluster_lock("dev"):
@@ -119,14 +119,14 @@ def test_a_lock_outlives_the_removal_of_its_folder(cache: Path) -> None:
 
 
 @pytest.mark.parametrize("content", ["", "{", "[1]", "7"])
-def test_a_record_that_a_power_cut_garbled_is_told(content: str) -> None:
+def test_corrupt_record_is_reported(content: str) -> None:
     state.allocate("dev", 1)
     (state.clusters_dir() / "dev" / "cluster.json").write_text(content)
     with pytest.raises(ClusterError, match=r"dev/cluster\.json cannot be read"):
         state.find("dev")
 
 
-def test_a_record_is_on_disk_before_it_takes_its_place(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_record_is_synced_before_rename(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     synced = list[str]()
 
     def sync(descriptor: int) -> None:
@@ -149,7 +149,7 @@ V1 = """\
 V2 = "30 23 0:26 / /sys/fs/cgroup rw,nosuid shared:4 - cgroup2 cgroup2 rw,nsdelegate\n"
 
 
-def test_hierarchies_of_both_versions_are_found() -> None:
+def test_cgroup_v1_and_v2_hierarchies_are_parsed() -> None:
     assert [str(path) for path, _ in cgroups.hierarchies(V1)] == [
         "/sys/fs/cgroup/memory",
         "/sys/fs/cgroup/cpu,cpuacct",
@@ -159,7 +159,7 @@ def test_hierarchies_of_both_versions_are_found() -> None:
     assert cgroups.is_v2(cgroups.hierarchies(V2))
 
 
-def test_children_on_v2_get_the_controllers_that_are_missing_and_exist(tmp_path: Path) -> None:
+def test_cgroup_v2_delegates_missing_available_controllers(tmp_path: Path) -> None:
     (tmp_path / "cgroup.controllers").write_text("cpuset cpu io memory pids rdma misc\n")
     (tmp_path / "cgroup.subtree_control").write_text("memory pids\n")
     cgroups._delegate(tmp_path)
@@ -173,28 +173,28 @@ def by_kind(text: str) -> dict[str, dict[str, Any]]:
     return {document["kind"]: document for document in yaml.safe_load_all(text)}
 
 
-def test_kubeadm_is_told_where_the_control_plane_and_its_pods_live() -> None:
-    told = by_kind(kubeadm.init_config(Node(cluster=ClusterState(name="two", number=1, nodes=1), number=1)))
-    assert told["InitConfiguration"]["localAPIEndpoint"]["advertiseAddress"] == "198.18.241.11"
-    assert told["InitConfiguration"]["nodeRegistration"]["name"] == "two-1"
-    assert told["ClusterConfiguration"]["networking"]["podSubnet"] == "198.19.16.0/20"
-    assert told["KubeProxyConfiguration"]["mode"] == "nftables"
-    assert "addon/coredns" in told["InitConfiguration"]["skipPhases"]
+def test_init_config_sets_node_address_and_pod_subnet() -> None:
+    config = by_kind(kubeadm.init_config(Node(cluster=ClusterState(name="two", number=1, nodes=1), number=1)))
+    assert config["InitConfiguration"]["localAPIEndpoint"]["advertiseAddress"] == "198.18.241.11"
+    assert config["InitConfiguration"]["nodeRegistration"]["name"] == "two-1"
+    assert config["ClusterConfiguration"]["networking"]["podSubnet"] == "198.19.16.0/20"
+    assert config["KubeProxyConfiguration"]["mode"] == "nftables"
+    assert "addon/coredns" in config["InitConfiguration"]["skipPhases"]
 
 
-def test_kubeadm_waits_longer_than_a_minute_for_the_api_server_and_ends_before_it_is_killed() -> None:
-    told = by_kind(kubeadm.init_config(nodes_of(DEV)[0]))
-    assert 120 < int(told["InitConfiguration"]["timeouts"]["kubernetesAPICall"].removesuffix("s")) < kubeadm.TIMEOUT
+def test_kubeadm_api_timeout_is_between_default_and_process_timeout() -> None:
+    config = by_kind(kubeadm.init_config(nodes_of(DEV)[0]))
+    assert 120 < int(config["InitConfiguration"]["timeouts"]["kubernetesAPICall"].removesuffix("s")) < kubeadm.TIMEOUT
 
 
-def test_each_node_has_a_cgroup_root_of_its_own(cache: Path) -> None:
+def test_each_node_has_separate_cgroup_root(cache: Path) -> None:
     for node in nodes_of(DEV):
         kubeadm._prepare(node, "")
         patch = json.loads((node.kubernetes / "patches" / "kubeletconfiguration.json").read_text())
         assert patch == {"cgroupRoot": f"/external-etcd/{node.name}"}
 
 
-def test_every_image_in_the_addons_is_named_and_never_pulled() -> None:
+def test_addon_images_are_substituted_and_never_pulled() -> None:
     assert "@" not in addons(DEV).replace("'@", "")
     for document in yaml.safe_load_all(addons(DEV)):
         if document["kind"] == "Deployment":
@@ -202,15 +202,15 @@ def test_every_image_in_the_addons_is_named_and_never_pulled() -> None:
                 assert container["imagePullPolicy"] == "Never"
 
 
-def test_cluster_dns_forwards_nowhere() -> None:
+def test_cluster_dns_has_no_upstream() -> None:
     corefile = next(d for d in yaml.safe_load_all(addons(DEV)) if d.get("data", {}).get("Corefile"))
     assert "forward" not in corefile["data"]["Corefile"]
 
 
-# The node's first process
+# Node init process
 
 
-def test_the_kubelet_is_started_with_the_flags_that_kubeadm_wrote(tmp_path: Path) -> None:
+def test_kubelet_arguments_include_kubeadm_flags(tmp_path: Path) -> None:
     flags = 'KUBELET_KUBEADM_ARGS="--node-ip=198.18.240.11 --pod-infra-container-image=pause:3"\n'
     (tmp_path / "kubeadm-flags.env").write_text(flags)
     (tmp_path / "bootstrap-kubelet.conf").touch()
@@ -221,11 +221,11 @@ def test_the_kubelet_is_started_with_the_flags_that_kubeadm_wrote(tmp_path: Path
     ]
 
 
-def test_without_flags_or_bootstrap_the_kubelet_gets_its_two_files_only(tmp_path: Path) -> None:
+def test_kubelet_arguments_default_to_config_and_kubeconfig(tmp_path: Path) -> None:
     assert len(node_init.kubelet_arguments(tmp_path, tmp_path)) == 2
 
 
-# Judging health
+# Health checks
 
 NOON = datetime.datetime(2026, 1, 1, 12, 0, 0, 700000, tzinfo=datetime.UTC)
 
@@ -249,7 +249,7 @@ def healthy() -> list[dict[str, Any]]:
     return [kube_node(), deployment("coredns"), deployment("local-path-provisioner"), storage()]
 
 
-def test_a_healthy_cluster_has_no_ailments() -> None:
+def test_healthy_cluster_has_no_problems() -> None:
     assert health.ailments(healthy(), {"dev-1"}) == []
 
 
@@ -262,13 +262,13 @@ def test_a_healthy_cluster_has_no_ailments() -> None:
         (3, storage("false"), "StorageClass local-path is not the default"),
     ],
 )
-def test_each_ailment_is_told(place: int, instead: dict[str, Any], told: str) -> None:
+def test_unhealthy_component_is_reported(place: int, instead: dict[str, Any], told: str) -> None:
     items = healthy()
     items[place] = instead
     assert health.ailments(items, {"dev-1"}) == [told]
 
 
-def test_what_a_node_said_before_it_was_started_does_not_count() -> None:
+def test_stale_node_readiness_is_ignored() -> None:
     assert health.all_ready({"dev-1": kube_node()}, {"dev-1"}, NOON)
     assert not health.all_ready({"dev-1": kube_node(beat="2026-01-01T11:59:59Z")}, {"dev-1"}, NOON)
     assert not health.all_ready({"dev-1": kube_node(ready="False")}, {"dev-1"}, NOON)
@@ -283,18 +283,18 @@ def addon_pod(name: str, *, started: str, ready: str = "True") -> dict[str, Any]
     return {"metadata": {"name": name}, "spec": {"nodeName": "dev-1"}, "status": status}
 
 
-def test_an_addon_that_ran_before_its_node_was_started_does_not_count() -> None:
-    def seen(started: str, ready: str = "True") -> dict[str, dict[str, Any]]:
+def test_stale_addon_readiness_is_ignored() -> None:
+    def pods(started: str, ready: str = "True") -> dict[str, dict[str, Any]]:
         return {f"{name}-1": addon_pod(f"{name}-1", started=started, ready=ready) for name in health.ADDONS}
 
-    assert health.addons_run(seen("2026-01-01T12:00:05Z"), {"dev-1"}, NOON)
-    assert not health.addons_run(seen("2026-01-01T11:00:00Z"), {"dev-1"}, NOON)
-    assert health.addons_run(seen("2026-01-01T11:00:00Z"), {"dev-2"}, NOON)
-    assert not health.addons_run(seen("2026-01-01T12:00:05Z", ready="False"), {"dev-1"}, NOON)
+    assert health.addons_run(pods("2026-01-01T12:00:05Z"), {"dev-1"}, NOON)
+    assert not health.addons_run(pods("2026-01-01T11:00:00Z"), {"dev-1"}, NOON)
+    assert health.addons_run(pods("2026-01-01T11:00:00Z"), {"dev-2"}, NOON)
+    assert not health.addons_run(pods("2026-01-01T12:00:05Z", ready="False"), {"dev-1"}, NOON)
     assert not health.addons_run({}, set(), NOON)
 
 
-# Whom to blame
+# Diagnostics
 
 
 def log(node: Node, name: str, text: str) -> Path:
@@ -304,14 +304,14 @@ def log(node: Node, name: str, text: str) -> Path:
     return path
 
 
-def test_a_program_that_ended_is_blamed_before_what_stands_on_it() -> None:
+def test_diagnosis_prefers_failed_dependency() -> None:
     node = Node(cluster=DEV, number=1)
     log(node, "var/log/pods/kube-system_etcd-dev-1_uid/etcd/1.log", "")
     log(node, "log/init.log", "12:00:00 containerd ended with exit code 1\n12:00:00 kubelet ended with exit code 1\n")
     assert diagnose.culprit(node) == node.logs / "containerd.log"
 
 
-def test_a_container_that_was_restarted_is_blamed() -> None:
+def test_diagnosis_selects_restarted_container() -> None:
     node = Node(cluster=DEV, number=1)
     log(node, "log/init.log", "12:00:00 kubelet ended with exit code 0\n")
     log(node, "var/log/pods/kube-system_kube-scheduler-dev-1_uid/kube-scheduler/0.log", "")
@@ -319,7 +319,7 @@ def test_a_container_that_was_restarted_is_blamed() -> None:
     assert diagnose.culprit(node) == last
 
 
-def test_nobody_is_blamed_without_a_reason() -> None:
+def test_diagnosis_returns_none_without_failures() -> None:
     assert diagnose.culprit(Node(cluster=DEV, number=1)) is None
 
 
@@ -333,17 +333,17 @@ def test_logs_are_found_by_program_container_and_pod() -> None:
         diagnose.log_of(node, "nonsense")
 
 
-def test_an_error_shows_the_last_lines_of_the_log_to_read(tmp_path: Path) -> None:
+def test_cluster_error_includes_log_path_and_tail(tmp_path: Path) -> None:
     path = tmp_path / "kubelet.log"
     path.write_text("".join(f"line {n}\n" for n in range(100)))
-    told = ClusterError("it failed", log=path).told(lines=2)
-    assert told == f"it failed\nThe log to read: {path}\n    line 98\n    line 99"
+    message = ClusterError("it failed", log=path).told(lines=2)
+    assert message == f"it failed\nThe log to read: {path}\n    line 98\n    line 99"
 
 
 # Small parsers
 
 
-def test_a_dns_answer_is_told_from_an_empty_one_and_a_refusal() -> None:
+def test_dns_parser_accepts_only_successful_answers() -> None:
     question = dns_probe.query("kubernetes.default")
     record = b"\xc0\x0c\0\x01\0\x01\0\0\0\x05\0\x04\x0a\x60\0\x01"
     answer = question[:2] + b"\x84\x00\0\x01\0\x01" + question[8:] + record
@@ -353,28 +353,28 @@ def test_a_dns_answer_is_told_from_an_empty_one_and_a_refusal() -> None:
     assert dns_probe.address_in(b"", question) is None
 
 
-def test_watched_objects_are_read_however_the_pipe_cuts_them() -> None:
+def test_watch_stream_is_parsed_at_any_chunk_size() -> None:
     items = [{"n": 1, "text": "\u00e9"}, {"n": 2}, {"n": 3}]
-    whole = "\n".join(json.dumps(item, ensure_ascii=False, indent=1) for item in items).encode()
-    for at_once in (1, 7, 1000):
+    stream = "\n".join(json.dumps(item, ensure_ascii=False, indent=1) for item in items).encode()
+    for chunk_bytes in (1, 7, 1000):
         reader, writer = os.pipe()
-        os.write(writer, whole)
+        os.write(writer, stream)
         os.close(writer)
-        assert list(documents(reader, time.monotonic() + 5, at_once=at_once)) == items
+        assert list(documents(reader, time.monotonic() + 5, at_once=chunk_bytes)) == items
         os.close(reader)
 
 
-def test_a_watch_ends_at_its_deadline() -> None:
+def test_watch_ends_at_deadline() -> None:
     reader, writer = os.pipe()
     assert list(documents(reader, time.monotonic() + 0.05)) == []
     os.close(reader)
     os.close(writer)
 
 
-# What belongs to the whole machine
+# Host limits and image archives
 
 
-def test_limits_are_raised_once_and_put_back(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_limits_are_raised_once_and_restored(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(limits, "PROC_SYS", tmp_path)
     value, record = tmp_path / "fs/inotify/max_user_instances", tmp_path / "record"
     value.parent.mkdir(parents=True)
@@ -387,9 +387,7 @@ def test_limits_are_raised_once_and_put_back(tmp_path: Path, monkeypatch: pytest
     assert not record.exists()
 
 
-def test_limits_that_are_high_or_were_changed_meanwhile_are_left_alone(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_sufficient_or_externally_changed_limits_are_preserved(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(limits, "PROC_SYS", tmp_path)
     value, record = tmp_path / "fs/inotify/max_user_instances", tmp_path / "record"
     value.parent.mkdir(parents=True)
@@ -403,7 +401,7 @@ def test_limits_that_are_high_or_were_changed_meanwhile_are_left_alone(
     assert int(value.read_text()) == 5000
 
 
-def test_archives_are_remembered_once_and_as_long_as_they_exist(tmp_path: Path) -> None:
+def test_recorded_archives_exclude_duplicates_and_deleted_files(tmp_path: Path) -> None:
     dev = state.allocate("dev", 1)
     archives = [tmp_path / "a.tar", tmp_path / "b.tar"]
     for archive in [*archives, archives[0]]:

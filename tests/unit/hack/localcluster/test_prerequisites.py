@@ -1,4 +1,4 @@
-"""What `hack/demo` checks and announces before it changes the host."""
+"""Tests of the checks and notices that precede any change to the host by `hack/demo`."""
 
 import os
 import platform

@@ -201,7 +201,7 @@ class EtcdClusterController:
             else:
                 self._record_attempt(key, live, plan, executor, started_at)
                 completed_steps = tuple(
-                    step for step in plan.steps if getattr(step, "spot", None) not in executor.refusals
+                    step for step in plan.steps if getattr(step, "target", None) not in executor.refusals
                 )
                 self._tell_done(key, live, state, plan, completed_steps)
                 if not await self._follow_up(key, live, executor, state, plan):

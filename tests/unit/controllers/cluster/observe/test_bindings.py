@@ -1,4 +1,4 @@
-"""Which API servers hold on to an authority that is rotated, or to the address of a member that is gone."""
+"""Tests for finding API servers that still use an old CA or a removed member's address."""
 
 import asyncio
 from types import SimpleNamespace
@@ -56,7 +56,7 @@ def binding(name: str = "b", namespace: str = "ns", *, reference: Manifest | Non
         ),
     ],
 )
-def test_those_that_were_wired_and_do_not_trust_it(found: Manifest, expected: tuple[str, ...]) -> None:
+def test_configured_bindings_without_new_ca_are_reported(found: Manifest, expected: tuple[str, ...]) -> None:
     async def listed(resource: Resource, namespace: str | None) -> list[Manifest]:
         assert (resource, namespace) == (APISERVERBINDINGS, None)
         return [found]
@@ -65,7 +65,7 @@ def test_those_that_were_wired_and_do_not_trust_it(found: Manifest, expected: tu
     assert asyncio.run(behind(kube, (), CLUSTER, trusted=b"new", access={"tls.crt": b"newest"})) == expected
 
 
-def test_a_namespace_that_may_not_be_read_holds_nothing_up() -> None:
+def test_forbidden_namespace_does_not_block_rotation() -> None:
     async def refused(resource: Resource, namespace: str | None) -> list[Manifest]:
         raise Forbidden(status=403, reason="Forbidden", message="no", details={}, request="list")
 
@@ -73,16 +73,16 @@ def test_a_namespace_that_may_not_be_read_holds_nothing_up() -> None:
     assert asyncio.run(behind(kube, ("ns",), CLUSTER, trusted=b"new", access={"tls.crt": b"newest"})) == ()
 
 
-def test_what_bindings_tell_and_what_their_instances_run_with_is_listed() -> None:
+def test_servers_are_collected_from_arguments_and_instances() -> None:
     running = [{"name": "p", "etcdServers": "https://192.0.2.1:30001"}, {"name": "q"}]
-    told = ["--etcd-cafile=/x", "--etcd-servers=https://192.0.2.1:30000,https://[2001:db8::1]:30002"]
-    bindings = {"ns": [binding(arguments=told, instances=running), binding("new")], "other": []}
+    arguments = ["--etcd-cafile=/x", "--etcd-servers=https://192.0.2.1:30000,https://[2001:db8::1]:30002"]
+    bindings = {"ns": [binding(arguments=arguments, instances=running), binding("new")], "other": []}
 
-    async def found(resource: Resource, namespace: str | None) -> list[Manifest]:
+    async def list_bindings(resource: Resource, namespace: str | None) -> list[Manifest]:
         assert resource == APISERVERBINDINGS
         return bindings[str(namespace)]
 
-    kube = cast(Kube, SimpleNamespace(list=found))
+    kube = cast(Kube, SimpleNamespace(list=list_bindings))
     assert asyncio.run(listed(kube, ("ns", "other"))) == frozenset(
         {
             "https://192.0.2.1:30000",
@@ -93,7 +93,7 @@ def test_what_bindings_tell_and_what_their_instances_run_with_is_listed() -> Non
 
 
 @pytest.mark.parametrize("kind", [Forbidden, Unavailable])
-def test_a_namespace_that_cannot_be_read_may_list_anything(kind: type[KubeError]) -> None:
+def test_unreadable_namespace_makes_server_list_unknown(kind: type[KubeError]) -> None:
     async def refused(resource: Resource, namespace: str | None) -> list[Manifest]:
         if namespace == "ns":
             return [binding(arguments=["--etcd-servers=https://192.0.2.1:30000"])]

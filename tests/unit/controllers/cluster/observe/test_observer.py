@@ -1,4 +1,4 @@
-"""What is read of a cluster, where the order of reading matters."""
+"""Tests for which objects the observer reads, and in which order."""
 
 import asyncio
 from types import SimpleNamespace
@@ -22,7 +22,7 @@ def observer_with(kube: Any) -> Observer:
 
 
 class ReadsSideBySide:
-    """An API server in which pods were listed before their StatefulSet was gone, and the StatefulSet after."""
+    """A fake API server whose StatefulSet is deleted between the pod list and the StatefulSet list."""
 
     server_time = None
 
@@ -43,13 +43,13 @@ class ReadsSideBySide:
 
     async def list(self, resource: Resource, namespace: str, **_: Any) -> list[Manifest]:
         if resource.kind != "Pod":
-            return [each for each in observation().objects.all() if each["kind"] == resource.kind != "StatefulSet"]
+            return [item for item in observation().objects.all() if item["kind"] == resource.kind != "StatefulSet"]
         self.lists_of_pods += 1
         owned: dict[str, Any] = {} if self.lists_of_pods == 1 else {"ownerReferences": []}
         return [pod(f"a-{ordinal}", **owned) for ordinal in range(3)]
 
 
-def test_pods_that_were_orphaned_while_they_were_read_are_still_the_clusters() -> None:
+def test_pods_orphaned_during_read_are_still_observed() -> None:
     kube = ReadsSideBySide()
     observer = observer_with(kube)
     live = asyncio.run(observer.picture("ns", "a", None))
@@ -59,15 +59,15 @@ def test_pods_that_were_orphaned_while_they_were_read_are_still_the_clusters() -
 
 
 class Unlabelled(ReadsSideBySide):
-    """An API server in which somebody took the label off one pod."""
+    """A fake API server in which a pod has lost its cluster label."""
 
     async def list(self, resource: Resource, namespace: str, **_: Any) -> list[Manifest]:
-        found = [each for each in observation().objects.all() if each["kind"] == resource.kind]
-        return [each for each in found if each["metadata"]["name"] not in self.unlabelled]
+        result = [item for item in observation().objects.all() if item["kind"] == resource.kind]
+        return [item for item in result if item["metadata"]["name"] not in self.unlabelled]
 
 
 @pytest.mark.parametrize(("medium", "seen"), [("Memory", ["a-0", "a-1", "a-2"]), ("Disk", ["a-0", "a-2"])])
-def test_a_pod_without_its_label_is_not_gone_where_that_would_prove_its_data_lost(medium: str, seen: list[str]) -> None:
+def test_unlabeled_pod_is_looked_up_for_memory_storage(medium: str, seen: list[str]) -> None:
     kube = Unlabelled(medium)
     kube.unlabelled = {"a-1"}
     observer = observer_with(kube)
@@ -77,17 +77,17 @@ def test_a_pod_without_its_label_is_not_gone_where_that_would_prove_its_data_los
 
 
 class Stopped(Unlabelled):
-    """The same while the StatefulSet is to run nobody."""
+    """Like `UnlabeledPodApi`, with the StatefulSet scaled to zero."""
 
     async def list(self, resource: Resource, namespace: str, **_: Any) -> list[Manifest]:
-        found = await super().list(resource, namespace)
+        result = await super().list(resource, namespace)
         return [
-            {**each, "spec": {**each["spec"], "replicas": 0}} if each["kind"] == "StatefulSet" else each
-            for each in found
+            {**item, "spec": {**item["spec"], "replicas": 0}} if item["kind"] == "StatefulSet" else item
+            for item in result
         ]
 
 
-def test_a_pod_without_its_label_is_not_gone_where_that_would_prove_that_nobody_runs() -> None:
+def test_unlabeled_pod_is_looked_up_while_scaled_to_zero() -> None:
     kube = Stopped()
     kube.unlabelled = {"a-1"}
     live = asyncio.run(observer_with(kube).picture("ns", "a", None))
@@ -96,7 +96,7 @@ def test_a_pod_without_its_label_is_not_gone_where_that_would_prove_that_nobody_
 
 
 class Outside(ReadsSideBySide):
-    """An API server with these Services of single members, one binding, and nodes that cannot be read at first."""
+    """A fake API server with per-member Services, one binding, and nodes that are initially unreadable."""
 
     def __init__(self, *members: str, access: str) -> None:
         super().__init__()
@@ -105,8 +105,8 @@ class Outside(ReadsSideBySide):
         self.unreadable = True
 
     async def get(self, resource: Resource, namespace: str, name: str) -> Manifest | None:
-        found = await super().get(resource, namespace, name)
-        return found and {**found, "spec": {"access": {"members": self.access}}}
+        result = await super().get(resource, namespace, name)
+        return result and {**result, "spec": {"access": {"members": self.access}}}
 
     async def list(self, resource: Resource, namespace: str | None, **selected: Any) -> list[Manifest]:
         self.asked.append(resource.kind)
@@ -121,12 +121,12 @@ class Outside(ReadsSideBySide):
         return await super().list(resource, namespace or "", **selected)
 
 
-async def looks(kube: Outside, *anew: bool) -> list[Observation]:
+async def looks(kube: Outside, *refresh: bool) -> list[Observation]:
     observer = observer_with(kube)
     live = await observer.picture("ns", "a", None)
     assert live is not None
     kube.unreadable = False
-    return [await observer.observation(live, {}, anew=each) for each in anew]
+    return [await observer.observation(live, {}, anew=item) for item in refresh]
 
 
 @pytest.mark.parametrize(
@@ -138,17 +138,17 @@ async def looks(kube: Outside, *anew: bool) -> list[Observation]:
         ((), "Internal", False),
     ],
 )
-def test_bindings_are_asked_for_only_where_a_member_may_be_gone(
+def test_bindings_are_read_only_for_obsolete_member_services(
     members: tuple[str, ...], access: str, reads: bool
 ) -> None:
     kube = Outside(*members, access=access)
     listed = frozenset({"https://192.0.2.1:30000"}) if reads else None
-    assert [each.listed_servers for each in asyncio.run(looks(kube, False, False, True))] == [listed] * 3
+    assert [item.listed_servers for item in asyncio.run(looks(kube, False, False, True))] == [listed] * 3
     assert kube.asked.count("ApiServerBinding") == (2 if reads else 0), (
         "not at every look, but before something is done"
     )
 
 
-def test_nodes_that_could_not_be_read_are_looked_up_while_nothing_happens() -> None:
+def test_unreadable_nodes_are_retried_in_steady_state() -> None:
     kube = Outside(access="NodePort")
-    assert [each.nodes and each.nodes[0].name for each in asyncio.run(looks(kube, False))] == ["n1"]
+    assert [item.nodes and item.nodes[0].name for item in asyncio.run(looks(kube, False))] == ["n1"]

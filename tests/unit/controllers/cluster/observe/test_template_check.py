@@ -1,4 +1,4 @@
-"""Pods that the API server does not take: asked before a restart begins, and what becomes of the change."""
+"""Tests for the dry run that validates a pod template before a rolling restart."""
 
 from dataclasses import replace
 from types import SimpleNamespace
@@ -33,7 +33,7 @@ def error(kind: type[KubeError], message: str = SAID) -> KubeError:
 
 
 class Api:
-    """Answers dry runs, and takes nothing else."""
+    """A fake API server that accepts only dry runs."""
 
     def __init__(self, answer: KubeError | None = None) -> None:
         self.answer = answer
@@ -47,7 +47,7 @@ class Api:
         return manifest
 
 
-async def test_the_api_server_is_asked_once_for_a_change_before_it_begins() -> None:
+async def test_template_change_is_dry_run_once() -> None:
     api = Api()
     check = TemplateCheck(cast(Kube, api))
     assert await check.refusals(judged(observation())) == {}
@@ -58,7 +58,7 @@ async def test_the_api_server_is_asked_once_for_a_change_before_it_begins() -> N
     assert asked["spec"]["template"]["spec"]["containers"][0]["resources"] == TOO_MUCH
 
 
-async def test_a_change_that_some_pod_runs_is_not_asked_for() -> None:
+async def test_running_revision_is_not_dry_run() -> None:
     observed = changed()
     revision = judged(observed).desired.target_revision
     observed = edited(
@@ -69,7 +69,7 @@ async def test_a_change_that_some_pod_runs_is_not_asked_for() -> None:
     assert api.asked == []
 
 
-async def test_a_refusal_is_tried_again_after_a_while(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_rejected_dry_run_is_retried_after_delay(monkeypatch: pytest.MonkeyPatch) -> None:
     clock = SimpleNamespace(now=0.0)
     monkeypatch.setattr("etcd_operator.controllers.cluster.observe.template_check.monotonic", lambda: clock.now)
     api = Api(error(Invalid))
@@ -81,7 +81,7 @@ async def test_a_refusal_is_tried_again_after_a_while(monkeypatch: pytest.Monkey
     assert await check.refusals(judged(observed)) == {}
 
 
-async def test_an_api_server_that_could_not_say_is_asked_again() -> None:
+async def test_dry_run_is_retried_after_api_server_outage() -> None:
     api = Api(error(Unavailable))
     check = TemplateCheck(cast(Kube, api))
     assert await check.refusals(judged(changed())) == {}
@@ -97,19 +97,19 @@ async def test_an_api_server_that_could_not_say_is_asked_again() -> None:
         (error(Invalid, 'admission webhook "a" does not support dry run'), False),
     ],
 )
-async def test_only_what_is_said_against_the_pods_counts(answer: KubeError, counts: bool) -> None:
+async def test_only_template_errors_count_as_rejections(answer: KubeError, counts: bool) -> None:
     assert bool(await TemplateCheck(cast(Kube, Api(answer))).refusals(judged(changed()))) is counts
 
 
-def test_a_change_whose_pods_are_refused_restarts_nobody_and_says_why() -> None:
+def test_rejected_template_is_reported_and_restarts_no_member() -> None:
     observed = refused(changed())
     assert planned(observed).steps == ()
-    told = progressing(judged(observed), Outcome(plan=planned(observed)))
-    assert told.reason == "InvalidSpec"
-    assert SAID in told.message
+    condition = progressing(judged(observed), Outcome(plan=planned(observed)))
+    assert condition.reason == "InvalidSpec"
+    assert SAID in condition.message
 
 
-def test_a_file_that_was_changed_for_refused_pods_is_changed_back() -> None:
+def test_config_file_is_reverted_after_template_rejection() -> None:
     step = the_step(changed())
     assert "a-1 is next" in step.reason
     observed = carried_out(refused(with_object(changed(), "config_maps", live(step.manifest))))

@@ -1,4 +1,4 @@
-"""Where families of rules meet: what one may do is not always right beside what another has done or promised."""
+"""Tests for interactions between the rules of different operations."""
 
 import json
 from collections.abc import Iterable
@@ -59,7 +59,7 @@ def deleted(made: Iterable[Step]) -> set[str]:
 
 
 def corrupt(observed: Observation) -> Observation:
-    """etcd's alarm names nobody."""
+    """Raise a corruption alarm that names no member."""
     for name, answer in observed.answers.items():
         if answer.status is not None:
             observed = with_answer(
@@ -71,17 +71,17 @@ def corrupt(observed: Observation) -> Observation:
 # --- volumes ----------------------------------------------------------------------------------------------------------
 
 
-def test_a_small_volume_goes_only_when_nobodys_data_is_in_doubt() -> None:
+def test_corruption_blocks_deletion_of_small_volume() -> None:
     observed = growth.removed(growth.unexpandable(), "a-1")
     assert deleted(steps(observed)) == {"data-a-1"}
     assert not deleted(steps(corrupt(observed))), "it may be the one that is right"
 
 
 @pytest.mark.parametrize(("keep", "goes"), [("168h", False), ("Never", False), ("1h", True)])
-def test_a_small_volume_with_old_data_goes_when_that_may(keep: str, goes: bool) -> None:
-    kept = f"before={timestamp(NOW - timedelta(hours=1))}"
+def test_small_volume_is_kept_until_old_data_expires(keep: str, goes: bool) -> None:
+    retained = f"before={timestamp(NOW - timedelta(hours=1))}"
     observed = with_spec(growth.unexpandable(), healing={"keepOldData": keep})
-    observed = annotated(observed, "claims", "data-a-1", old_data=kept)
+    observed = annotated(observed, "claims", "data-a-1", old_data=retained)
     observed = replace(observed, agent_image="operator:1")
     assert bool(deleted(steps(growth.removed(observed, "a-1")))) is goes
     assert ("data of a former member is kept on it (before)" in growth_problem(judged(observed))) is not goes
@@ -89,7 +89,7 @@ def test_a_small_volume_with_old_data_goes_when_that_may(keep: str, goes: bool) 
     assert (chosen == ["a-1"]) is goes, "a follower without old data goes first"
 
 
-def test_volumes_of_members_scaled_away_wait_until_the_data_agrees() -> None:
+def test_corruption_blocks_volume_deletion_after_scale_down() -> None:
     observed = observation(storage={"deletionPolicy": "Delete"})
     for name in ("a-1", "a-2"):
         observed = removed(observed, name)
@@ -99,21 +99,21 @@ def test_volumes_of_members_scaled_away_wait_until_the_data_agrees() -> None:
     observed = annotated(without(carried_out(observed), "pods", "a-1", "a-2"), "claims", "data-a-0", members="a-0")
     assert deleted(steps(observed)) == {"data-a-1", "data-a-2"}
     assert not deleted(steps(corrupt(observed)))
-    kept = annotated(observed, "claims", "data-a-1", old_data="before=2026-11-20T12:00:00Z")
-    assert [step.name for step in steps(kept) if isinstance(step, Annotate)] == ["data-a-1"]
-    assert not [step for step in steps(corrupt(kept)) if isinstance(step, Annotate)]
+    retained = annotated(observed, "claims", "data-a-1", old_data="before=2026-11-20T12:00:00Z")
+    assert [step.name for step in steps(retained) if isinstance(step, Annotate)] == ["data-a-1"]
+    assert not [step for step in steps(corrupt(retained)) if isinstance(step, Annotate)]
 
 
-def test_what_a_rebuild_kept_aside_is_not_taken_for_a_volume_that_never_served() -> None:
+def test_volume_retained_by_quorum_recovery_is_not_deleted() -> None:
     observed = observation(members=1, storage={"deletionPolicy": "Delete"})
     observed = edited(observed, "claims", "data-a-0", membership._owned)
     of_three = replace(blueprint(), cluster_id=judged(observed).desired.cluster_id)
-    kept = claim(of_three, "a-1", **{n.MEMBER_STATE: "removed"})
-    membership._owned(kept)
-    assert not deleted(steps(with_object(observed, "claims", kept)))
+    retained = claim(of_three, "a-1", **{n.MEMBER_STATE: "removed"})
+    membership._owned(retained)
+    assert not deleted(steps(with_object(observed, "claims", retained)))
 
 
-# --- members that stay away -------------------------------------------------------------------------------------------
+# --- unreachable members ----------------------------------------------------------------------------------------------
 
 
 def away(observed: Observation, *members: str) -> Observation:
@@ -122,37 +122,37 @@ def away(observed: Observation, *members: str) -> Observation:
     return observed
 
 
-def test_a_member_that_stays_away_is_given_up_also_while_others_cannot_be_scaled_away() -> None:
+def test_unreachable_member_is_replaced_during_blocked_scale_down() -> None:
     observed = with_spec(away(observation(members=5), "a-0", "a-1"), members=3)
-    made = plan(judged(observed))
-    assert made.rule == "replace_unwell_member"
+    next_plan = plan(judged(observed))
+    assert next_plan.rule == "replace_unwell_member"
 
 
-def test_a_member_that_stays_away_is_given_up_also_while_nobody_can_be_added() -> None:
+def test_unreachable_member_is_replaced_during_blocked_scale_up() -> None:
     observed = with_spec(away(observation(), "a-1"), members=5)
     assert plan(judged(observed)).rule == "replace_unwell_member"
 
 
-def test_a_date_that_has_passed_is_not_told() -> None:
+def test_past_replacement_deadline_is_not_reported() -> None:
     observed = away(observation(), "a-1", "a-2")
-    told = degraded(judged(with_spec(observed, healing={"replaceAfter": "2h"})), Outcome(plan=Plan())).message
-    assert "unless it is back by" in told
-    told = degraded(judged(with_spec(away(observation(members=5), "a-1"), members=5)), Outcome(plan=Plan())).message
-    assert "a new member takes its place as soon as the others can do without it" in told
+    message = degraded(judged(with_spec(observed, healing={"replaceAfter": "2h"})), Outcome(plan=Plan())).message
+    assert "unless it is back by" in message
+    message = degraded(judged(with_spec(away(observation(members=5), "a-1"), members=5)), Outcome(plan=Plan())).message
+    assert "a new member takes its place as soon as the others can do without it" in message
 
 
 @pytest.mark.parametrize(("since", "planned"), [(LATELY, True), (LONG_AGO, False)])
-def test_a_pod_that_does_not_go_is_no_planned_restart_for_ever(since: str, planned: bool) -> None:
+def test_stuck_terminating_pod_stops_counting_as_planned_restart(since: str, planned: bool) -> None:
     observed = restart.applied(restart.applied(restart.changed()))
     observed = with_pod(with_answer(observed, "a-1", silent()), "a-1", deletionTimestamp=since)
     condition = degraded(judged(observed), Outcome(plan=Plan()))
     assert (condition.reason == "Restarting") is planned, condition
 
 
-# --- rebuilds ---------------------------------------------------------------------------------------------------------
+# --- quorum recovery --------------------------------------------------------------------------------------------------
 
 
-def test_nobody_becomes_the_only_one_before_the_controller_knows_that_nobody_is_to_run() -> None:
+def test_recovery_waits_for_stateful_set_observed_generation() -> None:
     def generations(manifest: Manifest) -> None:
         manifest["metadata"]["generation"] = 2
         manifest["status"] = {"observedGeneration": 1}
@@ -164,10 +164,10 @@ def test_nobody_becomes_the_only_one_before_the_controller_knows_that_nobody_is_
     assert steps(known)
 
 
-def test_a_rebuild_that_took_the_roster_apart_goes_on_although_it_is_taken_back() -> None:
+def test_recovery_cannot_be_canceled_after_member_records_change() -> None:
     def apart(manifest: Manifest) -> None:
-        told = manifest["metadata"]["annotations"]
-        told[n.RECOVERY] = json.dumps({**json.loads(told[n.RECOVERY]), "alone": True})
+        annotations = manifest["metadata"]["annotations"]
+        annotations[n.RECOVERY] = json.dumps({**json.loads(annotations[n.RECOVERY]), "alone": True})
 
     observed = edited(recovery.asking(recovery.under_way("Stopping")), "config_maps", "a-config", apart)
     (step,) = steps(observed)
@@ -175,7 +175,7 @@ def test_a_rebuild_that_took_the_roster_apart_goes_on_although_it_is_taken_back(
     assert recovery.record_of(step.manifest)["member"] == "a-2", "the StatefulSet follows the record, which stands"
 
 
-def test_the_pod_of_the_member_that_was_to_be_the_only_one_before_is_taken_away() -> None:
+def test_previous_recovery_pod_is_deleted_while_stopping() -> None:
     observed = with_object(recovery.under_way("Stopping"), "other_pods", recovery.one_off())
     (step,) = steps(observed)
     assert isinstance(step, Delete)

@@ -1,4 +1,4 @@
-"""How many members a drain may take at once."""
+"""Tests for how many members the PodDisruptionBudget allows a drain to evict."""
 
 import pytest
 
@@ -10,7 +10,7 @@ from support.plans import planned
 
 
 def placed(*nodes: str, budget: int = 1) -> Observation:
-    """Members on these nodes; the empty one is none yet."""
+    """Build one member per node name. "" means that the pod is not scheduled."""
     observed = observation(members=len(nodes))
     for number, node in enumerate(nodes):
         pod = observed.objects.pods[f"a-{number}"]
@@ -31,27 +31,27 @@ def placed(*nodes: str, budget: int = 1) -> Observation:
         (("v", "w", "x", "y", "z"), 1),
     ],
 )
-def test_as_many_as_share_a_node_and_never_a_quorum(nodes: tuple[str, ...], at_once: int) -> None:
+def test_budget_covers_colocated_members_but_preserves_quorum(nodes: tuple[str, ...], at_once: int) -> None:
     assert evicted_at_once(judged(placed(*nodes))) == at_once
 
 
 @pytest.mark.parametrize(("budget", "at_once"), [(1, 1), (2, 2), (5, 2)])
-def test_who_waits_for_a_node_that_is_drained_does_not_hold_up_its_drain(budget: int, at_once: int) -> None:
+def test_unscheduled_member_does_not_lower_budget_during_drain(budget: int, at_once: int) -> None:
     assert evicted_at_once(judged(placed("", "x", "y", "y2", "z", budget=budget))) == at_once
 
 
-def test_without_a_budget_one_goes_at_a_time() -> None:
+def test_missing_budget_defaults_to_one() -> None:
     observed = without(placed("", "x", "y"), "disruption_budgets")
     assert evicted_at_once(judged(observed)) == 1
 
 
-def test_a_drain_may_take_less_before_members_are_removed() -> None:
-    made = planned(with_spec(placed("x", "x", "y", "y", "z", budget=2), members=3))
-    assert made.rule == "lower_budget"
-    assert [step.manifest["spec"]["maxUnavailable"] for step in made.steps if isinstance(step, Apply)] == [1]
+def test_budget_is_lowered_before_scale_down() -> None:
+    plan = planned(with_spec(placed("x", "x", "y", "y", "z", budget=2), members=3))
+    assert plan.rule == "lower_budget"
+    assert [step.manifest["spec"]["maxUnavailable"] for step in plan.steps if isinstance(step, Apply)] == [1]
 
 
-def test_a_budget_that_somebody_wrote_as_a_share_counts_for_nothing() -> None:
+def test_percentage_budget_is_ignored() -> None:
     observed = placed("", "x", "x", "y", "z")
     live = observed.objects.disruption_budgets["a"]
     observed = with_object(observed, "disruption_budgets", {**live, "spec": {**live["spec"], "maxUnavailable": "50%"}})

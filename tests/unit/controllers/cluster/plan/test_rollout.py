@@ -1,4 +1,4 @@
-"""Who restarts, in which order, and what stops a restart; and which versions may follow which."""
+"""Tests for rolling restarts and allowed version changes."""
 
 import json
 from dataclasses import replace
@@ -45,12 +45,12 @@ BAD_FILE = '{"level":"fatal","msg":"failed to verify flags","error":"unknown"}'
 
 
 def changed() -> Observation:
-    """The user changed an option; a-0 leads."""
+    """Build a cluster with a changed etcd option. a-0 is the leader."""
     return with_spec(observation(), options=OPTIONS)
 
 
 def applied(observed: Observation) -> Observation:
-    """What is applied next stands."""
+    """Apply the current plan, which must contain only Apply steps."""
     kinds = {"ConfigMap": "config_maps", "StatefulSet": "stateful_sets"}
     for step in planned(observed).steps:
         assert isinstance(step, Apply), step
@@ -59,19 +59,19 @@ def applied(observed: Observation) -> Observation:
 
 
 def template(observed: Observation) -> dict[str, str]:
-    found: dict[str, str] = observed.objects.stateful_sets["a"]["spec"]["template"]["metadata"]["annotations"]
-    return found
+    annotations: dict[str, str] = observed.objects.stateful_sets["a"]["spec"]["template"]["metadata"]["annotations"]
+    return annotations
 
 
 def recreated(observed: Observation, member: str) -> Observation:
-    """The member's pod was deleted, and a new one was made from the template of now."""
+    """Recreate the member's pod from the current template."""
     before = observed.objects.pods[member]["metadata"]["annotations"]
-    made = pod(member, uid=f"new-{member}", annotations={**before, **template(observed)})
-    return with_object(observed, "pods", made)
+    new_pod = pod(member, uid=f"new-{member}", annotations={**before, **template(observed)})
+    return with_object(observed, "pods", new_pod)
 
 
 def restarted(observed: Observation, member: str) -> Observation:
-    """The whole restart of one member, which is next."""
+    """Simulate the complete restart of a member, which must be next in order."""
     for _ in range(4):
         if isinstance(planned(observed).steps[0], Apply):
             observed = applied(observed)
@@ -96,7 +96,7 @@ def led_by(observed: Observation, leader: str) -> Observation:
     return observed
 
 
-def test_a_followers_file_changes_first_then_the_template_then_its_pod_goes() -> None:
+def test_restart_updates_file_then_template_then_deletes_pod() -> None:
     observed = changed()
     first = the_step(observed)
     assert isinstance(first, Apply)
@@ -112,7 +112,7 @@ def test_a_followers_file_changes_first_then_the_template_then_its_pod_goes() ->
     assert (step.kind, step.name) == ("Pod", "a-1")
 
 
-def test_the_leader_comes_last_and_hands_over_first() -> None:
+def test_leader_restarts_last_after_leadership_transfer() -> None:
     observed = settled(restarted(changed(), "a-1"))
     observed = settled(restarted(observed, "a-2"))
     step = the_step(observed)
@@ -126,7 +126,7 @@ def test_the_leader_comes_last_and_hands_over_first() -> None:
     assert judged(observed).pending == ()
 
 
-def test_between_two_restarts_new_pods_are_made_as_those_that_work() -> None:
+def test_template_returns_to_known_good_revision_between_restarts() -> None:
     observed = restarted(changed(), "a-1")
     old = blueprint().revision
     assert template(observed)[n.REVISION] != old
@@ -135,32 +135,32 @@ def test_between_two_restarts_new_pods_are_made_as_those_that_work() -> None:
 
 
 @pytest.mark.parametrize("why", ["ill", "behind"])
-def test_the_next_waits_until_the_one_before_is_back(why: str) -> None:
+def test_next_restart_waits_for_previous_member(why: str) -> None:
     observed = settled(restarted(changed(), "a-1"))
-    found = observed.answers["a-1"].status
-    assert found is not None
-    late = replace(observed.answers["a-1"], status=replace(found, raft_applied_index=1))
+    result = observed.answers["a-1"].status
+    assert result is not None
+    late = replace(observed.answers["a-1"], status=replace(result, raft_applied_index=1))
     ahead = {
-        member: replace(each, status=replace(each.status, raft_index=5000, raft_applied_index=5000))
-        for member, each in observed.answers.items()
-        if each.status
+        member: replace(response, status=replace(response.status, raft_index=5000, raft_applied_index=5000))
+        for member, response in observed.answers.items()
+        if response.status
     }
     observed = replace(observed, answers={**ahead, "a-1": late if why == "behind" else silent()})
-    made = planned(observed)
-    assert made.steps == ()
-    assert made.rule == "wait_for_restart"
-    assert ("a-2 waits: a-1 is catching up" if why == "behind" else "a-1 comes back: no answer in time") in made.waiting
+    plan = planned(observed)
+    assert plan.steps == ()
+    assert plan.rule == "wait_for_restart"
+    assert ("a-2 waits: a-1 is catching up" if why == "behind" else "a-1 comes back: no answer in time") in plan.waiting
 
 
-def test_a_restart_that_fails_stops_and_says_why_and_goes_on_when_corrected() -> None:
+def test_failed_restart_halts_rollout_until_spec_is_corrected() -> None:
     observed = settled(restarted(changed(), "a-1"))
     broken = observed.objects.pods["a-1"]["metadata"]
     failing = pod("a-1", state=terminated(BAD_FILE), ready=False, uid=broken["uid"], annotations=broken["annotations"])
     observed = with_answer(with_object(observed, "pods", failing), "a-1", None)
     assert planned(observed).steps == ()
-    told = progressing(judged(observed), Outcome(plan=planned(observed)))
-    assert (told.status, told.reason) == ("False", "InvalidOption")
-    assert "no other member is restarted until it is back" in told.message
+    condition = progressing(judged(observed), Outcome(plan=planned(observed)))
+    assert (condition.status, condition.reason) == ("False", "InvalidOption")
+    assert "no other member is restarted until it is back" in condition.message
     edits: tuple[dict[str, Any], ...] = ({"options": {"snapshotCount": 7000}}, {"options": {}})
     for spec in edits:
         step = the_step(with_spec(observed, **spec))
@@ -170,14 +170,14 @@ def test_a_restart_that_fails_stops_and_says_why_and_goes_on_when_corrected() ->
         assert value is None or f"snapshot-count: {value}" in step.manifest["data"]["a-1.yaml"]
 
 
-def test_the_restarts_for_a_change_that_is_taken_back_are_planned_as_any() -> None:
+def test_reverted_change_is_reported_as_planned_restart() -> None:
     observed = with_spec(settled(restarted(changed(), "a-1")), options={})
     assert the_step(observed).reason == "a-1 is next: a change was taken back"
-    told = progressing(judged(observed), Outcome(plan=planned(observed)))
-    assert told.reason == RESTARTING
-    standing = {"type": "Progressing", "status": "True", "reason": RESTARTING, "message": told.message}
+    condition = progressing(judged(observed), Outcome(plan=planned(observed)))
+    assert condition.reason == RESTARTING
+    existing = {"type": "Progressing", "status": "True", "reason": RESTARTING, "message": condition.message}
     moment = "2026-11-21T11:59:59Z"
-    conditions = etcd_cluster(status={"conditions": [{**standing, "lastTransitionTime": moment}]}).status.conditions
+    conditions = etcd_cluster(status={"conditions": [{**existing, "lastTransitionTime": moment}]}).status.conditions
     status = observed.cluster.status.model_copy(update={"conditions": conditions})
     back = restarted(observed, "a-1")
     annotations = back.objects.pods["a-1"]["metadata"]["annotations"]
@@ -188,37 +188,39 @@ def test_the_restarts_for_a_change_that_is_taken_back_are_planned_as_any() -> No
     assert condition_of(back).reason == "Restarting"
 
 
-def test_what_is_told_of_restarts_does_not_keep_others_from_being_replaced() -> None:
-    """Every seat names the pod of its last restart for good; what hangs now was not restarted for this."""
+def test_earlier_restart_does_not_block_replacement() -> None:
+    """A member record keeps the pod UID from its last restart, which does not mean that it is restarting now."""
     observed = settled(restarted(settled(restarted(changed(), "a-1")), "a-2"))
     observed = with_spec(observed, options={})
     for name in ("a-1", "a-2"):
-        again = edited(restarted(observed, name), "pods", name, lambda made: made["metadata"].update(uid="a third"))
+        again = edited(
+            restarted(observed, name), "pods", name, lambda manifest: manifest["metadata"].update(uid="a third")
+        )
         observed = settled(again)
     assert planned(observed).rule == "at_rest"
-    standing = {"type": "Progressing", "status": "True", "reason": RESTARTING, "message": "", "lastTransitionTime": NOW}
-    conditions = etcd_cluster(status={"conditions": [standing]}).status.conditions
+    existing = {"type": "Progressing", "status": "True", "reason": RESTARTING, "message": "", "lastTransitionTime": NOW}
+    conditions = etcd_cluster(status={"conditions": [existing]}).status.conditions
     status = observed.cluster.status.model_copy(update={"conditions": conditions})
     observed = replace(observed, cluster=observed.cluster.model_copy(update={"status": status}))
     assert judged(observed).desired.member_record("a-1").outdated_pod
     hung = with_pod(with_answer(observed, "a-1", silent()), "a-1", ready=False)
-    known = judged(hung)
-    member = next(each for each in known.membership.members if each.name == "a-1")
-    assert not is_restarting(known, member)
-    assert cure(known, member) is Cure.REPLACE
-    assert restart_under_way(known) == ""
+    state = judged(hung)
+    member = next(entry for entry in state.membership.members if entry.name == "a-1")
+    assert not is_restarting(state, member)
+    assert cure(state, member) is Cure.REPLACE
+    assert restart_under_way(state) == ""
 
 
 def condition_of(observed: Observation) -> ConditionState:
     return degraded(judged(observed), Outcome(plan=planned(observed)))
 
 
-def test_what_needs_no_restart_causes_none() -> None:
+def test_storage_changes_need_no_restart() -> None:
     for spec in ({"storage": {"size": "9Gi"}}, {"storage": {"size": "8Gi", "deletionPolicy": "Retain"}}):
         assert not members_to_restart(judged(with_spec(observation(), **spec)))
 
 
-def test_a_restart_can_be_asked_for() -> None:
+def test_annotation_triggers_rolling_restart() -> None:
     observed = observation()
     metadata = observed.cluster.metadata.model_copy(update={"annotations": {n.RESTART: "now"}})
     observed = replace(observed, cluster=observed.cluster.model_copy(update={"metadata": metadata}))
@@ -226,7 +228,7 @@ def test_a_restart_can_be_asked_for() -> None:
     assert step.reason == "a-1 is next: a restart was asked for"
 
 
-def test_a_pod_made_from_another_spec_than_its_file_is_made_anew() -> None:
+def test_pod_with_mismatched_revision_is_recreated() -> None:
     observed = observation()
     before = observed.objects.pods["a-2"]["metadata"]["annotations"]
     observed = with_object(observed, "pods", pod("a-2", annotations={**before, n.REVISION: "other"}))
@@ -235,23 +237,23 @@ def test_a_pod_made_from_another_spec_than_its_file_is_made_anew() -> None:
     assert step.name == "a-2"
 
 
-def test_a_bad_spec_restarts_nobody() -> None:
+def test_invalid_spec_restarts_no_member() -> None:
     observed = with_spec(observation(), options={"extra": {"no-such-thing": 1}})
     assert planned(observed).steps == ()
 
 
-def test_a_member_that_runs_a_change_is_made_anew_with_it_while_the_spec_is_bad() -> None:
-    """From the template of before it would be outdated again, and restart for ever."""
+def test_updated_member_keeps_revision_while_spec_is_invalid() -> None:
+    """A pod created from the previous template would be outdated again and would restart endlessly."""
     observed = with_spec(settled(restarted(changed(), "a-1")), options={"extra": {"no-such-thing": 1}})
     gone = applied(without(observed, "pods", "a-1"))
     observed = applied(recreated(with_object(gone, "pods", observed.objects.pods["a-1"]), "a-1"))
     assert planned(observed).rule == "at_rest"
 
 
-def test_seats_that_cannot_be_read_are_none() -> None:
+def test_member_records_survive_config_map_deletion() -> None:
     observed = changed()
-    roster = json.loads(observed.objects.config_maps["a-config"]["metadata"]["annotations"][n.ROSTER])
-    assert set(roster) == set(NAMES.members(3))
+    member_records = json.loads(observed.objects.config_maps["a-config"]["metadata"]["annotations"][n.ROSTER])
+    assert set(member_records) == set(NAMES.members(3))
     assert judged(without(observed, "config_maps")).desired.members == NAMES.members(3)
 
 
@@ -271,7 +273,7 @@ def test_seats_that_cannot_be_read_are_none() -> None:
         ("3.7.3", "3.5.35", "one minor version at a time; set spec.version back to 3.7.3"),
     ],
 )
-def test_which_version_may_follow(running: str, wanted: str, words: str) -> None:
+def test_unsupported_version_change_is_refused(running: str, wanted: str, words: str) -> None:
     observed = with_spec(observation(version=running), version=wanted)
     for member in NAMES.members(3):
         observed = with_answer(observed, member, answer(blueprint(version=running), member))
@@ -280,26 +282,26 @@ def test_which_version_may_follow(running: str, wanted: str, words: str) -> None
     assert bool(refused) == bool(words)
     assert bool(planned(observed).steps) == (not words)
     if words:
-        told = progressing(judged(observed), Outcome(plan=planned(observed)))
-        assert (told.status, told.reason) == ("False", "UpgradeRefused")
+        condition = progressing(judged(observed), Outcome(plan=planned(observed)))
+        assert (condition.status, condition.reason) == ("False", "UpgradeRefused")
 
 
-def test_going_back_is_possible_while_one_member_runs_the_older_version() -> None:
+def test_downgrade_is_allowed_while_a_member_runs_old_version() -> None:
     observed = with_spec(observation(version="3.7.3"), version="3.6.16")
     observed = with_answer(observed, "a-2", answer(blueprint(), "a-2", version="3.6.16"))
     assert judged(observed).refused == ""
 
 
 def downgrading(target: str, *storage: str) -> Observation:
-    """The user wants 3.6 where all run 3.7; etcd's downgrade to the target is enabled, the storage of each as told."""
+    """Request 3.6 on a 3.7 cluster, with this etcd downgrade target and these per-member storage versions."""
     observed = with_spec(observation(version="3.7.3"), version="3.6.16")
     for member, version in zip(NAMES.members(3), storage, strict=True):
-        told = answer(blueprint(version="3.7.3"), member, downgrade_target=target, storage_version=version)
-        observed = with_answer(observed, member, told)
+        result = answer(blueprint(version="3.7.3"), member, downgrade_target=target, storage_version=version)
+        observed = with_answer(observed, member, result)
     return observed
 
 
-def test_going_back_is_possible_once_etcds_downgrade_has_reached_all_members() -> None:
+def test_downgrade_is_allowed_after_all_storage_is_downgraded() -> None:
     observed = downgrading("3.6.0", "3.6.0", "3.6.0", "3.6.0")
     assert judged(observed).refused == ""
     assert the_step(observed).reason == "a-1 is next: spec.version changed"
@@ -308,5 +310,5 @@ def test_going_back_is_possible_once_etcds_downgrade_has_reached_all_members() -
     assert planned(begun).steps == ()
 
 
-def test_a_downgrade_to_another_version_allows_nothing() -> None:
+def test_downgrade_is_refused_for_different_etcd_target() -> None:
     assert "etcdctl downgrade enable 3.6" in judged(downgrading("3.5.0", "3.7.0", "3.7.0", "3.7.0")).refused

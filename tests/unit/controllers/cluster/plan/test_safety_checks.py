@@ -1,4 +1,4 @@
-"""What must not be done although each rule alone would: two losses at once, and ways that lead nowhere."""
+"""Tests that combinations of rules neither disrupt two members at once nor deadlock."""
 
 from dataclasses import replace
 from typing import Any
@@ -42,29 +42,29 @@ def terminating(observed: Observation, member: str) -> Observation:
 
 
 def failing(observed: Observation, member: str, state: dict[str, Any] | None = None) -> Observation:
-    """The member's own pod crashes."""
+    """Make the member's existing pod crash."""
     before = observed.objects.pods[member]["metadata"]
     marks = {"uid": before["uid"], "annotations": before["annotations"]}
-    made = pod(member, state=state or terminated(BAD_FILE), ready=False, **marks)
-    return with_answer(with_object(observed, "pods", made), member, None)
+    new_pod = pod(member, state=state or terminated(BAD_FILE), ready=False, **marks)
+    return with_answer(with_object(observed, "pods", new_pod), member, None)
 
 
 def halted() -> Observation:
-    """a-1 was restarted for a change, and does not come back."""
+    """Build a rolling restart that is halted because a-1 crashes with the change."""
     return failing(settled(restarted(changed(), "a-1")), "a-1")
 
 
-def test_a_pod_that_terminates_serves_nobody_although_it_still_answers() -> None:
+def test_terminating_member_blocks_rollout_even_if_responsive() -> None:
     observed = settled(applied(applied(changed())))
     observed = terminating(observed, "a-1")
-    made = planned(observed)
-    assert made.steps == ()
-    assert made.waiting.endswith(
+    plan = planned(observed)
+    assert plan.steps == ()
+    assert plan.waiting.endswith(
         "0 of 3 done: spec.options.snapshotCount changed; a-1 comes back: its pod is terminating"
     )
 
 
-def test_a_restart_that_failed_does_not_go_on_with_a_member_whose_pod_was_merely_lost() -> None:
+def test_failed_change_does_not_spread_to_member_that_lost_its_pod() -> None:
     starting = pod("a-2", state={"waiting": {"reason": "ContainerCreating"}}, ready=False, uid="new")
     for observed in (without(halted(), "pods", "a-2"), with_object(halted(), "pods", starting)):
         assert not any(
@@ -73,14 +73,14 @@ def test_a_restart_that_failed_does_not_go_on_with_a_member_whose_pod_was_merely
 
 
 @pytest.mark.parametrize("how", ["leaderless", "silent"])
-def test_members_that_only_lack_a_leader_or_an_answer_are_not_restarted(how: str) -> None:
+def test_leaderless_or_unresponsive_members_are_not_restarted(how: str) -> None:
     observed = changed()
     for member in list(observed.answers):
         observed = with_answer(observed, member, silent() if how == "silent" else leaderless(observed.answers[member]))
     assert planned(observed).steps == ()
 
 
-def test_members_that_die_of_too_little_memory_are_cured_one_by_one() -> None:
+def test_oom_killed_members_are_updated_one_at_a_time() -> None:
     observed = with_spec(observation(), resources={"requests": {"memory": "1Gi"}})
     for member in list(observed.answers):
         observed = failing(observed, member, OUT_OF_MEMORY)
@@ -94,7 +94,7 @@ def test_members_that_die_of_too_little_memory_are_cured_one_by_one() -> None:
     assert step.reason.startswith("a-1 is next")
 
 
-def test_a_restart_that_was_begun_does_not_wait_for_the_member_that_only_it_can_cure() -> None:
+def test_rollout_switches_to_member_that_needs_the_change() -> None:
     observed = applied(with_spec(observation(), resources={"requests": {"memory": "1Gi"}}))
     observed = settled(failing(observed, "a-2", OUT_OF_MEMORY))
     (step,) = planned(observed).steps
@@ -102,8 +102,8 @@ def test_a_restart_that_was_begun_does_not_wait_for_the_member_that_only_it_can_
     assert step.reason.startswith("a-2 is next")
 
 
-def test_a_withdrawn_change_is_not_applied_to_the_template_any_more() -> None:
-    """The API server may have refused it, and would refuse it for ever."""
+def test_reverted_change_is_not_applied_to_template() -> None:
+    """If the API server rejected the change, it would reject every retry too."""
     observed = applied(changed())
     assert the_step(observed).manifest["kind"] == "StatefulSet"
     observed = with_spec(observed, options={})
@@ -114,29 +114,29 @@ def test_a_withdrawn_change_is_not_applied_to_the_template_any_more() -> None:
     assert "snapshot-count: 5000" not in step.manifest["data"]["a-1.yaml"]
 
 
-def test_a_bad_spec_in_the_middle_of_a_restart_restarts_nobody_back() -> None:
+def test_invalid_spec_does_not_revert_updated_members() -> None:
     observed = settled(restarted(changed(), "a-1"))
     observed = with_spec(observed, options={**OPTIONS, "extra": {"no-such-thing": 1}})
     assert planned(observed).steps == ()
 
 
-def test_volumes_that_are_all_being_deleted_cost_one_member_at_a_time() -> None:
+def test_members_with_deleted_claims_are_replaced_one_at_a_time() -> None:
     observed = observation()
     for member in NAMES.members(3):
         observed = edited(observed, "claims", f"data-{member}", _going)
     (step,) = planned(observed).steps
     assert isinstance(step, MoveLeader | RemoveMember)
-    made = planned(removed(observed, "a-1"))
-    assert [(type(step), getattr(step, "name", "")) for step in made.steps] == [(AddMember, ""), (Delete, "a-1")]
-    made = planned(added(removed(observed, "a-1"), "a-1"))
-    assert not any(isinstance(step, RemoveMember | MoveLeader) for step in made.steps)
+    plan = planned(removed(observed, "a-1"))
+    assert [(type(step), getattr(step, "name", "")) for step in plan.steps] == [(AddMember, ""), (Delete, "a-1")]
+    plan = planned(added(removed(observed, "a-1"), "a-1"))
+    assert not any(isinstance(step, RemoveMember | MoveLeader) for step in plan.steps)
 
 
 def _going(manifest: Manifest) -> None:
     manifest["metadata"]["deletionTimestamp"] = EARLIER
 
 
-def test_a_replaced_member_is_not_replaced_again_for_the_failure_of_the_pod_before() -> None:
+def test_old_pod_failure_does_not_remove_replacement() -> None:
     lost = '{"level":"panic","msg":"tocommit(9) is out of range [lastIndex(3)]. Was the raft log corrupted?"}'
     observed = failing(observation(), "a-1", terminated(lost))
     observed = carried_out(added(removed(observed, "a-1"), "a-1"))
@@ -145,7 +145,7 @@ def test_a_replaced_member_is_not_replaced_again_for_the_failure_of_the_pod_befo
     assert step.kind == "Pod"
 
 
-def test_scaling_back_is_possible_when_pods_of_joiners_are_refused() -> None:
+def test_scale_down_works_when_learner_pods_are_rejected() -> None:
     observed = carried_out(added(with_spec(observation(members=5), members=7), "a-5", "a-6"))
     observed = complaining(observed, "StatefulSet", "a", "FailedCreate", "exceeded quota")
     assert "a-5" in [member.name for member in judged(observed).membership.unhealthy]
@@ -153,39 +153,39 @@ def test_scaling_back_is_possible_when_pods_of_joiners_are_refused() -> None:
     assert isinstance(step, RemoveMember)
 
 
-def test_a_member_that_somebody_else_added_is_told_before_anybody_joins() -> None:
+def test_externally_added_member_blocks_scale_up() -> None:
     observed = with_spec(observation(), members=5)
-    stranger = Member(id=0x99, name="b-9", peer_urls=("https://b-9:2380",), client_urls=("https://b-9:2379",))
+    unowned = Member(id=0x99, name="b-9", peer_urls=("https://b-9:2380",), client_urls=("https://b-9:2379",))
     before = the_list(observed)
-    observed = listed(observed, replace(before, members=(*before.members, stranger)))
-    made = planned(observed)
-    assert made.steps == ()
-    assert "which somebody else added to etcd" in made.waiting
+    observed = listed(observed, replace(before, members=(*before.members, unowned)))
+    plan = planned(observed)
+    assert plan.steps == ()
+    assert "which somebody else added to etcd" in plan.waiting
 
 
-def test_adoption_finds_the_founding_directory_although_a_member_was_replaced() -> None:
+def test_adoption_finds_initial_directory_after_member_replacement() -> None:
     observed = without_status(observation())
     for kind in ("stateful_sets", "config_maps", "pods"):
         observed = without(observed, kind)
     observed = replace(observed, answers={})
     observed = annotated(observed, "claims", "data-a-0", incarnation="abc0", member_id="abc0")
     observed = edited(observed, "claims", "data-a-1", lambda claim: claim["metadata"].update(annotations={}))
-    found = judged(observed).desired
-    assert {name: found.member_record(name).directory_id for name in found.members} == {
+    desired = judged(observed).desired
+    assert {name: desired.member_record(name).directory_id for name in desired.members} == {
         "a-0": "abc0",
         "a-1": "first",
         "a-2": "first",
     }
 
 
-def test_pods_that_bear_no_revision_are_left_alone() -> None:
+def test_pods_without_revision_are_not_restarted() -> None:
     observed = observation()
     for member in NAMES.members(3):
         observed = annotated(observed, "pods", member, revision=None)
     assert planned(observed).rule == "at_rest"
 
 
-def test_taking_the_request_for_a_restart_away_restarts_nobody() -> None:
+def test_removing_restart_annotation_restarts_no_member() -> None:
     observed = observation()
     for kind, name in (("config_maps", "a-config"), ("stateful_sets", "a")):
         observed = annotated(observed, kind, name, restart="yesterday")

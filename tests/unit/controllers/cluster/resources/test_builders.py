@@ -1,4 +1,4 @@
-"""The objects of a cluster: what in them decides over data, safety and access."""
+"""Tests for the fields of a cluster's objects that affect data, safety and access."""
 
 from dataclasses import replace
 from typing import Any
@@ -37,42 +37,42 @@ def etcd_of(manifest: Manifest) -> Manifest:
 # --- configuration files ----------------------------------------------------------------------------------------------
 
 
-def test_while_it_bootstraps_every_file_lists_all_members_as_new() -> None:
+def test_bootstrap_config_lists_all_members_as_new() -> None:
     file = file_of(blueprint(cluster_id=None), "a-1")
     assert file["initial-cluster-state"] == "new"
     assert file["initial-cluster"].count("=") == 3
     assert "a-2=https://a-2.a-peers.ns.svc.cluster.local:2380" in file["initial-cluster"]
 
 
-def test_once_recorded_every_file_is_the_fuse() -> None:
+def test_config_has_bootstrap_guard_after_bootstrap() -> None:
     for member in ("a-0", "a-1", "a-2"):
         file = file_of(blueprint(), member)
         assert file["initial-cluster-state"] == "existing"
         assert file["initial-cluster"] == f"{member}=https://{member}.a-peers.ns.svc.cluster.local:2380"
 
 
-def test_data_lives_in_a_directory_of_its_incarnation_and_so_does_the_token() -> None:
+def test_data_dir_and_token_include_bootstrap_id() -> None:
     file = file_of(blueprint(incarnation="second"), "a-0")
     assert file["data-dir"] == "/var/lib/etcd/a-peers.ns.svc.cluster.local/second"
     assert file["initial-cluster-token"] == "a-second"
 
 
-def test_a_member_may_have_an_incarnation_of_its_own() -> None:
-    plan = replace(blueprint(), member_records={"a-1": MemberRecord(directory_id="later")})
-    assert file_of(plan, "a-1")["data-dir"] == "/var/lib/etcd/a-peers.ns.svc.cluster.local/later"
-    assert file_of(plan, "a-0")["data-dir"] == "/var/lib/etcd/a-peers.ns.svc.cluster.local/first"
+def test_member_can_have_own_directory_id() -> None:
+    desired = replace(blueprint(), member_records={"a-1": MemberRecord(directory_id="later")})
+    assert file_of(desired, "a-1")["data-dir"] == "/var/lib/etcd/a-peers.ns.svc.cluster.local/later"
+    assert file_of(desired, "a-0")["data-dir"] == "/var/lib/etcd/a-peers.ns.svc.cluster.local/first"
 
 
-def test_the_cluster_id_is_the_one_that_etcd_gives_itself() -> None:
-    """As etcd 3.7.3 reported for a cluster of three that it had founded with such a token and such addresses."""
+def test_computed_cluster_id_matches_etcd() -> None:
+    """etcd 3.7.3 reported this ID for three members with the same token and peer URLs."""
     assert blueprint(members=3, cluster_id=None, incarnation="first").founding_id == "33667767a9ed8d69"
 
 
-def test_another_incarnation_has_another_cluster_id() -> None:
+def test_cluster_id_depends_on_bootstrap_id() -> None:
     assert blueprint(incarnation="first").founding_id != blueprint(incarnation="second").founding_id
 
 
-def test_the_users_options_reach_the_file_in_etcds_units() -> None:
+def test_options_are_converted_to_etcd_units() -> None:
     options = {
         "quotaBackendBytes": "1Gi",
         "heartbeatInterval": "200ms",
@@ -88,11 +88,11 @@ def test_the_users_options_reach_the_file_in_etcds_units() -> None:
     assert file["log-level"] == "debug"
 
 
-def test_without_auto_compaction_nothing_is_said_of_it() -> None:
+def test_auto_compaction_is_omitted_by_default() -> None:
     assert "auto-compaction-mode" not in file_of(blueprint(), "a-0")
 
 
-def test_files_and_stateful_set_both_record_the_foundation() -> None:
+def test_config_map_and_stateful_set_carry_cluster_record() -> None:
     desired = blueprint()
     for manifest in (config_map(desired), stateful_set(desired)):
         recorded = manifest["metadata"]["annotations"]
@@ -101,24 +101,24 @@ def test_files_and_stateful_set_both_record_the_foundation() -> None:
         assert recorded["externaletcd.io/applied-spec"] == desired.applied_spec
 
 
-def test_nothing_claims_a_proof_before_there_is_one() -> None:
+def test_cluster_id_is_not_annotated_before_bootstrap() -> None:
     assert "externaletcd.io/cluster-id" not in config_map(blueprint(cluster_id=None))["metadata"]["annotations"]
 
 
 # --- Services ---------------------------------------------------------------------------------------------------------
 
 
-def test_members_find_each_other_before_they_are_ready() -> None:
+def test_peer_service_publishes_unready_members() -> None:
     spec = peer_service(blueprint())["spec"]
     assert spec["clusterIP"] == "None"
     assert spec["publishNotReadyAddresses"] is True
 
 
-def test_clients_have_no_service_before_the_record() -> None:
+def test_no_client_service_before_bootstrap() -> None:
     assert client_service(blueprint(cluster_id=None)) is None
 
 
-def test_clients_reach_members_that_serve_this_clusters_data() -> None:
+def test_client_service_selects_serving_members() -> None:
     service = client_service(blueprint())
     assert service is not None
     assert service["metadata"]["name"] == "a"
@@ -130,7 +130,7 @@ def test_clients_reach_members_that_serve_this_clusters_data() -> None:
 # --- StatefulSet ------------------------------------------------------------------------------------------------------
 
 
-def test_the_operator_orders_restarts_and_volumes_outlive_the_stateful_set() -> None:
+def test_stateful_set_uses_on_delete_and_retains_claims() -> None:
     spec = stateful_set(blueprint(members=5))["spec"]
     assert spec["replicas"] == 5
     assert spec["podManagementPolicy"] == "Parallel"
@@ -139,14 +139,14 @@ def test_the_operator_orders_restarts_and_volumes_outlive_the_stateful_set() -> 
     assert spec["selector"]["matchLabels"] == selector_labels("a")
 
 
-def test_pods_carry_what_the_selectors_ask_for() -> None:
+def test_pod_labels_match_selectors() -> None:
     labels = stateful_set(blueprint())["spec"]["template"]["metadata"]["labels"]
     assert selector_labels("a").items() <= labels.items()
     assert labels["externaletcd.io/serving"] == "true"
 
 
-def test_nothing_that_changes_at_the_record_stands_in_the_pod_template() -> None:
-    """Else every new cluster would have a template that its own pods do not match."""
+def test_recording_bootstrap_does_not_change_pod_template() -> None:
+    """Otherwise the pods of every new cluster would be outdated immediately."""
     before, after = (stateful_set(blueprint(cluster_id=given)) for given in (None, ""))
     assert before["spec"] == after["spec"]
 
@@ -154,7 +154,7 @@ def test_nothing_that_changes_at_the_record_stands_in_the_pod_template() -> None
 def test_probes_do_not_kill_members_while_quorum_is_lost() -> None:
     etcd = etcd_of(stateful_set(blueprint()))
     assert etcd["startupProbe"]["httpGet"]["path"] == "/livez"
-    assert etcd["livenessProbe"]["httpGet"]["path"] == "/livez?exclude=serializable_read"  # nor while defragmented
+    assert etcd["livenessProbe"]["httpGet"]["path"] == "/livez?exclude=serializable_read"  # Survives defragmentation.
     assert etcd["readinessProbe"]["httpGet"]["path"] == "/readyz"
     startup = etcd["startupProbe"]
     assert startup["periodSeconds"] * startup["failureThreshold"] == 600
@@ -172,26 +172,26 @@ def test_pods_meet_the_restricted_pod_security_standard() -> None:
     assert template["automountServiceAccountToken"] is False
 
 
-def test_etcds_last_words_are_kept() -> None:
+def test_termination_message_falls_back_to_logs() -> None:
     assert etcd_of(stateful_set(blueprint()))["terminationMessagePolicy"] == "FallbackToLogsOnError"
 
 
 def test_the_image_is_the_repository_and_the_version() -> None:
-    made = stateful_set(
+    manifest = stateful_set(
         blueprint(version="3.6.16", image={"repository": "mirror/etcd", "pullSecrets": [{"name": "s"}]})
     )
-    assert etcd_of(made)["image"] == "mirror/etcd:v3.6.16"
-    assert made["spec"]["template"]["spec"]["imagePullSecrets"] == [{"name": "s"}]
+    assert etcd_of(manifest)["image"] == "mirror/etcd:v3.6.16"
+    assert manifest["spec"]["template"]["spec"]["imagePullSecrets"] == [{"name": "s"}]
 
 
-def test_members_prefer_nodes_and_zones_of_their_own_softly() -> None:
+def test_members_prefer_separate_nodes_and_zones() -> None:
     affinity = stateful_set(blueprint())["spec"]["template"]["spec"]["affinity"]["podAntiAffinity"]
     assert list(affinity) == ["preferredDuringSchedulingIgnoredDuringExecution"]
     keys = [term["podAffinityTerm"]["topologyKey"] for term in affinity.popitem()[1]]
     assert keys == ["kubernetes.io/hostname", "topology.kubernetes.io/zone"]
 
 
-def test_volumes_are_as_the_spec_asks() -> None:
+def test_claim_template_matches_storage_spec() -> None:
     template = stateful_set(blueprint(storage={"size": "9Gi", "storageClassName": "fast"}))["spec"][
         "volumeClaimTemplates"
     ]
@@ -228,7 +228,7 @@ def test_only_certificates_that_are_used_are_made_and_mounted(
     assert wanted_authorities(desired) == authorities
 
 
-def test_addresses_say_whether_there_is_tls() -> None:
+def test_url_scheme_follows_tls_mode() -> None:
     assert client_endpoints(blueprint()) == "https://a.ns.svc:2379"
     desired = blueprint(tls=TLS_OFF)
     assert client_endpoints(desired) == "http://a.ns.svc:2379"
@@ -253,50 +253,50 @@ def test_the_server_certificate_carries_every_name_that_clients_use() -> None:
     assert {"127.0.0.1", "::1", "10.1.2.3", "fd00::1"} == set(request.ip_addresses)
 
 
-def test_applications_get_a_certificate_that_serves_nothing() -> None:
+def test_client_certificate_has_no_server_usage() -> None:
     request = client_leaf(blueprint())
     assert request.secret == "a-client"
     assert not request.server
 
 
-def test_a_secret_gives_back_what_was_put_in_and_drops_what_is_garbled() -> None:
-    made = secret(blueprint(), "s", {"tls.crt": b"\x00\xff"}, issued_at="now")
-    made["data"]["tls.key"] = "not base64!"
-    assert secret_data(made) == {"tls.crt": b"\x00\xff"}
+def test_secret_data_round_trips_and_skips_invalid_base64() -> None:
+    manifest = secret(blueprint(), "s", {"tls.crt": b"\x00\xff"}, issued_at="now")
+    manifest["data"]["tls.key"] = "not base64!"
+    assert secret_data(manifest) == {"tls.crt": b"\x00\xff"}
     assert secret_data(None) == {}
 
 
-# --- the rest ---------------------------------------------------------------------------------------------------------
+# --- disruption budget and ownership ----------------------------------------------------------------------------------
 
 
-def test_a_drain_takes_so_many_members_at_a_time() -> None:
+def test_budget_sets_max_unavailable() -> None:
     budget = pod_disruption_budget(blueprint(), 2)
     assert budget is not None
     assert budget["spec"] == {"maxUnavailable": 2, "selector": {"matchLabels": selector_labels("a")}}
 
 
-def test_a_single_member_has_no_budget_as_it_has_no_spare() -> None:
+def test_single_member_has_no_budget() -> None:
     assert pod_disruption_budget(blueprint(members=1)) is None
 
 
-def test_everything_belongs_to_the_etcd_cluster() -> None:
+def test_all_objects_are_owned_by_cluster() -> None:
     desired = blueprint()
-    made = [
+    result = [
         config_map(desired),
         peer_service(desired),
         client_service(desired),
         stateful_set(desired),
         pod_disruption_budget(desired),
     ]
-    for manifest in [*made, secret(desired, "s", {}, issued_at="")]:
+    for manifest in [*result, secret(desired, "s", {}, issued_at="")]:
         assert manifest is not None
         assert [owner["uid"] for owner in manifest["metadata"]["ownerReferences"]] == [UID]
         assert manifest["metadata"]["labels"]["externaletcd.io/cluster"] == NAMES.name
         assert manifest["metadata"]["namespace"] == NAMES.namespace
 
 
-def test_volume_claims_do_not_belong_to_it() -> None:
-    """A stray delete must not cost a volume; deletionPolicy Delete adds the owner later."""
+def test_claim_template_has_no_owner() -> None:
+    """Deleting the cluster by accident must not delete volumes. deletionPolicy Delete adds the owner later."""
     assert "ownerReferences" not in stateful_set(blueprint())["spec"]["volumeClaimTemplates"][0]["metadata"]
 
 

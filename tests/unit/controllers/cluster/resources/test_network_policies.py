@@ -1,4 +1,4 @@
-"""Who may reach members and proxies."""
+"""Tests for the NetworkPolicies of members and proxies."""
 
 from dataclasses import replace
 from typing import Any
@@ -17,14 +17,14 @@ EVERYBODY = "everybody"
 
 
 def allowed(policy: Manifest | None) -> dict[str, list[Any]]:
-    """Who may reach each port."""
+    """Return the allowed sources by port name."""
     assert policy is not None
     assert policy["spec"]["policyTypes"] == ["Ingress"]
-    found: dict[str, list[Any]] = {}
+    fields: dict[str, list[Any]] = {}
     for rule in policy["spec"]["ingress"]:
         for port in rule["ports"]:
-            found.setdefault(port["port"], []).extend(map(_name, rule["from"]) if "from" in rule else [EVERYBODY])
-    return found
+            fields.setdefault(port["port"], []).extend(map(_name, rule["from"]) if "from" in rule else [EVERYBODY])
+    return fields
 
 
 def _name(peer: Manifest) -> Any:
@@ -40,33 +40,33 @@ def plan(**spec: Any) -> DesiredCluster:
     return replace(blueprint(**spec), operator_namespace="operators")
 
 
-def test_clients_may_come_to_members_too_as_they_are_led_there_while_no_proxy_is_ready() -> None:
-    made = plan(proxy={"enabled": True})
-    assert allowed(members_policy(made)) == {
+def test_clients_can_reach_members_and_proxies_by_default() -> None:
+    desired = plan(proxy={"enabled": True})
+    assert allowed(members_policy(desired)) == {
         "peer": ["etcd", "operator"],
         "client": ["etcd-proxy", "operator", EVERYBODY],
         "http": ["etcd-proxy", "operator", EVERYBODY],
         "metrics": ["etcd-proxy", "operator"],
     }
-    assert allowed(proxy_policy(made)) == {"client": [EVERYBODY], "http": [EVERYBODY], "stats": ["operator"]}
+    assert allowed(proxy_policy(desired)) == {"client": [EVERYBODY], "http": [EVERYBODY], "stats": ["operator"]}
 
 
-def test_whom_the_user_names_and_bound_api_servers_beside_the_etcd() -> None:
-    made = plan(proxy={"enabled": True}, access={"from": [NETWORK], "metricsFrom": [PROMETHEUS]})
-    members, proxies = allowed(members_policy(made)), allowed(proxy_policy(made))
+def test_access_from_admits_listed_peers_and_labeled_pods() -> None:
+    desired = plan(proxy={"enabled": True}, access={"from": [NETWORK], "metricsFrom": [PROMETHEUS]})
+    members, proxies = allowed(members_policy(desired)), allowed(proxy_policy(desired))
     assert members["client"] == members["http"] == ["etcd-proxy", "operator", NETWORK, BESIDE]
     assert members["metrics"] == ["etcd-proxy", "operator", PROMETHEUS]
     assert members["peer"] == ["etcd", "operator"]
     assert proxies == {"client": [NETWORK, BESIDE], "http": [NETWORK, BESIDE], "stats": ["operator", PROMETHEUS]}
 
 
-def test_none_where_none_are_wanted() -> None:
-    made = plan(proxy={"enabled": True}, access={"networkPolicy": "Off"})
-    assert members_policy(made) is proxy_policy(made) is None
+def test_disabled_policies_are_not_built() -> None:
+    desired = plan(proxy={"enabled": True}, access={"networkPolicy": "Off"})
+    assert members_policy(desired) is proxy_policy(desired) is None
     assert proxy_policy(plan()) is None
 
 
-def test_namespaces_whose_api_servers_are_bound_need_not_be_named_twice() -> None:
+def test_binding_namespaces_are_admitted_automatically() -> None:
     bound = {"namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": "tenant"}}}
     named = plan(proxy={"enabled": True}, access={"from": [NETWORK], "bindings": ["tenant"]})
     assert allowed(members_policy(named))["client"] == ["etcd-proxy", "operator", NETWORK, BESIDE, bound]
@@ -75,7 +75,7 @@ def test_namespaces_whose_api_servers_are_bound_need_not_be_named_twice() -> Non
     assert allowed(proxy_policy(everybody))["client"] == [EVERYBODY]
 
 
-def test_the_pods_of_backup_jobs_have_the_label_that_lets_them_in() -> None:
+def test_backup_pods_are_admitted_by_label() -> None:
     assert BESIDE in allowed(members_policy(plan(access={"from": [NETWORK]})))["client"]
     pod = saving_job(seen().backup, etcd_cluster(), image="operator:1")["spec"]["template"]
     assert BESIDE["podSelector"]["matchLabels"].items() <= pod["metadata"]["labels"].items()

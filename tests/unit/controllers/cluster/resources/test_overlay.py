@@ -1,4 +1,4 @@
-"""What a user's podTemplate does to the operator's, and what it may not."""
+"""Tests for merging and validating `spec.podTemplate`."""
 
 import copy
 from typing import Any
@@ -12,7 +12,7 @@ from etcd_operator.controllers.cluster.resources.stateful_set import stateful_se
 from support.builders import blueprint
 
 NAMES = st.sampled_from(["containers", "volumes", "env", "volumeMounts", "imagePullSecrets", "name", "mountPath"])
-#: Any JSON, with the names that matter.
+#: Arbitrary JSON that uses the keys and values with special handling.
 ANYTHING = st.recursive(
     st.none() | st.booleans() | st.integers() | st.sampled_from(["etcd", "data", "POD_NAME", "/tls", ""]),
     lambda inner: st.lists(inner, max_size=3) | st.dictionaries(NAMES, inner, max_size=3),
@@ -41,25 +41,25 @@ def test_maps_are_merged() -> None:
     assert merged({"metadata": {"labels": {"team": "a"}}})["metadata"] == {"labels": {"app": "etcd", "team": "a"}}
 
 
-def test_null_takes_a_field_out() -> None:
+def test_null_removes_field() -> None:
     assert merged({"spec": {"securityContext": {"fsGroup": None}}})["spec"]["securityContext"] == {"runAsUser": 1}
 
 
-def test_null_for_what_is_not_there_adds_nothing() -> None:
+def test_null_for_missing_field_is_ignored() -> None:
     assert merged({"spec": {"affinity": None}}) == BASE
 
 
-def test_containers_are_merged_by_name_and_new_ones_are_added_behind() -> None:
+def test_containers_are_merged_by_name_or_appended() -> None:
     overlay = {"spec": {"containers": [{"name": "sidecar"}, {"name": "etcd", "tty": True}]}}
     containers = merged(overlay)["spec"]["containers"]
-    assert [each["name"] for each in containers] == ["etcd", "sidecar"]
+    assert [item["name"] for item in containers] == ["etcd", "sidecar"]
     assert containers[0]["command"] == ["etcd"]
     assert containers[0]["tty"] is True
 
 
 def test_environment_is_merged_by_name() -> None:
     overlay = {"spec": {"containers": [{"name": "etcd", "env": [{"name": "GOGC", "value": "50"}]}]}}
-    assert [each["name"] for each in merged(overlay)["spec"]["containers"][0]["env"]] == ["POD_NAME", "GOGC"]
+    assert [item["name"] for item in merged(overlay)["spec"]["containers"][0]["env"]] == ["POD_NAME", "GOGC"]
 
 
 def test_lists_without_a_key_are_replaced() -> None:
@@ -67,12 +67,12 @@ def test_lists_without_a_key_are_replaced() -> None:
     assert merge(base, {"tolerations": [{"key": "b"}]}) == {"tolerations": [{"key": "b"}]}
 
 
-def test_neither_side_is_changed() -> None:
+def test_merge_does_not_mutate_inputs() -> None:
     before, overlay = copy.deepcopy(BASE), {"spec": {"containers": [{"name": "etcd", "env": [{"name": "X"}]}]}}
-    kept = copy.deepcopy(overlay)
+    original = copy.deepcopy(overlay)
     merge(BASE, overlay)
     assert before == BASE
-    assert overlay == kept
+    assert overlay == original
 
 
 def test_the_overlay_reaches_the_pods() -> None:
@@ -82,15 +82,15 @@ def test_the_overlay_reaches_the_pods() -> None:
     assert pod["nodeSelector"] == {"disk": "nvme"}
 
 
-def test_an_affinity_of_the_users_own_is_applied_and_members_still_prefer_to_be_apart() -> None:
+def test_custom_affinity_keeps_default_anti_affinity() -> None:
     in_zone = {"matchExpressions": [{"key": "topology.kubernetes.io/zone", "operator": "In", "values": ["a"]}]}
     node = {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [in_zone]}}
     apart = [{"labelSelector": {"matchLabels": {"team": "a"}}, "topologyKey": "kubernetes.io/hostname"}]
     pods = {"requiredDuringSchedulingIgnoredDuringExecution": apart}
     overlay = {"spec": {"affinity": {"nodeAffinity": node, "podAntiAffinity": pods}}}
-    made = stateful_set(blueprint(podTemplate=overlay))["spec"]["template"]["spec"]["affinity"]
+    affinity = stateful_set(blueprint(podTemplate=overlay))["spec"]["template"]["spec"]["affinity"]
     softly = stateful_set(blueprint())["spec"]["template"]["spec"]["affinity"]["podAntiAffinity"]
-    assert made == {"nodeAffinity": node, "podAntiAffinity": {**softly, **pods}}
+    assert affinity == {"nodeAffinity": node, "podAntiAffinity": {**softly, **pods}}
 
 
 @pytest.mark.parametrize(
@@ -114,7 +114,7 @@ def test_an_affinity_of_the_users_own_is_applied_and_members_still_prefer_to_be_
         ({"spec": {"containers": [{"name": "etcd", "volumeMounts": None}]}}, "each with a mountPath"),
     ],
 )
-def test_what_would_break_the_members_is_refused_by_name(overlay: dict[str, Any], problem: str) -> None:
+def test_invalid_overlay_is_rejected_with_field_name(overlay: dict[str, Any], problem: str) -> None:
     problems = overlay_problems(overlay)
     assert len(problems) == 1
     assert problem in problems[0]
@@ -130,7 +130,7 @@ def test_what_would_break_the_members_is_refused_by_name(overlay: dict[str, Any]
         {"spec": {"volumes": [{"name": "logs", "emptyDir": {}}], "serviceAccountName": "etcd"}},
     ],
 )
-def test_anything_else_is_the_users_choice(overlay: dict[str, Any]) -> None:
+def test_other_fields_are_allowed(overlay: dict[str, Any]) -> None:
     assert overlay_problems(overlay) == []
 
 
@@ -138,6 +138,6 @@ def test_anything_else_is_the_users_choice(overlay: dict[str, Any]) -> None:
     st.dictionaries(NAMES, ANYTHING, max_size=3)
     | st.dictionaries(NAMES, ANYTHING, max_size=3).map(lambda etcd: {"containers": [{**etcd, "name": "etcd"}]})
 )
-def test_whatever_the_user_writes_is_judged_and_laid_over(spec: dict[str, Any]) -> None:
+def test_arbitrary_overlay_does_not_raise(spec: dict[str, Any]) -> None:
     overlay_problems({"spec": spec})
     stateful_set(blueprint(podTemplate={"spec": spec}))

@@ -1,4 +1,4 @@
-"""The objects of the proxy, and HAProxy's configuration."""
+"""Tests for the proxy's objects and HAProxy configuration."""
 
 import re
 from typing import Any
@@ -22,9 +22,9 @@ def config(**proxy: Any) -> list[str]:
 
 
 def pod(password: str = "known", **proxy: Any) -> Any:
-    made = proxy_deployment(blueprint(proxy={"enabled": True, **proxy}), Login("stats", password))
-    assert made is not None
-    return made["spec"]["template"]
+    manifest = proxy_deployment(blueprint(proxy={"enabled": True, **proxy}), Login("stats", password))
+    assert manifest is not None
+    return manifest["spec"]["template"]
 
 
 @pytest.mark.parametrize(
@@ -35,12 +35,12 @@ def test_balance(balance: str, line: str) -> None:
     assert config(balance=balance).count(f"balance {line}") == 2
 
 
-def test_timeouts_are_the_users() -> None:
+def test_timeouts_are_configurable() -> None:
     assert {"timeout connect 4000ms", "timeout client 1800000ms", "timeout server 1800000ms"} <= set(config())
     assert "timeout client 3600000ms" in config(timeouts={"client": "1h"})
 
 
-def test_there_is_a_place_for_every_member_that_there_can_be_and_only_ready_ones_get_connections() -> None:
+def test_backends_have_seven_slots_with_readiness_checks() -> None:
     lines = config()
     assert "server-template member 7 _client._tcp.a-members.ns.svc.cluster.local" in lines
     assert "server-template member 7 _http._tcp.a-members.ns.svc.cluster.local" in lines
@@ -48,22 +48,22 @@ def test_there_is_a_place_for_every_member_that_there_can_be_and_only_ready_ones
     assert sum("check port 2381" in line for line in lines) == 2
 
 
-def test_idle_connections_are_kept_alive_and_a_member_that_went_costs_a_try_and_no_connection() -> None:
+def test_keepalive_and_redispatch_are_enabled() -> None:
     assert {"option clitcpka", "option srvtcpka", "option redispatch 1", "retries 3"} <= set(config())
 
 
-def test_the_statistics_page_renews_itself() -> None:
+def test_stats_page_refreshes_automatically() -> None:
     lines = config()
     assert "stats refresh 5s" in lines[lines.index("frontend stats") :]
 
 
-def test_the_statistics_are_behind_a_password_that_stands_in_no_config_map() -> None:
+def test_stats_credentials_come_from_secret() -> None:
     assert 'stats auth "${STATS_USER}:${STATS_PASSWORD}"' in config()
     environment = pod()["spec"]["containers"][0]["env"]
     assert [variable["valueFrom"]["secretKeyRef"]["name"] for variable in environment] == ["a-proxy"] * 2
 
 
-def test_who_may_see_the_statistics_can_order_nothing_that_lasts() -> None:
+def test_stats_admin_allows_only_temporary_drain() -> None:
     (rule,) = (line for line in config() if line.startswith("stats admin"))
     allowed = re.compile(rule.split("req.body -m reg ")[1].split()[0])
     for backend in BACKENDS:
@@ -72,39 +72,39 @@ def test_who_may_see_the_statistics_can_order_nothing_that_lasts() -> None:
         assert not allowed.search(order)
 
 
-def test_proxies_go_to_different_nodes_then_zones_where_they_can() -> None:
-    made = pod(replicas=3)
-    wishes = made["spec"]["affinity"]["podAntiAffinity"]["preferredDuringSchedulingIgnoredDuringExecution"]
-    terms = [each["podAffinityTerm"] for each in sorted(wishes, key=lambda each: -each["weight"])]
+def test_proxies_prefer_separate_nodes_then_zones() -> None:
+    new_pod = pod(replicas=3)
+    preferences = new_pod["spec"]["affinity"]["podAntiAffinity"]["preferredDuringSchedulingIgnoredDuringExecution"]
+    terms = [item["podAffinityTerm"] for item in sorted(preferences, key=lambda item: -item["weight"])]
     assert [term["topologyKey"] for term in terms] == ["kubernetes.io/hostname", "topology.kubernetes.io/zone"]
-    labels = made["metadata"]["labels"].items()
+    labels = new_pod["metadata"]["labels"].items()
     assert all(term["labelSelector"]["matchLabels"].items() <= labels for term in terms)
 
 
-def test_another_configuration_or_password_is_another_pod() -> None:
+def test_config_or_password_change_updates_pod_template() -> None:
     changes: tuple[dict[str, Any], ...] = ({}, {"balance": "First"}, {"replicas": 3}, {"password": "another"})
     assert len({str(pod(**change)["metadata"]["annotations"]) for change in changes}) == 3
 
 
-def test_the_service_is_as_the_user_wants_it() -> None:
+def test_service_matches_spec() -> None:
     wanted = {"type": "NodePort", "nodePort": 32379, "annotations": {"x": "y"}}
-    made = client_service(blueprint(proxy={"enabled": True, "service": wanted}), through_proxy=True)
-    assert made is not None
-    assert made["spec"]["type"] == "NodePort"
-    assert made["spec"]["ports"][0]["nodePort"] == 32379
-    assert made["metadata"]["annotations"] == {"x": "y"}
-    assert made["spec"]["selector"]["app.kubernetes.io/name"] == "etcd-proxy"
+    manifest = client_service(blueprint(proxy={"enabled": True, "service": wanted}), through_proxy=True)
+    assert manifest is not None
+    assert manifest["spec"]["type"] == "NodePort"
+    assert manifest["spec"]["ports"][0]["nodePort"] == 32379
+    assert manifest["metadata"]["annotations"] == {"x": "y"}
+    assert manifest["spec"]["selector"]["app.kubernetes.io/name"] == "etcd-proxy"
 
 
-def test_a_load_balancer_lets_in_only_whom_the_user_names() -> None:
+def test_load_balancer_source_ranges_are_applied() -> None:
     networks = ["192.0.2.0/24", "2001:db8::/32"]
     wanted = {"type": "LoadBalancer", "loadBalancerSourceRanges": networks}
-    made = client_service(blueprint(proxy={"enabled": True, "service": wanted}), through_proxy=True)
-    assert made is not None
-    assert made["spec"]["loadBalancerSourceRanges"] == networks
+    manifest = client_service(blueprint(proxy={"enabled": True, "service": wanted}), through_proxy=True)
+    assert manifest is not None
+    assert manifest["spec"]["loadBalancerSourceRanges"] == networks
 
 
-def test_there_is_nothing_while_it_is_switched_off() -> None:
+def test_disabled_proxy_has_no_objects() -> None:
     desired = blueprint()
     assert (
         proxy_config_map(desired),

@@ -1,4 +1,4 @@
-"""Taking up an etcd again of which only volumes, or the status, are left."""
+"""Tests for adopting a cluster of which only the volumes or the status remain."""
 
 import pytest
 
@@ -7,7 +7,7 @@ from support.builders import annotated, blueprint, judged, observation, with_ans
 
 
 def adopted(observed: Observation) -> Observation:
-    """Nothing is left but the volumes, and the EtcdCluster was applied anew."""
+    """Simulate a recreated EtcdCluster by removing its status and workload objects. The claims remain."""
     for kind in ("stateful_sets", "config_maps", "pods", "services", "secrets", "disruption_budgets"):
         observed = without(observed, kind)
     for member in list(observed.answers):
@@ -30,37 +30,37 @@ def test_adoption_starts_the_recorded_version() -> None:
 
 
 @pytest.mark.parametrize(("version", "older"), [("3.7.3", ""), ("3.6.16", "3.5"), ("3.5.35", "")])
-def test_what_was_logged_before_an_adoption_is_not_known(version: str, older: str) -> None:
+def test_adoption_assumes_log_may_be_from_older_version(version: str, older: str) -> None:
     assert judged(adopted(observation(version=version))).desired.log_version == older
     assert judged(observation(version=version)).desired.log_version == ""
 
 
-def test_adoption_takes_each_members_own_incarnation() -> None:
+def test_adoption_uses_each_members_directory_id() -> None:
     desired = judged(adopted(annotated(observation(), "claims", "data-a-1", incarnation="later"))).desired
     assert desired.member_record("a-1").directory_id == "later"
     assert desired.member_record("a-0").directory_id == "first"
 
 
-def test_a_member_whose_volume_is_gone_is_still_one() -> None:
+def test_member_without_volume_is_still_adopted() -> None:
     desired = judged(adopted(without(observation(), "claims", "data-a-2"))).desired
     assert desired.members == ("a-0", "a-1", "a-2")
 
 
-def test_a_founder_that_was_removed_since_is_none() -> None:
-    """A rebuild from a-2 marked the other volumes, and ConfigMap and StatefulSet were lost before all had joined."""
+def test_removed_initial_member_is_not_adopted() -> None:
+    """Quorum recovery from a-2 marked the other claims. The ConfigMap and StatefulSet were lost before all rejoined."""
     observed = annotated(observation(), "claims", "data-a-2", members="a-2")
     for claim in ("data-a-0", "data-a-1"):
         observed = annotated(observed, "claims", claim, member_state="removed")
     assert judged(adopted(observed)).desired.members == ("a-2",)
 
 
-def test_a_foreign_volume_lends_no_incarnation() -> None:
+def test_directory_id_of_foreign_volume_is_ignored() -> None:
     observed = annotated(observation(), "claims", "data-a-1", cluster_id="beef", incarnation="theirs")
     assert judged(observed).desired.member_record("a-1").directory_id == "first"
 
 
-def test_a_status_alone_tells_incarnation_size_and_version() -> None:
-    """Right after the record no other object has it, and StatefulSet and ConfigMap may be deleted then."""
+def test_status_alone_provides_bootstrap_id_size_and_version() -> None:
+    """Right after bootstrap only the status has the record, and the StatefulSet and ConfigMap may be deleted then."""
     members = [{"name": f"a-{i}"} for i in range(3)]
     observed = observation(status={"members": members, "version": "3.7.2"})
     for kind in ("stateful_sets", "config_maps", "claims"):
@@ -74,7 +74,7 @@ def test_a_status_alone_tells_incarnation_size_and_version() -> None:
     assert desired.bootstrapped
 
 
-def test_a_status_with_the_proof_alone_tells_how_many_founded() -> None:
+def test_initial_size_is_derived_from_bootstrap_record() -> None:
     observed = observation()
     for kind in ("stateful_sets", "config_maps", "claims", "pods"):
         observed = without(observed, kind)

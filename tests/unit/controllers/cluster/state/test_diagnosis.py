@@ -1,4 +1,4 @@
-"""Why a member's pod does not run, from what Kubernetes and etcd say."""
+"""Tests for diagnosing why a member's pod is not running."""
 
 from typing import Any
 
@@ -27,7 +27,7 @@ def log(error: str, message: str = "discovery failed") -> str:
         (terminated("gibberish", code=2), "EtcdExited", "exit code 2"),
     ],
 )
-def test_a_container_that_does_not_run(state: dict[str, Any], reason: str, told: str) -> None:
+def test_container_failure_is_diagnosed(state: dict[str, Any], reason: str, told: str) -> None:
     problem = pod_trouble(pod("a-1", state=state, ready=False), (), NOW)
     assert problem is not None
     assert problem.reason == reason
@@ -38,7 +38,7 @@ def test_a_container_that_does_not_run(state: dict[str, Any], reason: str, told:
 @pytest.mark.parametrize(
     "state", [{"running": {"startedAt": "2026-11-21T09:00:00Z"}}, {"waiting": {}}, terminated(code=0)]
 )
-def test_no_trouble(state: dict[str, Any]) -> None:
+def test_normal_container_state_is_not_a_problem(state: dict[str, Any]) -> None:
     assert pod_trouble(pod("a-1", state=state), (), NOW) is None
 
 
@@ -56,25 +56,25 @@ def test_no_trouble(state: dict[str, Any]) -> None:
         ({"state": terminated(code=0)}, ""),
     ],
 )
-def test_a_container_that_has_to_run_before_etcd(program: dict[str, Any], told: str) -> None:
-    held = pod("a-1", state={"waiting": {"reason": "PodInitializing"}}, ready=False)
-    held["spec"]["initContainers"] = [{"name": "commit", "image": "operator:1"}]
-    held["status"]["initContainerStatuses"] = [{"name": "commit", **program}]
-    problem = pod_trouble(held, (), NOW)
+def test_init_container_failure_is_diagnosed(program: dict[str, Any], told: str) -> None:
+    blocked_pod = pod("a-1", state={"waiting": {"reason": "PodInitializing"}}, ready=False)
+    blocked_pod["spec"]["initContainers"] = [{"name": "commit", "image": "operator:1"}]
+    blocked_pod["status"]["initContainerStatuses"] = [{"name": "commit", **program}]
+    problem = pod_trouble(blocked_pod, (), NOW)
     assert (problem.message if problem else "") == told
 
 
 @pytest.mark.parametrize("started", [False, True])
-def test_a_crash_is_told_until_etcd_has_come_up_again(started: bool) -> None:
-    """What crashes on each start runs for a moment each time: that moment is no cure."""
+def test_crash_is_reported_until_etcd_has_started(started: bool) -> None:
+    """A crash-looping container runs briefly on every restart, which does not mean that it has recovered."""
     again = pod("a-1", ready=started)
     last = terminated(log("expected --x", "failed to verify flags"))
     again["status"]["containerStatuses"][0] |= {"lastState": last, "started": started}
     assert (pod_trouble(again, (), NOW) is None) is started
 
 
-def test_a_pod_without_a_place() -> None:
-    """Not at once: the scheduler may have heard of the pod before it heard of its claim."""
+def test_unschedulable_pod_is_reported_after_delay() -> None:
+    """The scheduler may see a new pod before it sees the pod's claim."""
     condition = {"type": "PodScheduled", "status": "False", "message": "0/3 nodes are available"}
     new = pod("a-1", state={"waiting": {}}, conditions=[condition], created="2026-11-21T11:59:58Z")
     assert pod_trouble(new, (), NOW) is None
@@ -83,16 +83,16 @@ def test_a_pod_without_a_place() -> None:
     assert (problem.reason, problem.message) == ("Unschedulable", "a-1 cannot be placed: 0/3 nodes are available")
 
 
-def test_a_pod_that_waits_for_its_volume_on_the_node_that_it_was_given_has_a_place() -> None:
-    """The scheduler takes back what it said only with the binding, and a disk of a cloud takes a while to be made."""
+def test_pod_with_nominated_node_is_not_unschedulable() -> None:
+    """The scheduler clears the condition only when it binds the pod, and provisioning a cloud disk takes time."""
     condition = {"type": "PodScheduled", "status": "False", "message": 'persistentvolumeclaim "data-a-1" not found'}
-    told = WarningEvent(kind="Pod", name="a-1", reason="FailedScheduling", message=condition["message"])
+    warning = WarningEvent(kind="Pod", name="a-1", reason="FailedScheduling", message=condition["message"])
     waits = pod("a-1", state={"waiting": {}}, conditions=[condition])
-    assert pod_trouble(waits, (told,), NOW) is not None
+    assert pod_trouble(waits, (warning,), NOW) is not None
     waits["status"]["nominatedNodeName"] = "n1"
-    assert pod_trouble(waits, (told,), NOW) is None
+    assert pod_trouble(waits, (warning,), NOW) is None
     refused = WarningEvent(kind="Pod", name="a-1", reason="FailedMount", message="no such secret")
-    assert pod_trouble(waits, (told, refused), NOW) is not None
+    assert pod_trouble(waits, (warning, refused), NOW) is not None
 
 
 COMPLAINTS = (
@@ -102,7 +102,7 @@ COMPLAINTS = (
 )
 
 
-def test_kubernetes_complaints_are_believed_after_a_while() -> None:
+def test_warning_events_are_reported_after_delay() -> None:
     waiting: dict[str, Any] = {"state": {"waiting": {}}}
     old, new = pod("a-1", **waiting), pod("a-1", created="2026-11-21T11:59:58Z", **waiting)
     problem = pod_trouble(old, COMPLAINTS, NOW)
@@ -112,7 +112,7 @@ def test_kubernetes_complaints_are_believed_after_a_while() -> None:
     assert pod_trouble(pod("a-2", **waiting), COMPLAINTS, NOW) is None
 
 
-def test_a_volume_that_cannot_be_made() -> None:
+def test_provisioning_failure_is_diagnosed() -> None:
     problem = claim_trouble(claim(blueprint(), "a-1", phase="Pending"), COMPLAINTS, NOW)
     assert problem is not None
     assert (problem.reason, problem.message) == ("VolumeUnavailable", "PersistentVolumeClaim data-a-1: no class")
@@ -120,7 +120,7 @@ def test_a_volume_that_cannot_be_made() -> None:
     assert claim_trouble(claim(blueprint(), "a-2", phase="Pending"), COMPLAINTS, NOW) is None
 
 
-def test_pods_that_are_refused() -> None:
+def test_rejected_pods_are_diagnosed() -> None:
     problem = refused_pods(COMPLAINTS)
     assert problem is not None
     assert problem.message == "StatefulSet a: exceeded quota"

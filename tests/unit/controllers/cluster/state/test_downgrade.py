@@ -1,4 +1,4 @@
-"""When a rollback gives up the data of a member: never for what another try, or another spec, may cure."""
+"""Tests that a rollback gives up on a member's data only if a retry or spec change cannot help."""
 
 from typing import Any
 
@@ -13,7 +13,7 @@ FULL = '{"level":"fatal","msg":"cannot write","error":"no space left on device"}
 
 
 def serving(message: str = "", *, code: int = 1, restarts: int = 1) -> Manifest:
-    """The pod of a rollback whose etcd ended and is started again."""
+    """Build a rollback pod whose etcd container is crash-looping."""
     ended = {"terminated": {"exitCode": code, "message": message}}
     state = {"waiting": {"reason": "CrashLoopBackOff"}}
     status = {"name": "before", "state": state, "lastState": ended, "restartCount": restarts}
@@ -21,7 +21,7 @@ def serving(message: str = "", *, code: int = 1, restarts: int = 1) -> Manifest:
 
 
 def reading(message: str, *, code: int) -> Manifest:
-    """The same when another etcd was to be made of what was served."""
+    """Build a rollback pod whose restore container failed."""
     ended = {"terminated": {"exitCode": code, "message": message}}
     return {"status": {"phase": "Failed", "initContainerStatuses": [{"name": "restore", "state": ended}]}}
 
@@ -39,18 +39,18 @@ def reading(message: str, *, code: int) -> Manifest:
         (reading("goroutine 1 [running]:", code=2), True),
     ],
 )
-def test_the_data_is_given_up_only_where_it_is_to_blame(pod: Manifest, to_blame: bool) -> None:
-    found = reading_trouble(pod)
-    assert found is not None
-    assert found[0].startswith(("its", "the", "etcd"))
-    assert found[1] is to_blame
+def test_data_is_abandoned_only_if_it_caused_the_failure(pod: Manifest, to_blame: bool) -> None:
+    result = reading_trouble(pod)
+    assert result is not None
+    assert result[0].startswith(("its", "the", "etcd"))
+    assert result[1] is to_blame
 
 
 @pytest.mark.parametrize("status", [{}, {"initContainerStatuses": [{"name": "before", "state": {"running": {}}}]}])
-def test_an_etcd_that_runs_is_no_trouble(status: dict[str, Any]) -> None:
+def test_running_etcd_is_not_a_problem(status: dict[str, Any]) -> None:
     assert reading_trouble({"status": status}) is None
 
 
-def test_another_pod_is_made_where_more_memory_may_help() -> None:
+def test_repeatedly_killed_pod_counts_as_failing() -> None:
     assert not goes_on_failing(serving(code=137))
     assert goes_on_failing(serving(code=137, restarts=RESTARTS))

@@ -1,4 +1,4 @@
-"""Where clients from outside of a Kubernetes find an etcd and its members."""
+"""Tests for the addresses that clients outside the Kubernetes cluster use."""
 
 from dataclasses import replace
 from typing import Any
@@ -21,9 +21,10 @@ MEMBERS = ("a-0", "a-1", "a-2")
 
 
 def nodes(*numbers: int, ready: bool = True) -> tuple[Node, ...]:
-    """Nodes n1, n2, ... with an internal and an external address each."""
+    """Build nodes n1, n2, ..., each with an internal and an external address."""
     return tuple(
-        Node(name=f"n{each}", addresses=(f"192.0.2.{each}", f"198.51.100.{each}"), ready=ready) for each in numbers
+        Node(name=f"n{number}", addresses=(f"192.0.2.{number}", f"198.51.100.{number}"), ready=ready)
+        for number in numbers
     )
 
 
@@ -33,7 +34,7 @@ def exposed(*numbers: int, service: str = "NodePort", status: Any = None) -> Obs
 
 
 def with_port(observed: Observation, name: str, port: int, **more: Any) -> Observation:
-    made: Manifest = live(
+    manifest: Manifest = live(
         {
             "apiVersion": "v1",
             "kind": "Service",
@@ -41,27 +42,29 @@ def with_port(observed: Observation, name: str, port: int, **more: Any) -> Obser
         }
     )
     return with_object(
-        observed, "services", {**made, "spec": {"ports": [{"name": "client", "port": 2379, "nodePort": port}]}, **more}
+        observed,
+        "services",
+        {**manifest, "spec": {"ports": [{"name": "client", "port": 2379, "nodePort": port}]}, **more},
     )
 
 
-def test_up_to_three_nodes_lead_to_the_proxy() -> None:
+def test_at_most_three_node_urls_are_published() -> None:
     observed = with_port(exposed(1, 2, 3, 4), "a", 32379)
-    assert external_urls(observed, "https") == tuple(f"https://192.0.2.{each}:32379" for each in (1, 2, 3))
+    assert external_urls(observed, "https") == tuple(f"https://192.0.2.{item}:32379" for item in (1, 2, 3))
 
 
-def test_nodes_that_were_told_stay_while_they_are_nodes() -> None:
-    told = {"endpoints": {"external": ["https://192.0.2.9:32379", "https://192.0.2.4:32379"]}}
-    observed = with_port(exposed(1, 2, 3, 4, status=told), "a", 32379)
-    assert external_urls(observed, "https") == tuple(f"https://192.0.2.{each}:32379" for each in (1, 2, 4))
+def test_published_node_is_kept_while_it_exists() -> None:
+    published = {"endpoints": {"external": ["https://192.0.2.9:32379", "https://192.0.2.4:32379"]}}
+    observed = with_port(exposed(1, 2, 3, 4, status=published), "a", 32379)
+    assert external_urls(observed, "https") == tuple(f"https://192.0.2.{item}:32379" for item in (1, 2, 4))
 
 
-def test_no_client_is_newly_led_to_a_node_that_is_down() -> None:
+def test_unready_node_is_not_newly_published() -> None:
     observed = replace(with_port(exposed(), "a", 32379), nodes=(*nodes(1, ready=False), *nodes(2)))
     assert external_urls(observed, "https") == ("https://192.0.2.2:32379",)
 
 
-def test_a_load_balancer_has_etcds_own_port() -> None:
+def test_load_balancer_urls_use_client_port() -> None:
     ingress = {
         "loadBalancer": {"ingress": [{"ip": "203.0.113.7"}, {"hostname": "lb.example.com"}, {"ip": "2001:db8::7"}]}
     }
@@ -74,7 +77,7 @@ def test_a_load_balancer_has_etcds_own_port() -> None:
 
 
 @pytest.mark.parametrize("seen", [exposed(1), exposed(1, service="ClusterIP"), observation()])
-def test_without_a_port_there_is_no_way(seen: Observation) -> None:
+def test_no_external_urls_without_node_port(seen: Observation) -> None:
     assert external_urls(seen, "https") == ()
     assert external_member_urls(seen, "https", MEMBERS) == {}
 
@@ -87,27 +90,27 @@ def opened(*numbers: int, **status: Any) -> Observation:
 
 
 def test_members_are_spread_over_nodes() -> None:
-    found = external_member_urls(opened(1, 2), "https", MEMBERS)
-    assert found == {
+    urls = external_member_urls(opened(1, 2), "https", MEMBERS)
+    assert urls == {
         "a-0": "https://192.0.2.1:30000",
         "a-1": "https://192.0.2.2:30001",
         "a-2": "https://192.0.2.1:30002",
     }
 
 
-def test_a_member_keeps_its_node_whatever_becomes_of_the_others() -> None:
-    told = [
+def test_member_keeps_its_published_node() -> None:
+    published = [
         {"name": "a-2", "external": "https://192.0.2.7:30002"},
         {"name": "a-0", "external": "https://192.0.2.9:30000"},
     ]
-    found = external_member_urls(opened(1, 2, 7, members=told), "https", ("a-0", "a-2"))
-    assert found == {"a-0": "https://192.0.2.1:30000", "a-2": "https://192.0.2.7:30002"}
+    urls = external_member_urls(opened(1, 2, 7, members=published), "https", ("a-0", "a-2"))
+    assert urls == {"a-0": "https://192.0.2.1:30000", "a-2": "https://192.0.2.7:30002"}
 
 
-def test_each_member_has_a_service_of_its_own_while_that_is_wanted() -> None:
-    made = member_services(blueprint(access={"members": "NodePort"}))
-    assert [each["metadata"]["name"] for each in made] == [f"{member}-node-port" for member in MEMBERS]
-    assert [each["spec"]["selector"][POD_NAME] for each in made] == list(MEMBERS)
+def test_node_port_access_builds_one_service_per_member() -> None:
+    result = member_services(blueprint(access={"members": "NodePort"}))
+    assert [item["metadata"]["name"] for item in result] == [f"{member}-node-port" for member in MEMBERS]
+    assert [item["spec"]["selector"][POD_NAME] for item in result] == list(MEMBERS)
     assert member_services(blueprint()) == []
     assert member_services(blueprint(cluster_id=None, access={"members": "NodePort"})) == []
 
@@ -120,7 +123,7 @@ def test_services_follow_the_members() -> None:
     }
 
 
-def test_a_removed_members_service_goes_and_somebody_elses_stays() -> None:
+def test_service_of_removed_member_is_deleted_only_if_owned() -> None:
     observed = replace(with_port(observation(), "a-7-node-port", 30007), listed_servers=frozenset())
     gone = proxy.keep_member_services(judged(observed))
     assert gone
@@ -138,41 +141,41 @@ def test_a_removed_members_service_goes_and_somebody_elses_stays() -> None:
         (frozenset({"https://192.0.2.9:30008", "https://nonsense:port"}), False),
     ],
 )
-def test_a_port_that_an_api_server_may_still_list_is_nobody_elses(listed: frozenset[str] | None, stays: bool) -> None:
+def test_service_is_kept_while_api_server_may_use_its_port(listed: frozenset[str] | None, stays: bool) -> None:
     observed = replace(with_port(observation(), "a-7-node-port", 30007), listed_servers=listed)
     assert (proxy.keep_member_services(judged(observed)) is None) == stays
 
 
-def test_a_service_without_a_port_is_in_nobodys_list() -> None:
+def test_obsolete_service_without_node_port_is_deleted() -> None:
     assert proxy.keep_member_services(judged(with_port(observation(), "a-7-node-port", 0)))
 
 
-def test_nodes_are_named_while_a_member_may_still_be_reached_by_them() -> None:
+def test_node_sans_are_kept_while_member_service_exists() -> None:
     observed = replace(with_port(observation(), "a-0-node-port", 30000), nodes=nodes(1))
     assert outside_names(observed) == ("192.0.2.1", "198.51.100.1")
     assert outside_names(replace(observation(), nodes=nodes(1))) == ()
 
 
-# --- nodes that are not known -----------------------------------------------------------------------------------------
+# --- unknown nodes ----------------------------------------------------------------------------------------------------
 
 TOLD = {"endpoints": {"external": [f"https://192.0.2.{each}:32379" for each in (7, 8, 9)]}}
 MANY = nodes(*range(1, MOST_NAMED + 2))
 
 
-def test_nodes_that_are_not_known_stay_told() -> None:
+def test_published_urls_are_kept_while_nodes_are_unknown() -> None:
     observed = replace(with_port(exposed(status=TOLD), "a", 32379), nodes=None)
     assert external_urls(observed, "https") == tuple(TOLD["endpoints"]["external"])
     assert external_urls(with_port(observed, "a", 32380), "https") == ()
     assert external_urls(replace(observed, nodes=()), "https") == ()
 
 
-def test_members_stay_told_by_nodes_that_are_not_known() -> None:
-    told = [
+def test_member_urls_are_kept_while_nodes_are_unknown() -> None:
+    published = [
         {"name": "a-0", "external": "https://192.0.2.9:30000"},
         {"name": "a-1", "external": "https://192.0.2.9:31111"},
         {"name": "a-2", "external": "https://[2001:db8::1]:30002"},
     ]
-    observed = replace(opened(members=told), nodes=None)
+    observed = replace(opened(members=published), nodes=None)
     assert external_member_urls(observed, "https", MEMBERS) == {
         "a-0": "https://192.0.2.9:30000",
         "a-2": "https://[2001:db8::1]:30002",
@@ -180,28 +183,28 @@ def test_members_stay_told_by_nodes_that_are_not_known() -> None:
     assert external_member_urls(replace(observed, nodes=()), "https", MEMBERS) == {}
 
 
-def test_of_very_many_nodes_three_are_told_and_named() -> None:
+def test_large_cluster_uses_three_nodes_for_urls_and_sans() -> None:
     observed = replace(with_port(exposed(), "a", 32379), nodes=MANY)
-    urls = tuple(f"https://192.0.2.{each}:32379" for each in (1, 2, 3))
+    urls = tuple(f"https://192.0.2.{item}:32379" for item in (1, 2, 3))
     assert external_urls(observed, "https") == urls
     named = {address for node in nodes(1, 2, 3) for address in node.addresses}
     assert named <= {*outside_names(observed)}
     assert "192.0.2.4" not in outside_names(observed)
 
 
-def test_of_very_many_nodes_those_that_were_told_stay() -> None:
-    told = {"endpoints": {"external": ["https://192.0.2.50:32379", "https://203.0.113.1:32379"]}}
-    observed = replace(with_port(exposed(status=told), "a", 32379), nodes=MANY)
+def test_large_cluster_keeps_published_nodes() -> None:
+    published = {"endpoints": {"external": ["https://192.0.2.50:32379", "https://203.0.113.1:32379"]}}
+    observed = replace(with_port(exposed(status=published), "a", 32379), nodes=MANY)
     hosts = ("192.0.2.1", "192.0.2.2", "192.0.2.50", "203.0.113.1")
     assert external_urls(observed, "https") == tuple(f"https://{host}:32379" for host in hosts)
     assert {*hosts} <= {*outside_names(observed)}
 
 
-def test_members_of_very_many_nodes_are_told_by_nodes_that_are_named() -> None:
-    told = [{"name": "a-1", "external": "https://203.0.113.1:30001"}]
-    observed = replace(opened(members=told), nodes=MANY)
-    found = external_member_urls(observed, "https", MEMBERS)
-    assert found == {
+def test_large_cluster_member_urls_are_covered_by_sans() -> None:
+    published = [{"name": "a-1", "external": "https://203.0.113.1:30001"}]
+    observed = replace(opened(members=published), nodes=MANY)
+    urls = external_member_urls(observed, "https", MEMBERS)
+    assert urls == {
         "a-0": "https://192.0.2.1:30000",
         "a-1": "https://203.0.113.1:30001",
         "a-2": "https://192.0.2.2:30002",

@@ -1,4 +1,4 @@
-"""Each member as it was seen, and the quorum: unknown is not down."""
+"""Tests for evaluating member health and quorum. A member in an unknown state does not count as down."""
 
 from dataclasses import replace
 from datetime import timedelta
@@ -36,11 +36,11 @@ def members(observed: Observation) -> Membership:
 
 
 def member(seen: Observation, name: str = "a-1") -> MemberState:
-    return next(each for each in members(seen).members if each.name == name)
+    return next(member for member in members(seen).members if member.name == name)
 
 
-def test_a_member_that_a_quorum_answers_through_is_healthy() -> None:
-    assert all(each.healthy and not each.down and not each.why for each in members(observation()).members)
+def test_member_with_linearizable_read_is_healthy() -> None:
+    assert all(member.healthy and not member.down and not member.why for member in members(observation()).members)
 
 
 @pytest.mark.parametrize(
@@ -93,18 +93,18 @@ def test_a_member_that_a_quorum_answers_through_is_healthy() -> None:
         ),
     ],
 )
-def test_down_takes_proof(seen: Observation, is_down: bool, why: str) -> None:
-    found = member(seen)
-    assert not found.healthy
-    assert found.down is is_down
-    assert found.why == why
+def test_member_is_down_only_with_evidence(seen: Observation, is_down: bool, why: str) -> None:
+    member_state = member(seen)
+    assert not member_state.healthy
+    assert member_state.down is is_down
+    assert member_state.why == why
 
 
 @pytest.mark.parametrize(("seconds", "is_down"), [(-300, True), (0, False), (4, False), (5, True), (60, True)])
-def test_silence_of_a_process_that_runs_takes_a_while_to_be_believed(seconds: int, is_down: bool) -> None:
-    """All members of a machine that is short of CPU may miss one probe together: that is no lost quorum.
+def test_unresponsive_running_member_is_down_after_delay(seconds: int, is_down: bool) -> None:
+    """On a machine that is short of CPU, all members may miss one probe together without losing quorum.
 
-    A node whose clock is ahead tells of a time to come, which says nothing about how long.
+    A node whose clock is ahead reports a future timestamp, from which no duration can be derived.
     """
 
     def unready(manifest: Manifest) -> None:
@@ -118,8 +118,8 @@ def test_silence_of_a_process_that_runs_takes_a_while_to_be_believed(seconds: in
 @pytest.mark.parametrize(
     ("containers", "etcd", "is_down"), [(False, True, False), (False, False, True), (True, True, True)]
 )
-def test_what_else_runs_in_the_pod_proves_nothing(containers: bool, etcd: bool, is_down: bool) -> None:
-    """A container of the user's that is not ready; etcd's own; and a node that went away, where only Ready changes."""
+def test_unready_sidecar_does_not_mark_member_down(containers: bool, etcd: bool, is_down: bool) -> None:
+    """The cases are an unready sidecar, an unready etcd container, and a lost node, where only Ready changes."""
 
     def unready(manifest: Manifest) -> None:
         long_ago = "2026-11-21T10:00:00Z"
@@ -136,7 +136,7 @@ def test_what_else_runs_in_the_pod_proves_nothing(containers: bool, etcd: bool, 
 
 
 def of(healthy: int, gone: int, unknown: int) -> Observation:
-    """A cluster of so many members, in so many states."""
+    """Build a cluster with this many members in each state."""
     observed = observation(members=healthy + gone + unknown)
     names = list(observed.answers)
     quorum = healthy > len(names) // 2
@@ -173,96 +173,96 @@ def of(healthy: int, gone: int, unknown: int) -> Observation:
     ],
 )
 def test_quorum(healthy: int, gone: int, unknown: int, quorum: Quorum, tolerated: int) -> None:
-    found = members(of(healthy, gone, unknown))
-    assert found.quorum is quorum
-    assert found.tolerated == tolerated
+    membership = members(of(healthy, gone, unknown))
+    assert membership.quorum is quorum
+    assert membership.tolerated == tolerated
 
 
 @pytest.mark.parametrize(("ready", "quorum"), [(True, Quorum.UNKNOWN), (False, Quorum.LOST)])
-def test_members_without_a_leader_are_no_quorum_however_many_answer(ready: bool, quorum: Quorum) -> None:
-    """An election that takes long, on a busy machine, is no lost quorum until the kubelet sees no end of it either."""
+def test_leaderless_members_are_not_a_quorum(ready: bool, quorum: Quorum) -> None:
+    """A slow election on a busy machine counts as quorum loss only once the pods are unready too."""
     observed = observation()
     for name, answered in observed.answers.items():
         observed = with_pod(with_answer(observed, name, leaderless(answered)), name, ready=ready)
-    found = members(observed)
-    assert found.quorum is quorum
-    assert found.answering == 3
-    assert found.leader is None
+    membership = members(observed)
+    assert membership.quorum is quorum
+    assert membership.answering == 3
+    assert membership.leader is None
 
 
-def test_voters_count_by_etcds_own_list() -> None:
-    """A voter without a pod of ours still votes, so two of five are no quorum although two of three answer."""
+def test_voters_are_counted_from_etcd_member_list() -> None:
+    """A voter counts toward the quorum size even if it has no pod."""
     five = blueprint(members=5, cluster_id=PLAN.cluster_id)
     observed = observation()
     for name in list(observed.answers):
         observed = with_answer(observed, name, answer(PLAN, name, listed=member_list(five)))
-    found = members(observed)
-    assert (found.voter_count, found.needed) == (5, 3)
-    assert len(found.members) == 5
+    membership = members(observed)
+    assert (membership.voter_count, membership.needed) == (5, 3)
+    assert len(membership.members) == 5
 
 
 def test_a_confirmed_member_list_is_preferred() -> None:
     old = replace(answer(PLAN, "a-0", listed=member_list(PLAN, unpublished=["a-2"])), linearizable=False)
-    found = members(with_answer(observation(), "a-0", old))
-    assert found.confirmed
-    assert found.list == member_list(PLAN)
+    membership = members(with_answer(observation(), "a-0", old))
+    assert membership.confirmed
+    assert membership.list == member_list(PLAN)
 
 
-def test_without_a_quorum_a_members_own_list_still_tells_who_belongs() -> None:
+def test_unconfirmed_member_list_is_used_without_quorum() -> None:
     observed = down(observation(), "a-1", "a-2")
-    found = members(observed)
-    assert not found.confirmed
-    assert found.list == member_list(PLAN)
+    membership = members(observed)
+    assert not membership.confirmed
+    assert membership.list == member_list(PLAN)
 
 
-def test_the_leader_is_the_one_of_the_newest_term() -> None:
+def test_leader_comes_from_newest_term() -> None:
     observed = with_answer(observation(), "a-2", answer(PLAN, "a-2", leader_id=0x12, raft_term=9))
     leader = members(observed).leader
     assert leader is not None
     assert leader.name == "a-2"
 
 
-def test_a_member_of_another_etcd_is_foreign_and_its_list_counts_for_nothing() -> None:
+def test_member_list_of_foreign_member_is_ignored() -> None:
     other = blueprint(incarnation="other")
     theirs = answer(other, "a-1")
-    found = members(with_answer(observation(), "a-1", theirs))
-    assert [each.foreign for each in found.members] == [False, True, False]
-    assert "another etcd cluster" in found.members[1].why
-    assert found.list == member_list(PLAN)
+    membership = members(with_answer(observation(), "a-1", theirs))
+    assert [member.foreign for member in membership.members] == [False, True, False]
+    assert "another etcd cluster" in membership.members[1].why
+    assert membership.list == member_list(PLAN)
     only_theirs = without(with_answer(down(observation(), "a-0", "a-2"), "a-1", theirs), "services")
     assert members(only_theirs).list is None
 
 
-def test_before_the_record_nobody_is_foreign() -> None:
+def test_no_member_is_foreign_before_bootstrap() -> None:
     observed = with_answer(observation(recorded=False), "a-1", answer(blueprint(incarnation="other"), "a-1"))
     assert not member(observed).foreign
 
 
-def test_a_learner_is_no_voter() -> None:
+def test_learner_is_not_counted_as_voter() -> None:
     listed = member_list(PLAN, learners=["a-2"])
     observed = observation()
     for name in list(observed.answers):
         observed = with_answer(observed, name, answer(PLAN, name, listed=listed))
     learner = replace(answer(PLAN, "a-2", is_learner=True), members=None, linearizable=False)
     observed = with_answer(observed, "a-2", learner)
-    found = members(observed)
-    assert (found.voter_count, len(found.healthy), found.tolerated) == (2, 2, 0)
-    assert [each.role for each in found.members] == ["Voter", "Voter", "Learner"]
-    assert found.unhealthy == ()
+    membership = members(observed)
+    assert (membership.voter_count, len(membership.healthy), membership.tolerated) == (2, 2, 0)
+    assert [member.role for member in membership.members] == ["Voter", "Voter", "Learner"]
+    assert membership.unhealthy == ()
 
 
-def test_a_corruption_alarm_is_an_ailment_of_the_member_that_it_names() -> None:
+def test_member_is_unhealthy_only_for_its_own_corruption_alarm() -> None:
     own, nobody = f"memberID:{0x11}  alarm:CORRUPT", "alarm:CORRUPT "
     assert member(with_answer(observation(), "a-1", answer(PLAN, "a-1", errors=(own,)))).why
     for name, error in (("a-1", nobody), ("a-0", own)):
         observed = with_answer(observation(), name, answer(PLAN, name, errors=(error,)))
-        assert all(each.healthy for each in judged(observed).membership.members)
+        assert all(entry.healthy for entry in judged(observed).membership.members)
         assert judged(observed).membership.alarmed
 
 
-def test_a_crash_is_told_by_its_cause() -> None:
-    fuse = '{"level":"fatal","msg":"discovery failed","error":"cannot fetch cluster info from peer urls: x"}'
-    crashed = pod("a-1", state=terminated(fuse), ready=False)
-    found = member(with_answer(with_object(observation(), "pods", crashed), "a-1", None))
-    assert found.why == "DataMissing"
-    assert found.down
+def test_crash_is_reported_by_cause() -> None:
+    guard_error = '{"level":"fatal","msg":"discovery failed","error":"cannot fetch cluster info from peer urls: x"}'
+    crashed = pod("a-1", state=terminated(guard_error), ready=False)
+    member_state = member(with_answer(with_object(observation(), "pods", crashed), "a-1", None))
+    assert member_state.why == "DataMissing"
+    assert member_state.down

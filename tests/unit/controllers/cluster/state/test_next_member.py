@@ -1,4 +1,4 @@
-"""Which pod is made before etcd knows of its member, and when none is."""
+"""Tests for creating the next member's pod before the member is added to etcd."""
 
 from dataclasses import replace
 from typing import Any
@@ -32,15 +32,15 @@ MEMORY = {"limits": {"memory": "4Gi"}}
 
 
 def joining(*, phase: str = "Bound", members: int = 5, **spec: Any) -> Observation:
-    """a-3 is in etcd's list and has not started; its new volume is in this phase."""
+    """Build a scale-up in which a-3 is added but has not started. `phase` is the phase of its new claim."""
     observed = added(with_spec(observation(**spec), members=members), "a-3")
     return with_object(observed, "claims", new_claim("a-3", phase=phase))
 
 
 def new_claim(name: str, *, phase: str = "Bound", **metadata: Any) -> Manifest:
-    """A claim that holds nothing yet, as the StatefulSet makes it."""
-    made = claim(replace(blueprint(), members=NAMES.members(7)), name, phase=phase)
-    return {**made, "metadata": {**made["metadata"], "annotations": {}, **metadata}}
+    """Build a claim without a volume record, as the StatefulSet creates it."""
+    manifest = claim(replace(blueprint(), members=NAMES.members(7)), name, phase=phase)
+    return {**manifest, "metadata": {**manifest["metadata"], "annotations": {}, **metadata}}
 
 
 def pods_asked_for(observed: Observation) -> int:
@@ -48,7 +48,7 @@ def pods_asked_for(observed: Observation) -> int:
     return replicas
 
 
-def test_the_next_pod_is_made_once_the_volume_of_the_member_that_joins_is_there() -> None:
+def test_next_pod_is_created_once_previous_claim_is_bound() -> None:
     assert pods_asked_for(added(with_spec(observation(), members=5), "a-3")) == 4
     assert pods_asked_for(joining(phase="Pending")) == 4
     assert pods_asked_for(joining()) == 5
@@ -73,13 +73,13 @@ def test_the_next_pod_stays_while_the_member_before_it_becomes_a_voter() -> None
         {"deletionTimestamp": EARLIER},
     ],
 )
-def test_no_pod_is_made_ahead_for_a_volume_that_may_hold_data_or_goes(held: dict[str, Any]) -> None:
-    made = with_object(with_object(joining(), "pods", pod("a-4")), "claims", new_claim("a-4"))
-    assert pods_asked_for(made) == 5
-    assert pods_asked_for(with_object(made, "claims", new_claim("a-4", **held))) == 4
+def test_no_early_pod_for_used_or_terminating_claim(held: dict[str, Any]) -> None:
+    result = with_object(with_object(joining(), "pods", pod("a-4")), "claims", new_claim("a-4"))
+    assert pods_asked_for(result) == 5
+    assert pods_asked_for(with_object(result, "claims", new_claim("a-4", **held))) == 4
 
 
-def test_no_pod_is_made_ahead_where_its_member_would_have_to_wait() -> None:
+def test_no_early_pod_if_member_would_have_to_wait() -> None:
     assert pods_asked_for(with_spec(joining(), storage={"size": "64Gi"})) == 4, "its volume would be too small"
     assert pods_asked_for(with_spec(joining(), options={"heartbeatInterval": "200ms"})) == 4, "members restart first"
     assert pods_asked_for(joining(version="3.5.35")) == 4, "one learner at a time"
@@ -87,25 +87,27 @@ def test_no_pod_is_made_ahead_where_its_member_would_have_to_wait() -> None:
 
 
 def started_too_early(*, waits: bool) -> Observation:
-    """The kubelet starts a-3's etcd again, which was added meanwhile: at once, or after its back-off."""
+    """Build a pod a-3 that exited before its member was added. If `waits`, it is in CrashLoopBackOff."""
     ended = terminated(NO_FILE)
     observed = with_object(joining(), "pods", pod("a-3", ready=False, state=ended))
     if waits:
         status = {"state": {"waiting": {"reason": "CrashLoopBackOff"}}, "lastState": ended}
-        observed = edited(observed, "pods", "a-3", lambda made: made["status"]["containerStatuses"][0].update(status))
+        observed = edited(
+            observed, "pods", "a-3", lambda manifest: manifest["status"]["containerStatuses"][0].update(status)
+        )
     return observed
 
 
-def test_a_pod_that_was_made_ahead_is_no_trouble_and_goes_only_where_it_would_wait_long() -> None:
+def test_early_pod_is_not_a_problem_and_is_deleted_only_in_backoff() -> None:
     for waits in (False, True):
         observed = started_too_early(waits=waits)
-        member = next(each for each in judged(observed).membership.members if each.name == "a-3")
+        member = next(entry for entry in judged(observed).membership.members if entry.name == "a-3")
         assert member.problem is None
         ends = [step.reason for step in planned(carried_out(observed)).steps if isinstance(step, Delete)]
         assert ends == (["it started before its member was added"] if waits else [])
 
 
-def test_a_pod_made_ahead_that_has_ended_goes_and_is_not_made_again_for_its_volume() -> None:
+def test_exited_early_pod_is_removed_and_not_recreated() -> None:
     observed = with_object(joining(), "claims", new_claim("a-4"))
     assert pods_asked_for(observed) == 4
     assert pods_asked_for(with_object(observed, "pods", pod("a-4"))) == 5

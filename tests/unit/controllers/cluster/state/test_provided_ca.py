@@ -1,4 +1,4 @@
-"""The user's own authorities: checked, copied, taken over by a rotation, and never in the way of a running cluster."""
+"""Tests for validating, copying and rotating to a user-provided CA."""
 
 import base64
 from dataclasses import replace
@@ -40,12 +40,12 @@ PROVIDED = {"client": {"mode": "Provided", "secretRef": {"name": "our-ca"}}}
 
 
 def providing(seen: Observation, of: Authority | None = OWN, **data: bytes | None) -> Observation:
-    """The user's Secret; `tls_key=None` takes a field away."""
+    """Set the user's CA Secret. `of=None` removes the Secret, and `tls_key=None` removes that field."""
     if of is None:
         return replace(seen, provided={})
-    found: dict[str, bytes | None] = {"tls.crt": of.cert_pem, "tls.key": of.key_pem}
-    found |= {key.replace("_", "."): value for key, value in data.items()}
-    encoded = {key: base64.b64encode(value).decode() for key, value in found.items() if value is not None}
+    fields: dict[str, bytes | None] = {"tls.crt": of.cert_pem, "tls.key": of.key_pem}
+    fields |= {key.replace("_", "."): value for key, value in data.items()}
+    encoded = {key: base64.b64encode(value).decode() for key, value in fields.items() if value is not None}
     return replace(seen, provided={"client": {"metadata": {"name": "our-ca"}, "data": encoded}})
 
 
@@ -53,25 +53,25 @@ def running(**provided: Any) -> Observation:
     return providing(with_spec(observation(), tls=PROVIDED), **provided)
 
 
-def test_a_new_cluster_is_founded_with_it() -> None:
+def test_new_cluster_uses_provided_ca() -> None:
     observed = providing(unfounded(tls=PROVIDED))
-    (foundation,) = planned(observed).steps
-    assert isinstance(foundation, Apply)
-    steps = planned(with_object(observed, "config_maps", live(foundation.manifest))).steps
+    (record_step,) = planned(observed).steps
+    assert isinstance(record_step, Apply)
+    steps = planned(with_object(observed, "config_maps", live(record_step.manifest))).steps
     assert [step.side for step in steps if isinstance(step, IssueAuthority)] == ["peer"]
     (copied,) = (step for step in steps if isinstance(step, Apply))
     assert copied.manifest["metadata"]["name"] == "a-client-ca"
     assert secret_data(copied.manifest) == {"tls.crt": OWN.cert_pem, "tls.key": OWN.key_pem}
 
 
-def test_nothing_is_founded_on_one_that_cannot_be_used() -> None:
+def test_unusable_provided_ca_blocks_bootstrap() -> None:
     observed = providing(unfounded(tls=PROVIDED), None)
     assert planned(observed).rule == "refuse_to_found_on_bad_input"
-    told = progressing(judged(observed), Outcome(plan=planned(observed))).message
-    assert "Secret our-ca (spec.tls.client.secretRef): it does not exist" in told
+    message = progressing(judged(observed), Outcome(plan=planned(observed))).message
+    assert "Secret our-ca (spec.tls.client.secretRef): it does not exist" in message
 
 
-def test_another_one_is_taken_over_by_a_rotation() -> None:
+def test_different_provided_ca_starts_rotation() -> None:
     (step,) = planned(running()).steps
     assert isinstance(step, Apply)
     expected = HeldAuthority(side="client", signer=authority("client")).beside(OWN)
@@ -79,20 +79,20 @@ def test_another_one_is_taken_over_by_a_rotation() -> None:
     assert step.manifest["metadata"]["annotations"][n.PROVIDED_BY] == "our-ca"
 
 
-def test_the_same_one_changes_nothing_and_restarts_nobody() -> None:
+def test_identical_provided_ca_changes_nothing() -> None:
     observed = running(of=authority("client"))
     assert planned(observed).rule == "at_rest"
     assert judged(observed).pending == ()
 
 
-def test_without_it_again_the_operator_makes_its_own() -> None:
+def test_removing_provided_ca_rotates_to_managed_ca() -> None:
     observed = annotated(observation(), "secrets", "a-client-ca", provided_by="our-ca")
     (step,) = planned(observed).steps
     assert isinstance(step, IssueAuthority)
     assert step.beside == HeldAuthority(side="client", signer=authority("client"))
 
 
-def test_a_copy_that_was_deleted_comes_back_from_it() -> None:
+def test_deleted_copy_is_restored_from_provided_secret() -> None:
     observed = without(running(of=authority("client")), "secrets", "a-client-ca")
     (step,) = planned(observed).steps
     assert isinstance(step, Apply)
@@ -101,7 +101,7 @@ def test_a_copy_that_was_deleted_comes_back_from_it() -> None:
     assert not any(isinstance(step, Apply) for step in others)
 
 
-def test_one_that_expired_gives_way_at_once_to_the_one_that_now_is_in_its_secret() -> None:
+def test_expired_ca_is_replaced_by_renewed_provided_ca() -> None:
     later = NOW + timedelta(days=3660)
     renewed = new_authority("renewed", later - timedelta(days=1))
     steps = planned(replace(running(of=renewed), at=later)).steps
@@ -113,7 +113,7 @@ def test_one_that_expired_gives_way_at_once_to_the_one_that_now_is_in_its_secret
 
 
 def ours(*more: x509.ExtensionType, signer: Authority = OWN) -> Authority:
-    """Our authority with another certificate: signed by that one, and with these extensions more."""
+    """Reissue the provided CA's certificate with this signer and these additional extensions."""
     own, issuer = load_certificate(OWN.cert_pem), load_certificate(signer.cert_pem)
     builder = (
         x509.CertificateBuilder()
@@ -124,10 +124,10 @@ def ours(*more: x509.ExtensionType, signer: Authority = OWN) -> Authority:
         .not_valid_before(own.not_valid_before_utc)
         .not_valid_after(own.not_valid_after_utc)
     )
-    for extension in (*(each.value for each in own.extensions), *more):
+    for extension in (*(item.value for item in own.extensions), *more):
         builder = builder.add_extension(extension, critical=True)
-    made = builder.sign(load_key(signer.key_pem), hashes.SHA256())
-    return Authority(cert_pem=made.public_bytes(serialization.Encoding.PEM), key_pem=OWN.key_pem)
+    result = builder.sign(load_key(signer.key_pem), hashes.SHA256())
+    return Authority(cert_pem=result.public_bytes(serialization.Encoding.PEM), key_pem=OWN.key_pem)
 
 
 LEAF = leaf("peer", peer_leaf(blueprint()))
@@ -154,7 +154,7 @@ EARLY = new_authority("early", NOW + timedelta(days=9))
         ({"of": EARLY}, "tls.crt: it is not valid before 2026-11-30"),
     ],
 )
-def test_a_bad_one_is_told_and_the_cluster_goes_on_with_the_one_it_has(provided: Any, told: str) -> None:
+def test_invalid_provided_ca_is_reported_and_current_ca_is_kept(provided: Any, told: str) -> None:
     observed = running(**provided)
     assert planned(observed).rule == "at_rest"
     condition = degraded(judged(observed), Outcome(plan=Plan()))

@@ -1,4 +1,4 @@
-"""The proof of bootstrap from wherever it survived, and records that contradict each other."""
+"""Tests for reading the bootstrap record from its sources and for detecting conflicts between them."""
 
 import pytest
 
@@ -16,7 +16,7 @@ def without_volume_records(observed: Observation) -> Observation:
 
 
 def with_only(source: str) -> Observation:
-    """A recorded cluster of which nothing but one source tells it."""
+    """Build a bootstrapped cluster whose record exists only in this source."""
     observed = observation()
     if source != "status":
         observed = without_status(observed)
@@ -50,7 +50,7 @@ def test_without_any_record_nothing_is_proved() -> None:
 
 
 @pytest.mark.parametrize(("kind", "name"), [("stateful_sets", "a"), ("config_maps", "a-config")])
-def test_own_objects_that_disagree_are_a_dispute(kind: str, name: str) -> None:
+def test_disagreeing_objects_are_a_conflict(kind: str, name: str) -> None:
     proven = proof(annotated(observation(), kind, name, cluster_id="beef"))
     assert proven.cluster_id == ""
     assert len(proven.disputes) == 1
@@ -58,28 +58,28 @@ def test_own_objects_that_disagree_are_a_dispute(kind: str, name: str) -> None:
     assert ID in proven.disputes[0]
 
 
-def test_volumes_that_disagree_are_a_dispute_where_nothing_else_tells() -> None:
+def test_disagreeing_volumes_are_a_conflict_without_other_records() -> None:
     observed = annotated(with_only("claims"), "claims", "data-a-2", cluster_id="beef")
     assert "PersistentVolumeClaim data-a-2 says beef" in proof(observed).disputes[0]
 
 
-def test_a_foreign_volume_does_not_shake_what_the_own_objects_prove() -> None:
+def test_foreign_volume_does_not_override_object_records() -> None:
     proven = proof(annotated(observation(), "claims", "data-a-2", cluster_id="beef"))
     assert proven.cluster_id == ID
     assert not proven.disputes
 
 
 @pytest.mark.parametrize("missing", ["cluster_id", "member_state", "incarnation"])
-def test_half_a_volume_record_is_none(missing: str) -> None:
+def test_incomplete_volume_record_is_ignored(missing: str) -> None:
     observed = annotated(observation(), "claims", "data-a-1", **{missing: None})
     assert sorted(volume_records(observed)) == ["a-0", "a-2"]
 
 
-def test_a_removed_members_volume_is_no_record() -> None:
+def test_volume_of_removed_member_is_ignored() -> None:
     assert "a-1" not in volume_records(annotated(observation(), "claims", "data-a-1", member_state="removed"))
 
 
-def test_nothing_is_founded_beside_what_only_removed_members_left() -> None:
+def test_volumes_of_only_removed_members_block_bootstrap() -> None:
     observed = without(with_only("claims"), "claims", "data-a-0")
     for name in ("data-a-1", "data-a-2"):
         observed = annotated(observed, "claims", name, member_state="removed")
@@ -88,24 +88,24 @@ def test_nothing_is_founded_beside_what_only_removed_members_left() -> None:
     assert not proof(annotated(observed, "claims", "data-a-2", member_state="member")).disputes
 
 
-def test_a_volume_knows_the_members_that_lost_theirs() -> None:
+def test_volume_record_lists_members_without_volumes() -> None:
     observed = without(observation(members=5), "claims", "data-a-1", "data-a-3", "data-a-4")
     records = volume_records(observed).values()
     assert recorded_members(NAMES, records, next(iter(records)).cluster_id) == {f"a-{i}" for i in range(5)}
     assert recorded_members(NAMES, records, "beef") == set()
 
 
-def test_the_config_map_founds_and_the_recorded_object_wins() -> None:
+def test_cluster_record_prefers_bootstrapped_object_then_config_map() -> None:
     observed = annotated(observation(recorded=False), "config_maps", "a-config", incarnation="next")
-    found = foundation(observed)
-    assert found is not None
-    assert found.bootstrap_id == "next"
-    found = foundation(annotated(observation(), "config_maps", "a-config", incarnation="next", cluster_id=None))
-    assert found is not None
-    assert found.bootstrap_id == "first"
+    record = foundation(observed)
+    assert record is not None
+    assert record.bootstrap_id == "next"
+    record = foundation(annotated(observation(), "config_maps", "a-config", incarnation="next", cluster_id=None))
+    assert record is not None
+    assert record.bootstrap_id == "first"
 
 
-def test_a_foundation_that_cannot_be_read_is_none() -> None:
+def test_unreadable_cluster_record_is_none() -> None:
     observed = without(observation(recorded=False), "stateful_sets")
     assert foundation(annotated(observed, "config_maps", "a-config", applied_spec="{")) is None
     assert foundation(annotated(observed, "config_maps", "a-config", incarnation=None)) is None

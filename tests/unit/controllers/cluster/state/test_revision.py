@@ -1,4 +1,4 @@
-"""What the members run, as against what the user wrote last."""
+"""Tests for comparing the applied spec with the current spec."""
 
 from typing import Any
 
@@ -25,9 +25,7 @@ def spec(**fields: Any) -> EtcdClusterSpec:
         ({"podTemplate": {"spec": {"priorityClassName": "x"}}}, "spec.podTemplate.spec.priorityClassName"),
     ],
 )
-def test_a_change_that_members_would_only_take_with_a_restart_is_pending_by_name(
-    change: dict[str, Any], path: str
-) -> None:
+def test_pending_change_is_reported_by_field_path(change: dict[str, Any], path: str) -> None:
     assert pending(spec(**change), spec()) == (path,)
 
 
@@ -45,12 +43,12 @@ def test_a_change_that_applies_at_once_is_not_pending(change: dict[str, Any]) ->
     assert settled_json(spec(**change)) == settled_json(spec())
 
 
-def test_the_settled_spec_survives_its_own_json() -> None:
+def test_applied_spec_round_trips_through_json() -> None:
     wanted = spec(options={"extra": {"log-level": "debug"}, "autoCompaction": {"retention": "1h"}}, members=5)
     assert settled_json(EtcdClusterSpec.model_validate_json(settled_json(wanted))) == settled_json(wanted)
 
 
-def test_a_spec_that_cannot_work_is_told_in_sentences() -> None:
+def test_invalid_spec_lists_each_problem() -> None:
     bad = spec(options={"extra": {"no-such-thing": 1}}, podTemplate={"spec": {"hostNetwork": True}})
     assert len(problems(bad)) == 2
     assert problems(spec()) == []

@@ -1,4 +1,4 @@
-"""What comes between two upgrades: logs that the version after next cannot read."""
+"""Tests for consecutive upgrades, where etcd cannot read log entries from two minor versions earlier."""
 
 from dataclasses import replace
 
@@ -29,18 +29,18 @@ TLS = {"peer": {"mode": "Off"}, "client": {"mode": "Off"}}
 
 
 def running(seen: Observation, version: str, storage: str, *, leader: str = "a-0") -> Observation:
-    """All members run that version, and have taken their storage to that one."""
+    """Make all members report this etcd version and storage version."""
     leads = seen.answers[leader].status
     assert leads is not None
-    for member, each in seen.answers.items():
-        assert each.status is not None
-        status = replace(each.status, version=version, storage_version=storage, leader_id=leads.member_id)
-        seen = with_answer(seen, member, replace(each, status=status))
+    for member, response in seen.answers.items():
+        assert response.status is not None
+        status = replace(response.status, version=version, storage_version=storage, leader_id=leads.member_id)
+        seen = with_answer(seen, member, replace(response, status=status))
     return seen
 
 
 def rolled(observed: Observation, version: str, storage: str) -> Observation:
-    """All members restarted in order, a-0 last, and run that version now; what they save snapshots of is saved."""
+    """Simulate a rolling restart to this version, with a-0 last, including any required snapshots."""
     observed = running(observed, version, storage)
     for member in ("a-1", "a-2"):
         observed = settled(another(observed, member))
@@ -53,37 +53,42 @@ def rolled(observed: Observation, version: str, storage: str) -> Observation:
 
 
 def applied_up_to(observed: Observation, index: int, *members: str) -> Observation:
-    """These members, or all, have applied their logs up to that index."""
+    """Set the applied index of these members (default: all)."""
     for member in members or tuple(observed.answers):
-        each = observed.answers[member]
-        assert each.status is not None
-        status = replace(each.status, raft_index=index, raft_applied_index=index)
-        observed = with_answer(observed, member, replace(each, status=status))
+        item = observed.answers[member]
+        assert item.status is not None
+        status = replace(item.status, raft_index=index, raft_applied_index=index)
+        observed = with_answer(observed, member, replace(item, status=status))
     return observed
 
 
 def another(observed: Observation, member: str) -> Observation:
-    """The member restarted, and its pod is one that was never there before."""
+    """Restart the member and give its pod an unused UID."""
     uid = f"{observed.objects.pods[member]['metadata']['uid']}-next"
-    return edited(restarted(observed, member), "pods", member, lambda made: made["metadata"].update(uid=uid))
+    return edited(restarted(observed, member), "pods", member, lambda manifest: manifest["metadata"].update(uid=uid))
 
 
 def recorded(observed: Observation) -> Observation:
-    """What is to be written on volumes is, and then on the objects."""
+    """Apply the planned claim annotations, then the resulting object updates."""
     for step in planned(observed).steps:
         if isinstance(step, Annotate):
             marks = dict(step.annotations)
-            observed = edited(observed, "claims", step.name, lambda made: made["metadata"]["annotations"].update(marks))  # noqa: B023
+            observed = edited(
+                observed,
+                "claims",
+                step.name,
+                lambda claim: claim["metadata"]["annotations"].update(marks),  # noqa: B023
+            )
     return settled(observed)
 
 
 def logged(observed: Observation) -> str | None:
-    found: dict[str, str] = observed.objects.config_maps["a-config"]["metadata"]["annotations"]
-    return found.get(n.LOG_VERSION)
+    annotations: dict[str, str] = observed.objects.config_maps["a-config"]["metadata"]["annotations"]
+    return annotations.get(n.LOG_VERSION)
 
 
 def from_3_5() -> Observation:
-    """Founded on 3.5, upgraded to 3.6 just now; the user wants 3.7."""
+    """Build a cluster that was created on 3.5, has just been upgraded to 3.6, and requests 3.7."""
     observed = running(with_spec(observation(version="3.5.35", tls=TLS), version="3.6.16"), "3.5.35", "3.5.0")
     observed = rolled(observed, "3.6.16", "3.5.0")
     assert (planned(observed).rule, logged(observed)) == ("at_rest", "3.5.35")
@@ -92,8 +97,8 @@ def from_3_5() -> Observation:
 
 def test_members_that_ran_3_5_restart_on_3_6_once_more_before_3_7() -> None:
     observed = running(from_3_5(), "3.6.16", "3.6.0")
-    told = restart_under_way(judged(observed))
-    assert "0 of 3 done: on 3.6.16 once more, as 3.7.3 cannot read logs of 3.5.35" in told
+    message = restart_under_way(judged(observed))
+    assert "0 of 3 done: on 3.6.16 once more, as 3.7.3 cannot read logs of 3.5.35" in message
     observed = rolled(observed, "3.6.16", "3.6.0")
     assert (judged(observed).desired.spec.version, logged(observed)) == ("3.6.16", None)
     assert "0 of 3 done: spec.version changed" in restart_under_way(judged(observed))
@@ -103,7 +108,7 @@ def test_members_that_ran_3_5_restart_on_3_6_once_more_before_3_7() -> None:
 
 
 @pytest.mark.parametrize("storage", ["3.5.0", None])
-def test_not_before_etcd_has_raised_its_versions(storage: str | None) -> None:
+def test_upgrade_waits_for_storage_version(storage: str | None) -> None:
     observed = running(from_3_5(), "3.6.16", "3.6.0")
     status = observed.answers["a-2"].status
     assert status is not None
@@ -111,17 +116,17 @@ def test_not_before_etcd_has_raised_its_versions(storage: str | None) -> None:
     assert planned(observed).steps
     waiting = with_answer(observed, "a-2", late)
     assert not planned(waiting).steps
-    told = "spec.version: the members restart for it once etcd has taken the storage of all of them to 3.6"
-    assert pending_changes(judged(waiting)) == (told,)
+    message = "spec.version: the members restart for it once etcd has taken the storage of all of them to 3.6"
+    assert pending_changes(judged(waiting)) == (message,)
 
 
 def prepared() -> Observation:
-    """All members run 3.6 once more, on the way from 3.5 to 3.7; their logs have 100 entries."""
+    """Build the state after the extra restart on 3.6, between 3.5 and 3.7. The logs have 100 entries."""
     observed = up_to_the_leader(running(from_3_5(), "3.6.16", "3.6.0"), "3.6.16", "3.6.0")
     return settled(another(observed, "a-0"))
 
 
-def test_members_go_to_3_7_only_when_all_have_saved_a_snapshot_of_what_3_5_logged() -> None:
+def test_upgrade_to_3_7_waits_for_snapshots_on_all_members() -> None:
     observed = prepared()
     desired = judged(observed).desired
     assert desired.revisions[desired.target_revision].options.snapshot_count == SNAPSHOT_COUNT
@@ -141,7 +146,7 @@ def test_members_go_to_3_7_only_when_all_have_saved_a_snapshot_of_what_3_5_logge
     assert judged(observed).desired.log_index == 0
 
 
-def test_a_member_that_comes_and_goes_meanwhile_has_the_snapshots_counted_from_then() -> None:
+def test_member_outage_resets_snapshot_target_index() -> None:
     observed = applied_up_to(prepared(), 150)
     away = settled(with_answer(with_pod(observed, "a-2", ready=False), "a-2", silent("refused")))
     assert judged(away).desired.log_index == 0
@@ -152,11 +157,11 @@ def test_a_member_that_comes_and_goes_meanwhile_has_the_snapshots_counted_from_t
     assert judged(again).desired.log_index == 170 + SNAPSHOT_COUNT + 1
 
 
-def test_a_user_who_wants_more_snapshots_has_them() -> None:
+def test_lower_user_snapshot_count_is_kept() -> None:
     assert with_snapshots(blueprint(options={"snapshotCount": 50}).spec).options.snapshot_count == 50
 
 
-def test_the_upgrade_that_is_withdrawn_after_the_restart_on_3_6_takes_the_snapshots_back() -> None:
+def test_canceled_upgrade_restores_snapshot_count() -> None:
     observed = with_spec(rolled(running(from_3_5(), "3.6.16", "3.6.0"), "3.6.16", "3.6.0"), version="3.6.16")
     desired = judged(observed).desired
     assert desired.revisions[desired.target_revision].options.snapshot_count == 10000
@@ -164,7 +169,7 @@ def test_the_upgrade_that_is_withdrawn_after_the_restart_on_3_6_takes_the_snapsh
 
 
 def up_to_the_leader(observed: Observation, version: str, storage: str) -> Observation:
-    """The followers were restarted, and the lead was moved off a-0, which is next."""
+    """Restart the followers and move leadership away from a-0, which restarts next."""
     for member in ("a-1", "a-2"):
         observed = settled(another(observed, member))
     step = the_step(observed)
@@ -176,12 +181,12 @@ def adds(observed: Observation) -> bool:
     return any(isinstance(step, AddMember) for step in planned(observed).steps)
 
 
-def test_nobody_joins_before_the_last_member_has_restarted() -> None:
+def test_no_member_joins_before_last_restart() -> None:
     observed = running(
         with_spec(observation(version="3.5.35", tls=TLS), version="3.6.16", members=5), "3.5.35", "3.5.0"
     )
     observed = up_to_the_leader(observed, "3.5.35", "3.5.0")
-    while isinstance(planned(observed).steps[0], Apply):  # a-0's file is moved; its pod still runs on the one before
+    while isinstance(planned(observed).steps[0], Apply):  # a-0 gets its new file while its old pod still runs.
         observed = applied(observed)
         assert not adds(observed)
     back = settled(another(observed, "a-0"))
@@ -192,12 +197,12 @@ def test_nobody_joins_before_the_last_member_has_restarted() -> None:
     assert adds(recorded(running(back, "3.6.16", "3.5.0", leader="a-1")))
 
 
-def test_nobody_joins_between_the_restart_on_3_6_and_that_for_3_7() -> None:
+def test_no_member_joins_between_3_6_and_3_7_restarts() -> None:
     observed = up_to_the_leader(running(with_spec(from_3_5(), members=5), "3.6.16", "3.6.0"), "3.6.16", "3.6.0")
     assert not adds(another(observed, "a-0"))
 
 
-def test_what_was_begun_goes_on_while_a_member_is_away() -> None:
+def test_target_revision_is_kept_while_a_member_is_down() -> None:
     observed = running(from_3_5(), "3.6.16", "3.6.0")
     observed = settled(another(observed, "a-1"))
     target = judged(observed).desired.target_revision
@@ -206,13 +211,13 @@ def test_what_was_begun_goes_on_while_a_member_is_away() -> None:
     assert "a-1 comes back" in restart_under_way(judged(away))
 
 
-def test_an_etcd_founded_on_3_6_is_upgraded_at_once() -> None:
+def test_cluster_created_on_3_6_upgrades_directly() -> None:
     observed = running(with_spec(observation(version="3.6.16", tls=TLS), version="3.7.3"), "3.6.16", "3.6.0")
     observed = rolled(observed, "3.7.3", "3.6.0")
     assert (judged(observed).desired.spec.version, logged(observed)) == ("3.7.3", None)
 
 
-def test_beside_an_upgrade_only_members_that_were_removed_meanwhile_are_added() -> None:
+def test_only_replacements_are_added_during_upgrade() -> None:
     wanted = with_spec(observation(version="3.6.16", tls=TLS), version="3.7.3", members=5)
     observed = settled(another(running(wanted, "3.6.16", "3.6.0"), "a-1"))
     listed = observed.answers["a-0"].members
@@ -220,19 +225,19 @@ def test_beside_an_upgrade_only_members_that_were_removed_meanwhile_are_added() 
 
     def as_listed(members: tuple[Member, ...]) -> Observation:
         answers = {
-            name: replace(each, members=replace(listed, members=members))
-            for name, each in observed.answers.items()
+            name: replace(item, members=replace(listed, members=members))
+            for name, item in observed.answers.items()
             if name != "a-2"
         }
         return settled(replace(observed, answers={**answers, "a-2": silent()}))
 
-    left = tuple(each for each in listed.members if each.name != "a-2")
+    left = tuple(item for item in listed.members if item.name != "a-2")
     assert [step.member for step in planned(as_listed(left)).steps if isinstance(step, AddMember)] == ["a-2"]
-    learner = replace(next(each for each in listed.members if each.name == "a-2"), id=0x99, is_learner=True)
+    learner = replace(next(item for item in listed.members if item.name == "a-2"), id=0x99, is_learner=True)
     assert not adds(as_listed((*left, learner)))
 
 
-def test_an_upgrade_that_all_members_have_begun_is_finished_before_it_is_refused_to_go_back() -> None:
+def test_upgrade_cannot_be_reverted_once_all_members_run_it() -> None:
     observed = running(with_spec(observation(version="3.6.16", tls=TLS), version="3.7.3"), "3.6.16", "3.6.0")
     for member in ("a-1", "a-2"):
         observed = settled(another(observed, member))

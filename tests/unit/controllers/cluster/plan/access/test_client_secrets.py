@@ -1,4 +1,4 @@
-"""Clients of the spec: who gets a Secret where, when it is taken back, and what is told of the rest."""
+"""Tests for issuing, copying and deleting the Secrets of `spec.clients`."""
 
 import asyncio
 import base64
@@ -58,25 +58,27 @@ def namespace(accepts: str = "ns", **metadata: Any) -> Manifest:
 
 
 def source(client: str = "web", *, days: int = 1) -> Manifest:
-    """The Secret of a client in the cluster's own namespace."""
-    made = leaf_secret(PLAN, named_client_leaf(PLAN, client), days=days)
+    """Build a client's Secret in the cluster's namespace."""
+    manifest = leaf_secret(PLAN, named_client_leaf(PLAN, client), days=days)
     endpoints = base64.b64encode(client_endpoints(PLAN).encode()).decode()
-    return {**made, "data": {**made["data"], "endpoints": endpoints}}
+    return {**manifest, "data": {**manifest["data"], "endpoints": endpoints}}
 
 
-def served(*clients: dict[str, Any], held: bool = False, **elsewhere: Any) -> Observation:
-    """A cluster with these clients, whose Secrets are in its own namespace; `elsewhere` is what else there is."""
+def served(*clients: dict[str, Any], held: bool = False, **cross_namespace: Any) -> Observation:
+    """Build a cluster whose clients have their local Secrets. Extra arguments describe the other namespaces."""
     observed = with_spec(observation(), clients=list(clients))
-    for each in clients:
-        observed = with_object(observed, "secrets", source(each["name"]))
+    for item in clients:
+        observed = with_object(observed, "secrets", source(item["name"]))
     finalizers = (n.CLIENTS_ELSEWHERE,) if held else ()
     metadata = observed.cluster.metadata.model_copy(update={"finalizers": finalizers, "resource_version": "7"})
     cluster = observed.cluster.model_copy(update={"metadata": metadata})
-    return replace(observed, cluster=cluster, elsewhere=Elsewhere(**{"namespaces": {"shop": namespace()}, **elsewhere}))
+    return replace(
+        observed, cluster=cluster, elsewhere=Elsewhere(**{"namespaces": {"shop": namespace()}, **cross_namespace})
+    )
 
 
 def delivered(**metadata: Any) -> Manifest:
-    """The copy of the client's Secret, as it should be."""
+    """Build an up-to-date copy of the client's Secret."""
     return live(client_copy(PLAN, "web", "shop", secret_data(source())), **metadata)
 
 
@@ -92,56 +94,56 @@ def told(observed: Observation) -> str:
 # --- in the cluster's own namespace -----------------------------------------------------------------------------------
 
 
-def test_a_client_gets_a_certificate_with_its_own_name_that_is_good_for_nothing_but_a_client() -> None:
+def test_client_gets_named_client_only_certificate() -> None:
     observed = without(served(WEB), "secrets", "a-client-web")
     step = the_step(observed)
     assert isinstance(step, IssueLeaf)
     kube = Recorder()
     carry_out(kube, step)
-    (made,) = kube.applied
-    assert (made["metadata"]["name"], made["metadata"]["namespace"]) == ("a-client-web", "ns")
-    assert made["metadata"]["ownerReferences"][0]["uid"] == UID
-    data = secret_data(made)
+    (manifest,) = kube.applied
+    assert (manifest["metadata"]["name"], manifest["metadata"]["namespace"]) == ("a-client-web", "ns")
+    assert manifest["metadata"]["ownerReferences"][0]["uid"] == UID
+    data = secret_data(manifest)
     info = inspect(data["tls.crt"])
     assert (info.common_name, info.client, info.server) == ("web", True, False)
     assert data["ca.crt"] == authority("client").cert_pem
     assert data["endpoints"] == b"https://a.ns.svc:2379"
 
 
-def test_nobody_gets_one_before_clients_are_let_in() -> None:
+def test_no_client_secret_before_bootstrap() -> None:
     observed = with_spec(observation(recorded=False), clients=[WEB])
     assert not any("client-web" in str(step) for step in planned(observed).steps)
 
 
-def test_at_rest_nothing_is_done() -> None:
+def test_up_to_date_secrets_need_no_steps() -> None:
     assert planned(served(WEB)).rule == "at_rest"
     assert planned(served(SHOP, held=True, copies={SPOT: delivered()})).rule == "at_rest"
 
 
-def test_it_is_renewed_as_the_others_are() -> None:
+def test_expiring_client_certificate_is_renewed() -> None:
     observed = with_object(served(WEB), "secrets", source(days=61))
     step = the_step(observed)
     assert isinstance(step, IssueLeaf)
     assert "a-client-web expires at" in step.reason
 
 
-def test_labels_that_a_stray_hand_took_come_back() -> None:
-    observed = edited(served(WEB), "secrets", "a-client-web", lambda each: each["metadata"].pop("ownerReferences"))
+def test_removed_owner_reference_is_restored() -> None:
+    observed = edited(served(WEB), "secrets", "a-client-web", lambda item: item["metadata"].pop("ownerReferences"))
     step = the_step(observed)
     assert isinstance(step, Apply)
     assert secret_data(step.manifest) == secret_data(source())
 
 
-def test_it_goes_with_its_entry_and_no_other_secret_does() -> None:
+def test_secret_of_removed_client_is_deleted_only_if_owned() -> None:
     observed = with_object(served(WEB), "secrets", source("worker"))
     step = the_step(observed)
     assert isinstance(step, Delete)
     assert (step.kind, step.name) == ("Secret", "a-client-worker")
-    stranger = edited(observed, "secrets", "a-client-worker", lambda each: each["metadata"].pop("ownerReferences"))
-    assert planned(stranger).rule == "at_rest"
+    unowned = edited(observed, "secrets", "a-client-worker", lambda item: item["metadata"].pop("ownerReferences"))
+    assert planned(unowned).rule == "at_rest"
 
 
-def test_a_strangers_secret_is_left_alone_and_told_while_others_are_served() -> None:
+def test_unowned_secret_is_reported_without_blocking_other_clients() -> None:
     observed = without(served(WEB, {"name": "worker"}), "secrets", "a-client-web", "a-client-worker")
     observed = replace(observed, elsewhere=Elsewhere(taken=frozenset({"a-client-web"})))
     step = the_step(observed)
@@ -154,23 +156,23 @@ def test_a_strangers_secret_is_left_alone_and_told_while_others_are_served() -> 
     )
 
 
-def test_nothing_of_the_etcd_waits_for_a_client() -> None:
+def test_client_rules_run_after_etcd_rules() -> None:
     names = [rule.__name__ for rule in RULES]
     acting = [name for name in names if not name.startswith("wait_for")]
     of_clients = ["keep_client_secrets", "hold_for_copies", "deliver_copies", "let_go_without_copies"]
-    assert acting[-5:] == [*of_clients, "make_room"]  # which speaks again and again while an etcd is full
+    assert acting[-5:] == [*of_clients, "make_room"]  # The last rule repeats while the database is full.
 
 
 # --- in other namespaces ----------------------------------------------------------------------------------------------
 
 
-def test_the_cluster_is_held_before_the_first_copy_is_made() -> None:
+def test_finalizer_is_added_before_first_copy() -> None:
     step = the_step(served(SHOP))
     assert isinstance(step, SetFinalizers)
     assert (step.finalizers, step.resource_version) == ((n.CLIENTS_ELSEWHERE,), "7")
 
 
-def test_a_namespace_that_agrees_gets_a_copy_that_is_no_other_clusters() -> None:
+def test_copy_has_no_cluster_label_or_owner() -> None:
     step = the_step(served(SHOP, held=True))
     assert isinstance(step, Deliver)
     assert (step.spot, step.uid) == (SPOT, "")
@@ -180,7 +182,7 @@ def test_a_namespace_that_agrees_gets_a_copy_that_is_no_other_clusters() -> None
     assert "ownerReferences" not in metadata
 
 
-def test_a_copy_follows_the_secret_that_it_is_a_copy_of() -> None:
+def test_outdated_copy_is_updated() -> None:
     old = delivered()
     old["data"] = {**old["data"], "ca.crt": ""}
     step = the_step(served(SHOP, held=True, copies={SPOT: old}))
@@ -191,7 +193,7 @@ def test_a_copy_follows_the_secret_that_it_is_a_copy_of() -> None:
 @pytest.mark.parametrize(
     ("label", "agrees"), [("ns", True), ("other_ns", True), ("ns_other", True), ("", False), ("nsx", False)]
 )
-def test_a_namespace_agrees_by_the_name_of_the_clusters_namespace_in_its_label(label: str, agrees: bool) -> None:
+def test_opt_in_label_must_list_cluster_namespace(label: str, agrees: bool) -> None:
     assert bool(planned(served(SHOP, namespaces={"shop": namespace(label)})).steps) is agrees
 
 
@@ -211,27 +213,27 @@ def test_a_namespace_agrees_by_the_name_of_the_clusters_namespace_in_its_label(l
         ({"unreadable": {"shop": "no right to"}}, "namespace shop is not the operator's to serve (no right to)"),
     ],
 )
-def test_what_keeps_a_namespace_from_its_copy_is_told_with_what_to_do(elsewhere: dict[str, Any], says: str) -> None:
+def test_blocked_copy_is_reported_with_remediation(elsewhere: dict[str, Any], says: str) -> None:
     observed = served(SHOP, **elsewhere)
     assert planned(observed).rule == "at_rest"
     assert told(observed).startswith("ClientsNotServed: ")
     assert says in told(observed)
 
 
-def test_the_clusters_own_namespace_needs_neither_label_nor_copy() -> None:
+def test_own_namespace_needs_no_label_or_copy() -> None:
     observed = served({"name": "web", "namespaces": ["ns"]}, namespaces={})
     assert planned(observed).rule == "at_rest"
     assert told(observed).startswith("AsSpecified")
 
 
 @pytest.mark.parametrize("client", [WEB, {"name": "worker", "namespaces": ["shop"]}])
-def test_a_copy_goes_when_nobody_asks_for_it_any_more(client: dict[str, Any]) -> None:
+def test_copy_is_deleted_when_no_longer_requested(client: dict[str, Any]) -> None:
     observed = served(client, held=True, copies={SPOT: delivered()})
-    (step,) = (each for each in planned(observed).steps if isinstance(each, TakeBack))
+    (step,) = (entry for entry in planned(observed).steps if isinstance(entry, TakeBack))
     assert (step.spot, step.uid) == (SPOT, delivered()["metadata"]["uid"])
 
 
-def test_a_copy_goes_when_the_namespace_does_not_agree_any_more() -> None:
+def test_copy_is_deleted_when_namespace_opts_out() -> None:
     observed = served(SHOP, held=True, copies={SPOT: delivered()}, namespaces={"shop": namespace("")})
     step = the_step(observed)
     assert isinstance(step, TakeBack)
@@ -241,35 +243,35 @@ def test_a_copy_goes_when_the_namespace_does_not_agree_any_more() -> None:
 @pytest.mark.parametrize(
     "elsewhere", [{"unreadable": {"shop": "no right to"}}, {"namespaces": {"shop": namespace(deletionTimestamp="now")}}]
 )
-def test_unknown_is_no_withdrawal(elsewhere: dict[str, Any]) -> None:
+def test_copy_is_kept_in_unreadable_or_terminating_namespace(elsewhere: dict[str, Any]) -> None:
     assert planned(served(SHOP, held=True, copies={SPOT: delivered()}, **elsewhere)).rule == "at_rest"
 
 
 @pytest.mark.parametrize("annotations", [None, {n.CLIENT_UID: "uid-of-another"}])
-def test_what_is_not_ours_is_neither_overwritten_nor_deleted(annotations: dict[str, str] | None) -> None:
-    stranger = of_another(annotations)
-    observed = served(SHOP, held=True, copies={SPOT: stranger})
+def test_unowned_copy_is_not_overwritten_or_deleted(annotations: dict[str, str] | None) -> None:
+    unowned = of_another(annotations)
+    observed = served(SHOP, held=True, copies={SPOT: unowned})
     assert planned(observed).rule == "at_rest"
     assert "Secret ns.a-client-web in namespace shop exists and does not belong to this EtcdCluster" in told(observed)
-    step = the_step(served(WEB, held=True, copies={SPOT: stranger}))
-    assert isinstance(step, SetFinalizers)  # that one holds nobody
+    step = the_step(served(WEB, held=True, copies={SPOT: unowned}))
+    assert isinstance(step, SetFinalizers)  # An unowned Secret does not keep the finalizer.
 
 
-def test_the_cluster_is_held_no_longer_once_no_copy_is_left() -> None:
+def test_finalizer_is_removed_after_last_copy() -> None:
     step = the_step(served(WEB, held=True))
     assert isinstance(step, SetFinalizers)
     assert step.finalizers == ()
-    going = delivered(deletionTimestamp="now", annotations={n.CLIENT_UID: UID})
-    assert planned(served(WEB, held=True, copies={SPOT: going})).rule == "at_rest"
+    terminating = delivered(deletionTimestamp="now", annotations={n.CLIENT_UID: UID})
+    assert planned(served(WEB, held=True, copies={SPOT: terminating})).rule == "at_rest"
 
 
-def test_it_stays_held_while_nobody_knows_where_copies_are() -> None:
+def test_finalizer_is_kept_while_copies_cannot_be_listed() -> None:
     observed = served(WEB, held=True, unlisted="no right to list")
     assert planned(observed).rule == "at_rest"
     assert "Secrets in other namespaces cannot be listed" in told(observed)
 
 
-def test_what_was_refused_is_told_and_tried_again_after_a_while() -> None:
+def test_rejected_copy_is_reported_and_retried() -> None:
     refusal = DeliveryRefusal(message="exceeded quota", again_at=NOW + timedelta(seconds=1))
     observed = served(SHOP, held=True, refusals={SPOT: refusal})
     assert planned(observed).rule == "at_rest"
@@ -277,24 +279,24 @@ def test_what_was_refused_is_told_and_tried_again_after_a_while() -> None:
     assert isinstance(the_step(replace(observed, at=NOW + timedelta(seconds=1))), Deliver)
 
 
-def test_an_etcd_without_tls_has_no_certificates_and_says_so() -> None:
+def test_clients_without_tls_are_reported() -> None:
     observed = with_spec(observation(tls={"client": {"mode": "Off"}}), clients=[WEB])
     assert planned(observed).rule == "at_rest"
     assert "runs without TLS for clients" in told(observed)
 
 
-def test_names_that_clients_cannot_have_are_those_of_the_operator_itself() -> None:
+def test_operator_secret_names_are_not_client_secrets() -> None:
     assert NAMES.client_secret("ca") == NAMES.client_authority
     assert NAMES.client_of_secret(NAMES.client_authority) is None
     assert NAMES.client_of_secret(NAMES.client_access) is None
     assert NAMES.client_of_secret("a-client-web") == "web"
 
 
-# --- carried out ------------------------------------------------------------------------------------------------------
+# --- execution --------------------------------------------------------------------------------------------------------
 
 
 class Recorder:
-    """An API server that takes everything, or answers with an error."""
+    """A fake API server that records writes, or raises `error`."""
 
     server_time = None
 
@@ -337,23 +339,23 @@ def carry_out(kube: Recorder, *steps: Step, refusals: dict[NamespacedName, Deliv
     asyncio.run(act(executor, observed.cluster, raw, steps))
 
 
-def test_a_copy_is_created_where_none_was_seen_and_never_written_over_another_one() -> None:
+def test_copy_is_created_if_absent_and_updated_by_uid() -> None:
     kube = Recorder()
     carry_out(kube, the_step(served(SHOP, held=True)))
     assert (len(kube.created), len(kube.applied)) == (1, 0)
     old = delivered()
     old["data"] = {}
     carry_out(kube, the_step(served(SHOP, held=True, copies={SPOT: old})))
-    assert [each["metadata"]["uid"] for each in kube.applied] == [old["metadata"]["uid"]]
+    assert [item["metadata"]["uid"] for item in kube.applied] == [old["metadata"]["uid"]]
 
 
-def test_it_is_taken_back_only_if_it_is_the_one_that_was_seen() -> None:
+def test_copy_is_deleted_with_uid_precondition() -> None:
     kube = Recorder()
     carry_out(kube, the_step(served(SHOP, held=True, copies={SPOT: delivered()}, namespaces={"shop": namespace("")})))
     assert kube.deleted == [("Secret", *SPOT, delivered()["metadata"]["uid"])]
 
 
-def test_the_finalizer_is_set_on_just_the_object_that_was_seen() -> None:
+def test_finalizer_patch_has_preconditions() -> None:
     kube = Recorder()
     carry_out(kube, the_step(served(SHOP)))
     (patch,) = kube.patched
@@ -367,7 +369,7 @@ def test_the_finalizer_is_set_on_just_the_object_that_was_seen() -> None:
         (Unavailable(status=500, reason="InternalError", message="after 3.1 s"), "the API server did not answer"),
     ],
 )
-def test_a_refusal_elsewhere_is_no_failure_of_the_round(error: KubeError, message: str) -> None:
+def test_rejected_copy_does_not_fail_reconcile(error: KubeError, message: str) -> None:
     refusals: dict[NamespacedName, DeliveryRefusal] = {}
     step = the_step(served(SHOP, held=True))
     carry_out(Recorder(error), step, refusals=refusals)
@@ -376,7 +378,7 @@ def test_a_refusal_elsewhere_is_no_failure_of_the_round(error: KubeError, messag
     assert refusals == {}
 
 
-def test_a_secret_that_appeared_meanwhile_means_another_look() -> None:
+def test_concurrently_created_secret_raises_conflict() -> None:
     with pytest.raises(Conflict):
         carry_out(
             Recorder(Conflict(status=409, reason="AlreadyExists", message="x")), the_step(served(SHOP, held=True))

@@ -1,4 +1,4 @@
-"""The proxy in front of the members: made, led to, told of, and taken away."""
+"""Tests for the proxy's lifecycle, client routing and status."""
 
 from dataclasses import replace
 from typing import Any
@@ -19,30 +19,30 @@ PROXY = {"enabled": True}
 
 
 def names(plan: Plan) -> list[str]:
-    """What a plan applies or deletes, by kind and name."""
-    told = []
+    """Return the kind and name of each object that the plan applies or deletes."""
+    result = []
     for step in plan.steps:
         match step:
             case Apply():
-                told.append(f"{step.manifest['kind']} {step.manifest['metadata']['name']}")
+                result.append(f"{step.manifest['kind']} {step.manifest['metadata']['name']}")
             case Delete():
-                told.append(f"{step.kind} {step.name}")
-    return told
+                result.append(f"{step.kind} {step.name}")
+    return result
 
 
 def selector(observed: Observation) -> Any:
-    """Whom the Service of the cluster's name is to lead to, where that is to be changed."""
+    """Return the selector that the plan sets on the client Service."""
     (step,) = planned(observed).steps
     assert isinstance(step, Apply)
     assert (step.manifest["kind"], step.manifest["metadata"]["name"]) == ("Service", "a")
     return step.manifest["spec"]["selector"]
 
 
-def test_a_proxy_at_rest_is_left_alone() -> None:
+def test_up_to_date_proxy_needs_no_steps() -> None:
     assert planned(proxied()) == Plan(rule="at_rest")
 
 
-def test_it_is_made_after_all_that_its_pods_use() -> None:
+def test_deployment_is_created_after_its_dependencies() -> None:
     observed = observation(proxy=PROXY)
     first = planned(observed)
     assert names(first) == ["Secret a-proxy", "ConfigMap a-proxy", "Service a-members"]
@@ -55,7 +55,7 @@ def test_it_is_made_after_all_that_its_pods_use() -> None:
     ]
 
 
-def test_nothing_is_made_unless_it_is_asked_for() -> None:
+def test_disabled_proxy_is_not_created() -> None:
     assert planned(observation()) == Plan(rule="at_rest")
 
 
@@ -69,7 +69,7 @@ def test_nothing_is_made_unless_it_is_asked_for() -> None:
         ("disruption_budgets", "a-proxy", "PodDisruptionBudget a-proxy"),
     ],
 )
-def test_what_is_deleted_is_made_again(kind: str, name: str, again: str) -> None:
+def test_deleted_proxy_object_is_recreated(kind: str, name: str, again: str) -> None:
     assert names(planned(without(proxied(), kind, name))) == [again]
 
 
@@ -81,30 +81,30 @@ def test_user_and_password_are_generated_once() -> None:
     assert secret_data(step.manifest) == {"username": b"somebody", "password": b"another"}
 
 
-def test_another_setting_makes_other_proxies_but_restarts_no_member() -> None:
+def test_proxy_change_restarts_no_member() -> None:
     observed = with_spec(proxied(), proxy={**PROXY, "balance": "LeastConnections"})
     assert names(planned(observed)) == ["ConfigMap a-proxy"]
     assert judged(observed).pending == ()
 
 
-def test_clients_are_led_to_the_proxies_once_one_is_ready() -> None:
+def test_service_selects_proxies_once_one_is_ready() -> None:
     assert selector(proxied(ready=1, through_proxy=False)) == proxy_selector("a")
 
 
-def test_clients_are_led_to_the_members_until_a_proxy_is_ready() -> None:
+def test_service_selects_members_until_proxy_is_ready() -> None:
     assert planned(proxied(ready=0, through_proxy=False)).rule == "at_rest"
 
 
-def test_clients_are_led_past_proxies_none_of_which_is_ready_while_the_members_are() -> None:
+def test_service_falls_back_to_members_without_ready_proxy() -> None:
     assert selector(proxied(ready=0))["app.kubernetes.io/name"] == "etcd"
 
 
-def test_nothing_is_changed_where_proxies_are_not_ready_because_no_member_is() -> None:
+def test_service_is_unchanged_when_all_members_are_down() -> None:
     observed = down(proxied(ready=0), "a-0", "a-1", "a-2")
     assert "Service a" not in names(planned(observed))
 
 
-def test_a_proxy_that_is_switched_off_goes_once_clients_are_led_past_it() -> None:
+def test_disabled_proxy_is_deleted_after_service_switches() -> None:
     observed = with_spec(proxied(), proxy={"enabled": False})
     assert selector(observed)["app.kubernetes.io/name"] == "etcd"
     (step,) = planned(observed).steps
@@ -120,14 +120,14 @@ def test_a_proxy_that_is_switched_off_goes_once_clients_are_led_past_it() -> Non
     ]
 
 
-def test_network_policies_that_are_not_wanted_any_more_go() -> None:
+def test_disabled_network_policies_are_deleted() -> None:
     assert names(planned(with_spec(proxied(), access={"networkPolicy": "Off"}))) == [
         "NetworkPolicy a-proxy",
         "NetworkPolicy a-members",
     ]
 
 
-def test_network_policies_come_last_so_that_nothing_waits_for_one_that_is_refused() -> None:
+def test_network_policies_do_not_block_other_operations() -> None:
     observed = without(proxied(), "network_policies", "a-members", "a-proxy")
     assert names(planned(observed)) == ["NetworkPolicy a-members", "NetworkPolicy a-proxy"]
     assert planned(observed).rule == "keep_network_policies"
@@ -135,12 +135,12 @@ def test_network_policies_come_last_so_that_nothing_waits_for_one_that_is_refuse
     assert planned(with_spec(observed, options={"snapshotCount": 5000})).rule == "restart_in_order"
 
 
-def test_what_has_the_proxys_name_but_is_somebody_elses_is_left_alone() -> None:
-    strange: Manifest = {"kind": "Secret", "metadata": {"name": "a-proxy", "uid": "x", "ownerReferences": []}}
-    assert planned(with_object(observation(), "secrets", strange)).rule == "at_rest"
+def test_unowned_object_with_proxy_name_is_kept() -> None:
+    unowned: Manifest = {"kind": "Secret", "metadata": {"name": "a-proxy", "uid": "x", "ownerReferences": []}}
+    assert planned(with_object(observation(), "secrets", unowned)).rule == "at_rest"
 
 
-def test_a_single_proxy_has_no_budget_that_would_keep_its_node_from_being_drained() -> None:
+def test_single_proxy_has_no_disruption_budget() -> None:
     observed = with_spec(proxied(), proxy={**PROXY, "replicas": 1})
     assert names(planned(observed)) == ["Deployment a-proxy"]
     observed = proxied(replicas=1)
@@ -169,17 +169,19 @@ def test_a_single_proxy_has_no_budget_that_would_keep_its_node_from_being_draine
         ),
     ],
 )
-def test_proxies_that_are_not_ready_are_told(seen: Observation, told: str) -> None:
+def test_unready_proxies_are_reported(seen: Observation, told: str) -> None:
     condition = degraded(judged(seen), Outcome(plan=Plan()))
     assert (condition.status, condition.message if told else "") == ("True" if told else "False", told)
     assert (condition.reason == "ProxiesUnhealthy") is bool(told)
 
 
-def test_pods_that_kubernetes_does_not_make_are_told() -> None:
+def test_proxy_replica_failure_is_reported() -> None:
     failure = {"type": "ReplicaFailure", "status": "True", "message": "exceeded quota: small"}
     observed = without(proxied(), "other_pods", "a-proxy-0", "a-proxy-1")
-    observed = edited(observed, "deployments", "a-proxy", lambda made: made.update(status={"conditions": [failure]}))
-    found = judged(observed)
-    told = degraded(found, Outcome(plan=planned(observed)))
-    assert told.reason == "ProxiesUnhealthy"
-    assert "0 of 2 proxies are ready: pods cannot be made: exceeded quota: small; clients are led" in told.message
+    observed = edited(
+        observed, "deployments", "a-proxy", lambda manifest: manifest.update(status={"conditions": [failure]})
+    )
+    state = judged(observed)
+    condition = degraded(state, Outcome(plan=planned(observed)))
+    assert condition.reason == "ProxiesUnhealthy"
+    assert "0 of 2 proxies are ready: pods cannot be made: exceeded quota: small; clients are led" in condition.message

@@ -1,4 +1,4 @@
-"""Who is replaced when etcd raises its corruption alarm, when nobody is, and when the alarm is taken back."""
+"""Tests for handling etcd's CORRUPT alarm."""
 
 from collections.abc import Mapping
 from dataclasses import replace
@@ -28,9 +28,9 @@ RIGHT, WRONG = KeyHash(revision=9, hash=1, compact_revision=3), KeyHash(revision
 
 
 def alarmed(hashes: Mapping[str, KeyHash], *errors: str, listed: MemberList | None = None, **spec: str) -> Observation:
-    """A cluster in which every member tells of these alarms."""
-    made = blueprint(**spec)
-    answers = {name: answer(made, name, listed=listed, errors=errors) for name in made.members}
+    """Build a cluster in which every member reports these alarms."""
+    desired = blueprint(**spec)
+    answers = {name: answer(desired, name, listed=listed, errors=errors) for name in desired.members}
     return replace(observation(**spec), answers=answers, hashes=hashes)  # type: ignore[arg-type]
 
 
@@ -39,17 +39,17 @@ def of(member: int, kind: str = "CORRUPT") -> str:
 
 
 def told(observed: Observation) -> str:
-    known = judged(observed)
-    assert available(known).reason == degraded(known, Outcome(plan=Plan())).reason == "CorruptionAlarm"
-    assert (available(known).status, degraded(known, Outcome(plan=Plan())).status) == ("False", "True")
-    assert "differs" in summary(known, Outcome(plan=plan(known)))
-    return available(known).message
+    state = judged(observed)
+    assert available(state).reason == degraded(state, Outcome(plan=Plan())).reason == "CorruptionAlarm"
+    assert (available(state).status, degraded(state, Outcome(plan=Plan())).status) == ("False", "True")
+    assert "differs" in summary(state, Outcome(plan=plan(state)))
+    return available(state).message
 
 
 ONE_DIFFERS = {"a-0": RIGHT, "a-1": WRONG, "a-2": RIGHT}
 
 
-def test_the_member_that_the_alarm_names_and_the_keys_confirm_is_removed() -> None:
+def test_member_is_removed_when_hashes_confirm_alarm() -> None:
     observed = alarmed(ONE_DIFFERS, of(1))
     step = the_step(observed)
     assert isinstance(step, RemoveMember)
@@ -57,7 +57,7 @@ def test_the_member_that_the_alarm_names_and_the_keys_confirm_is_removed() -> No
     assert told(observed).endswith("a-1 differs from the others, and is replaced")
 
 
-def test_a_corrupt_leader_hands_over_first() -> None:
+def test_corrupt_leader_transfers_leadership_first() -> None:
     step = the_step(alarmed({"a-0": WRONG, "a-1": RIGHT, "a-2": RIGHT}, of(0)))
     assert isinstance(step, MoveLeader)
     assert step.through == "a-0"
@@ -79,17 +79,17 @@ def test_a_corrupt_leader_hands_over_first() -> None:
         ),
     ],
 )
-def test_whoever_is_not_proved_to_be_wrong_is_left_alone(
+def test_member_is_kept_without_proof_of_corruption(
     hashes: dict[str, KeyHash], errors: list[str], words: list[str]
 ) -> None:
     observed = alarmed(hashes, *errors)
     assert planned(observed).steps == ()
-    for each in (*words, "Nothing is done by itself", "etcdctl alarm disarm"):
-        assert each in told(observed)
+    for item in (*words, "Nothing is done by itself", "etcdctl alarm disarm"):
+        assert item in told(observed)
 
 
-def test_where_etcd_names_nobody_the_one_that_a_majority_disagrees_with_is_removed() -> None:
-    """etcd 3.5, all of whose alarms are so."""
+def test_anonymous_alarm_removes_member_with_minority_hash() -> None:
+    """In etcd 3.5, a corruption alarm never names a member."""
     step = the_step(alarmed(ONE_DIFFERS, "alarm:CORRUPT", version="3.5.35"))
     assert isinstance(step, RemoveMember)
     assert step.member == "a-1"
@@ -97,37 +97,37 @@ def test_where_etcd_names_nobody_the_one_that_a_majority_disagrees_with_is_remov
         assert planned(alarmed(unclear, "alarm:CORRUPT", version="3.5.35")).steps == ()
 
 
-def test_nobody_restarts_while_data_differs() -> None:
-    """The kubelet finds members ready for some seconds more."""
+def test_corruption_alarm_blocks_restarts() -> None:
+    """The kubelet still reports members as ready for a few seconds after the alarm."""
     observed = alarmed({}, "alarm:CORRUPT")
     assert "alarm CORRUPT" in blocked_by(judged(observed), judged(observed).membership.members[1])
 
 
-def test_an_alarm_that_names_nobody_is_taken_back_once_all_have_the_same() -> None:
+def test_anonymous_alarm_is_disarmed_when_hashes_match() -> None:
     members = member_list(blueprint())
-    left = replace(members, members=tuple(each for each in members.members if each.name != "a-1"))
+    left = replace(members, members=tuple(member for member in members.members if member.name != "a-1"))
     same = alarmed({"a-0": RIGHT, "a-2": RIGHT}, "alarm:CORRUPT", listed=left, version="3.5.35")
-    made = disarm_alarms_that_are_over(judged(same))
-    assert made is not None
-    (step,) = made.steps
+    plan = disarm_alarms_that_are_over(judged(same))
+    assert plan is not None
+    (step,) = plan.steps
     assert isinstance(step, DisarmAlarm)
     assert step.alarm == Alarm(member_id=0, kind=AlarmKind.CORRUPT)
     for unclear in ({"a-0": RIGHT}, {"a-0": RIGHT, "a-2": WRONG}, None):
         assert disarm_alarms_that_are_over(judged(replace(same, hashes=unclear))) is None
 
 
-def test_a_member_that_gives_no_hash_is_wrong_if_the_others_agree() -> None:
+def test_member_without_hash_is_removed_if_others_agree() -> None:
     assert isinstance(the_step(alarmed({"a-0": RIGHT, "a-2": RIGHT}, of(1))), RemoveMember)
 
 
-def test_nobody_is_removed_where_the_others_are_no_quorum() -> None:
+def test_corrupt_member_is_kept_if_needed_for_quorum() -> None:
     observed = alarmed({"a-0": RIGHT, "a-2": RIGHT}, of(1))
     assert not any(isinstance(step, RemoveMember) for step in planned(down(observed, "a-2")).steps)
 
 
-def test_the_alarm_is_taken_back_once_its_member_is_removed_before_a_new_one_joins() -> None:
+def test_alarm_is_disarmed_before_replacement_is_added() -> None:
     members = member_list(blueprint())
-    left = replace(members, members=tuple(each for each in members.members if each.name != "a-1"))
+    left = replace(members, members=tuple(member for member in members.members if member.name != "a-1"))
     observed = alarmed(ONE_DIFFERS, of(1), listed=left)
     step = the_step(observed)
     assert isinstance(step, DisarmAlarm)
@@ -135,23 +135,23 @@ def test_the_alarm_is_taken_back_once_its_member_is_removed_before_a_new_one_joi
     assert isinstance(the_step(alarmed({}, listed=left)), AddMember)
 
 
-def test_other_alarms_of_removed_members_go_as_well_but_for_those_that_nobody_knows() -> None:
+def test_only_known_alarms_of_removed_members_are_disarmed() -> None:
     assert isinstance(the_step(alarmed({}, of(6, "NOSPACE"))), DisarmAlarm)
     assert planned(alarmed({}, of(6, "SOMETHING"))).steps == ()
 
 
-def test_no_other_alarm_goes_while_the_data_differs() -> None:
-    """With the last alarm of either kind, etcd 3.5 takes writes again."""
+def test_corruption_blocks_disarming_other_alarms() -> None:
+    """etcd 3.5 accepts writes again once the last alarm of either kind is disarmed."""
     assert planned(alarmed({}, "alarm:CORRUPT", of(6, "NOSPACE"))).steps == ()
 
 
-def test_while_the_keys_are_compared_nobody_is_blamed() -> None:
+def test_no_member_is_removed_while_hashes_are_pending() -> None:
     observed = replace(alarmed({}, of(1)), hashes=None)
     assert planned(observed).steps == ()
     assert told(observed).endswith("the keys of all members are being compared")
 
 
-def test_nobody_is_replaced_for_being_away_while_the_data_differs() -> None:
-    known = judged(alarmed({}, "alarm:CORRUPT"))
-    assert all(each.healthy for each in known.membership.members)
-    assert known.membership.alarmed
+def test_anonymous_alarm_leaves_members_healthy() -> None:
+    state = judged(alarmed({}, "alarm:CORRUPT"))
+    assert all(member.healthy for member in state.membership.members)
+    assert state.membership.alarmed

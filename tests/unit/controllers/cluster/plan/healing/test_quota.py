@@ -1,4 +1,4 @@
-"""What is done and told when etcd's database has reached its quota, and before that."""
+"""Tests for a database that is near or at its quota."""
 
 from dataclasses import replace
 
@@ -27,25 +27,25 @@ ALARM = "memberID:17 alarm:NOSPACE "  # a-1, whose ID is 0x11
 
 
 def sized(*sizes: tuple[float, float], errors: tuple[str, ...] = (ALARM,)) -> Observation:
-    """Three members with a quota of 2Gi; of each the size of its database, and how much of that is in use, in GiB."""
-    made = blueprint()
+    """Build three members with a 2Gi quota. Each pair is a member's database size and size in use, in GiB."""
+    desired = blueprint()
     answers = {
-        name: answer(made, name, db_size=int(size * GI), db_size_in_use=int(in_use * GI), errors=errors)
-        for name, (size, in_use) in zip(made.members, sizes, strict=True)
+        name: answer(desired, name, db_size=int(size * GI), db_size_in_use=int(in_use * GI), errors=errors)
+        for name, (size, in_use) in zip(desired.members, sizes, strict=True)
     }
     return replace(observation(), answers=answers)
 
 
 def told(observed: Observation) -> str:
-    known = judged(observed)
-    needs_attention = degraded(known, Outcome(plan=Plan()))
-    assert available(known).reason == needs_attention.reason == "NoSpaceAlarm"
-    assert (available(known).status, needs_attention.status) == ("False", "True")
-    assert summary(known, Outcome(plan=plan(known))) == "No writes: the quota of 2Gi is used up"
-    return available(known).message
+    state = judged(observed)
+    needs_attention = degraded(state, Outcome(plan=Plan()))
+    assert available(state).reason == needs_attention.reason == "NoSpaceAlarm"
+    assert (available(state).status, needs_attention.status) == ("False", "True")
+    assert summary(state, Outcome(plan=plan(state))) == "No writes: the quota of 2Gi is used up"
+    return available(state).message
 
 
-def test_members_give_back_what_is_not_in_use_one_by_one_and_the_leader_last() -> None:
+def test_members_are_defragmented_one_at_a_time_leader_last() -> None:
     observed = sized((2, 1), (2, 1), (2, 1))
     assert "after the operator has defragmented the members" in told(observed)
     step = the_step(observed)
@@ -57,21 +57,21 @@ def test_members_give_back_what_is_not_in_use_one_by_one_and_the_leader_last() -
     assert (last.member, last.through) == ("a-1", "a-0")
 
 
-def test_the_alarm_is_taken_back_once_all_have_room() -> None:
+def test_alarm_is_disarmed_when_all_members_have_space() -> None:
     step = the_step(sized((1, 1), (1.7, 1), (1, 1)))
     assert isinstance(step, DisarmAlarm)
     assert step.alarm == Alarm(member_id=0x11, kind=AlarmKind.NOSPACE)
     assert step.reason == "there is room in its quota of 2Gi again"
 
 
-def test_no_alarm_is_taken_back_while_the_members_data_differs() -> None:
-    """With the last alarm of either kind, etcd 3.5 takes writes again."""
+def test_corruption_blocks_quota_remediation() -> None:
+    """etcd 3.5 accepts writes again once the last alarm of either kind is disarmed."""
     differs = (ALARM, "alarm:CORRUPT ")
     for observed in (sized((1, 1), (1, 1), (1, 1), errors=differs), sized((2, 1), (2, 1), (2, 1), errors=differs)):
         assert planned(observed).steps == ()
 
 
-def test_a_member_that_was_defragmented_in_vain_is_let_alone() -> None:
+def test_ineffective_defragmentation_is_not_repeated() -> None:
     observed = replace(sized((1, 1), (2, 1), (2, 1)), defragmented={"a-1": None})
     step = the_step(observed)
     assert isinstance(step, Defragment)
@@ -82,23 +82,23 @@ def test_a_member_that_was_defragmented_in_vain_is_let_alone() -> None:
     assert "raise spec.storage.size" in told(observed)
 
 
-def test_what_is_in_use_is_the_users_business() -> None:
+def test_database_full_of_live_data_requires_user_action() -> None:
     observed = sized((2, 1.9), (2, 1.9), (2, 1.9))
-    assert isinstance(the_step(observed), CommitDatabase)  # somebody may have compacted
+    assert isinstance(the_step(observed), CommitDatabase)  # A client may have compacted the history.
     assert "raise spec.options.quotaBackendBytes, or delete keys and compact the history" in told(observed)
     assert progressing(judged(observed), Outcome(plan=plan(judged(observed)))).status == "False"
 
 
-def test_no_member_is_kept_busy_while_another_is_away() -> None:
+def test_no_defragmentation_while_a_member_is_down() -> None:
     observed = down(sized((2, 1), (2, 1), (2, 1)), "a-2")
     assert not any(isinstance(step, CommitDatabase | Defragment | DisarmAlarm) for step in planned(observed).steps)
 
 
 @pytest.mark.parametrize(("size", "reason"), [(1.5, "AllHealthy"), (1.7, "NearlyFull")])
-def test_it_is_told_before_the_quota_is_used_up(size: float, reason: str) -> None:
-    known = judged(sized((1, 1), (size, 1), (1, 1), errors=()))
-    assert available(known).status == "True"
-    found = degraded(known, Outcome(plan=Plan()))
-    assert (found.status, found.reason) == ("False", reason)
+def test_nearly_full_database_is_reported(size: float, reason: str) -> None:
+    state = judged(sized((1, 1), (size, 1), (1, 1), errors=()))
+    assert available(state).status == "True"
+    condition = degraded(state, Outcome(plan=Plan()))
+    assert (condition.status, condition.reason) == ("False", reason)
     if reason == "NearlyFull":
-        assert found.message.startswith("the database of a-1 takes more than 80% of its quota of 2Gi")
+        assert condition.message.startswith("the database of a-1 takes more than 80% of its quota of 2Gi")

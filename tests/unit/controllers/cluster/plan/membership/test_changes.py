@@ -1,4 +1,4 @@
-"""Who is added, promoted and removed, in which order, and when nobody is."""
+"""Tests for adding, promoting and removing members."""
 
 from dataclasses import replace
 from datetime import timedelta
@@ -56,27 +56,27 @@ LOST = '{"level":"panic","msg":"tocommit(9) is out of range [lastIndex(3)]. Was 
 
 
 def learner(name: str, *, applied: int = 100) -> Answer:
-    made = answer(
+    result = answer(
         blueprint(),
         "a-0",
         member_id=ADDED + NAMES.members(7).index(name),
         is_learner=True,
         raft_applied_index=applied,
     )
-    return replace(made, members=None, linearizable=False)
+    return replace(result, members=None, linearizable=False)
 
 
-# --- growing ----------------------------------------------------------------------------------------------------------
+# --- scaling up -------------------------------------------------------------------------------------------------------
 
 
-def test_the_next_learner_is_added_when_the_one_before_has_started() -> None:
+def test_next_learner_is_added_after_previous_one_starts() -> None:
     observed = with_spec(observation(), members=5)
     first = the_step(observed)
     assert isinstance(first, AddMember)
     assert (first.member, first.through) == ("a-3", "a-0"), "through the leader"
     assert first.peer_url == blueprint().peer_url("a-3")
-    made = planned(added(observed, "a-3"))
-    assert [step.manifest["kind"] for step in made.steps if isinstance(step, Apply)] == ["ConfigMap"]
+    plan = planned(added(observed, "a-3"))
+    assert [step.manifest["kind"] for step in plan.steps if isinstance(step, Apply)] == ["ConfigMap"]
     second = the_step(with_answer(added(observed, "a-3", started=True), "a-3", learner("a-3")))
     assert isinstance(second, AddMember)
     assert second.member == "a-4"
@@ -94,7 +94,7 @@ def test_no_third_learner_is_added_while_two_can_be_promoted() -> None:
     assert add_missing_members(judged(observed)) is None
 
 
-def test_a_joiner_has_the_whole_list_and_a_directory_of_its_own() -> None:
+def test_joining_member_gets_full_member_list_and_new_directory() -> None:
     step = the_step(added(with_spec(observation(), members=5), "a-3", "a-4"))
     files = step.manifest["data"]
     for name in ("a-3", "a-4"):
@@ -106,7 +106,7 @@ def test_a_joiner_has_the_whole_list_and_a_directory_of_its_own() -> None:
     assert f'initial-cluster: "a-0={blueprint().peer_url("a-0")}"' in files["a-0.yaml"], "the others keep their fuse"
 
 
-def test_the_pods_come_after_their_files() -> None:
+def test_stateful_set_scales_after_config_files_are_written() -> None:
     observed = added(with_spec(observation(), members=5), "a-3", "a-4")
     observed = with_object(observed, "config_maps", live(the_step(observed).manifest))
     step = the_step(observed)
@@ -114,31 +114,31 @@ def test_the_pods_come_after_their_files() -> None:
     assert step.manifest["spec"]["replicas"] == 5
 
 
-def test_nobody_is_added_while_a_joiner_starts_on_an_older_list() -> None:
+def test_no_member_is_added_while_another_is_starting() -> None:
     observed = carried_out(added(with_spec(observation(), members=5), "a-3", "a-4"))
-    made = planned(with_spec(observed, members=7))
-    assert made.rule == "wait_for_membership"
-    assert "a-5 is to be added" in made.waiting
+    plan = planned(with_spec(observed, members=7))
+    assert plan.rule == "wait_for_membership"
+    assert "a-5 is to be added" in plan.waiting
 
 
 @pytest.mark.parametrize(("version", "waits"), [("3.5.35", True), ("3.6.16", False)])
 def test_etcd_3_5_takes_one_learner_at_a_time(version: str, waits: bool) -> None:
-    """The next one is added while the one before catches up, but for 3.5."""
+    """Except on etcd 3.5, the next learner is added while the previous one catches up."""
     observed = added(with_spec(observation(version=version), members=5, version=version), "a-3", started=True)
     assert adds(with_answer(observed, "a-3", learner("a-3"))) == ([] if waits else ["a-4"])
 
 
-def test_nobody_is_added_while_a_voter_is_ill() -> None:
-    made = planned(down(with_spec(observation(), members=5), "a-1"))
-    assert made.steps == ()
-    assert "waiting until more voters are well" in made.waiting
+def test_no_member_is_added_while_a_voter_is_unhealthy() -> None:
+    plan = planned(down(with_spec(observation(), members=5), "a-1"))
+    assert plan.steps == ()
+    assert "waiting until more voters are well" in plan.waiting
 
 
 def adds(observed: Observation) -> list[str]:
     return [step.member for step in planned(observed).steps if isinstance(step, AddMember)]
 
 
-def test_nobody_is_added_while_a_member_may_tell_the_joiner_who_was_removed() -> None:
+def test_no_member_is_added_while_a_voter_may_have_stale_list() -> None:
     whole = observation(members=5)
     observed = removed(whole, "a-2")
     assert adds(observed) == ["a-2"]
@@ -146,21 +146,21 @@ def test_nobody_is_added_while_a_member_may_tell_the_joiner_who_was_removed() ->
     for behind in (silent(), replace(observed.answers["a-4"], members=the_list(whole), linearizable=False)):
         waiting = with_answer(observed, "a-4", behind)
         assert not adds(waiting)
-        told = change_of_membership(judged(waiting))
-        assert told.endswith("a-2 is to be added; waiting for a-4, which may not know who is a member now")
+        message = change_of_membership(judged(waiting))
+        assert message.endswith("a-2 is to be added; waiting for a-4, which may not know who is a member now")
 
 
-def test_nobody_is_added_while_a_learner_may_tell_the_joiner_who_was_removed() -> None:
+def test_no_member_is_added_while_a_learner_may_have_stale_list() -> None:
     observed = added(with_spec(observation(), members=5), "a-3", started=True)
     assert adds(with_answer(observed, "a-3", learner("a-3"))) == ["a-4"]
     assert not adds(with_answer(observed, "a-3", learner("a-3", applied=-2000)))
     assert not adds(with_answer(observed, "a-3", silent()))
 
 
-def test_etcds_refusal_leaves_all_else_going() -> None:
+def test_rejected_membership_change_does_not_block_other_rules() -> None:
     observed = replace(with_spec(observation(), members=5), refusal="etcd asks to wait")
-    made = planned(without(observed, "disruption_budgets"))
-    assert made.rule == "keep_supporting_objects"
+    plan = planned(without(observed, "disruption_budgets"))
+    assert plan.rule == "keep_supporting_objects"
     assert planned(observed).waiting.endswith("etcd asks to wait")
 
 
@@ -168,12 +168,12 @@ def test_etcds_refusal_leaves_all_else_going() -> None:
 
 
 def joined(*, applied: int = 100, refreshed: bool = True) -> Observation:
-    """a-3 and a-4 run as learners, and their files are their fuses."""
+    """Build a cluster in which a-3 and a-4 are running learners with the bootstrap guard in their config files."""
     observed = added(with_spec(observation(), members=5), "a-3", "a-4", started=True)
     for name in ("a-3", "a-4"):
         observed = with_answer(observed, name, learner(name, applied=applied))
-        made = {**observed.objects.pods["a-0"]["metadata"]["annotations"], n.FILES_REFRESHED: ""}
-        observed = with_object(observed, "pods", pod(name, annotations=made))
+        fields = {**observed.objects.pods["a-0"]["metadata"]["annotations"], n.FILES_REFRESHED: ""}
+        observed = with_object(observed, "pods", pod(name, annotations=fields))
         observed = with_object(observed, "claims", learner_claim(name))
     observed = carried_out(observed)
     if refreshed:
@@ -187,30 +187,33 @@ def joined(*, applied: int = 100, refreshed: bool = True) -> Observation:
 def learner_claim(name: str) -> Manifest:
     own = hex_id(ADDED + NAMES.members(7).index(name))
     marks = {n.MEMBER_ID: own, n.INCARNATION: own}
-    made = claim(replace(blueprint(), members=NAMES.members(5)), name)
-    return {**made, "metadata": {**made["metadata"], "annotations": {**made["metadata"]["annotations"], **marks}}}
+    manifest = claim(replace(blueprint(), members=NAMES.members(5)), name)
+    return {
+        **manifest,
+        "metadata": {**manifest["metadata"], "annotations": {**manifest["metadata"]["annotations"], **marks}},
+    }
 
 
-def test_a_learner_that_has_caught_up_becomes_a_voter() -> None:
+def test_caught_up_learner_is_promoted() -> None:
     step = the_step(joined())
     assert isinstance(step, PromoteMember)
     assert step.member == "a-3"
 
 
-def test_a_learner_waits_until_its_own_file_is_the_fuse() -> None:
-    made = planned(joined(refreshed=False))
-    assert made.rule == "refresh_mounted_files"
+def test_learner_is_not_promoted_before_bootstrap_guard_is_mounted() -> None:
+    plan = planned(joined(refreshed=False))
+    assert plan.rule == "refresh_mounted_files"
 
 
-def test_a_learner_that_lags_is_not_promoted() -> None:
+def test_lagging_learner_is_not_promoted() -> None:
     observed = joined(applied=100)
     for name in NAMES.members(3):
         observed = with_answer(
             observed, name, replace(observed.answers[name], status=_at(observed.answers[name], 5000))
         )
-    made = planned(observed)
-    assert made.steps == ()
-    assert "learner a-3 is 0% in sync" in made.waiting
+    plan = planned(observed)
+    assert plan.steps == ()
+    assert "learner a-3 is 0% in sync" in plan.waiting
 
 
 def _at(answered: Answer, index: int) -> Any:
@@ -218,18 +221,18 @@ def _at(answered: Answer, index: int) -> Any:
     return replace(answered.status, raft_index=index, raft_applied_index=index)
 
 
-def test_no_learner_is_promoted_where_the_voters_would_lack_a_quorum() -> None:
-    """Three voters of which one is healthy cannot be: two make a quorum of four no more than of three plus one."""
+def test_learner_is_not_promoted_without_resulting_quorum() -> None:
+    """One healthy voter plus the learner would be two of four voters, which is not a quorum."""
     observed = joined()
     for name in ("a-1", "a-2"):
         observed = with_answer(observed, name, leaderless(observed.answers[name]))
     assert not any(isinstance(step, PromoteMember) for step in planned(observed).steps)
 
 
-# --- shrinking --------------------------------------------------------------------------------------------------------
+# --- scaling down -----------------------------------------------------------------------------------------------------
 
 
-def test_the_highest_goes_first_and_the_lead_moves_off_it() -> None:
+def test_scale_down_starts_at_highest_ordinal_and_moves_leadership() -> None:
     step = the_step(with_spec(observation(members=5), members=3))
     assert isinstance(step, RemoveMember)
     assert (step.member, step.member_id) == ("a-4", 0x14)
@@ -241,12 +244,12 @@ def test_the_highest_goes_first_and_the_lead_moves_off_it() -> None:
     assert (step.member, step.through) == ("a-0", "a-2")
 
 
-def test_healthy_members_go_one_after_the_other_and_what_is_left_of_them_just_as_the_next_look_would_ask() -> None:
+def test_healthy_scale_down_is_planned_in_one_reconcile() -> None:
     observed = with_spec(observation(members=5), members=3)
-    made = planned(observed)
-    *others, objects = made.then
-    leaving = [step.member for group in (made.steps, *others) for step in group if isinstance(step, RemoveMember)]
-    assert (leaving, len(made.steps)) == (["a-4", "a-3"], 1), "etcd is asked for one at a time"
+    plan = planned(observed)
+    *others, objects = plan.then
+    leaving = [step.member for group in (plan.steps, *others) for step in group if isinstance(step, RemoveMember)]
+    assert (leaving, len(plan.steps)) == (["a-4", "a-3"], 1), "etcd is asked for one at a time"
     then = [step.manifest for step in objects if isinstance(step, Apply)]
     assert [manifest["kind"] for manifest in then] == ["ConfigMap", "StatefulSet"]
     assert then[1]["spec"]["replicas"] == 3
@@ -256,21 +259,21 @@ def test_healthy_members_go_one_after_the_other_and_what_is_left_of_them_just_as
     assert [manifest for manifest in asked if manifest["kind"] != "PodDisruptionBudget"] == then
 
 
-def test_where_a_voter_is_ill_each_removal_is_judged_by_another_look() -> None:
-    made = planned(down(with_spec(observation(members=5), members=3), "a-0"))
-    assert [type(step) for step in (*made.steps, *chain(*made.then))] == [RemoveMember, Apply, Apply]
+def test_unhealthy_cluster_removes_one_member_per_reconcile() -> None:
+    plan = planned(down(with_spec(observation(members=5), members=3), "a-0"))
+    assert [type(step) for step in (*plan.steps, *chain(*plan.then))] == [RemoveMember, Apply, Apply]
 
 
-def test_the_leader_goes_by_another_look_once_it_has_handed_over() -> None:
+def test_leader_is_removed_in_later_reconcile() -> None:
     led_by_last = observation(members=3)
     for name in NAMES.members(3):
         led_by_last = with_answer(led_by_last, name, answer(blueprint(), name, leader_id=0x12))
-    made = planned(with_spec(led_by_last, members=1))
-    assert [step.member for step in made.steps if isinstance(step, RemoveMember)] == ["a-1"]
-    assert made.then == ((),), "a StatefulSet has no gaps"
+    plan = planned(with_spec(led_by_last, members=1))
+    assert [step.member for step in plan.steps if isinstance(step, RemoveMember)] == ["a-1"]
+    assert plan.then == ((),), "a StatefulSet has no gaps"
 
 
-def test_a_voter_that_is_ill_goes_before_a_healthy_one_and_its_pod_with_the_last() -> None:
+def test_unhealthy_voter_is_removed_first_and_its_pod_last() -> None:
     observed = down(with_spec(observation(members=5), members=3), "a-3")
     step = the_step(observed)
     assert isinstance(step, RemoveMember)
@@ -278,10 +281,10 @@ def test_a_voter_that_is_ill_goes_before_a_healthy_one_and_its_pod_with_the_last
     assert planned(observed).then == ((),), "a StatefulSet has no gaps"
 
 
-def test_no_voter_is_removed_where_the_rest_would_lack_a_quorum() -> None:
+def test_voter_is_not_removed_if_needed_for_quorum() -> None:
     observed = down(with_spec(observation(), members=1), "a-0")
-    made = planned(observed)
-    assert not any(isinstance(step, RemoveMember) for step in made.steps), "a-0 would be left alone, and it is down"
+    plan = planned(observed)
+    assert not any(isinstance(step, RemoveMember) for step in plan.steps), "a-0 would be left alone, and it is down"
 
 
 def test_unconfirmed_lists_change_nothing() -> None:
@@ -292,7 +295,7 @@ def test_unconfirmed_lists_change_nothing() -> None:
 
 
 def scaled_away(policy: str, **spec: Any) -> Observation:
-    """Of three members one is left."""
+    """Build a cluster that was scaled from three members to one."""
     observed = removed(with_spec(observation(storage={"deletionPolicy": policy}, **spec), members=1), "a-2")
     observed = removed(observed, "a-1")
     observed = replace(observed, answers={"a-0": observed.answers["a-0"]})
@@ -305,13 +308,13 @@ def scaled_away(policy: str, **spec: Any) -> Observation:
 
 @pytest.mark.parametrize("policy", ["Retain", "Delete"])
 def test_the_volume_of_a_removed_member_follows_the_policy(policy: str) -> None:
-    made = planned(scaled_away(policy))
-    assert made.rule == "retire_volumes_of_removed_members"
-    assert {step.name for step in made.steps if isinstance(step, Annotate | Delete)} == {"data-a-1", "data-a-2"}
-    assert all(isinstance(step, Delete if policy == "Delete" else Annotate) for step in made.steps)
+    plan = planned(scaled_away(policy))
+    assert plan.rule == "retire_volumes_of_removed_members"
+    assert {step.name for step in plan.steps if isinstance(step, Annotate | Delete)} == {"data-a-1", "data-a-2"}
+    assert all(isinstance(step, Delete if policy == "Delete" else Annotate) for step in plan.steps)
 
 
-def test_a_volume_goes_with_its_member_once_it_keeps_nothing_that_was_promised_to_stay() -> None:
+def test_removed_members_claim_is_kept_until_old_data_expires() -> None:
     old = {"old_data": "before=2026-11-20T12:00:00Z"}
     at_once = annotated(scaled_away("Delete", healing={"keepOldData": "0s"}), "claims", "data-a-1", **old)
     assert all(isinstance(step, Delete) for step in planned(at_once).steps)
@@ -335,14 +338,14 @@ def _owned(manifest: Manifest) -> None:
 # --- replacing --------------------------------------------------------------------------------------------------------
 
 
-def without_data(said: str = FUSE) -> Observation:
-    """The fuse of a-1 has tripped, or its data is of no use."""
-    observed = with_pod(observation(), "a-1", state=terminated(said), ready=False)
+def without_data(message: str = FUSE) -> Observation:
+    """Make a-1 exit with a message that indicates missing or unusable data."""
+    observed = with_pod(observation(), "a-1", state=terminated(message), ready=False)
     return with_answer(observed, "a-1", None)
 
 
 @pytest.mark.parametrize("said", [FUSE, LOST])
-def test_a_member_without_data_is_removed_and_added_anew(said: str) -> None:
+def test_member_without_data_is_removed_and_readded(said: str) -> None:
     observed = without_data(said)
     step = the_step(observed)
     assert isinstance(step, RemoveMember)
@@ -358,17 +361,19 @@ def test_a_member_without_data_is_removed_and_added_anew(said: str) -> None:
     assert (step.kind, step.name) == ("Pod", "a-1"), "its pod belongs to the member that was removed"
     observed = annotated(observed, "pods", "a-1", files_refreshed=None)
     assert restart_pods_of_older_members(judged(observed)) is not None, "it may have read an older file"
-    alone = replace(observed, answers={name: leaderless(each) for name, each in observed.answers.items() if each})
+    alone = replace(
+        observed, answers={name: leaderless(response) for name, response in observed.answers.items() if response}
+    )
     assert restart_pods_of_older_members(judged(alone)) is None, "without a quorum nobody can join"
 
 
-def test_the_words_of_the_fuse_prove_nothing_before_the_file_was_one() -> None:
+def test_guard_error_is_ignored_before_guard_is_mounted() -> None:
     observed = annotated(without_data(), "pods", "a-1", files_refreshed=None)
     assert not any(isinstance(step, RemoveMember) for step in planned(observed).steps)
 
 
 def trying_once_more(observed: Observation, member: str) -> Observation:
-    """Its process has ended, as the pod tells, and runs again; it has not come up yet."""
+    """Put the member's terminated container into a restart that has not passed its startup probe."""
 
     def again(manifest: Manifest) -> None:
         (container,) = manifest["status"]["containerStatuses"]
@@ -377,13 +382,13 @@ def trying_once_more(observed: Observation, member: str) -> Observation:
     return edited(observed, "pods", member, again)
 
 
-def test_the_words_of_the_fuse_prove_nothing_while_etcd_tries_once_more() -> None:
+def test_guard_error_is_ignored_while_etcd_restarts() -> None:
     observed = trying_once_more(without_data(), "a-1")
     assert judged(observed).membership.members[1].problem, "it is told all the same"
     assert not any(isinstance(step, RemoveMember) for step in planned(observed).steps)
 
 
-def test_a_joiner_that_tries_once_more_is_waited_for() -> None:
+def test_restarting_learner_blocks_next_addition() -> None:
     joiner = pod("a-3", state=terminated(FUSE), ready=False)
     observed = with_object(added(with_spec(observation(), members=5), "a-3"), "pods", joiner)
     assert adds(observed) == ["a-4"], "one that cannot start holds nobody up"
@@ -392,17 +397,17 @@ def test_a_joiner_that_tries_once_more_is_waited_for() -> None:
     assert not any(isinstance(step, Delete) for step in planned(trying).steps)
 
 
-def test_a_member_without_data_stays_where_the_rest_is_no_quorum() -> None:
+def test_member_without_data_is_kept_without_quorum() -> None:
     observed = down(without_data(), "a-2")
     assert not any(isinstance(step, RemoveMember) for step in planned(observed).steps)
 
 
-def test_a_member_that_is_merely_gone_or_silent_stays() -> None:
+def test_missing_or_unresponsive_member_is_not_removed() -> None:
     for observed in (down(observation(), "a-1"), with_answer(observation(), "a-1", None)):
         assert not any(isinstance(step, RemoveMember) for step in planned(observed).steps)
 
 
-def test_a_volume_that_is_being_deleted_has_its_member_replaced_before_it_goes() -> None:
+def test_member_with_terminating_claim_is_replaced() -> None:
     observed = edited(observation(), "claims", "data-a-0", _going)
     step = the_step(observed)
     assert isinstance(step, MoveLeader), "it leads"
@@ -412,7 +417,7 @@ def test_a_volume_that_is_being_deleted_has_its_member_replaced_before_it_goes()
 
 
 @pytest.mark.parametrize("ahead", ["a-1", "a-2"])
-def test_the_lead_goes_to_the_voter_that_has_applied_most(ahead: str) -> None:
+def test_leadership_moves_to_voter_with_highest_applied_index(ahead: str) -> None:
     observed = edited(observation(), "claims", "data-a-0", _going)
     for name in ("a-1", "a-2"):
         answered = observed.answers[name]
@@ -426,11 +431,11 @@ def _going(manifest: Manifest) -> None:
     manifest["metadata"]["deletionTimestamp"] = EARLIER
 
 
-def test_a_joiner_that_keeps_failing_gets_another_pod_after_a_while() -> None:
+def test_failing_learner_pod_is_recreated_after_delay() -> None:
     observed = carried_out(added(with_spec(observation(), members=5), "a-3", "a-4"))
     young = NOW.strftime("%Y-%m-%dT%H:%M:%SZ")
     for created, gone in ((young, False), (EARLIER, True)):
-        made = {n.REVISION: blueprint().revision}
-        failing = pod("a-3", state=terminated(FUSE), ready=False, created=created, annotations=made)
+        fields = {n.REVISION: blueprint().revision}
+        failing = pod("a-3", state=terminated(FUSE), ready=False, created=created, annotations=fields)
         step = next(iter(planned(with_object(observed, "pods", failing)).steps), None)
         assert isinstance(step, Delete) == gone

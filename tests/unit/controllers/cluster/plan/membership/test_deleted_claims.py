@@ -1,4 +1,4 @@
-"""Claims that were deleted by mistake: nobody ends the pod that keeps the last of the data."""
+"""Tests that the operator keeps a pod running while its deleted claim holds the last copy of the data."""
 
 from dataclasses import replace
 
@@ -40,7 +40,7 @@ DELETED = "PersistentVolumeClaim data-{0} was deleted, and goes with all data wh
 
 
 def deleted(seen: Observation, *members: str) -> Observation:
-    """Somebody deleted the claims of these members, whose pods run."""
+    """Mark the claims of these running members as terminating."""
     for member in members:
         seen = edited(
             seen, "claims", f"data-{member}", lambda claim: claim["metadata"].update(deletionTimestamp=EARLIER)
@@ -49,28 +49,28 @@ def deleted(seen: Observation, *members: str) -> Observation:
 
 
 def condition(observed: Observation, type_: str) -> tuple[str, str]:
-    looked = judged(observed)
-    told = status(looked, Outcome(plan=plan(looked)))
-    found = next(each for each in told.conditions if each.type == type_)
-    return found.reason, found.message
+    state = judged(observed)
+    cluster_status = status(state, Outcome(plan=plan(state)))
+    result = next(entry for entry in cluster_status.conditions if entry.type == type_)
+    return result.reason, result.message
 
 
 def summary(observed: Observation) -> str | None:
-    looked = judged(observed)
-    return status(looked, Outcome(plan=plan(looked))).summary
+    state = judged(observed)
+    return status(state, Outcome(plan=plan(state))).summary
 
 
-# --- a quorum answers -------------------------------------------------------------------------------------------------
+# --- with quorum ------------------------------------------------------------------------------------------------------
 
 
-def test_the_only_member_is_not_restarted_while_its_volume_would_go_with_its_pod() -> None:
+def test_only_member_with_deleted_claim_is_not_restarted() -> None:
     observed = with_spec(deleted(observation(members=1), "a-0"), options=OPTIONS)
-    made = planned(observed)
-    assert (made.rule, made.steps) == ("wait_for_restart", ())
-    assert "a-0 waits: PersistentVolumeClaim data-a-0 was deleted, and goes with all data" in made.waiting
+    plan = planned(observed)
+    assert (plan.rule, plan.steps) == ("wait_for_restart", ())
+    assert "a-0 waits: PersistentVolumeClaim data-a-0 was deleted, and goes with all data" in plan.waiting
 
 
-def test_nor_is_it_where_it_cannot_run_as_it_is() -> None:
+def test_crashing_member_with_deleted_claim_is_not_restarted() -> None:
     observed = deleted(observation(members=1), "a-0")
     observed = with_answer(with_pod(observed, "a-0", state=terminated(BAD_FILE), ready=False), "a-0", None)
     assert planned(with_spec(observed, options=OPTIONS)).steps == ()
@@ -78,34 +78,34 @@ def test_nor_is_it_where_it_cannot_run_as_it_is() -> None:
     assert condition(observed, "Degraded")[1].startswith(wanted)
 
 
-def test_nor_is_it_for_an_authority_that_is_gone() -> None:
-    made = blueprint(members=1)
-    old = {n.REVISION: made.revision, n.FILES_REFRESHED: made.refreshed("a-0"), n.PEER_AUTHORITY: "old"}
+def test_member_with_deleted_claim_is_not_restarted_for_lost_ca() -> None:
+    desired = blueprint(members=1)
+    old = {n.REVISION: desired.revision, n.FILES_REFRESHED: desired.refreshed("a-0"), n.PEER_AUTHORITY: "old"}
     observed = with_answer(observation(members=1), "a-0", silent("refused"))
     observed = with_pod(observed, "a-0", annotations=old, ready=False)
     assert planned(observed).rule == "restart_members_of_a_lost_authority"
     assert planned(deleted(observed, "a-0")).steps == ()
 
 
-def test_what_to_do_about_the_only_member_is_told() -> None:
+def test_deleted_claim_of_only_member_is_reported_with_remediation() -> None:
     observed = deleted(observation(members=1), "a-0")
     way = "set spec.members to 3, and back to 1 when a new member has taken its place"
     assert condition(observed, "Degraded") == ("VolumeDeleted", DELETED.format("a-0") + way)
     assert summary(observed) == "Available; the volume of a-0 was deleted"
 
 
-def test_others_join_it_although_a_restart_is_waited_for() -> None:
+def test_scale_up_proceeds_despite_blocked_restart() -> None:
     (step, *_) = planned(with_spec(deleted(observation(members=1), "a-0"), options=OPTIONS, members=3)).steps
     assert isinstance(step, AddMember)
 
 
-def test_it_is_replaced_before_further_members_join_after_the_restart() -> None:
-    """The restart waits for the new member, and further ones for the restart."""
+def test_member_with_deleted_claim_is_replaced_before_scale_up() -> None:
+    """The rolling restart waits for the replacement, and the scale-up waits for the rolling restart."""
     observed = with_spec(deleted(observation(), "a-1"), options=OPTIONS, members=5)
     for _ in range(20):
-        made = planned(observed)
-        assert made.steps, made.waiting
-        (step, *_) = made.steps
+        plan = planned(observed)
+        assert plan.steps, plan.waiting
+        (step, *_) = plan.steps
         match step:
             case RemoveMember():
                 assert step.member == "a-1"
@@ -121,16 +121,16 @@ def test_it_is_replaced_before_further_members_join_after_the_restart() -> None:
     raise AssertionError("it goes on without an end")
 
 
-def test_a_member_that_others_can_do_without_is_no_reason_to_worry() -> None:
+def test_deleted_claim_of_redundant_member_is_not_degraded() -> None:
     assert condition(deleted(observation(), "a-1"), "Degraded")[0] == "AllHealthy"
 
 
-# --- the quorum is lost -----------------------------------------------------------------------------------------------
+# --- without quorum ---------------------------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize("gone", [("data-a-0", "data-a-1"), ("none",)])
-def test_the_last_member_is_to_be_saved_before_its_pod_ends(gone: tuple[str, ...]) -> None:
-    """Whether the others' volumes are gone, or on nodes that are."""
+def test_backup_is_advised_for_last_member_with_deleted_claim(gone: tuple[str, ...]) -> None:
+    """This applies whether the other members lost their volumes or their nodes."""
     observed = without(deleted(down(observation(), "a-0", "a-1"), "a-2"), "claims", *gone)
     message = condition(observed, "Available")[1]
     assert DELETED.format("a-2") + "save it with an EtcdBackup first" in message
@@ -138,7 +138,7 @@ def test_the_last_member_is_to_be_saved_before_its_pod_ends(gone: tuple[str, ...
     assert "forceFrom" not in message
 
 
-def test_a_member_whose_volume_goes_is_not_named_to_rebuild_from() -> None:
+def test_member_with_deleted_claim_is_not_suggested_for_recovery() -> None:
     observed = deleted(down(observation(members=5), "a-2", "a-3", "a-4"), "a-0")
     observed = without(observed, "claims", "data-a-2", "data-a-3", "data-a-4")
     assert "spec.recovery.forceFrom: a-1 rebuilds" in condition(observed, "Available")[1]

@@ -1,4 +1,4 @@
-"""Members whose pods are all going may be the quorum until they have stopped: what they say counts."""
+"""Tests that members with terminating pods count toward quorum until they stop."""
 
 import asyncio
 from dataclasses import replace
@@ -19,7 +19,7 @@ from support.builders import NAMES, answer, blueprint, judged, member_id, observ
 
 
 class Late(EtcdClient):
-    """a-1 leads, after `election` seconds; every answer takes `delay`."""
+    """A fake client that responds after `delay` seconds and reports a-1 as the leader after `election` seconds."""
 
     def __init__(self, delay: float = 0.0, election: float = 0.0) -> None:
         super().__init__()
@@ -39,18 +39,20 @@ class Late(EtcdClient):
         return (await self._said(endpoint, limits["timeout"])).members
 
 
-async def asked(observed: Observation, client: EtcdClient, *going: str) -> Observation:
-    for member in going:
-        made = pod(member, deletionTimestamp="2026-11-21T12:00:00Z")
-        made["status"]["podIP"] = member
-        made["status"]["containerStatuses"][0]["started"] = True
-        observed = with_object(observed, "pods", made)
+async def asked(observed: Observation, client: EtcdClient, *terminating: str) -> Observation:
+    for member in terminating:
+        new_pod = pod(member, deletionTimestamp="2026-11-21T12:00:00Z")
+        new_pod["status"]["podIP"] = member
+        new_pod["status"]["containerStatuses"][0]["started"] = True
+        observed = with_object(observed, "pods", new_pod)
     live = cast(ObservedObjects, SimpleNamespace(names=NAMES, objects=observed.objects))
     return replace(observed, answers=await MemberObserver(client).answers(live))
 
 
 @pytest.mark.parametrize("late", [{"delay": 0.5}, {"election": 1.0}])
-async def test_a_quorum_whose_pods_are_going_is_lost_when_they_stop_and_not_before(late: dict[str, float]) -> None:
+async def test_terminating_members_keep_quorum_until_they_stop(late: dict[str, float]) -> None:
     observed = await asked(observation(), Late(**late), "a-0", "a-1", "a-2")
-    told = status(judged(observed), Outcome(plan=Plan()))
-    assert next(each.status for each in told.conditions if each.type == "Available") == "True", told.summary
+    cluster_status = status(judged(observed), Outcome(plan=Plan()))
+    assert next(entry.status for entry in cluster_status.conditions if entry.type == "Available") == "True", (
+        cluster_status.summary
+    )

@@ -1,4 +1,4 @@
-"""Rebuilding an etcd from one member: only when asked for, only for the loss that was named, only when it is safe."""
+"""Tests for quorum recovery from one member with `spec.recovery.forceFrom`."""
 
 import json
 from collections.abc import Mapping
@@ -53,7 +53,7 @@ FUSE = '{"level":"fatal","msg":"discovery failed","error":"cannot fetch cluster 
 
 
 def lost(*gone: str, named: bool = True, ignored: str | None = None, **recovery: Any) -> Observation:
-    """Three members, of which these lost pod and volume; the status names the loss, and the spec asks for this."""
+    """Build three members, of which `gone` lost pod and volume. If `named`, the status records the quorum loss."""
     observed = replace(down(observation(), *gone), agent_image="operator:1")
     observed = without(observed, "claims", *(f"data-{name}" for name in gone))
     observed = with_status(observed, quorum_lost={"since": SINCE, "ignoredForceFrom": ignored} if named else None)
@@ -63,8 +63,8 @@ def lost(*gone: str, named: bool = True, ignored: str | None = None, **recovery:
 def with_status(seen: Observation, **changes: Any) -> Observation:
     before = seen.cluster.status.model_dump(by_alias=True, exclude_none=True, mode="json")
     camel = {key.replace("quorum_lost", "quorumLost"): value for key, value in changes.items()}
-    told = EtcdClusterStatus.model_validate({**before, **camel})
-    return replace(seen, cluster=seen.cluster.model_copy(update={"status": told}))
+    cluster_status = EtcdClusterStatus.model_validate({**before, **camel})
+    return replace(seen, cluster=seen.cluster.model_copy(update={"status": cluster_status}))
 
 
 def asking(seen: Observation, **recovery: Any) -> Observation:
@@ -73,43 +73,43 @@ def asking(seen: Observation, **recovery: Any) -> Observation:
 
 
 def the_step(observed: Observation) -> Any:
-    made = planned(observed)
-    assert made.rule == "recover", made
-    (step,) = made.steps
+    plan = planned(observed)
+    assert plan.rule == "recover", plan
+    (step,) = plan.steps
     return step
 
 
 def record_of(manifest: Manifest) -> Mapping[str, Any]:
-    found: Mapping[str, Any] = json.loads(manifest["metadata"]["annotations"][n.RECOVERY])
-    return found
+    result: Mapping[str, Any] = json.loads(manifest["metadata"]["annotations"][n.RECOVERY])
+    return result
 
 
 def told(observed: Observation) -> EtcdClusterStatus:
-    looked = judged(observed)
-    return status(looked, Outcome(plan=plan(looked)))
+    state = judged(observed)
+    return status(state, Outcome(plan=plan(state)))
 
 
 def condition(observed: Observation, type_: str) -> tuple[str, str]:
-    found = next(each for each in told(observed).conditions if each.type == type_)
-    return found.reason, found.message
+    result = next(entry for entry in told(observed).conditions if entry.type == type_)
+    return result.reason, result.message
 
 
-# --- naming -----------------------------------------------------------------------------------------------------------
+# --- reporting quorum loss --------------------------------------------------------------------------------------------
 
 
-def test_a_lost_quorum_is_named_with_who_is_down_and_the_way_out() -> None:
+def test_quorum_loss_reports_down_members_and_remediation() -> None:
     observed = lost("a-0", "a-1", named=False)
     reason, message = condition(observed, "Available")
     assert reason == "QuorumLost"
     assert "a-0: its pod is missing" in message
     assert "only if they are lost for good: spec.recovery.forceFrom: a-2" in message
     assert "acknowledged after revision 50 and never reached a-2 is lost" in message
-    found = told(observed).quorum_lost
-    assert found is not None
-    assert (found.since, found.members, found.ignored_force_from) == (NOW, ("a-0", "a-1"), None)
+    quorum_lost = told(observed).quorum_lost
+    assert quorum_lost is not None
+    assert (quorum_lost.since, quorum_lost.members, quorum_lost.ignored_force_from) == (NOW, ("a-0", "a-1"), None)
 
 
-def test_where_nobody_has_data_no_rebuild_is_offered_but_a_new_beginning() -> None:
+def test_restore_is_advised_when_no_member_has_data() -> None:
     observed = without(lost("a-0", "a-1", "a-2"), "claims")
     assert (
         "no member has any data left: restore a backup (EtcdRestore), put a volume that has it back"
@@ -117,14 +117,14 @@ def test_where_nobody_has_data_no_rebuild_is_offered_but_a_new_beginning() -> No
     )
 
 
-def test_a_named_loss_keeps_its_name_until_a_quorum_answers() -> None:
+def test_quorum_loss_is_recorded_until_quorum_returns() -> None:
     observed = lost("a-0", "a-1")
-    assert (found := told(observed).quorum_lost) is not None
-    assert f"{found.since:%H:%M}" == "11:00"
+    assert (quorum_lost := told(observed).quorum_lost) is not None
+    assert f"{quorum_lost.since:%H:%M}" == "11:00"
     assert told(with_status(observation(), quorum_lost={"since": SINCE})).quorum_lost is None
 
 
-def test_a_wish_that_does_nothing_is_told_while_there_is_a_quorum() -> None:
+def test_force_from_is_reported_as_ignored_with_quorum() -> None:
     reason, message = condition(observation(recovery={"forceFrom": "a-2"}), "Progressing")
     assert reason == "AsSpecified"
     assert "spec.recovery.forceFrom: a-2 does nothing while there is a quorum" in message
@@ -134,49 +134,49 @@ def test_a_wish_that_does_nothing_is_told_while_there_is_a_quorum() -> None:
     assert condition(lost_again, "Progressing")[0] == "AsSpecified"
 
 
-def test_nothing_is_done_about_a_lost_quorum_that_nobody_asks_for() -> None:
-    made = planned(lost("a-0", "a-1"))
-    assert made.rule != "recover"
-    assert not [step for step in made.steps if isinstance(step, Delete)]
+def test_recovery_does_not_start_without_request() -> None:
+    plan = planned(lost("a-0", "a-1"))
+    assert plan.rule != "recover"
+    assert not [step for step in plan.steps if isinstance(step, Delete)]
 
 
-def test_without_any_answer_no_way_out_is_told() -> None:
+def test_recovery_is_not_suggested_when_no_member_responds() -> None:
     assert "forceFrom" not in condition(lost("a-0", "a-1", "a-2"), "Available")[1]
 
 
-# --- asking -----------------------------------------------------------------------------------------------------------
+# --- requesting recovery ----------------------------------------------------------------------------------------------
 
 
-def test_the_request_is_written_down_before_anything_is_stopped() -> None:
+def test_request_is_recorded_before_members_stop() -> None:
     step = the_step(lost("a-0", "a-1", forceFrom="a-2"))
     assert isinstance(step, Apply)
     assert step.manifest["kind"] == "ConfigMap"
-    told = {"loss": SINCE, "member": "a-2", "state": "Stopping", "revision": 50}
-    assert record_of(step.manifest).items() >= told.items()
+    fields = {"loss": SINCE, "member": "a-2", "state": "Stopping", "revision": 50}
+    assert record_of(step.manifest).items() >= fields.items()
     assert not record_of(step.manifest)["rivals"], "nobody else is left"
     assert set(step.manifest["data"]) == {"a-0.yaml", "a-1.yaml", "a-2.yaml"}
     assert "what was acknowledged after revision 50 and never reached a-2 is lost" in step.reason
 
 
-def test_what_stands_in_the_spec_when_the_loss_is_named_does_not_count() -> None:
+def test_force_from_set_before_loss_is_ignored() -> None:
     observed = lost("a-0", "a-1", named=False, forceFrom="a-2")
     assert planned(observed).rule != "recover"
-    assert (found := told(observed).quorum_lost) is not None
-    assert found.ignored_force_from == "a-2"
+    assert (quorum_lost := told(observed).quorum_lost) is not None
+    assert quorum_lost.ignored_force_from == "a-2"
     observed = lost("a-0", "a-1", ignored="a-2", forceFrom="a-2")
     assert planned(observed).rule != "recover"
     assert condition(observed, "Progressing")[0] == "RecoveryRefused"
     assert "take it out and set it again" in condition(observed, "Progressing")[1]
 
 
-def test_taking_it_out_and_setting_it_again_counts() -> None:
+def test_force_from_takes_effect_when_set_again() -> None:
     taken_out = lost("a-0", "a-1", ignored="a-2")
-    assert (found := told(taken_out).quorum_lost) is not None
-    assert found.ignored_force_from is None
+    assert (quorum_lost := told(taken_out).quorum_lost) is not None
+    assert quorum_lost.ignored_force_from is None
     assert planned(lost("a-0", "a-1", forceFrom="a-2")).rule == "recover"
 
 
-def test_a_quorum_that_answers_or_may_answer_is_never_rebuilt() -> None:
+def test_recovery_is_refused_unless_quorum_is_known_lost() -> None:
     named = {"quorum_lost": {"since": SINCE}}
     healthy = asking(with_status(observation(), **named), forceFrom="a-2")
     assert planned(healthy).rule != "recover"
@@ -193,7 +193,7 @@ def test_a_quorum_that_answers_or_may_answer_is_never_rebuilt() -> None:
     ("asked", "why"),
     [("a-5", "is no member; the members are a-0, a-1, a-2"), ("a-1", "a-1 has no data to rebuild from: its volume is")],
 )
-def test_a_member_that_cannot_serve_is_refused_whatever_is_accepted(asked: str, why: str) -> None:
+def test_unusable_source_is_refused_despite_accept_data_loss(asked: str, why: str) -> None:
     observed = lost("a-0", "a-1", forceFrom=asked, acceptDataLoss=True)
     assert planned(observed).rule != "recover"
     assert why in condition(observed, "Progressing")[1]
@@ -206,17 +206,17 @@ def test_a_member_whose_directory_is_empty_is_refused() -> None:
     assert "a-1 has no data to rebuild from: the data directory is empty" in objection(judged(observed), "a-1")
 
 
-def test_members_that_cannot_be_asked_may_have_more() -> None:
+def test_unreachable_member_with_data_requires_accept_data_loss() -> None:
     observed = with_object(lost("a-0", "a-1", forceFrom="a-2"), "claims", observation().objects.claims["data-a-1"])
     assert planned(observed).rule != "recover"
-    why = refusal(judged(observed))
-    assert "a-1 may have newer data and cannot be asked (its pod is missing)" in why
-    assert "PersistentVolumeClaim data-a-1" in why
-    assert "then what was acknowledged after revision 50 and never reached a-2 is lost" in why
+    message = refusal(judged(observed))
+    assert "a-1 may have newer data and cannot be asked (its pod is missing)" in message
+    assert "PersistentVolumeClaim data-a-1" in message
+    assert "then what was acknowledged after revision 50 and never reached a-2 is lost" in message
     assert planned(asking(observed, forceFrom="a-2", acceptDataLoss=True)).rule == "recover"
 
 
-def test_the_most_advanced_member_is_the_one_to_take() -> None:
+def test_lagging_source_requires_accept_data_loss() -> None:
     behind = leaderless(answer(blueprint(members=5), "a-2", raft_index=90, revision=40))
     ahead = leaderless(answer(blueprint(members=5), "a-1", raft_index=95, revision=45))
     observed = without(observation(members=5), "claims", *(f"data-a-{i}" for i in (0, 3, 4)))
@@ -233,7 +233,7 @@ def test_the_most_advanced_member_is_the_one_to_take() -> None:
 
 
 def two_of_five(**recovery: Any) -> Observation:
-    """Two members are left of five, which know of the same as committed."""
+    """Build two survivors of five members that report the same committed index."""
     observed = without(observation(members=5), "claims", *(f"data-a-{i}" for i in (0, 3, 4)))
     observed = down(replace(observed, answers={}, agent_image="operator:1"), "a-0", "a-3", "a-4")
     for name in ("a-1", "a-2"):
@@ -241,7 +241,7 @@ def two_of_five(**recovery: Any) -> Observation:
     return asking(with_status(observed, quorum_lost={"since": SINCE}), **recovery)
 
 
-def test_of_several_that_are_left_the_logs_are_compared_unless_the_loss_is_accepted() -> None:
+def test_survivor_logs_are_compared_unless_data_loss_is_accepted() -> None:
     step = the_step(two_of_five(forceFrom="a-2"))
     assert record_of(step.manifest)["rivals"] == ["a-1", "a-2"]
     assert "never reached a-2 or a-1 is lost" in step.reason
@@ -249,7 +249,7 @@ def test_of_several_that_are_left_the_logs_are_compared_unless_the_loss_is_accep
     assert "never reached a-2 is lost, even if it reached a-1" in accepted.reason
 
 
-# --- a rebuild that is under way --------------------------------------------------------------------------------------
+# --- recovery in progress ---------------------------------------------------------------------------------------------
 
 
 def recovery(state: Any, member: str = "a-2") -> Recovery:
@@ -257,32 +257,32 @@ def recovery(state: Any, member: str = "a-2") -> Recovery:
 
 
 def under_way(state: Any, *, pods: tuple[str, ...] = (), claims: tuple[str, ...] = ("a-2",)) -> Observation:
-    """A rebuild from a-2 whose record, and whose objects, are in this state."""
-    made = replace(with_authorities(blueprint()), recovery=recovery(state))
+    """Build a recovery from a-2 whose record and objects are in this state."""
+    desired = replace(with_authorities(blueprint()), recovery=recovery(state))
     if state != "Stopping":
-        made = replace(made, members=("a-2",), member_records={"a-2": made.member_records["a-2"]})
+        desired = replace(desired, members=("a-2",), member_records={"a-2": desired.member_records["a-2"]})
     observed = lost("a-0", "a-1", forceFrom="a-2")
-    kept = [name for name in ("a-0", "a-1", "a-2") if name not in pods]
-    observed = without(replace(observed, answers={}), "pods", *kept)
+    missing = [name for name in ("a-0", "a-1", "a-2") if name not in pods]
+    observed = without(replace(observed, answers={}), "pods", *missing)
     for claim in claims:
         observed = with_object(observed, "claims", observation().objects.claims[f"data-{claim}"])
-    observed = with_object(observed, "config_maps", live(with_hash(config_map(made))))
-    return with_object(observed, "stateful_sets", live(with_hash(stateful_set(made))))
+    observed = with_object(observed, "config_maps", live(with_hash(config_map(desired))))
+    return with_object(observed, "stateful_sets", live(with_hash(stateful_set(desired))))
 
 
 def one_off(*, ready: bool = False, **metadata: Any) -> Manifest:
-    made = replace(blueprint(), recovery=recovery("Forcing"))
-    manifest = recovery_pod(made, recovery("Forcing"), "operator:1")
-    found = live(manifest, **metadata)
+    desired = replace(blueprint(), recovery=recovery("Forcing"))
+    manifest = recovery_pod(desired, recovery("Forcing"), "operator:1")
+    stored = live(manifest, **metadata)
     running = pod("a-2", ready=ready)
-    return {**found, "status": running["status"]}
+    return {**stored, "status": running["status"]}
 
 
 def marked(observed: Observation) -> Observation:
     return annotated(observed, "claims", "data-a-2", members="a-2")
 
 
-def test_first_all_members_are_stopped() -> None:
+def test_recovery_stops_all_members_first() -> None:
     observed = under_way("Stopping", pods=("a-1", "a-2"), claims=("a-1", "a-2"))
     observed = with_object(observed, "stateful_sets", observation().objects.stateful_sets["a"])
     step = the_step(observed)
@@ -290,48 +290,48 @@ def test_first_all_members_are_stopped() -> None:
 
 
 @pytest.mark.parametrize("kind", ["pods", "other_pods"])
-def test_nothing_is_changed_while_a_pod_may_still_run_an_old_member(kind: str) -> None:
+def test_recovery_waits_for_old_member_pods(kind: str) -> None:
     old = pod("a-1", deletionTimestamp="2026-11-21T11:59:00Z", node="n7")
     observed = with_object(under_way("Stopping"), kind, old)
-    made = planned(observed)
-    assert (made.rule, made.steps) == ("recover", ())
-    assert "a-1 is not proved gone yet on node n7; if that is off for good, delete the Node" in made.waiting
-    assert condition(observed, "Progressing") == ("Recovering", made.waiting)
+    plan = planned(observed)
+    assert (plan.rule, plan.steps) == ("recover", ())
+    assert "a-1 is not proved gone yet on node n7; if that is off for good, delete the Node" in plan.waiting
+    assert condition(observed, "Progressing") == ("Recovering", plan.waiting)
     assert told(observed).summary == "Rebuilding from a-2"
 
 
-def test_a_stranger_that_mounts_a_members_volume_counts_as_an_old_member() -> None:
-    stranger = pod("debug")
-    stranger["spec"]["volumes"] = [{"name": "x", "persistentVolumeClaim": {"claimName": "data-a-1"}}]
-    assert planned(with_object(under_way("Stopping"), "other_pods", stranger)).waiting
+def test_recovery_waits_for_any_pod_that_mounts_member_volume() -> None:
+    unowned = pod("debug")
+    unowned["spec"]["volumes"] = [{"name": "x", "persistentVolumeClaim": {"claimName": "data-a-1"}}]
+    assert planned(with_object(under_way("Stopping"), "other_pods", unowned)).waiting
 
 
-def test_it_can_be_taken_back_while_the_members_stop() -> None:
+def test_recovery_can_be_canceled_while_stopping() -> None:
     step = the_step(asking(under_way("Stopping")))
     assert n.RECOVERY not in step.manifest["metadata"]["annotations"]
     assert "was taken out" in step.reason
 
 
-def test_it_is_called_off_when_a_quorum_answers_again() -> None:
+def test_recovery_is_canceled_when_quorum_returns() -> None:
     observed = replace(under_way("Stopping", pods=("a-0", "a-1", "a-2")), answers=observation().answers)
     assert planned(observed).steps == (), "the status is to tell first that this loss is over"
     assert told(observed).quorum_lost is None
     assert "a quorum answers again" in the_step(with_status(observed, quorum_lost=None)).reason
 
 
-def test_once_it_is_called_off_the_request_does_not_count_for_what_follows() -> None:
-    """The members were being stopped: they end right after the quorum has answered, and has acknowledged writes."""
+def test_canceled_request_does_not_apply_to_next_loss() -> None:
+    """Members that were already stopping exit right after the quorum has returned and acknowledged writes."""
     stopped = with_status(under_way("Stopping"), quorum_lost=None)
     assert told(stopped).quorum_lost is None
     step = the_step(stopped)
     assert n.RECOVERY not in step.manifest["metadata"]["annotations"]
     after = with_object(stopped, "config_maps", live(step.manifest))
     assert planned(after).rule != "recover"
-    assert (found := told(after).quorum_lost) is not None
-    assert (found.since, found.ignored_force_from) == (NOW, "a-2")
+    assert (quorum_lost := told(after).quorum_lost) is not None
+    assert (quorum_lost.since, quorum_lost.ignored_force_from) == (NOW, "a-2")
 
 
-def test_when_every_old_pod_is_gone_the_member_becomes_the_only_one_in_the_roster() -> None:
+def test_source_becomes_only_recorded_member_after_pods_stop() -> None:
     step = the_step(under_way("Stopping", claims=("a-1", "a-2")))
     manifest = step.manifest
     assert record_of(manifest)["state"] == "Forcing"
@@ -343,17 +343,17 @@ def test_when_every_old_pod_is_gone_the_member_becomes_the_only_one_in_the_roste
     assert "force-new-cluster" not in manifest["data"]["a-2.yaml"]
 
 
-def test_the_other_volumes_are_marked_before_the_member_is_alone() -> None:
-    made = planned(under_way("Forcing", claims=("a-1", "a-2")))
-    found = {step.name: dict(step.annotations) for step in made.steps if isinstance(step, Annotate)}
-    assert found == {
+def test_other_volumes_are_marked_removed_before_forcing() -> None:
+    plan = planned(under_way("Forcing", claims=("a-1", "a-2")))
+    fields = {step.name: dict(step.annotations) for step in plan.steps if isinstance(step, Annotate)}
+    assert fields == {
         "data-a-1": {n.MEMBER_STATE: "removed", n.OLD_DATA: "first=2026-11-21T12:00:00Z"},
         "data-a-2": {n.MEMBER_STATE: "member", n.MEMBERS: "a-2"},
     }
-    assert len(made.steps) == 2
+    assert len(plan.steps) == 2
 
 
-def test_then_a_pod_of_its_own_makes_it_the_only_member() -> None:
+def test_recovery_pod_forces_new_cluster() -> None:
     step = the_step(marked(under_way("Forcing")))
     manifest = step.manifest
     assert (manifest["kind"], manifest["metadata"]["name"], step.absent) == ("Pod", "a-2-recovery", True)
@@ -370,22 +370,22 @@ def test_then_a_pod_of_its_own_makes_it_the_only_member() -> None:
     assert not n.selector_labels("a").items() <= manifest["metadata"]["labels"].items()
 
 
-def test_without_the_operators_image_nothing_is_begun_and_no_write_is_dropped() -> None:
+def test_recovery_requires_agent_image() -> None:
     asked = replace(lost("a-0", "a-1", forceFrom="a-2"), agent_image="")
     assert planned(asked).rule != "recover"
     assert "set AGENT_IMAGE" in condition(asked, "Progressing")[1]
-    made = planned(replace(marked(under_way("Forcing")), agent_image=""))
-    assert (made.rule, made.steps) == ("recover", ())
-    assert "set AGENT_IMAGE" in made.waiting
+    plan = planned(replace(marked(under_way("Forcing")), agent_image=""))
+    assert (plan.rule, plan.steps) == ("recover", ())
+    assert "set AGENT_IMAGE" in plan.waiting
 
 
-def test_it_waits_until_that_pod_answers_alone() -> None:
-    made = planned(with_object(marked(under_way("Forcing")), "other_pods", one_off()))
-    assert not made.steps
-    assert made.waiting == "Rebuilding from a-2: making it the only member: a-2-recovery starts"
+def test_recovery_waits_for_recovery_pod_readiness() -> None:
+    plan = planned(with_object(marked(under_way("Forcing")), "other_pods", one_off()))
+    assert not plan.steps
+    assert plan.waiting == "Rebuilding from a-2: making it the only member: a-2-recovery starts"
 
 
-def test_what_keeps_that_pod_from_starting_is_told() -> None:
+def test_recovery_pod_failure_is_reported() -> None:
     failing = one_off()
     failing["status"] = pod("a-2", state=terminated('{"level":"fatal","msg":"crc mismatch","error":"x"}'))["status"]
     failing["status"]["conditions"] = []
@@ -394,70 +394,70 @@ def test_what_keeps_that_pod_from_starting_is_told() -> None:
     assert "another member can be named" in waiting
 
 
-def test_when_it_answers_that_is_written_down_and_the_file_goes() -> None:
+def test_ready_recovery_pod_advances_state_and_removes_its_config() -> None:
     step = the_step(with_object(marked(under_way("Forcing")), "other_pods", one_off(ready=True)))
     assert record_of(step.manifest)["state"] == "Bumping"
     assert set(step.manifest["data"]) == {"a-2.yaml"}
 
 
-def test_the_statefulset_runs_nobody_until_that_pod_is_gone() -> None:
+def test_members_stay_stopped_until_recovery_pod_is_gone() -> None:
     observed = with_object(under_way("Rebuilt"), "other_pods", one_off(ready=True))
     step = the_step(observed)
     assert (step.kind, step.name, step.uid) == ("Pod", "a-2-recovery", "uid-Pod-a-2-recovery")
-    going = one_off(ready=True, deletionTimestamp="2026-11-21T11:59:00Z")
-    made = planned(with_object(observed, "other_pods", going))
-    assert (made.rule, made.steps) == ("recover", ())
+    terminating = one_off(ready=True, deletionTimestamp="2026-11-21T11:59:00Z")
+    plan = planned(with_object(observed, "other_pods", terminating))
+    assert (plan.rule, plan.steps) == ("recover", ())
     assert told(observed).summary == "Rebuilding from a-2"
 
 
-def test_then_the_statefulset_runs_again() -> None:
+def test_stateful_set_scales_up_after_recovery() -> None:
     stopped = under_way("Forcing").objects.stateful_sets["a"]
-    made = planned(with_object(under_way("Rebuilt"), "stateful_sets", stopped))
-    (step,) = made.steps
+    plan = planned(with_object(under_way("Rebuilt"), "stateful_sets", stopped))
+    (step,) = plan.steps
     assert isinstance(step, Apply)
     assert (step.manifest["kind"], step.manifest["spec"]["replicas"]) == ("StatefulSet", 3)
 
 
-def test_it_is_used_up_for_that_loss() -> None:
+def test_recovery_runs_once_per_quorum_loss() -> None:
     observed = under_way("Rebuilt", pods=("a-2",))
     assert planned(observed).rule != "recover"
     assert not refusal(judged(observed))
-    found = told(observed).recovery
-    assert found is not None
-    assert (found.force_from, found.state, found.revision) == ("a-2", "Rebuilt", 50)
+    result = told(observed).recovery
+    assert result is not None
+    assert (result.force_from, result.state, result.revision) == ("a-2", "Rebuilt", 50)
 
 
-def test_a_member_that_does_not_come_up_after_a_rebuild_is_another_loss() -> None:
+def test_failed_start_after_recovery_is_a_new_quorum_loss() -> None:
     observed = under_way("Rebuilt")
     late = with_object(
         observed, "pods", pod("a-2", created=f"{NOW - timedelta(minutes=2):%Y-%m-%dT%H:%M:%SZ}", ready=False)
     )
-    assert (found := told(late).quorum_lost) is not None
-    assert (found.since, found.ignored_force_from) == (NOW, "a-2")
+    assert (quorum_lost := told(late).quorum_lost) is not None
+    assert (quorum_lost.since, quorum_lost.ignored_force_from) == (NOW, "a-2")
     assert planned(late).rule != "recover"
 
 
-def test_another_member_can_be_named_when_its_loss_is_accepted() -> None:
+def test_changing_source_requires_accept_data_loss() -> None:
     observed = asking(marked(under_way("Forcing", claims=("a-1", "a-2"))), forceFrom="a-1")
     assert "cannot be asked any more" in refusal(judged(observed))
     accepted = asking(observed, forceFrom="a-1", acceptDataLoss=True)
     step = the_step(accepted)
-    told = {"loss": SINCE, "member": "a-1", "state": "Stopping", "revision": 0, "alone": True}
-    assert record_of(step.manifest).items() >= told.items()
+    fields = {"loss": SINCE, "member": "a-1", "state": "Stopping", "revision": 0, "alone": True}
+    assert record_of(step.manifest).items() >= fields.items()
 
 
-def test_the_pod_of_another_members_rebuild_is_taken_away_first() -> None:
+def test_recovery_pod_of_previous_source_is_deleted_first() -> None:
     foreign = one_off(name="a-1-recovery")
     observed = with_object(marked(under_way("Forcing")), "other_pods", foreign)
     step = the_step(observed)
     assert (step.kind, step.name) == ("Pod", "a-1-recovery")
 
 
-def test_the_statefulsets_record_counts_when_the_config_map_is_gone() -> None:
+def test_recovery_record_is_read_from_stateful_set_without_config_map() -> None:
     observed = without(marked(under_way("Forcing")), "config_maps")
-    made = planned(observed)
-    assert made.rule == "recover"
-    assert all(isinstance(step, Apply) and step.manifest["kind"] == "ConfigMap" for step in made.steps)
+    plan = planned(observed)
+    assert plan.rule == "recover"
+    assert all(isinstance(step, Apply) and step.manifest["kind"] == "ConfigMap" for step in plan.steps)
 
 
 def test_nothing_is_done_while_paused() -> None:
@@ -465,11 +465,11 @@ def test_nothing_is_done_while_paused() -> None:
     assert planned(observed).rule == "wait_when_paused"
 
 
-def test_a_members_name_is_told_from_the_rebuilds_pod() -> None:
+def test_recovery_pod_name_is_not_a_member_name() -> None:
     assert NAMES.ordinal(NAMES.recovery_pod("a-2")) is None
 
 
-def test_a_stray_edit_of_the_stopped_statefulset_is_put_back() -> None:
+def test_external_scale_up_during_recovery_is_reverted() -> None:
     def scale(manifest: Manifest) -> None:
         manifest["spec"]["replicas"] = 3
 
@@ -477,8 +477,8 @@ def test_a_stray_edit_of_the_stopped_statefulset_is_put_back() -> None:
     assert (step.manifest["kind"], step.manifest["spec"]["replicas"]) == ("StatefulSet", 0)
 
 
-def test_a_log_is_read_where_members_may_run() -> None:
+def test_log_pod_uses_member_node_selector() -> None:
     selector = {"kubernetes.io/arch": "amd64"}
-    made = log_pod(blueprint(podTemplate={"spec": {"nodeSelector": selector}}), recovery("Stopping"), "a-1", "o:1")
-    assert made["spec"]["nodeSelector"] == selector
-    assert "affinity" not in made["spec"], "it need not keep apart from members"
+    manifest = log_pod(blueprint(podTemplate={"spec": {"nodeSelector": selector}}), recovery("Stopping"), "a-1", "o:1")
+    assert manifest["spec"]["nodeSelector"] == selector
+    assert "affinity" not in manifest["spec"], "it need not keep apart from members"

@@ -1,4 +1,4 @@
-"""A backup on a volume reaches members on all nodes through one pod, which is there only while it is needed."""
+"""Tests for the temporary relay pod that serves a backup volume to staging pods on any node."""
 
 import json
 from dataclasses import replace
@@ -21,13 +21,13 @@ READY = {"phase": "Running", "podIP": "10.0.9.9", "conditions": [{"type": "Ready
 
 
 def relayed(**differs: Any) -> Observation:
-    """A restore whose relay is made."""
+    """Build a restore whose relay pod exists, with the arguments merged into that pod."""
     observed = filling(location=LOCATION)
     return with_object(observed, "other_pods", merged(observed.objects.other_pods[RELAY], differs))
 
 
 def made(seen: Observation, kind: str) -> Observation:
-    """After what is planned now was applied."""
+    """Apply the current plan, whose objects must all be of this kind."""
     for step in planned(seen).steps:
         assert isinstance(step, Apply)
         seen = with_object(seen, kind, live(step.manifest))
@@ -42,19 +42,19 @@ def deleted(seen: Observation) -> list[str]:
     return [f"{step.kind} {step.name}" for step in planned(seen).steps if isinstance(step, Delete)]
 
 
-def test_one_pod_mounts_the_volume_wherever_that_can_be_and_the_others_read_from_it() -> None:
+def test_only_relay_mounts_backup_volume() -> None:
     pods = reading().objects.other_pods
     assert [name for name, pod in pods.items() if '"claimName": "backups"' in json.dumps(pod)] == [RELAY]
     assert "nodeName" not in pods[RELAY]["spec"]
     assert all(mount["readOnly"] for mount in pods[RELAY]["spec"]["containers"][0]["volumeMounts"])
     for name in FILLERS:
-        env = {each["name"]: each["value"] for each in pods[name]["spec"]["initContainers"][0]["env"]}
-        told = json.loads(env["BACKUP_RELAY"])
-        assert (told["address"], told["token"]) == ("10.0.9.9", pods[RELAY]["metadata"]["uid"])
-        assert told["certificate"]
+        env = {item["name"]: item["value"] for item in pods[name]["spec"]["initContainers"][0]["env"]}
+        result = json.loads(env["BACKUP_RELAY"])
+        assert (result["address"], result["token"]) == ("10.0.9.9", pods[RELAY]["metadata"]["uid"])
+        assert result["certificate"]
 
 
-def test_a_volume_that_cannot_be_mounted_is_told_and_nobody_is_filled() -> None:
+def test_unmountable_volume_is_reported_and_blocks_staging() -> None:
     words = 'persistentvolumeclaim "backups" not found'
     unscheduled = {"type": "PodScheduled", "status": "False", "message": f"0/3 nodes are available: {words}"}
     observed = relayed(status={"conditions": [unscheduled]})
@@ -64,7 +64,7 @@ def test_a_volume_that_cannot_be_mounted_is_told_and_nobody_is_filled() -> None:
     assert not planned(made(observed, "network_policies")).steps
 
 
-def test_its_network_policy_admits_those_who_fill_and_goes_after_it() -> None:
+def test_network_policy_admits_staging_pods_and_is_deleted_after_relay() -> None:
     observed = reading()
     policy, pods = observed.objects.network_policies[RELAY]["spec"], observed.objects.other_pods
     assert policy["podSelector"]["matchLabels"] == pods[RELAY]["metadata"]["labels"]
@@ -74,7 +74,7 @@ def test_its_network_policy_admits_those_who_fill_and_goes_after_it() -> None:
     assert deleted(without(observed, "other_pods", RELAY)) == [f"NetworkPolicy {RELAY}"]
 
 
-def test_it_stays_while_anybody_reads_and_the_next_try_has_another() -> None:
+def test_relay_is_kept_during_downloads_and_recreated_for_retry() -> None:
     observed = ended(ended(reading(), FILLERS[0], {"done": FACTS}), FILLERS[1], {"error": "no", "final": False}, code=1)
     assert not deleted(observed)
     observed = ended(observed, FILLERS[2], {"done": FACTS})
@@ -95,17 +95,17 @@ def test_it_stays_while_anybody_reads_and_the_next_try_has_another() -> None:
     ],
     ids=["evicted", "its node was shut down", "on a dead node", "of another backup"],
 )
-def test_one_that_is_of_no_use_goes_without_its_kubelet(differs: dict[str, Any]) -> None:
+def test_unusable_relay_is_force_deleted(differs: dict[str, Any]) -> None:
     step = the_step(relayed(**differs))
     assert isinstance(step, Delete)
     assert (step.name, step.grace) == (RELAY, 0)
 
 
-def test_it_goes_with_a_restore_that_is_withdrawn() -> None:
+def test_relay_is_deleted_when_restore_is_canceled() -> None:
     assert f"Pod {RELAY}" in deleted(applied(asking(reading(), text="")))
 
 
-def test_one_whose_node_fell_silent_goes_whatever_it_tolerates() -> None:
+def test_relay_on_unresponsive_node_is_deleted() -> None:
     unready = {"type": "Ready", "status": "False", "lastTransitionTime": f"{NOW:%Y-%m-%dT%H:%M:%SZ}"}
     observed = relayed(
         status={**READY, "conditions": [unready], "containerStatuses": [{"name": "relay", "started": True}]}
@@ -114,6 +114,6 @@ def test_one_whose_node_fell_silent_goes_whatever_it_tolerates() -> None:
     assert deleted(replace(observed, at=NOW + timedelta(minutes=2))) == [f"Pod {RELAY}"]
 
 
-def test_it_does_not_keep_the_volume_from_backups_while_the_cluster_is_paused() -> None:
+def test_idle_relay_is_deleted_while_paused() -> None:
     assert deleted(with_spec(relayed(status=READY), paused=True)) == [f"Pod {RELAY}"]
     assert not deleted(with_spec(reading(), paused=True))

@@ -1,4 +1,4 @@
-"""Rollbacks: whose data of before is taken, and what is told where that may lack the last writes."""
+"""Tests for choosing the pre-restore data to roll back to, and for reporting possible loss of writes."""
 
 import json
 from dataclasses import replace
@@ -19,7 +19,7 @@ End = tuple[int, int]
 
 
 def rolling_back(*lost: str) -> Observation:
-    """A rollback that has begun; the volumes of these members went since the restore."""
+    """Build a started rollback. The `lost` members no longer have their pre-restore data."""
     observed = restored(state="Done", kept=KEPT, revision_before=30, version="3.7.2")
     for member in ("a-0", "a-1", "a-2"):
         observed = annotated(
@@ -29,7 +29,7 @@ def rolling_back(*lost: str) -> Observation:
 
 
 def looked(seen: Observation, **ends: End | None) -> Observation:
-    """The pods that look at the logs, with what each told."""
+    """Add the planned log inspection pods, with the term and index that each reported."""
     pods = {}
     for step in planned(seen).steps:
         assert isinstance(step, Apply)
@@ -48,11 +48,11 @@ def looked(seen: Observation, **ends: End | None) -> Observation:
 
 
 def recorded(observed: Observation) -> dict[str, Any]:
-    """The rollback as it is written down next."""
+    """Return the rollback record that the plan writes."""
     (step,) = planned(observed).steps
     assert isinstance(step, Apply)
-    found: dict[str, Any] = json.loads(step.manifest["metadata"]["annotations"][n.RESTORE])
-    return found
+    result: dict[str, Any] = json.loads(step.manifest["metadata"]["annotations"][n.RESTORE])
+    return result
 
 
 @pytest.mark.parametrize(
@@ -64,9 +64,9 @@ def recorded(observed: Observation) -> dict[str, Any]:
     ],
     ids=["a later term", "the same", "a majority is enough"],
 )
-def test_a_rollback_takes_the_data_of_the_member_whose_log_reached_furthest(ends: dict[str, End], source: str) -> None:
-    found = recorded(looked(rolling_back(), **ends))
-    assert (found["members"], found["source"], found.get("problem", "")) == ([source], "before", "")
+def test_rollback_uses_member_with_newest_log(ends: dict[str, End], source: str) -> None:
+    record = recorded(looked(rolling_back(), **ends))
+    assert (record["members"], record["source"], record.get("problem", "")) == ([source], "before", "")
 
 
 def test_a_rollback_waits_until_a_majority_is_compared() -> None:
@@ -76,12 +76,12 @@ def test_a_rollback_waits_until_a_majority_is_compared() -> None:
 
 
 @pytest.mark.parametrize(("lost", "ends"), [(("a-0", "a-2"), {"a1": (4, 80)}), ((), {"a0": (0, 0), "a2": (0, 0)})])
-def test_what_a_rollback_may_lack_is_told(lost: tuple[str, ...], ends: dict[str, End]) -> None:
-    found = recorded(looked(rolling_back(*lost), **{"a1": (4, 80), **ends}))
-    assert (found["members"], found["problem"]) == (["a-1"], "only 1 of 3 members' logs could be compared")
+def test_incomplete_log_comparison_is_reported(lost: tuple[str, ...], ends: dict[str, End]) -> None:
+    record = recorded(looked(rolling_back(*lost), **{"a1": (4, 80), **ends}))
+    assert (record["members"], record["problem"]) == (["a-1"], "only 1 of 3 members' logs could be compared")
 
 
-def test_a_rollback_fills_one_volume_from_the_kept_data_above_all_revisions() -> None:
+def test_rollback_stages_one_volume_with_revision_bump() -> None:
     observed = applied(looked(rolling_back(), a0=(4, 80), a1=(4, 81)))
     assert progress(observed).state == "RollingBack"
     assert planned(observed).rule == "take_away_fillers"
@@ -94,7 +94,7 @@ def test_a_rollback_fills_one_volume_from_the_kept_data_above_all_revisions() ->
     observed = annotated(observed, "claims", "data-a-1", old_data=dict(reserve.annotations)[n.OLD_DATA])
     (step,) = planned(observed).steps
     assert isinstance(step, Apply)
-    containers = {each["name"]: each for each in step.manifest["spec"]["initContainers"]}
+    containers = {item["name"]: item for item in step.manifest["spec"]["initContainers"]}
     assert list(containers) == ["prepare", "before", "save", "restore"]
     assert "--data-dir=/var/lib/etcd/a-peers.ns.svc.cluster.local/before" in containers["before"]["command"]
     assert "--client-cert-auth" in containers["before"]["command"]

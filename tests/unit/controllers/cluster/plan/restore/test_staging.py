@@ -1,4 +1,4 @@
-"""Restores from backups: what is asked for, what is refused and why, and that nothing else waits for them."""
+"""Tests for validating, staging and verifying restores."""
 
 import json
 from dataclasses import replace
@@ -48,27 +48,27 @@ FACTS = {"revision": 40, "latest_revision": 40, "keys": 7, "etcd_version": "3.7.
 
 
 def asking(seen: Observation, *, text: str | None = None, **request: Any) -> Observation:
-    """With the annotation that asks for a restore of the backup `old`."""
-    told = {"id": "one", "location": {"store": STORE, "name": "old"}, **request}
-    annotations = {n.RESTORE: json.dumps(told) if text is None else text}
+    """Add the annotation that requests a restore of the backup `old`."""
+    fields = {"id": "one", "location": {"store": STORE, "name": "old"}, **request}
+    annotations = {n.RESTORE: json.dumps(fields) if text is None else text}
     metadata = seen.cluster.metadata.model_copy(update={"annotations": annotations})
     cluster = seen.cluster.model_copy(update={"metadata": metadata})
     return replace(seen, cluster=cluster, agent_image="operator:1")
 
 
 def told(observed: Observation) -> EtcdClusterStatus:
-    looked = judged(observed)
-    return status(looked, Outcome(plan=plan(looked)))
+    state = judged(observed)
+    return status(state, Outcome(plan=plan(state)))
 
 
 def progress(observed: Observation) -> RestoreProgress:
-    found = told(observed).restore
-    assert found is not None
-    return found
+    result = told(observed).restore
+    assert result is not None
+    return result
 
 
 def applied(observed: Observation) -> Observation:
-    """After the ConfigMap that is planned now was written, and the StatefulSet has followed."""
+    """Apply the planned ConfigMap and any StatefulSet update that follows from it."""
     (step,) = planned(observed).steps
     assert isinstance(step, Apply)
     observed = with_object(observed, "config_maps", live(step.manifest))
@@ -81,7 +81,7 @@ def applied(observed: Observation) -> Observation:
 
 
 def filling(**request: Any) -> Observation:
-    """A restore whose directories are reserved, and whose pods are made."""
+    """Build a restore whose directories are reserved and whose staging pods exist."""
     observed = applied(asking(observation(), **request))
     for step in planned(observed).steps:
         assert isinstance(step, Annotate)
@@ -96,47 +96,47 @@ def filling(**request: Any) -> Observation:
 
 
 def ended(observed: Observation, pod: str, message: dict[str, Any], *, code: int = 0) -> Observation:
-    """The pod after its first container ended so; with 0 all others did as well."""
+    """Terminate the pod's first container with this message. Exit code 0 makes the whole pod succeed."""
     state = {
         "terminated": {"exitCode": code, "message": json.dumps(message), "finishedAt": f"{NOW:%Y-%m-%dT%H:%M:%SZ}"}
     }
     phase = "Failed" if code else "Succeeded"
-    found = {
+    fields = {
         **observed.objects.other_pods[pod],
         "status": {"phase": phase, "initContainerStatuses": [{"name": "fetch", "state": state}]},
     }
-    return replace(observed, objects=replace(observed.objects, other_pods={**observed.objects.other_pods, pod: found}))
+    return replace(observed, objects=replace(observed.objects, other_pods={**observed.objects.other_pods, pod: fields}))
 
 
-# --- what a cluster that is not restored is spared --------------------------------------------------------------------
+# --- no restore requested ---------------------------------------------------------------------------------------------
 
 
-def test_a_cluster_that_nobody_restores_is_at_rest() -> None:
+def test_cluster_without_restore_is_in_steady_state() -> None:
     assert planned(observation()).rule == "at_rest"
     assert told(observation()).restore is None
 
 
-# --- filling ----------------------------------------------------------------------------------------------------------
+# --- staging ----------------------------------------------------------------------------------------------------------
 
 
-def test_no_member_is_defragmented_on_a_volume_that_is_being_filled() -> None:
-    """Both need room for a whole database, beside the log of the etcd that serves on; and it is a restore that runs."""
+def test_no_defragmentation_during_staging() -> None:
+    """Staging and defragmentation each need space for a whole database next to the running member's log."""
     observed = filling()
     full: dict[str, Any] = {"db_size": 2 * 2**30, "db_size_in_use": 2**30, "errors": ("memberID:17 alarm:NOSPACE ",)}
     observed = replace(observed, answers={name: answer(blueprint(), name, **full) for name in observed.answers})
     assert planned(observed).rule == "wait_for_restore"
-    assert {each.type: each.reason for each in told(observed).conditions}["Progressing"] == "Restoring"
+    assert {entry.type: entry.reason for entry in told(observed).conditions}["Progressing"] == "Restoring"
 
 
-def test_a_restore_begins_with_its_record_and_reserves_directories_before_it_makes_them() -> None:
+def test_restore_is_recorded_and_reserves_directories_before_staging() -> None:
     observed = asking(observation())
-    made = planned(observed)
-    assert made.rule == "fill_from_backup"
+    plan = planned(observed)
+    assert plan.rule == "fill_from_backup"
     assert [type(step) for step in planned(applied(observed)).steps] == [Annotate] * 3
     assert set(filling().objects.other_pods) == {"a-0-restore", "a-1-restore", "a-2-restore"}
 
 
-def test_the_pods_make_each_member_of_the_restored_etcd_with_a_revision_above_all() -> None:
+def test_staging_pod_restores_member_with_revision_bump() -> None:
     pod = filling().objects.other_pods["a-1-restore"]
     fetch, restore = pod["spec"]["initContainers"]
     assert {"name": "BACKUP_NAME", "value": "old"} in fetch["env"]
@@ -148,13 +148,13 @@ def test_the_pods_make_each_member_of_the_restored_etcd_with_a_revision_above_al
     assert pod["spec"]["nodeName"] == "node-a-1"
 
 
-def test_the_pods_take_on_the_identity_that_the_store_names() -> None:
+def test_staging_pods_use_store_service_account() -> None:
     store = {"s3": {"bucket": "b", "serviceAccountName": "backups"}}
     pods = filling(location={"store": store, "name": "old"}).objects.other_pods.values()
     assert {pod["spec"]["serviceAccountName"] for pod in pods} == {"backups"}
 
 
-def test_the_pods_ask_azure_for_that_identity_and_stay_no_members() -> None:
+def test_staging_pods_get_azure_identity_label_and_no_member_labels() -> None:
     store = {"azure": {"account": "etcd", "container": "etcd", "serviceAccountName": "backups"}}
     for pod in filling(location={"store": store, "name": "old"}).objects.other_pods.values():
         labels = pod["metadata"]["labels"]
@@ -162,55 +162,55 @@ def test_the_pods_ask_azure_for_that_identity_and_stay_no_members() -> None:
         assert labels == n.helper_labels("a", "restore")
 
 
-def test_healing_goes_before_filling() -> None:
+def test_healing_takes_priority_over_staging() -> None:
     observed = down(filling(), "a-1")
-    made = planned(observed)
-    assert made.rule != "fill_from_backup"
+    plan = planned(observed)
+    assert plan.rule != "fill_from_backup"
 
 
-def test_a_store_that_does_not_answer_is_told_and_tried_again() -> None:
+def test_store_timeout_is_reported_and_not_final() -> None:
     observed = ended(filling(), "a-1-restore", {"error": "no answer in time", "final": False}, code=1)
     assert planned(observed).steps == ()
     assert progress(observed).state == "Filling"
     assert "a-1: no answer in time" in progress(observed).message
 
 
-def test_a_volume_is_filled_when_the_last_program_has_ended_well() -> None:
+def test_volume_is_staged_when_last_container_succeeds() -> None:
     observed = filling()
-    for code, filled in ((1, 0), (0, 1)):
+    for code, staged in ((1, 0), (0, 1)):
         last = {"name": "finish", "state": {"terminated": {"exitCode": code}}}
         pod = merged(
             observed.objects.other_pods["a-1-restore"], {"status": {"phase": "Running", "containerStatuses": [last]}}
         )
-        found = replace(
+        result = replace(
             observed, objects=replace(observed.objects, other_pods={**observed.objects.other_pods, "a-1-restore": pod})
         )
-        assert f"{filled} of 3 volumes filled" in progress(found).message
+        assert f"{staged} of 3 volumes filled" in progress(result).message
 
 
-def test_a_pod_that_waits_for_the_volume_with_the_backups_is_told_with_where_to_look() -> None:
+def test_slow_staging_pod_is_reported_with_hint() -> None:
     observed = filling()
-    made = datetime.fromisoformat(observed.objects.other_pods["a-1-restore"]["metadata"]["creationTimestamp"])
-    assert "kubectl" not in progress(replace(observed, at=made + timedelta(seconds=30))).message
-    late = replace(observed, at=made + timedelta(minutes=2))
+    created_at = datetime.fromisoformat(observed.objects.other_pods["a-1-restore"]["metadata"]["creationTimestamp"])
+    assert "kubectl" not in progress(replace(observed, at=created_at + timedelta(seconds=30))).message
+    late = replace(observed, at=created_at + timedelta(minutes=2))
     assert "a-1: its pod does not start yet: `kubectl describe pod a-1-restore` tells why" in progress(late).message
 
 
-def test_a_damaged_backup_ends_the_restore_and_frees_the_volumes() -> None:
+def test_damaged_backup_fails_restore_and_deletes_staging_pods() -> None:
     observed = applied(ended(filling(), "a-1-restore", {"error": "backup old is damaged", "final": True}, code=1))
     assert progress(observed).state == "Failed"
     assert "backup old is damaged; the members serve what they did before" in progress(observed).message
     assert planned(observed).rule == "take_away_fillers"
 
 
-def test_what_the_manifest_tells_is_judged_before_anybody_stops() -> None:
+def test_backup_version_is_checked_before_members_stop() -> None:
     observed = filling()
     for pod in observed.objects.other_pods:
         observed = ended(observed, pod, {"done": {**FACTS, "etcd_version": "3.8.0"}})
     assert "the backup is of etcd 3.8.0" in progress(applied(observed)).message
 
 
-def test_members_stop_once_all_volumes_are_filled() -> None:
+def test_members_stop_once_all_volumes_are_staged() -> None:
     observed = filling()
     for pod in list(observed.objects.other_pods):
         assert planned(observed).steps == ()
@@ -224,7 +224,7 @@ def test_members_stop_once_all_volumes_are_filled() -> None:
 
 
 def stopping() -> Observation:
-    """All volumes are filled, and the StatefulSet is to run nobody; the pods are still there."""
+    """Build a fully staged restore whose StatefulSet is scaled to zero but still has pods."""
     observed = filling()
     for pod in list(observed.objects.other_pods):
         observed = ended(observed, pod, {"done": FACTS})
@@ -236,12 +236,12 @@ def stopping() -> Observation:
 
 
 def out_of_reach(observed: Observation, member: str, *, after: timedelta = timedelta()) -> Observation:
-    """The node of a member does not answer."""
-    place = Placement(volume="v", uid="u", retained=False, home=Nodes.NOT_READY, homes="", node=Nodes.NOT_READY)
-    return replace(observed, places={member: place}, at=observed.at + after)
+    """Mark a member's node as not ready and advance the clock by `after`."""
+    placement = Placement(volume="v", uid="u", retained=False, home=Nodes.NOT_READY, homes="", node=Nodes.NOT_READY)
+    return replace(observed, places={member: placement}, at=observed.at + after)
 
 
-def test_nobody_stops_while_a_node_could_not_tell_that_its_pods_have_ended() -> None:
+def test_members_do_not_stop_while_a_node_is_unreachable() -> None:
     observed = filling()
     for pod in list(observed.objects.other_pods):
         observed = ended(observed, pod, {"done": FACTS})
@@ -251,7 +251,7 @@ def test_nobody_stops_while_a_node_could_not_tell_that_its_pods_have_ended() -> 
     assert progress(applied(observed)).state == "Stopping"
 
 
-def test_members_that_cannot_be_proved_gone_start_again_as_they_were() -> None:
+def test_members_resume_if_shutdown_cannot_be_confirmed() -> None:
     assert planned(out_of_reach(stopping(), "a-2", after=timedelta(seconds=30))).steps == ()
     observed = applied(out_of_reach(stopping(), "a-2", after=timedelta(seconds=61)))
     assert progress(observed).state == "Filling"
@@ -259,41 +259,42 @@ def test_members_that_cannot_be_proved_gone_start_again_as_they_were() -> None:
 
 
 @pytest.mark.parametrize(("upgraded", "version"), [(3, "3.7.4"), (2, "3.7.3")])
-def test_what_all_members_run_is_what_reads_their_data_and_what_they_start_again_with(
-    upgraded: int, version: str
-) -> None:
-    """An upgrade counts as done only later, and etcd may have taken its data to the new version already."""
+def test_cutover_uses_version_that_all_members_run(upgraded: int, version: str) -> None:
+    """etcd may have migrated its data to the new version before the operator records the upgrade as done."""
     observed = with_spec(stopping(), version="3.7.4")
-    plan_ = judged(observed).desired
+    desired = judged(observed).desired
     moved = {
-        name: replace(plan_.member_records[name], revision=plan_.target_revision) for name in plan_.members[:upgraded]
+        name: replace(desired.member_records[name], revision=desired.target_revision)
+        for name in desired.members[:upgraded]
     }
-    plan_ = replace(plan_, member_records={**plan_.member_records, **moved})
-    observed = with_object(observed, "config_maps", live(with_hash(config_map(plan_))))
+    desired = replace(desired, member_records={**desired.member_records, **moved})
+    observed = with_object(observed, "config_maps", live(with_hash(config_map(desired))))
     observed = replace(observed, answers={}, objects=replace(observed.objects, pods={}))
-    for _ in range(2):  # the StatefulSet follows first
+    for _ in range(2):  # The first step updates the StatefulSet.
         (step,) = planned(observed).steps
         assert isinstance(step, Apply)
-        observed, told = (
+        observed, annotations = (
             with_object(observed, "stateful_sets", live(step.manifest)),
             step.manifest["metadata"]["annotations"],
         )
-    assert json.loads(told[n.RESTORED])["version"] == version
-    seats = json.loads(told[n.ROSTER]).values()
-    assert {seat["revision"] for seat in seats} == {plan_.target_revision if upgraded == 3 else plan_.revision}
+    assert json.loads(annotations[n.RESTORED])["version"] == version
+    member_records = json.loads(annotations[n.ROSTER]).values()
+    assert {member_record["revision"] for member_record in member_records} == {
+        desired.target_revision if upgraded == 3 else desired.revision
+    }
 
 
-def test_what_holds_up_members_that_are_stopped_is_told() -> None:
+def test_stalled_shutdown_is_reported() -> None:
     paused = told(with_spec(stopping(), paused=True))
     late = told(replace(stopping(), at=NOW + timedelta(minutes=2)))
     for found, reason in ((paused, "spec.paused is false"), (late, "a-0 stops")):
-        degraded = next(each for each in found.conditions if each.type == "Degraded")
+        degraded = next(entry for entry in found.conditions if entry.type == "Degraded")
         assert (degraded.status, reason in degraded.message) == ("True", True)
         assert found.restore is not None
         assert reason in found.restore.message
 
 
-# --- what is refused --------------------------------------------------------------------------------------------------
+# --- rejected requests ------------------------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize(
@@ -304,16 +305,16 @@ def test_what_holds_up_members_that_are_stopped_is_told() -> None:
         ({"location": None}, "it names no backup"),
     ],
 )
-def test_what_cannot_be_done_is_told_and_nothing_is_begun(request_: dict[str, Any], problem: str) -> None:
+def test_invalid_request_fails_without_steps(request_: dict[str, Any], problem: str) -> None:
     observed = asking(observation(), **request_)
     assert planned(observed).steps == ()
     assert (progress(observed).state, problem in progress(observed).message) == ("Failed", True)
 
 
-def test_an_annotation_that_is_no_request_is_told() -> None:
+def test_malformed_annotation_is_reported() -> None:
     observed = asking(observation(), text="{")
     assert planned(observed).steps == ()
-    progressing = next(each for each in told(observed).conditions if each.type == "Progressing")
+    progressing = next(entry for entry in told(observed).conditions if entry.type == "Progressing")
     assert (progressing.reason, "is no request for a restore" in progressing.message) == ("RestoreRefused", True)
 
 
@@ -322,56 +323,60 @@ def test_data_in_memory_is_not_restored_in_place() -> None:
     assert "data in memory cannot be replaced in place" in progress(observed).message
 
 
-def test_a_rollback_of_what_was_never_restored_is_done_already() -> None:
-    found = progress(asking(observation(), rollback=True))
-    assert (found.state, "nothing was restored" in found.message) == ("RolledBack", True)
+def test_rollback_without_restore_completes_immediately() -> None:
+    result = progress(asking(observation(), rollback=True))
+    assert (result.state, "nothing was restored" in result.message) == ("RolledBack", True)
 
 
-def test_what_failed_before_is_not_told_of_the_next_request() -> None:
+def test_previous_failure_does_not_affect_next_request() -> None:
     observed = applied(ended(filling(), "a-1-restore", {"error": "it is damaged", "final": True}, code=1))
     assert progress(observed).state == "Failed"
     assert progress(asking(observed, id="two")).state == "Filling"
 
 
-# --- after the switch -------------------------------------------------------------------------------------------------
+# --- after the cutover ------------------------------------------------------------------------------------------------
 
 
 def restored(**record: Any) -> Observation:
-    """Members that run with restored data."""
-    told: dict[str, Any] = {"id": "one", "state": "Starting", "since": RECORDED, "former": "abc"}
-    told |= {"revision": 40, "latest": 40}
-    plan_ = replace(blueprint(), restored=Restored(**{**told, "keys": 7, **record}), restore_history=frozenset({"one"}))
-    observed = _with_record(asking(observation()), plan_)
+    """Build a cluster whose members run on restored data."""
+    fields: dict[str, Any] = {"id": "one", "state": "Starting", "since": RECORDED, "former": "abc"}
+    fields |= {"revision": 40, "latest": 40}
+    desired = replace(
+        blueprint(), restored=Restored(**{**fields, "keys": 7, **record}), restore_history=frozenset({"one"})
+    )
+    observed = _with_record(asking(observation()), desired)
     for claim in observed.objects.claims:
         observed = annotated(observed, "claims", claim, restores="one")
     return observed
 
 
 def with_former_data() -> Observation:
-    """The same, with what one of them had before."""
+    """Build a restored cluster in which a-0 still has its pre-restore data."""
     return annotated(restored(kept=("a-0/before",)), "claims", "data-a-0", old_data=f"before={RECORDED}")
 
 
-def _with_record(observed: Observation, plan_: DesiredCluster) -> Observation:
-    authorities = judged(observed).desired
-    plan_ = replace(plan_, peer_authority=authorities.peer_authority, client_authority=authorities.client_authority)
-    observed = with_object(observed, "config_maps", live(with_hash(config_map(plan_))))
-    return with_object(observed, "stateful_sets", live(with_hash(stateful_set(plan_))))
+def _with_record(observed: Observation, desired: DesiredCluster) -> Observation:
+    with_ca_digests = judged(observed).desired
+    desired = replace(
+        desired, peer_authority=with_ca_digests.peer_authority, client_authority=with_ca_digests.client_authority
+    )
+    observed = with_object(observed, "config_maps", live(with_hash(config_map(desired))))
+    return with_object(observed, "stateful_sets", live(with_hash(stateful_set(desired))))
 
 
 def keys(*hashes: int, count: int | None = 7) -> RestoredKeys:
-    found = {
-        member: KeyHash(revision=50, hash=each, compact_revision=40)
-        for member, each in zip(NAMES.members(3), hashes, strict=False)
+    fields = {
+        member: KeyHash(revision=50, hash=entry, compact_revision=40)
+        for member, entry in zip(NAMES.members(3), hashes, strict=False)
     }
-    return RestoredKeys(hashes=found, count=count)
+    return RestoredKeys(hashes=fields, count=count)
 
 
 def state_after(observed: Observation) -> str:
     return progress(applied(observed)).state
 
 
-def test_a_restore_is_done_once_all_members_have_the_same_keys_as_the_backup() -> None:
+def test_restore_is_done_when_all_members_match_backup() -> None:
     assert planned(restored()).steps == ()
     assert planned(replace(restored(), restored_keys=keys(1, 1, 2))).steps == ()
     assert planned(replace(restored(), restored_keys=keys(1, 1))).steps == ()
@@ -379,7 +384,7 @@ def test_a_restore_is_done_once_all_members_have_the_same_keys_as_the_backup() -
     assert state_after(replace(restored(), restored_keys=keys(1, 1, 1, count=None))) == "Done"
 
 
-def test_another_number_of_keys_is_a_failure_with_a_way_out() -> None:
+def test_key_count_mismatch_fails_and_suggests_rollback() -> None:
     observed = applied(replace(with_former_data(), restored_keys=keys(1, 1, 1, count=6)))
     assert "has 6 keys, and the backup 7" in progress(observed).message
     assert "spec.rollback: true" in progress(observed).message
@@ -387,28 +392,28 @@ def test_another_number_of_keys_is_a_failure_with_a_way_out() -> None:
     assert "spec.rollback" not in progress(gone).message
 
 
-def test_an_etcd_that_began_with_a_backup_has_nothing_to_roll_back_to() -> None:
-    found = progress(applied(replace(restored(former=""), restored_keys=keys(1, 1, 1, count=6))))
-    assert (found.state, "an EtcdRestore with clusterRef" in found.message) == ("Failed", True)
-    assert "spec.rollback" not in found.message
+def test_rollback_is_not_suggested_after_bootstrap_from_backup() -> None:
+    result = progress(applied(replace(restored(former=""), restored_keys=keys(1, 1, 1, count=6))))
+    assert (result.state, "an EtcdRestore with clusterRef" in result.message) == ("Failed", True)
+    assert "spec.rollback" not in result.message
 
 
-def test_keys_that_went_while_the_backup_began_are_no_failure() -> None:
-    """A lease that ends, or a range that is deleted, takes any number of keys within one revision."""
+def test_keys_deleted_during_backup_do_not_fail_restore() -> None:
+    """A lease expiry or range deletion can remove any number of keys in one revision."""
     busy = restored(latest=41, keys=5000)
     assert state_after(replace(busy, restored_keys=keys(1, 1, 1, count=4000))) == "Done"
     assert state_after(replace(busy, restored_keys=keys(1, 1, 1, count=5129))) == "Failed"
     assert state_after(replace(busy, restored_keys=keys(1, 1, 1, count=0))) == "Failed"
 
 
-def test_a_restored_etcd_without_a_quorum_tells_its_ways_out() -> None:
-    found = progress(down(with_former_data(), "a-0", "a-1"))
-    assert found.state == "Starting"
-    assert "spec.rollback: true" in found.message
-    assert "spec.recovery.forceFrom" in found.message
+def test_restored_cluster_without_quorum_reports_remediation() -> None:
+    result = progress(down(with_former_data(), "a-0", "a-1"))
+    assert result.state == "Starting"
+    assert "spec.rollback: true" in result.message
+    assert "spec.recovery.forceFrom" in result.message
 
 
-def test_kept_data_that_is_gone_cannot_be_rolled_back_to() -> None:
+def test_rollback_is_refused_without_old_data() -> None:
     observed = asking(restored(state="Done", kept=("a-0/before",)), rollback=True)
     assert planned(observed).steps == ()
     assert "the data of before is gone" in progress(observed).message
@@ -426,13 +431,13 @@ def test_restore_starts_over_when_the_cluster_catches_up_with_its_revision() -> 
     assert after.raised == before.raised + 1_000_000
 
 
-def test_keys_are_not_counted_once_clients_have_compacted_what_the_backup_had() -> None:
+def test_key_count_is_skipped_after_compaction() -> None:
     later = restored(revision=30, latest=30)
     assert state_after(replace(later, restored_keys=keys(1, 1, 1, count=6))) == "Done"
 
 
 @pytest.mark.parametrize(("state", "goes"), [("Starting", False), ("Failed", True), ("Done", True)])
-def test_what_was_there_before_stays_until_a_restore_is_over(state: str, goes: bool) -> None:
+def test_old_data_is_kept_until_restore_ends(state: str, goes: bool) -> None:
     observed = with_spec(restored(state=state), healing={"keepOldData": "0s"})
     claim = observed.objects.claims["data-a-1"]
     noted = {**claim["metadata"]["annotations"], n.OLD_DATA: f"before={RECORDED}"}
@@ -440,43 +445,43 @@ def test_what_was_there_before_stays_until_a_restore_is_over(state: str, goes: b
     assert (planned(observed).rule == "delete_old_data") is goes
 
 
-def test_volumes_tell_what_was_carried_out_where_nothing_else_is_left() -> None:
-    plan_ = replace(blueprint(), restore_history=frozenset({"one"}))
-    assert volume_annotations(plan_, "a-0", "1")[n.RESTORES] == "one"
+def test_restore_recorded_on_claims_is_not_repeated() -> None:
+    desired = replace(blueprint(), restore_history=frozenset({"one"}))
+    assert volume_annotations(desired, "a-0", "1")[n.RESTORES] == "one"
     observed = annotated(asking(observation()), "claims", "data-a-0", restores="one")
     assert standing(ClusterState.of(observed)) is None
     assert (planned(observed).rule, progress(observed).state) == ("record_volumes", "Done")
 
 
-# --- beginning with a backup ------------------------------------------------------------------------------------------
+# --- bootstrap from a backup ------------------------------------------------------------------------------------------
 
 
-def test_members_that_are_to_begin_with_a_backup_found_nothing() -> None:
+def test_bootstrap_from_backup_never_starts_empty_cluster() -> None:
     source = {"from": {"location": {"store": STORE, "name": "old"}}}
     observed = with_spec(observation(recorded=False), bootstrap=source)
-    made = planned(observed)
-    assert made.rule == "keep_objects_right"
+    plan = planned(observed)
+    assert plan.rule == "keep_objects_right"
     (files,) = (
-        step.manifest for step in made.steps if isinstance(step, Apply) and step.manifest["kind"] == "ConfigMap"
+        step.manifest for step in plan.steps if isinstance(step, Apply) and step.manifest["kind"] == "ConfigMap"
     )
     assert all('"existing"' in text and '"new"' not in text for text in files["data"].values())
 
 
-def test_a_backup_that_could_not_be_begun_with_is_tried_again_as_its_store_may_have_been_corrected() -> None:
+def test_failed_bootstrap_from_backup_is_retried_unless_incompatible() -> None:
     source = {"from": {"location": {"store": STORE, "name": "old"}}}
     observed = replace(with_spec(observation(recorded=False), bootstrap=source), agent_image="operator:1")
     request = asked(judged(observed))
     assert request
     failed = Restore(id=request.id, wish=wish_of(request), state="Failed", since=timestamp(NOW), problem="no backup")
     for minutes, begins in ((4, False), (5, True)):
-        looked = judged(replace(observed, at=NOW + timedelta(minutes=minutes)))
-        looked = replace(looked, desired=replace(looked.desired, restore=failed))
-        assert bool(fill_from_backup(looked)) is begins
-    misfit = replace(looked, desired=replace(looked.desired, restore=replace(failed, misfit=True)))
-    assert not fill_from_backup(misfit), "the same backup would be fetched again and again"
+        state = judged(replace(observed, at=NOW + timedelta(minutes=minutes)))
+        state = replace(state, desired=replace(state.desired, restore=failed))
+        assert bool(fill_from_backup(state)) is begins
+    incompatible = replace(state, desired=replace(state.desired, restore=replace(failed, misfit=True)))
+    assert not fill_from_backup(incompatible), "the same backup would be fetched again and again"
 
 
-def test_a_backup_that_is_not_there_is_told_and_nothing_is_founded() -> None:
+def test_missing_backup_is_reported_and_blocks_bootstrap() -> None:
     observed = with_spec(observation(recorded=False), bootstrap={"from": {"backupRef": {"name": "none"}}})
     observed = replace(observed, no_backup=not_there("EtcdBackup", "none"))
     observed = with_object(observed, "config_maps", live(planned(observed).steps[0].manifest))  # type: ignore[union-attr]

@@ -1,4 +1,4 @@
-"""Old data: what is recorded of it, when it goes, and what is never deleted."""
+"""Tests for recording and deleting old data directories."""
 
 from dataclasses import replace
 from datetime import timedelta
@@ -39,46 +39,46 @@ YOUNG = f"young={timestamp(NOW - WEEK + timedelta(seconds=1))}"
 
 
 def kept(observed: Observation, *entries: str, member: str = "a-1") -> Observation:
-    """Old data on a member's volume, and an image to delete it with."""
+    """Record old data on a member's claim and set the image for the cleanup pod."""
     observed = annotated(observed, "claims", f"data-{member}", old_data=",".join(entries))
     return replace(observed, agent_image="operator:1")
 
 
 def cleaning(observed: Observation, phase: str = "Running", told: str = "before", **metadata: Any) -> Observation:
-    """The pod that deletes it, on its way."""
-    made = cleaning_pod(blueprint(), "a-1", told.split(","), node="node-a-1", image="operator:1")
+    """Add a cleanup pod for a-1 that deletes these comma-separated directories."""
+    manifest = cleaning_pod(blueprint(), "a-1", told.split(","), node="node-a-1", image="operator:1")
     state = {"terminated": {"exitCode": 0}} if phase == "Succeeded" else {"waiting": {"message": "no such image"}}
     status = {"phase": phase, "containerStatuses": [{"name": "clean", "state": state}]}
-    pod = live(made, **{"creationTimestamp": timestamp(NOW - timedelta(minutes=1)), **metadata})
+    pod = live(manifest, **{"creationTimestamp": timestamp(NOW - timedelta(minutes=1)), **metadata})
     return with_object(observed, "other_pods", {**pod, "status": status})
 
 
 # --- the record -------------------------------------------------------------------------------------------------------
 
 
-def test_the_directory_that_served_before_is_recorded_with_the_moment() -> None:
+def test_previous_directory_is_recorded_with_timestamp() -> None:
     since = timestamp(NOW)
     assert put_aside({n.INCARNATION: "first"}, "second", NOW) == {n.OLD_DATA: f"first={since}"}
-    found = {n.INCARNATION: "second", n.OLD_DATA: OLD}
-    assert put_aside(found, "third", NOW) == {n.OLD_DATA: f"{OLD},second={since}"}
+    fields = {n.INCARNATION: "second", n.OLD_DATA: OLD}
+    assert put_aside(fields, "third", NOW) == {n.OLD_DATA: f"{OLD},second={since}"}
 
 
-def test_nothing_is_recorded_where_nothing_was_put_aside() -> None:
+def test_unchanged_directory_is_not_recorded() -> None:
     assert put_aside({}, "first", NOW) == {}
     assert put_aside({n.INCARNATION: "first"}, "first", NOW) == {}
     assert put_aside({n.INCARNATION: "first", n.OLD_DATA: OLD}, "first", NOW) == {}
 
 
-def test_a_directory_that_serves_again_is_no_old_data() -> None:
-    found = {n.INCARNATION: "second", n.OLD_DATA: f"first={timestamp(NOW - WEEK)}"}
-    assert put_aside(found, "first", NOW) == {n.OLD_DATA: f"second={timestamp(NOW)}"}
+def test_reused_directory_is_removed_from_old_data() -> None:
+    fields = {n.INCARNATION: "second", n.OLD_DATA: f"first={timestamp(NOW - WEEK)}"}
+    assert put_aside(fields, "first", NOW) == {n.OLD_DATA: f"second={timestamp(NOW)}"}
 
 
-def test_what_cannot_be_read_is_never_deleted() -> None:
+def test_unreadable_record_selects_nothing_for_deletion() -> None:
     assert old_data({n.OLD_DATA: "a,b=soon,=,c=2026-11-21T12:00:00Z"}) == {}
 
 
-def test_the_new_member_is_recorded_with_what_is_kept_beside_it() -> None:
+def test_replacement_records_previous_directory() -> None:
     step = the_step(annotated(observation(), "claims", "data-a-1", incarnation="before", member_id="99"))
     assert isinstance(step, Annotate)
     recorded = dict(step.annotations)
@@ -86,17 +86,17 @@ def test_the_new_member_is_recorded_with_what_is_kept_beside_it() -> None:
 
 
 @pytest.mark.parametrize(("refusal", "kept"), [(growth.QUOTA, f"before={timestamp(NOW)}"), (growth.CANNOT, None)])
-def test_on_a_volume_that_is_too_small_data_is_kept_unless_it_never_grows(refusal: str, kept: str | None) -> None:
+def test_old_data_is_kept_unless_small_volume_is_unexpandable(refusal: str, kept: str | None) -> None:
     observed = growth.refused(growth.larger(), refusal)
     step = the_step(annotated(observed, "claims", "data-a-1", incarnation="before", member_id="99"))
     assert isinstance(step, Annotate)
     assert dict(step.annotations).get(n.OLD_DATA) == kept
 
 
-# --- when it goes -----------------------------------------------------------------------------------------------------
+# --- expiry -----------------------------------------------------------------------------------------------------------
 
 
-def test_what_was_kept_for_long_enough_is_deleted_on_the_members_node() -> None:
+def test_expired_data_is_deleted_on_member_node() -> None:
     step = the_step(kept(observation(), OLD, YOUNG))
     assert isinstance(step, Apply)
     assert step.absent
@@ -113,11 +113,11 @@ def test_what_was_kept_for_long_enough_is_deleted_on_the_members_node() -> None:
 @pytest.mark.parametrize(
     ("keep", "gone"), [("168h", True), ("169h", False), ("0s", True), ("1m", True), ("Never", False)]
 )
-def test_how_long_is_the_users_choice(keep: str, gone: bool) -> None:
+def test_keep_old_data_sets_retention(keep: str, gone: bool) -> None:
     assert bool(planned(with_spec(kept(observation(), OLD), healing={"keepOldData": keep})).steps) is gone
 
 
-def test_one_volume_after_the_other() -> None:
+def test_volumes_are_cleaned_one_at_a_time() -> None:
     observed = kept(kept(observation(), OLD), OLD, member="a-2")
     assert [step.manifest["metadata"]["name"] for step in planned(observed).steps if isinstance(step, Apply)] == [
         "a-1-cleaning"
@@ -145,7 +145,7 @@ NOT_NOW: dict[str, Any] = {
 
 
 @pytest.mark.parametrize("why", NOT_NOW)
-def test_nothing_is_deleted_while(why: str) -> None:
+def test_cleanup_does_not_run_unless_preconditions_hold(why: str) -> None:
     observed = NOT_NOW[why]()
     steps = [step for step in planned(observed).steps if isinstance(step, Apply) and step.manifest["kind"] == "Pod"]
     assert steps == []
@@ -153,10 +153,10 @@ def test_nothing_is_deleted_while(why: str) -> None:
         assert isinstance(planned(cleaning(observed)).steps[0], Delete), "and what is on its way is stopped"
 
 
-# --- the pod ----------------------------------------------------------------------------------------------------------
+# --- cleanup pod ------------------------------------------------------------------------------------------------------
 
 
-def test_what_is_deleted_is_struck_off_the_record_before_the_pod_goes() -> None:
+def test_record_is_updated_before_cleanup_pod_is_deleted() -> None:
     observed = cleaning(kept(observation(), OLD, YOUNG), "Succeeded")
     step = the_step(observed)
     assert isinstance(step, Annotate)
@@ -166,13 +166,13 @@ def test_what_is_deleted_is_struck_off_the_record_before_the_pod_goes() -> None:
     assert (after.kind, after.name, after.reason) == ("Pod", "a-1-cleaning", "the old data is deleted")
 
 
-def test_the_record_of_a_volume_that_was_made_since_is_left_alone() -> None:
+def test_record_of_recreated_claim_is_unchanged() -> None:
     observed = cleaning(kept(observation(), OLD), "Succeeded", creationTimestamp="2026-11-21T08:59:59Z")
     assert isinstance(the_step(observed), Delete)
 
 
 @pytest.mark.parametrize("phase", ["Pending", "Running", "Failed"])
-def test_a_pod_that_gets_nowhere_is_told_and_makes_room_for_another_after_a_while(phase: str) -> None:
+def test_stuck_cleanup_pod_is_replaced_after_timeout(phase: str) -> None:
     assert planned(cleaning(kept(observation(), OLD), phase)).rule == "at_rest"
     ago = timestamp(NOW - timedelta(minutes=10, seconds=1))
     step = the_step(cleaning(kept(observation(), OLD), phase, creationTimestamp=ago))
@@ -181,13 +181,13 @@ def test_a_pod_that_gets_nowhere_is_told_and_makes_room_for_another_after_a_whil
     assert step.reason == "it could not delete old data, and is tried again: no such image"
 
 
-def test_a_pod_of_a_cluster_that_was_deleted_holds_up_nobody() -> None:
+def test_cleanup_pod_of_deleted_cluster_is_deleted() -> None:
     older = [{"kind": "EtcdCluster", "uid": "uid-older", "name": "a"}]
     step = the_step(cleaning(kept(observation(), OLD), told="other", ownerReferences=older))
     assert isinstance(step, Delete)
 
 
-def test_a_container_that_somebody_put_beside_it_does_not_matter() -> None:
+def test_injected_sidecar_does_not_block_completion() -> None:
     observed = edited(
         cleaning(kept(observation(), OLD), "Succeeded"),
         "other_pods",
@@ -205,20 +205,20 @@ def test_old_data_that_fills_the_disk_can_be_deleted() -> None:
     assert not [step for step in planned(down(observed, "a-2")).steps if isinstance(step, Apply)]
 
 
-def test_a_pod_that_is_to_delete_something_else_goes() -> None:
+def test_cleanup_pod_for_other_directories_is_deleted() -> None:
     assert isinstance(the_step(cleaning(kept(observation(), OLD), told="before,more")), Delete)
 
 
-def test_a_pod_that_is_on_its_way_keeps_nothing_waiting() -> None:
+def test_running_cleanup_pod_blocks_nothing() -> None:
     assert planned(cleaning(kept(observation(), OLD))).rule == "at_rest"
 
 
-def test_a_pod_that_is_going_is_not_waited_for_on_a_node_that_may_be_away() -> None:
+def test_terminating_cleanup_pod_is_force_deleted() -> None:
     step = the_step(cleaning(kept(observation(), OLD), deletionTimestamp="2026-11-21T12:00:00Z"))
     assert isinstance(step, Delete)
     assert step.grace == 0
 
 
-def test_what_a_restore_left_over_is_not_told_as_data_that_was_kept() -> None:
+def test_unused_staged_data_is_reported_as_restore_leftover() -> None:
     step = the_step(kept(observation(), reserve({}, "filled")[n.OLD_DATA], YOUNG))
     assert step.reason.endswith("filled on data-a-1, left over by a restore and never served")

@@ -1,4 +1,4 @@
-"""When an authority is rotated, what each phase waits for, and what is told meanwhile."""
+"""Tests for the triggers, phases and status of CA rotation."""
 
 from dataclasses import replace
 from datetime import datetime, timedelta
@@ -69,7 +69,7 @@ def asked(side: Side, value: str = "now") -> Observation:
 
 
 def with_authority(observed: Observation, of: HeldAuthority) -> Observation:
-    """The authority's Secret in a phase; its rotation is the one that is asked for."""
+    """Store this CA in its Secret, annotated with the current rotation request."""
     rotation = {f"externaletcd.io/rotate-{of.side}": "now"}
     return with_object(
         observed,
@@ -79,10 +79,10 @@ def with_authority(observed: Observation, of: HeldAuthority) -> Observation:
 
 
 def in_phase(side: Side, phase: Phase) -> HeldAuthority:
-    made = HeldAuthority(side=side, signer=authority(side)).beside(NEW)
+    ca = HeldAuthority(side=side, signer=authority(side)).beside(NEW)
     for _ in range([Phase.TRUST, Phase.REISSUE, Phase.DROP].index(phase)):
-        made = made.advanced()
-    return made
+        ca = ca.advanced()
+    return ca
 
 
 @lru_cache
@@ -98,22 +98,27 @@ def shaking(observed: Observation, side: Side, of: str, *, accepted: bool = True
 
 
 def following(observed: Observation, of: HeldAuthority, *, restarted: bool = True) -> Observation:
-    """The authority in its phase, with all that follows from it: certificates, template and, if so, restarts."""
+    """Update the Secrets, the template and, if `restarted`, the pods to match the CA's phase."""
     signer = "new" if of.signer == NEW else of.side
     mounted = with_authorities(PLAN)
     digest = trust_digest(of.trusted)
-    plan = replace(mounted, peer_authority=digest) if of.side == "peer" else replace(mounted, client_authority=digest)
+    desired = (
+        replace(mounted, peer_authority=digest) if of.side == "peer" else replace(mounted, client_authority=digest)
+    )
     for request in [peer_leaf(PLAN)] if of.side == "peer" else [server_leaf(PLAN), client_leaf(PLAN)]:
         data = secret_data(leaf_secret(PLAN, request))
         if signer == "new":
             data |= {"tls.crt": _leaf(request).cert_pem, "tls.key": _leaf(request).key_pem}
         issued_at = NOW if request == client_leaf(PLAN) else NOW - timedelta(days=1)
-        made = secret(PLAN, request.secret, {**data, "ca.crt": of.trusted}, issued_at=issued_at.isoformat())
-        observed = with_object(observed, "secrets", live(made))
-    observed = with_object(observed, "stateful_sets", live(with_hash(stateful_set(plan))))
+        manifest = secret(PLAN, request.secret, {**data, "ca.crt": of.trusted}, issued_at=issued_at.isoformat())
+        observed = with_object(observed, "secrets", live(manifest))
+    observed = with_object(observed, "stateful_sets", live(with_hash(stateful_set(desired))))
     for pod in observed.objects.pods if restarted else ():
         observed = edited(
-            observed, "pods", pod, lambda made: made["metadata"]["annotations"].update(plan.authority_annotations)
+            observed,
+            "pods",
+            pod,
+            lambda manifest: manifest["metadata"]["annotations"].update(desired.authority_annotations),
         )
     return with_authority(observed, of)
 
@@ -135,17 +140,17 @@ def _leaf(request: LeafRequest) -> Leaf:
 # --- the Secret -------------------------------------------------------------------------------------------------------
 
 
-def test_each_phase_is_read_from_the_secret_that_it_wrote() -> None:
+def test_each_phase_round_trips_through_secret() -> None:
     for phase in (Phase.TRUST, Phase.REISSUE, Phase.DROP):
-        made = in_phase("peer", phase)
-        assert made.phase is phase
-        assert held("peer", made.data) == made
+        ca = in_phase("peer", phase)
+        assert ca.phase is phase
+        assert held("peer", ca.data) == ca
     rest = in_phase("peer", Phase.DROP).advanced()
     assert (rest.phase, rest.signer) == (Phase.REST, NEW)
     assert set(rest.data) == {"tls.crt", "tls.key"}
 
 
-def test_whom_to_trust_changes_twice_and_is_the_same_text_while_certificates_change() -> None:
+def test_trust_bundle_is_unchanged_during_reissue() -> None:
     old, new = authority("peer").cert_pem, NEW.cert_pem
     trusted = [in_phase("peer", phase).trusted for phase in (Phase.TRUST, Phase.REISSUE, Phase.DROP)]
     assert trusted == [old + new, old + new, new]
@@ -153,14 +158,14 @@ def test_whom_to_trust_changes_twice_and_is_the_same_text_while_certificates_cha
     assert trust_digest(b"") == ""
 
 
-def test_a_garbled_next_one_counts_as_none() -> None:
+def test_corrupt_next_ca_is_ignored() -> None:
     data = in_phase("peer", Phase.TRUST).data | {"next.key": b"x"}
-    found = held("peer", data)
-    assert found is not None
-    assert found.phase is Phase.REST
+    ca = held("peer", data)
+    assert ca is not None
+    assert ca.phase is Phase.REST
 
 
-def test_what_can_follow_by_a_step_of_a_rotation() -> None:
+def test_only_next_phase_is_a_successor() -> None:
     rest = {"tls.crt": authority("peer").cert_pem, "tls.key": authority("peer").key_pem}
     trust, reissue = in_phase("peer", Phase.TRUST).data, in_phase("peer", Phase.REISSUE).data
     assert is_successor(rest, trust)
@@ -169,7 +174,7 @@ def test_what_can_follow_by_a_step_of_a_rotation() -> None:
     assert not is_successor(rest, {})
 
 
-# --- beginning --------------------------------------------------------------------------------------------------------
+# --- triggers ---------------------------------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize("side", ORDER)
@@ -183,7 +188,7 @@ def test_a_request_begins_a_rotation_once(side: Side) -> None:
 
 
 @pytest.mark.parametrize("side", ORDER)
-def test_an_authority_is_due_a_year_before_its_end(side: Side) -> None:
+def test_rotation_is_due_a_year_before_ca_expires(side: Side) -> None:
     assert due(judged(observation()), side) == ""
     assert due(judged(replace(observation(), at=LATER - timedelta(days=10))), side) == ""
     assert "expires at" in due(judged(replace(observation(), at=LATER)), side)
@@ -200,17 +205,17 @@ def test_an_authority_is_due_a_year_before_its_end(side: Side) -> None:
         (lambda seen: with_spec(seen, paused=True), ""),
     ],
 )
-def test_it_begins_only_when_nothing_else_is_under_way(disturbed: Any, told: str) -> None:
+def test_rotation_starts_only_in_steady_state(disturbed: Any, told: str) -> None:
     seen = disturbed(asked("client"))
     assert not any(isinstance(step, IssueAuthority) for step in planned(seen).steps)
     assert told in progressing(judged(seen), Outcome(plan=planned(seen))).message
 
 
-# --- phase by phase ---------------------------------------------------------------------------------------------------
+# --- phases -----------------------------------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize("side", ORDER)
-def test_first_the_secrets_tell_of_both_around_the_same_certificate(side: Side) -> None:
+def test_trust_phase_adds_new_ca_and_keeps_certificate(side: Side) -> None:
     (step,) = planned(with_authority(observation(), in_phase(side, Phase.TRUST))).steps
     assert isinstance(step, Apply)
     name = "a-peer" if side == "peer" else "a-server"
@@ -221,25 +226,25 @@ def test_first_the_secrets_tell_of_both_around_the_same_certificate(side: Side) 
 
 
 @pytest.mark.parametrize("side", ORDER)
-def test_then_members_restart_in_order(side: Side) -> None:
+def test_trust_phase_triggers_rolling_restart(side: Side) -> None:
     observed = following(observation(), in_phase(side, Phase.TRUST), restarted=False)
     (step,) = planned(observed).steps
     assert isinstance(step, Delete)
     assert step.name == "a-1"
     message = progressing(judged(observed), Outcome(plan=planned(observed))).message
     assert f"Rotating the {side} authority: 0 of 3 restarted to trust the new one" in message
-    told = summary(judged(observed), Outcome(plan=planned(observed)))
-    assert told.startswith(f"Available; rotating the {side} authority: 0 of 3 restarted to trust the new")
+    result = summary(judged(observed), Outcome(plan=planned(observed)))
+    assert result.startswith(f"Available; rotating the {side} authority: 0 of 3 restarted to trust the new")
 
 
 @lru_cache
 def all_trust(side: Side) -> Observation:
-    """The first restart is over, and clients had their time."""
+    """Build the trust phase after the rolling restart and the client grace period."""
     return replace(following(observation(), in_phase(side, Phase.TRUST)), at=NOW + timedelta(minutes=6))
 
 
 @pytest.mark.parametrize("side", ORDER)
-def test_the_new_one_signs_when_every_member_has_shown_that_it_trusts_it(side: Side) -> None:
+def test_reissue_starts_after_all_members_accept_new_ca(side: Side) -> None:
     observed = all_trust(side)
     for unproved in (observed, shaking(observed, side, side, members=2)):
         assert not planned(unproved).steps
@@ -250,37 +255,37 @@ def test_the_new_one_signs_when_every_member_has_shown_that_it_trusts_it(side: S
 
 
 def with_client(observed: Observation, of: HeldAuthority, *, issued_at: datetime, trusted: bytes = b"") -> Observation:
-    """One of `spec.clients`, with a Secret in the same phase but for what it is to trust, if that is given."""
+    """Add a `spec.clients` entry with its Secret. `trusted` overrides the CA bundle of the current phase."""
     request = named_client_leaf(PLAN, "web")
     endpoints = {"endpoints": client_endpoints(PLAN).encode(), "ca.crt": trusted or of.trusted}
-    made = secret(
+    manifest = secret(
         PLAN, request.secret, {**secret_data(leaf_secret(PLAN, request)), **endpoints}, issued_at=issued_at.isoformat()
     )
-    return with_object(with_spec(observed, clients=[{"name": "web"}]), "secrets", live(made))
+    return with_object(with_spec(observed, clients=[{"name": "web"}]), "secrets", live(manifest))
 
 
-def test_clients_of_the_spec_are_told_and_given_time_as_well() -> None:
+def test_named_clients_get_new_bundle_and_grace_period() -> None:
     of, observed = in_phase("client", Phase.TRUST), shaking(all_trust("client"), "client", "client")
-    untold = with_client(observed, of, issued_at=NOW, trusted=authority("client").cert_pem)
-    assert (planned(untold).rule, the_step(untold).manifest["metadata"]["name"]) == (
+    outdated = with_client(observed, of, issued_at=NOW, trusted=authority("client").cert_pem)
+    assert (planned(outdated).rule, the_step(outdated).manifest["metadata"]["name"]) == (
         "keep_client_secrets",
         "a-client-web",
     )
-    assert secret_data(the_step(untold).manifest)["ca.crt"] == of.trusted
+    assert secret_data(the_step(outdated).manifest)["ca.crt"] == of.trusted
     late = with_client(observed, of, issued_at=observed.at - timedelta(minutes=1))
     assert not planned(late).steps
     assert "clients have until" in planned(late).waiting
     assert planned(with_client(observed, of, issued_at=NOW)).rule == "rotate_authorities"
 
 
-def test_clients_are_given_time_and_members_are_not() -> None:
+def test_grace_period_applies_only_to_client_ca() -> None:
     early = shaking(replace(all_trust("client"), at=NOW + timedelta(minutes=4)), "client", "client")
     assert not planned(early).steps
     assert "clients have until 12:05:00 UTC" in planned(early).waiting
     assert planned(shaking(replace(all_trust("peer"), at=NOW), "peer", "peer")).steps
 
 
-def test_api_servers_that_do_not_trust_the_new_one_yet_are_waited_for() -> None:
+def test_client_ca_rotation_waits_for_bound_api_servers() -> None:
     observed = shaking(replace(all_trust("client"), at=NOW + timedelta(minutes=6)), "client", "client")
     assert planned(observed).steps
     held_up = planned(replace(observed, api_servers_behind=("tenant/hosted",)))
@@ -290,7 +295,7 @@ def test_api_servers_that_do_not_trust_the_new_one_yet_are_waited_for() -> None:
     assert planned(replace(peers, api_servers_behind=("tenant/hosted",))).steps
 
 
-def test_a_member_that_read_older_files_restarts_once_more() -> None:
+def test_member_that_rejects_new_ca_restarts_again() -> None:
     observed = shaking(all_trust("peer"), "peer", "peer")
     observed = replace(
         observed, handshakes={**observed.handshakes, ("peer", "a-2"): Handshake(certificate=b"", accepted=False)}
@@ -301,7 +306,7 @@ def test_a_member_that_read_older_files_restarts_once_more() -> None:
 
 
 @pytest.mark.parametrize("side", ORDER)
-def test_the_old_one_is_dropped_when_no_member_shows_a_certificate_of_it(side: Side) -> None:
+def test_old_ca_is_dropped_after_all_members_serve_new_certificates(side: Side) -> None:
     observed = following(all_trust(side), in_phase(side, Phase.REISSUE))
     assert not planned(shaking(observed, side, side)).steps
     stale = Handshake(certificate=shown_by(side), accepted=True)
@@ -314,44 +319,44 @@ def test_the_old_one_is_dropped_when_no_member_shows_a_certificate_of_it(side: S
     assert secret_data(step.manifest) == in_phase(side, Phase.DROP).data
 
 
-def test_certificates_of_the_new_one_are_issued_at_once() -> None:
+def test_reissue_phase_issues_certificates_immediately() -> None:
     (step,) = planned(with_authority(all_trust("peer"), in_phase("peer", Phase.REISSUE))).steps
     assert isinstance(step, IssueLeaf)
     assert step.authority == NEW
     assert "new peer authority" in step.reason
 
 
-def test_pods_that_are_older_than_a_certificate_are_made_to_take_it_and_once_more_for_a_slow_kubelet() -> None:
+def test_pods_older_than_certificate_are_refreshed_twice() -> None:
     observed = edited(
         observation(),
         "secrets",
         "a-server",
-        lambda made: made["metadata"]["annotations"].update({n.ISSUED_AT: NOW.isoformat()}),
+        lambda manifest: manifest["metadata"]["annotations"].update({n.ISSUED_AT: NOW.isoformat()}),
     )
     observed = with_pod(observed, "a-2", created=(NOW + timedelta(seconds=1)).isoformat())
     for later in (0, 11):
         observed = replace(observed, at=NOW + timedelta(seconds=later))
         touched = planned(observed)
         assert touched.rule == "refresh_certificates"
-        told = [each for each in touched.steps if isinstance(each, Annotate)]
-        assert [each.name for each in told] == ["a-0", "a-1"]
-        observed = noted(noted(observed, told[0]), told[1])
+        result = [item for item in touched.steps if isinstance(item, Annotate)]
+        assert [item.name for item in result] == ["a-0", "a-1"]
+        observed = noted(noted(observed, result[0]), result[1])
         assert planned(observed).rule == "at_rest"
 
 
 def noted(observed: Observation, step: Annotate) -> Observation:
-    """The pod has the annotations of that step."""
+    """Apply the step's annotations to its pod."""
     return edited(
         observed, "pods", step.name, lambda pod: pod["metadata"]["annotations"].update(dict(step.annotations))
     )
 
 
-# --- what is told -----------------------------------------------------------------------------------------------------
+# --- status -----------------------------------------------------------------------------------------------------------
 
 
-def test_an_end_that_comes_near_is_told_loudly_with_what_stops_the_rotation() -> None:
+def test_expiring_ca_is_reported_with_rotation_blocker() -> None:
     soon = replace(observation(), at=LATER + timedelta(days=200))
     assert degraded(judged(with_answer(soon, "a-1", silent())), Outcome(plan=Plan())).reason == "CertificateExpires"
-    told = degraded(judged(with_answer(soon, "a-1", silent())), Outcome(plan=Plan())).message
-    assert "the peer authority expires at" in told
-    assert "a-1" in told
+    message = degraded(judged(with_answer(soon, "a-1", silent())), Outcome(plan=Plan())).message
+    assert "the peer authority expires at" in message
+    assert "a-1" in message

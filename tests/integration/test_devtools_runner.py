@@ -25,13 +25,13 @@ def test_case(case): ...
 JUNIT = '<testsuites><testsuite tests="9" failures="2" errors="1" skipped="3"/></testsuites>'
 
 
-def test_counts_are_those_of_the_junit_report_and_broken_setups_have_failed(tmp_path: Path) -> None:
+def test_junit_errors_count_as_failures(tmp_path: Path) -> None:
     report = tmp_path / "junit.xml"
     report.write_text(JUNIT)
     assert runner.read_junit(report) == Tally(passed=3, failed=3, skipped=3)
 
 
-def test_a_run_without_a_report_has_failed(tmp_path: Path) -> None:
+def test_missing_junit_report_counts_as_failure(tmp_path: Path) -> None:
     assert runner.read_junit(tmp_path / "none.xml") == Tally(failed=1)
 
 
@@ -40,7 +40,7 @@ def test_arguments_after_the_dashes_go_to_pytest() -> None:
     assert (options.layers, options.arguments) == (["unit"], ["-k", "quorum", "--", "x"])
 
 
-def test_a_failing_check_counts_as_one_and_the_others_still_run() -> None:
+def test_failed_check_does_not_stop_other_checks() -> None:
     good, bad = [sys.executable, "-c", ""], [sys.executable, "-c", "exit(3)"]
     assert runner.run_checks(bad, good, good) == Tally(passed=2, failed=1)
 
