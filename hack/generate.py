@@ -28,11 +28,11 @@ class _Dumper(yaml.SafeDumper):
         super().increase_indent(flow, False)
 
 
-def _text(dumper: yaml.SafeDumper, value: str) -> yaml.Node:
+def _represent_string(dumper: yaml.SafeDumper, value: str) -> yaml.Node:
     return dumper.represent_scalar("tag:yaml.org,2002:str", value, style="|" if "\n" in value else None)
 
 
-_Dumper.add_representer(str, _text)
+_Dumper.add_representer(str, _represent_string)
 
 
 def manifest_text(manifest: dict[str, Any]) -> str:
@@ -45,7 +45,7 @@ def outputs() -> dict[Path, str]:
     return {Path("crds") / f"{kind.info.plural}.yaml": manifest_text(crd(kind)) for kind in KINDS}
 
 
-def differing(root: Path) -> list[Path]:
+def find_outdated_files(root: Path) -> list[Path]:
     """Return the generated files that are missing or differ, and any other files in crds/."""
     expected = outputs()
     stale = [path for path, text in expected.items() if not (root / path).exists() or (root / path).read_text() != text]
@@ -57,7 +57,7 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--check", action="store_true", help="write nothing, exit 1 when a file differs")
     check = parser.parse_args().check
-    for path in differing(ROOT):
+    for path in find_outdated_files(ROOT):
         print(f"{path}: {'differs from the models; run hack/generate' if check else 'written'}")
         if check:
             continue
@@ -65,7 +65,7 @@ def main() -> int:
             (ROOT / path).unlink()
         else:
             (ROOT / path).write_text(text)
-    return 1 if check and differing(ROOT) else 0
+    return 1 if check and find_outdated_files(ROOT) else 0
 
 
 if __name__ == "__main__":

@@ -21,41 +21,41 @@ class Endpoints:
     name: str
     application: str = "etcd"
     _addresses: dict[str, str] = field(default_factory=dict)
-    _who: TLSIdentity | None = None
+    _tls: TLSIdentity | None = None
     _stop: threading.Event = field(default_factory=threading.Event)
 
-    def follow(self) -> None:
+    def start(self) -> None:
         """Start watching the pods and the client Secret. Raises AssertionError if the Secret does not exist."""
-        self._who = self._identity()
-        threading.Thread(target=self._follow_pods, daemon=True, name="endpoints").start()
-        threading.Thread(target=self._follow_secret, daemon=True, name="endpoints' Secret").start()
+        self._tls = self._read_identity()
+        threading.Thread(target=self._watch_pods, daemon=True, name="endpoints").start()
+        threading.Thread(target=self._watch_secret, daemon=True, name="endpoints' Secret").start()
 
     def read(self) -> dict[str, Endpoint]:
         """Read the endpoints once. Raises AssertionError if the client Secret does not exist."""
-        self._who = self._identity()
-        self._note(
+        self._tls = self._read_identity()
+        self._update_addresses(
             {pod["metadata"]["name"]: pod for pod in self.cluster.list("pods", self.namespace, labels=self._labels)}
         )
-        return self.now
+        return self.current
 
     def stop(self) -> None:
         """Stop watching. The last known endpoints remain available."""
         self._stop.set()
 
     @property
-    def now(self) -> dict[str, Endpoint]:
+    def current(self) -> dict[str, Endpoint]:
         """The last known endpoints, with the TLS identity from the client Secret."""
-        host, identity = f"{self.name}.{self.namespace}.svc", self._who
+        host, identity = f"{self.name}.{self.namespace}.svc", self._tls
         return {
             name: Endpoint(address=f"{address}:2379", server_name=host, tls=identity)
             for name, address in self._addresses.items()
         }
 
-    def _follow_pods(self) -> None:
-        cluster = self.cluster.apart()
+    def _watch_pods(self) -> None:
+        cluster = self.cluster.clone()
         while not self._stop.is_set():
             for pods in cluster.snapshots("pods", self.namespace, labels=self._labels, timeout=3600):
-                self._note(pods)
+                self._update_addresses(pods)
                 if self._stop.is_set():
                     return
 
@@ -63,22 +63,22 @@ class Endpoints:
     def _labels(self) -> str:
         return f"app.kubernetes.io/name={self.application},{CLUSTER_LABEL}={self.name}"
 
-    def _note(self, pods: kube.Snapshot) -> None:
+    def _update_addresses(self, pods: kube.Snapshot) -> None:
         addresses = {name: pod["status"].get("podIP") for name, pod in pods.items()}
         self._addresses = {name: address for name, address in addresses.items() if address}
 
-    def _follow_secret(self) -> None:
+    def _watch_secret(self) -> None:
         """Reload the TLS identity whenever the client Secret changes."""
-        cluster = self.cluster.apart()
+        cluster = self.cluster.clone()
         fields = f"metadata.name={self.name}-client"
         while not self._stop.is_set():
             for secrets in cluster.snapshots("secrets", self.namespace, fields=fields, timeout=3600):
                 if secrets:
-                    self._who = self._identity()
+                    self._tls = self._read_identity()
                 if self._stop.is_set():
                     return
 
-    def _identity(self) -> TLSIdentity:
+    def _read_identity(self) -> TLSIdentity:
         secret = self.cluster.get("secrets", self.namespace, f"{self.name}-client")
         assert secret is not None, "clients have no Secret yet"
         data = {key: base64.b64decode(value) for key, value in secret["data"].items()}

@@ -24,9 +24,9 @@ LOCAL_ADDRESSES = "198.18.0.0/15"
 #: One node for each of three members.
 NODES = 3
 #: Expected setup errors. Their messages are written for the user.
-FAILURES = (ClusterError, artifacts.BuildError, kube.KubectlError, kube.Timeout)
+SETUP_ERRORS = (ClusterError, artifacts.BuildError, kube.KubectlError, kube.Timeout)
 #: Time limit from `kubectl apply` until all operator replicas are ready.
-INSTALL_TIMEOUT = 120.0
+INSTALL_TIMEOUT_SECONDS = 120.0
 
 
 def local_cluster(name: str, nodes: int | None, progress: Progress, *, kubernetes: str | None = None) -> LocalCluster:
@@ -53,7 +53,7 @@ def exists(name: str) -> bool:
     return True
 
 
-def begin_images(progress: Progress) -> None:
+def start_image_builds(progress: Progress) -> None:
     """Build the images for `load_images` in a background thread, so that the cluster can start in parallel."""
 
     def build() -> None:
@@ -72,35 +72,39 @@ def load_images(local: LocalCluster, progress: Progress) -> str:
     return image
 
 
-def install(cluster: kube.Cluster, image: str, *, flavour: str = "install.yaml", namespace: str = OPERATOR) -> None:
+def install(
+    cluster: kube.Cluster, image: str, *, manifest_name: str = "install.yaml", namespace: str = OPERATOR
+) -> None:
     """Apply an install manifest with the given image and namespace, and wait until every replica is ready."""
-    documents = list(manifests.documents((DEPLOY / flavour).read_text()))
+    documents = list(manifests.documents((DEPLOY / manifest_name).read_text()))
     text = yaml.safe_dump_all(manifests.with_operator_image(documents, image))
     cluster.apply(text.replace(f"namespace: {OPERATOR}\n", f"namespace: {namespace}\n"))
     wait_for_operator(cluster, namespace=namespace)
-    wait_until_listed(cluster)
+    wait_for_discovery(cluster)
 
 
-def wait_until_listed(cluster: kube.Cluster) -> None:
+def wait_for_discovery(cluster: kube.Cluster) -> None:
     """Poll until API discovery lists the operator's API group. Raises kube.Timeout.
 
     kubectl depends on discovery, which cannot be watched and was observed to lag by seconds on a slow machine.
     """
-    deadline = time.monotonic() + INSTALL_TIMEOUT
+    deadline = time.monotonic() + INSTALL_TIMEOUT_SECONDS
     while f'"{GROUP}"' not in cluster.request("GET", "/apis").text:
         if time.monotonic() > deadline:
             raise kube.Timeout(f"the API server does not list {GROUP}")
         time.sleep(0.2)
 
 
-def wait_for_operator(cluster: kube.Cluster, *, namespace: str = OPERATOR, timeout: float = INSTALL_TIMEOUT) -> None:
+def wait_for_operator(
+    cluster: kube.Cluster, *, namespace: str = OPERATOR, timeout: float = INSTALL_TIMEOUT_SECONDS
+) -> None:
     """Wait until every operator replica is updated and ready, and no old replica remains."""
     cluster.wait_for_one(
-        rolled_out, "deployments", namespace, OPERATOR, timeout=timeout, what="the operator rolled out"
+        is_rollout_complete, "deployments", namespace, OPERATOR, timeout=timeout, what="the operator rolled out"
     )
 
 
-def rolled_out(deployment: kube.Manifest) -> bool:
+def is_rollout_complete(deployment: kube.Manifest) -> bool:
     """Whether the Deployment has reached the state that `kubectl rollout status` waits for."""
     status, desired = deployment.get("status", {}), deployment["spec"]["replicas"]
     is_current = status.get("observedGeneration", 0) >= deployment["metadata"]["generation"]
@@ -148,6 +152,6 @@ def etcdctl_pod(etcd: str) -> str:
     return text.replace("sample-client", f"{etcd}-client").replace("name: etcdctl\nspec", f"name: {etcd}-etcdctl\nspec")
 
 
-def relative(path: Path) -> str:
+def relative_path(path: Path) -> str:
     """Return the path relative to the repository root, or unchanged if it is outside the repository."""
     return str(path.relative_to(ROOT)) if path.is_relative_to(ROOT) else str(path)

@@ -55,14 +55,14 @@ def collect() -> dict[str, object]:
         for file in source.glob("features/*_features.go"):
             gates += file.read_text()
         versions[version.rpartition(".")[0]] = {
-            "keys": keys((source / "embed/config.go").read_text()),
+            "keys": parse_config_keys((source / "embed/config.go").read_text()),
             "gates": sorted({name for _, name in GATE.findall(gates)}),
         }
         gate_of_key |= dict(GATE_OF_FLAG.findall(gates))
     return {"versions": versions, "gate_of_key": gate_of_key}
 
 
-def keys(config: str) -> dict[str, str]:
+def parse_config_keys(config: str) -> dict[str, str]:
     """Return the top-level keys and their value types from the text of embed/config.go."""
     key_types = {}
     for struct in ("Config", "configJSON"):

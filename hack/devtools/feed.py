@@ -9,12 +9,12 @@ from pathlib import Path
 from devtools.kube import Cluster, Snapshot
 
 #: The latest snapshot of each watched resource, by plural name. A resource is absent until it is first listed.
-Picture = dict[str, Snapshot]
+ResourceSnapshots = dict[str, Snapshot]
 
 
-def follow(
+def watch_resources(
     kubeconfig: Path, plurals: Sequence[str], namespace: str, *, labels: str = "", timeout: float
-) -> Iterator[Picture]:
+) -> Iterator[ResourceSnapshots]:
     """Yield the snapshots of all resources whenever one changes, for `timeout` seconds.
 
     Each watch has its own thread and connection. The `labels` selector applies to all resources.
@@ -31,7 +31,7 @@ def follow(
 
     for plural in plurals:
         threading.Thread(target=watch, args=(plural,), daemon=True, name=f"watch {plural}").start()
-    snapshots: Picture = {}
+    snapshots: ResourceSnapshots = {}
     try:
         while (remaining := deadline - time.monotonic()) > 0:
             try:

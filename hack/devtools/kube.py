@@ -22,9 +22,9 @@ Manifest = dict[str, Any]
 #: The last observed objects of a collection, by name. Across namespaces, the key is "namespace/name".
 Snapshot = dict[str, Manifest]
 
-REQUEST_TIMEOUT = 10.0
+REQUEST_TIMEOUT_SECONDS = 10.0
 #: A watch that receives no data for this long is restarted.
-WATCH_SILENCE = 30.0
+WATCH_IDLE_TIMEOUT_SECONDS = 30.0
 
 #: API path prefixes by plural name. All other resources are in the core group.
 PREFIXES = {
@@ -68,14 +68,14 @@ class Cluster:
     `timeout_factor` returns the current multiplier for all timeouts (see `devtools.timeouts`).
     """
 
-    def __init__(self, kubeconfig: Path, *, patience: Callable[[], float] = lambda: 1.0) -> None:
+    def __init__(self, kubeconfig: Path, *, timeout_factor: Callable[[], float] = lambda: 1.0) -> None:
         self.kubeconfig = kubeconfig.resolve()
-        self.patience = patience
-        self.http = pykube.HTTPClient(pykube.KubeConfig.from_file(str(kubeconfig)), timeout=REQUEST_TIMEOUT)
+        self.timeout_factor = timeout_factor
+        self.http = pykube.HTTPClient(pykube.KubeConfig.from_file(str(kubeconfig)), timeout=REQUEST_TIMEOUT_SECONDS)
 
-    def apart(self) -> "Cluster":
+    def clone(self) -> "Cluster":
         """Return a client with its own connections, for use in another thread."""
-        return Cluster(self.kubeconfig, patience=self.patience)
+        return Cluster(self.kubeconfig, timeout_factor=self.timeout_factor)
 
     # --- kubectl
 
@@ -95,7 +95,7 @@ class Cluster:
             input=stdin,
             capture_output=True,
             text=True,
-            timeout=timeout * self.patience(),
+            timeout=timeout * self.timeout_factor(),
             check=False,
             cwd=ROOT,
         )
@@ -111,7 +111,7 @@ class Cluster:
 
     def request(self, method: str, path: str, **options: Any) -> requests.Response:
         """Send a request to the API server. The caller checks the response status."""
-        options.setdefault("timeout", REQUEST_TIMEOUT * self.patience())
+        options.setdefault("timeout", REQUEST_TIMEOUT_SECONDS * self.timeout_factor())
         response: requests.Response = self.http.session.request(method, self.http.url + path, **options)
         return response
 
@@ -150,7 +150,7 @@ class Cluster:
         started_at = time.monotonic()
         path = path_of(plural, namespace)
         query = {key: value for key, value in (("labelSelector", labels), ("fieldSelector", fields)) if value}
-        while (remaining := started_at + timeout * self.patience() - time.monotonic()) > 0:
+        while (remaining := started_at + timeout * self.timeout_factor() - time.monotonic()) > 0:
             deadline = time.monotonic() + remaining
             try:
                 response = self.request("GET", f"{path}?{urlencode(query)}")
@@ -163,15 +163,15 @@ class Cluster:
                     "resourceVersion": listing["metadata"]["resourceVersion"],
                     "timeoutSeconds": str(max(1, int(remaining) + 1)),
                 }
-                yield from self._follow(f"{path}?{urlencode(watch_query)}", namespace, snapshot, deadline)
+                yield from self._watch(f"{path}?{urlencode(watch_query)}", namespace, snapshot, deadline)
             except requests.RequestException:
                 # The API server may be restarting. Retry until it is back.
                 time.sleep(min(0.2, max(0.0, deadline - time.monotonic())))
 
-    def _follow(self, url: str, namespace: str | None, snapshot: Snapshot, deadline: float) -> Iterator[Snapshot]:
+    def _watch(self, url: str, namespace: str | None, snapshot: Snapshot, deadline: float) -> Iterator[Snapshot]:
         """Apply watch events to `snapshot` until the watch ends, the deadline passes, or a relist is required."""
-        idle_timeout = max(0.1, min(WATCH_SILENCE, deadline - time.monotonic()))
-        with self.request("GET", url, stream=True, timeout=(REQUEST_TIMEOUT, idle_timeout)) as response:
+        idle_timeout = max(0.1, min(WATCH_IDLE_TIMEOUT_SECONDS, deadline - time.monotonic()))
+        with self.request("GET", url, stream=True, timeout=(REQUEST_TIMEOUT_SECONDS, idle_timeout)) as response:
             for line in response.iter_lines():
                 event = json.loads(line)
                 if event["type"] == "ERROR":
@@ -201,7 +201,7 @@ class Cluster:
         for last in self.snapshots(plural, namespace, labels=labels, fields=fields, timeout=timeout):
             if condition(last):
                 return last
-        limit = f"{timeout:g} s, stretched {self.patience():.1f} times"
+        limit = f"{timeout:g} s, stretched {self.timeout_factor():.1f} times"
         raise Timeout(f"after {limit}: not {what or condition.__name__}; last seen: {describe(last)}")
 
     def wait_for_one(

@@ -173,7 +173,7 @@ def run_e2e(options: Options) -> Tally:
     workers = [None] if options.arguments else [f"gw{index}" for index in range(E2E_WORKERS)]
     clusters = [e2e_cluster(worker) for worker in workers]
     try:
-        environment.begin_images(Progress())
+        environment.start_image_builds(Progress())
         # The fixtures could start the clusters, but pytest would hide the progress of downloads and builds.
         for name in clusters:
             if run(["hack/cluster", "up", "--name", name, "--nodes", str(environment.NODES)]):

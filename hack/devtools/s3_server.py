@@ -10,13 +10,13 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
-from etcd_operator.core.pki import Authority, issue, new_authority
+from etcd_operator.core.pki import CAKeyPair, generate_ca, issue
 from localcluster.build.artifacts import ensure_s3_server
 from localcluster.progress import Progress
 
 #: The default bucket for tests.
 BUCKET = "etcd"
-ACCESS, SECRET = "backups", "nobody-guesses-this"
+S3_ACCESS_KEY, S3_SECRET_KEY = "backups", "nobody-guesses-this"
 
 
 @dataclass(slots=True)
@@ -26,7 +26,7 @@ class S3Server:
     folder: Path
     address: str = "127.0.0.1"
     port: int = 0
-    authority: Authority = field(default_factory=lambda: new_authority("s3 tests", datetime.now(UTC)))
+    ca: CAKeyPair = field(default_factory=lambda: generate_ca("s3 tests", datetime.now(UTC)))
     _process: subprocess.Popen[bytes] | None = None
 
     @property
@@ -40,7 +40,7 @@ class S3Server:
     @property
     def keys(self) -> dict[str, str]:
         """The credentials, as the data of a Secret."""
-        return {"AWS_ACCESS_KEY_ID": ACCESS, "AWS_SECRET_ACCESS_KEY": SECRET}
+        return {"AWS_ACCESS_KEY_ID": S3_ACCESS_KEY, "AWS_SECRET_ACCESS_KEY": S3_SECRET_KEY}
 
     def bucket(self, name: str) -> Path:
         """Create the bucket if necessary, and return its directory."""
@@ -58,14 +58,14 @@ class S3Server:
         command = [
             str(ensure_s3_server(Progress())),
             *("--port", f"{self.address}:{self.port}"),
-            *("--access", ACCESS, "--secret", SECRET),
+            *("--access", S3_ACCESS_KEY, "--secret", S3_SECRET_KEY),
             *("--cert", str(self.folder / "tls.crt"), "--key", str(self.folder / "tls.key")),
             *("--quiet", "posix", str(self.data)),
         ]
         with (self.folder / "log").open("ab") as log:
             self._process = subprocess.Popen(command, stdout=log, stderr=log)
         deadline = time.monotonic() + 20
-        while not self._listens():
+        while not self._is_listening():
             if self._process.poll() is not None or time.monotonic() > deadline:
                 raise AssertionError((self.folder / "log").read_text())
             time.sleep(0.05)
@@ -78,7 +78,7 @@ class S3Server:
             self._process = None
 
     @contextmanager
-    def hangs(self) -> Iterator[None]:
+    def suspend(self) -> Iterator[None]:
         """Suspend the server within the context. Connections succeed but get no response."""
         assert self._process is not None
         self._process.send_signal(signal.SIGSTOP)
@@ -87,7 +87,7 @@ class S3Server:
         finally:
             self._process.send_signal(signal.SIGCONT)
 
-    def _listens(self) -> bool:
+    def _is_listening(self) -> bool:
         try:
             with socket.create_connection((self.address, self.port), timeout=1):
                 return True
@@ -96,7 +96,7 @@ class S3Server:
 
     def _write_certificate(self) -> None:
         leaf = issue(
-            self.authority,
+            self.ca,
             common_name="s3",
             ip_addresses=[self.address],
             now=datetime.now(UTC),

@@ -12,13 +12,13 @@ from pathlib import Path
 from typing import NamedTuple, Self
 
 #: The load while a few etcd clusters start together. Only a higher load extends timeouts.
-USUAL_LOAD = 4.0
+NORMAL_LOAD_PER_CORE = 4.0
 #: The period over which steal time is measured.
-WINDOW = 60.0
+STEAL_WINDOW_SECONDS = 60.0
 #: At this factor or above, etcd has spontaneous leader elections and controllers lose their Leases. A factor just
 #: above 1 is not significant, because any steal time causes it.
-STARVED = 2.0
-MOST = 5.0
+OVERLOADED_TIMEOUT_FACTOR = 2.0
+MAX_TIMEOUT_FACTOR = 5.0
 
 
 class Ticks(NamedTuple):
@@ -40,25 +40,25 @@ class Ticks(NamedTuple):
             return cls.parse(file.readline())
 
 
-def stretch(load: float, cores: int, before: Ticks, after: Ticks) -> float:
+def calculate_timeout_factor(load: float, cores: int, before: Ticks, after: Ticks) -> float:
     """Return a factor between 1 and MAX_TIMEOUT_FACTOR. `load` is the one-minute load average."""
     busy, stolen = after.busy - before.busy, after.stolen - before.stolen
     slowdown = (busy + stolen) / busy if busy > 0 else 1.0
-    return min(MOST, max(1.0, load / (USUAL_LOAD * cores)) * max(1.0, slowdown))
+    return min(MAX_TIMEOUT_FACTOR, max(1.0, load / (NORMAL_LOAD_PER_CORE * cores)) * max(1.0, slowdown))
 
 
-class Patience:
+class TimeoutFactor:
     """A thread-safe callable that returns this machine's current timeout factor."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
-        self._seen = deque([(time.monotonic(), Ticks.now())])
+        self._samples = deque([(time.monotonic(), Ticks.now())])
 
     def __call__(self) -> float:
         now, ticks = time.monotonic(), Ticks.now()
         with self._lock:
-            self._seen.append((now, ticks))
-            while len(self._seen) > 2 and self._seen[1][0] < now - WINDOW:
-                self._seen.popleft()
-            before = self._seen[0][1]
-        return stretch(os.getloadavg()[0], os.cpu_count() or 1, before, ticks)
+            self._samples.append((now, ticks))
+            while len(self._samples) > 2 and self._samples[1][0] < now - STEAL_WINDOW_SECONDS:
+                self._samples.popleft()
+            before = self._samples[0][1]
+        return calculate_timeout_factor(os.getloadavg()[0], os.cpu_count() or 1, before, ticks)

@@ -16,11 +16,11 @@ from etcd_operator.clients.etcd.client import EtcdClient
 from etcd_operator.core.etcd.errors import EtcdError
 from etcd_operator.core.etcd.model import Endpoint
 
-DEADLINE = 1.0
+WRITE_TIMEOUT_SECONDS = 1.0
 #: A longer gap between acknowledged writes triggers a sample of the machine's load.
-NOTABLE = 1.0
+LONG_GAP_SECONDS = 1.0
 #: The number of keys that are read back concurrently.
-AT_ONCE = 100
+READ_BATCH_KEYS = 100
 
 
 @dataclass(kw_only=True, slots=True)
@@ -33,22 +33,22 @@ class Writers:
     cluster: kube.Cluster
     namespace: str
     name: str
-    pace: float = 0.02
+    interval_seconds: float = 0.02
     application: str = "etcd"
     #: The keys whose write was acknowledged.
     acknowledged: set[str] = field(default_factory=set)
     #: The number of failed writes, by error kind.
-    refused: dict[str, int] = field(default_factory=dict)
+    error_counts: dict[str, int] = field(default_factory=dict)
     #: The longest time in seconds without any acknowledged write. Callers can reset it to zero.
     longest_gap: float = 0.0
     #: The longest time in seconds between acknowledged writes, by pod.
     longest_gaps: dict[str, float] = field(default_factory=dict)
     #: The highest timeout factor that was sampled after a long gap.
-    patience: float = 1.0
-    _last: float = 0.0
-    _lasts: dict[str, float] = field(default_factory=dict)
+    timeout_factor: float = 1.0
+    _last_ack: float = 0.0
+    _last_ack_by_pod: dict[str, float] = field(default_factory=dict)
     _endpoints: Endpoints = field(init=False)
-    _first: threading.Event = field(default_factory=threading.Event)
+    _first_ack: threading.Event = field(default_factory=threading.Event)
     _stop: threading.Event = field(default_factory=threading.Event)
     _thread: threading.Thread = field(init=False)
 
@@ -56,10 +56,10 @@ class Writers:
         self._endpoints = Endpoints(
             cluster=self.cluster, namespace=self.namespace, name=self.name, application=self.application
         )
-        self._endpoints.follow()
+        self._endpoints.start()
         self._thread = threading.Thread(target=lambda: asyncio.run(self._write()), daemon=True, name="writers")
         self._thread.start()
-        assert self._first.wait(30), f"no write was acknowledged: {self.refused}"
+        assert self._first_ack.wait(30), f"no write was acknowledged: {self.error_counts}"
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -67,15 +67,15 @@ class Writers:
         self._thread.join(30)
         self._endpoints.stop()
 
-    def lost(self) -> set[str]:
+    def find_lost_keys(self) -> set[str]:
         """Read the acknowledged keys through one member, and return those that are missing."""
-        endpoint = next(iter(self._endpoints.now.values()))
+        endpoint = next(iter(self._endpoints.current.values()))
 
         async def find_missing() -> set[str]:
             async with EtcdClient(idle=60) as client:
                 keys, present = sorted(self.acknowledged), set[str]()
-                for start in range(0, len(keys), AT_ONCE):
-                    batch = keys[start : start + AT_ONCE]
+                for start in range(0, len(keys), READ_BATCH_KEYS):
+                    batch = keys[start : start + READ_BATCH_KEYS]
                     values = await asyncio.gather(*(client.get(endpoint, key.encode()) for key in batch))
                     present |= {key for key, value in zip(batch, values, strict=True) if value is not None}
                 return set(keys) - present
@@ -87,36 +87,36 @@ class Writers:
         async with EtcdClient(idle=60) as client, asyncio.TaskGroup() as puts:
             while not self._stop.is_set():
                 number += 1
-                for member, endpoint in self._endpoints.now.items():
+                for member, endpoint in self._endpoints.current.items():
                     puts.create_task(self._put(client, member, endpoint, number))
-                due = max(due + self.pace, time.monotonic() - self.pace)
+                due = max(due + self.interval_seconds, time.monotonic() - self.interval_seconds)
                 await asyncio.sleep(max(0.0, due - time.monotonic()))
-        self._note_gap(time.monotonic())
+        self._record_gap(time.monotonic())
 
     async def _put(self, client: EtcdClient, member: str, endpoint: Endpoint, number: int) -> None:
         key = f"writers/{number:06}/{member}"
         try:
-            await client.put(endpoint, key.encode(), b"x", timeout=DEADLINE)
+            await client.put(endpoint, key.encode(), b"x", timeout=WRITE_TIMEOUT_SECONDS)
         except EtcdError as error:
-            self.refused[error.kind] = self.refused.get(error.kind, 0) + 1
+            self.error_counts[error.kind] = self.error_counts.get(error.kind, 0) + 1
             return
         self.acknowledged.add(key)
         now = time.monotonic()
-        self._note_gap(now)
-        self._note_gap_of(member, now)
-        self._first.set()
+        self._record_gap(now)
+        self._record_member_gap(member, now)
+        self._first_ack.set()
 
-    def _note_gap(self, now: float) -> None:
-        if self._last:
-            self.longest_gap = max(self.longest_gap, self._looked_at(now - self._last))
-        self._last = now
+    def _record_gap(self, now: float) -> None:
+        if self._last_ack:
+            self.longest_gap = max(self.longest_gap, self._sample_load_after(now - self._last_ack))
+        self._last_ack = now
 
-    def _note_gap_of(self, member: str, now: float) -> None:
-        gap = self._looked_at(now - self._lasts.get(member, now))
+    def _record_member_gap(self, member: str, now: float) -> None:
+        gap = self._sample_load_after(now - self._last_ack_by_pod.get(member, now))
         self.longest_gaps[member] = max(self.longest_gaps.get(member, 0.0), gap)
-        self._lasts[member] = now
+        self._last_ack_by_pod[member] = now
 
-    def _looked_at(self, gap: float) -> float:
-        if gap > NOTABLE:
-            self.patience = max(self.patience, self.cluster.patience())
+    def _sample_load_after(self, gap: float) -> float:
+        if gap > LONG_GAP_SECONDS:
+            self.timeout_factor = max(self.timeout_factor, self.cluster.timeout_factor())
         return gap

@@ -16,7 +16,7 @@ from localcluster.state import ClusterState
 MANIFESTS = Path(__file__).parent / "manifests"
 
 #: How long add-on pods tolerate a failed node in a cluster with several control planes.
-GONE_FOR = 5
+NODE_FAILURE_TOLERATION_SECONDS = 5
 
 
 def addons(cluster: ClusterState) -> str:
@@ -31,25 +31,29 @@ def addons(cluster: ClusterState) -> str:
     text = "\n---\n".join((MANIFESTS / name).read_text() for name in ("coredns.yaml", "local-path.yaml"))
     for placeholder, value in values.items():
         text = text.replace(placeholder, value)
-    return text if cluster.control_planes == 1 else yaml.safe_dump_all(_for_several_control_planes(text))
+    return text if cluster.control_planes == 1 else yaml.safe_dump_all(_make_highly_available(text))
 
 
-def _for_several_control_planes(text: str) -> Iterator[dict[str, Any]]:
+def _make_highly_available(text: str) -> Iterator[dict[str, Any]]:
     """Adjust the manifests so that DNS and storage survive the loss of any one control plane."""
     for document in yaml.safe_load_all(text):
         if document["kind"] == "Deployment":
             pod = document["spec"]["template"]["spec"]
-            toleration = {"operator": "Exists", "effect": "NoExecute", "tolerationSeconds": GONE_FOR}
+            toleration = {
+                "operator": "Exists",
+                "effect": "NoExecute",
+                "tolerationSeconds": NODE_FAILURE_TOLERATION_SECONDS,
+            }
             pod["tolerations"] = [
                 {"operator": "Exists", "effect": "NoSchedule"},
                 *({"key": f"node.kubernetes.io/{state}", **toleration} for state in ("not-ready", "unreachable")),
             ]
             if document["metadata"]["name"] == "coredns":
                 document["spec"] |= {"replicas": 2, "strategy": {"rollingUpdate": {"maxUnavailable": 1}}}
-                pod["affinity"] = _never_together(document["spec"]["selector"])
+                pod["affinity"] = _node_anti_affinity(document["spec"]["selector"])
         yield document
 
 
-def _never_together(selector: dict[str, Any]) -> dict[str, Any]:
+def _node_anti_affinity(selector: dict[str, Any]) -> dict[str, Any]:
     term = {"labelSelector": selector, "topologyKey": "kubernetes.io/hostname"}
     return {"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [term]}}

@@ -39,13 +39,13 @@ def balancer_address(cluster: int) -> str:
     return str(NODES[cluster * 256 + 10])
 
 
-def node_pods(cluster: int, node: int) -> str:
+def node_pod_cidr(cluster: int, node: int) -> str:
     """Return the node's pod CIDR."""
     _check(cluster, node)
     return f"{PODS[(cluster * 16 + node) * 256]}/24"
 
 
-def cluster_pods(cluster: int) -> str:
+def cluster_pod_cidr(cluster: int) -> str:
     """Return the cluster's pod CIDR."""
     return f"{PODS[cluster * 16 * 256]}/20"
 
@@ -58,7 +58,7 @@ def hardware_address(address: str) -> str:
     return "02:65:" + ":".join(f"{byte:02x}" for byte in ipaddress.IPv4Address(address).packed)
 
 
-def clashing(networks: Iterable[str]) -> list[str]:
+def overlapping_networks(networks: Iterable[str]) -> list[str]:
     """Return the `networks` that overlap with the node or pod range."""
     reserved = (NODES, PODS)
     return [

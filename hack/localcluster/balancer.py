@@ -24,7 +24,7 @@ from localcluster.state import ClusterState
 #: The port of both the API servers and the load balancer.
 PORT = 6443
 #: How long HAProxy may take to start listening.
-START_TIMEOUT = 20.0
+START_TIMEOUT_SECONDS = 20.0
 
 # A health check has 500 ms to connect (one round trip and TLS), which detects an unresponsive server in about 2 s.
 # A busy server has 5 s to respond. /readyz needs no authentication. The check excludes etcd: all API servers share
@@ -102,14 +102,14 @@ class Balancer:
         return self.folder / "haproxy.log"
 
 
-def of(cluster: ClusterState) -> Balancer | None:
+def for_cluster(cluster: ClusterState) -> Balancer | None:
     """Return the cluster's load balancer, or None if it has a single control plane."""
     return Balancer(cluster=cluster) if cluster.control_planes > 1 else None
 
 
 def api_address(cluster: ClusterState) -> str:
     """Return the address of the load balancer, or of the only control plane."""
-    balancer = of(cluster)
+    balancer = for_cluster(cluster)
     return balancer.address if balancer else node_address(cluster.number, 1)
 
 
@@ -123,9 +123,9 @@ def config(balancer: Balancer) -> str:
     )
 
 
-def ailments(balancer: Balancer, links: set[str]) -> list[str]:
+def find_problems(balancer: Balancer, links: set[str]) -> list[str]:
     """Return one message per problem of the load balancer, given the switch links that are up."""
-    if processes.running(balancer.record, balancer.name) is None:
+    if processes.read_running_pid(balancer.record, balancer.name) is None:
         return [f"{balancer.name} does not run"]
     if balancer.link not in links or balancer.netns not in network.namespaces():
         return [f"{balancer.name} is cut off"]
@@ -137,19 +137,19 @@ def ensure(balancer: Balancer, files: Path) -> None:
 
     `files` is the root file system of HAProxy. Raises ClusterError if HAProxy does not start.
     """
-    if ailments(balancer, network.plugged_links()):
+    if find_problems(balancer, network.active_links()):
         stop(balancer)
         _start(balancer, files)
 
 
 def stop(balancer: Balancer) -> None:
     """Stop HAProxy and remove its link and network namespace, if they exist."""
-    pid = processes.running(balancer.record, balancer.name)
+    pid = processes.read_running_pid(balancer.record, balancer.name)
     if pid is not None:
         processes.kill(pid, balancer.name)
     processes.kill_rooted_in(balancer.root, balancer.name)  # An interrupted start leaves no process record.
     balancer.record.unlink(missing_ok=True)
-    network.unplug(netns=balancer.netns, link=balancer.link, pods=None)
+    network.disconnect(netns=balancer.netns, link=balancer.link, pods=None)
 
 
 def _servers(nodes: Iterable[Node]) -> list[str]:
@@ -162,7 +162,7 @@ def _start(balancer: Balancer, files: Path) -> None:
     balancer.folder.mkdir(parents=True, exist_ok=True)
     run(["cp", "--archive", "--link", files, balancer.root])  # Each balancer needs a root for its own configuration.
     (balancer.root / "haproxy.cfg").write_text(config(balancer))
-    network.plug_in(netns=balancer.netns, link=balancer.link, address=balancer.address, pods=None)
+    network.connect(netns=balancer.netns, link=balancer.link, address=balancer.address, pods=None)
     prefix = ["nsenter", f"--net={network.NETNS_FOLDER / balancer.netns}", "chroot", str(balancer.root)]
     with balancer.log.open("ab") as sink:
         process = subprocess.Popen(
@@ -174,12 +174,12 @@ def _start(balancer: Balancer, files: Path) -> None:
             cwd="/",
         )
     processes.write_record(balancer.record, process.pid)
-    _wait_until_it_listens(balancer, process)
+    _wait_until_listening(balancer, process)
 
 
-def _wait_until_it_listens(balancer: Balancer, process: subprocess.Popen[bytes]) -> None:
+def _wait_until_listening(balancer: Balancer, process: subprocess.Popen[bytes]) -> None:
     """Poll the port, because HAProxy has no other readiness signal in the foreground."""
-    deadline = time.monotonic() + START_TIMEOUT
+    deadline = time.monotonic() + START_TIMEOUT_SECONDS
     while time.monotonic() < deadline and process.poll() is None:
         try:
             socket.create_connection((balancer.address, PORT), timeout=1).close()

@@ -14,11 +14,11 @@ from pathlib import Path
 
 from localcluster.errors import ClusterError
 
-TOP = "external-etcd"
+PARENT_CGROUP = "external-etcd"
 #: Controllers that the kubelet requires on v2.
 V2_CONTROLLERS = ("cpu", "cpuset", "io", "memory", "pids", "hugetlb")
 #: How long the processes of a stopped node may take to leave their cgroups.
-EMPTY_TIMEOUT = 10.0
+EMPTY_TIMEOUT_SECONDS = 10.0
 
 
 def hierarchies(mountinfo: str) -> list[tuple[Path, str]]:
@@ -37,7 +37,7 @@ def is_v2(mounts: list[tuple[Path, str]]) -> bool:
     return all(kind == "cgroup2" for _, kind in mounts)
 
 
-def this_machine() -> list[tuple[Path, str]]:
+def host_hierarchies() -> list[tuple[Path, str]]:
     """Return the host's cgroup hierarchies. Raises ClusterError if none is mounted."""
     mounts = hierarchies(Path("/proc/self/mountinfo").read_text())
     if not mounts:
@@ -47,17 +47,17 @@ def this_machine() -> list[tuple[Path, str]]:
 
 def create(node: str) -> list[Path]:
     """Create the node's cgroups, and return the `cgroup.procs` files that its daemons must join."""
-    mounts = this_machine()
+    mounts = host_hierarchies()
     if is_v2(mounts):
         root = mounts[0][0]
-        for folder in (root, root / TOP, root / TOP / node):
+        for folder in (root, root / PARENT_CGROUP, root / PARENT_CGROUP / node):
             folder.mkdir(exist_ok=True)
             _delegate(folder)
         mounts = [(root, "cgroup2")]
     procs_files = []
     for root, kind in mounts:
-        system = root / TOP / node / "system"
-        for folder in (root / TOP, root / TOP / node, system):
+        system = root / PARENT_CGROUP / node / "system"
+        for folder in (root / PARENT_CGROUP, root / PARENT_CGROUP / node, system):
             folder.mkdir(exist_ok=True)
             if kind == "cgroup":
                 _inherit_cpuset(folder)
@@ -70,17 +70,17 @@ def remove(node: str) -> None:
 
     Raises ClusterError if a cgroup still has processes after `EMPTY_TIMEOUT_SECONDS`.
     """
-    deadline = time.monotonic() + EMPTY_TIMEOUT
-    for root, _ in this_machine():
-        for folder in _bottom_up(root / TOP / node):
+    deadline = time.monotonic() + EMPTY_TIMEOUT_SECONDS
+    for root, _ in host_hierarchies():
+        for folder in _bottom_up(root / PARENT_CGROUP / node):
             _remove_when_empty(folder, deadline)
         with suppress(OSError):
-            (root / TOP).rmdir()
+            (root / PARENT_CGROUP).rmdir()
 
 
 def exists(node: str) -> bool:
     """Whether any cgroup of the node is left."""
-    return any((root / TOP / node).exists() for root, _ in this_machine())
+    return any((root / PARENT_CGROUP / node).exists() for root, _ in host_hierarchies())
 
 
 def _bottom_up(folder: Path) -> Iterator[Path]:

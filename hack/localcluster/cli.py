@@ -39,7 +39,7 @@ app = typer.Typer(
 
 Name = Annotated[str, typer.Option("--name", "-n", help="The cluster's name.")]
 NodeName = Annotated[str, typer.Argument(metavar="NODE", help="A node's name, for instance dev-1.")]
-PASS_ON = {"allow_extra_args": True, "ignore_unknown_options": True, "help_option_names": []}
+PASSTHROUGH_SETTINGS = {"allow_extra_args": True, "ignore_unknown_options": True, "help_option_names": []}
 
 
 @app.command()
@@ -87,14 +87,16 @@ def down(
 @app.command("list")
 def list_clusters() -> None:
     """Show all clusters and their nodes."""
-    links = network.plugged_links()
+    links = network.active_links()
     rows = [("CLUSTER", "NODE", "ADDRESS", "STATE")]
     for record in state.find_all():
-        if lb := balancer.of(record):
-            problems = balancer.ailments(lb, links)
+        if lb := balancer.for_cluster(record):
+            problems = balancer.find_problems(lb, links)
             condition = problems[0].removeprefix(f"{lb.name} ") if problems else "running"
             rows.append((record.name, lb.name, lb.address, condition))
-        rows += [(record.name, node.name, node.address, _condition(node, links)) for node in machines.nodes_of(record)]
+        rows += [
+            (record.name, node.name, node.address, _node_status(node, links)) for node in machines.nodes_of(record)
+        ]
     widths = [max(len(row[column]) for row in rows) for column in range(4)]
     for row in rows:
         typer.echo("  ".join(cell.ljust(width) for cell, width in zip(row, widths, strict=True)).rstrip())
@@ -139,7 +141,7 @@ def load(
     typer.echo(image_name)
 
 
-@app.command("exec", context_settings={**PASS_ON, "help_option_names": ["--help"]})
+@app.command("exec", context_settings={**PASSTHROUGH_SETTINGS, "help_option_names": ["--help"]})
 def execute(node: NodeName, context: typer.Context) -> None:
     """Run a command inside a node: hack/cluster exec dev-1 -- ctr -n k8s.io containers ls."""
     argv = machines.command(Cluster.of_node(node).node(node), context.args or ["bash"])
@@ -147,7 +149,7 @@ def execute(node: NodeName, context: typer.Context) -> None:
 
 
 # Parsing stops at the first argument, so that the `--` of `kubectl exec` reaches kubectl.
-@app.command(context_settings={**PASS_ON, "allow_interspersed_args": False})
+@app.command(context_settings={**PASSTHROUGH_SETTINGS, "allow_interspersed_args": False})
 def kubectl(
     context: typer.Context,
     name: Annotated[str, typer.Option("--on", help="The cluster's name. Must precede kubectl's arguments.")] = "dev",
@@ -202,7 +204,7 @@ def main() -> None:
             raise ClusterError("nodes need namespaces, mounts and cgroups: run this as root")
         app(prog_name="hack/cluster")
     except ClusterError as error:
-        sys.exit(f"hack/cluster: {error.told()}")
+        sys.exit(f"hack/cluster: {error.describe()}")
     except artifacts.BuildError as error:
         sys.exit(f"hack/cluster: {error}")
     except Interrupted:
@@ -217,8 +219,8 @@ def _interrupt(_number: int, _frame: object) -> None:
     raise Interrupted
 
 
-def _condition(node: machines.Node, links: set[str]) -> str:
-    if not node.is_member:
+def _node_status(node: machines.Node, links: set[str]) -> str:
+    if not node.has_joined:
         return "not set up"
     if machines.running_pid(node) is None:
         return "stopped"

@@ -32,7 +32,7 @@ from localcluster import node as machines
 from localcluster.addons import addons
 from localcluster.addresses import DNS_SERVICE
 from localcluster.build import artifacts
-from localcluster.diagnose import culprit, log_of
+from localcluster.diagnose import find_failure_log, log_of
 from localcluster.errors import ClusterError
 from localcluster.external_etcd import ExternalEtcd
 from localcluster.kubectl import Kubectl, require
@@ -42,9 +42,9 @@ from localcluster.shell import run, stop_all
 from localcluster.state import ClusterState
 
 #: How long an existing API server may take to become ready again.
-API_TIMEOUT = 120.0
+API_TIMEOUT_SECONDS = 120.0
 #: How long nodes, DNS and storage may take to become ready once the API server is.
-READY_TIMEOUT = 120.0
+READY_TIMEOUT_SECONDS = 120.0
 
 #: A DNS name that exists in every cluster.
 PROBED_NAME = "kubernetes.default.svc.cluster.local"
@@ -77,15 +77,15 @@ class Cluster:
         state.check(name, nodes, control_planes)
         version = state.resolve_kubernetes(kubernetes) if kubernetes else None
         servers = etcd.servers if etcd else None
-        with state.cluster_lock(name), _stopping_on_interrupt():
+        with state.cluster_lock(name), _stop_subprocesses_on_error():
             record = state.allocate(
                 name, nodes, control_planes=control_planes, etcd_servers=servers, kubernetes=version
             )
             if etcd:
-                external_etcd.keep(etcd, record)
+                external_etcd.save_certificates(etcd, record)
             cluster = cls(state=record)
-            if cluster.ailments():
-                cluster._mend(progress)
+            if cluster.find_problems():
+                cluster._reconcile(progress)
             return cluster
 
     @classmethod
@@ -113,7 +113,7 @@ class Cluster:
         return machines.nodes_of(self.state)
 
     @property
-    def witness(self) -> Node:
+    def probe_node(self) -> Node:
         """The node for probes and diagnostics: the first running control plane, or the first one if none runs."""
         planes = self.nodes[: self.state.control_planes]
         return next((node for node in planes if machines.running_pid(node) is not None), planes[0])
@@ -136,36 +136,36 @@ class Cluster:
                 return node
         raise ClusterError(f"cluster {self.name} has no node {name}, only {', '.join(n.name for n in self.nodes)}")
 
-    def ailments(self) -> list[str]:
+    def find_problems(self) -> list[str]:
         """Return one message per problem, or an empty list if the cluster is healthy."""
-        links = network.plugged_links()
+        links = network.active_links()
         problems = []
         for node in self.nodes:
-            if not node.is_member:
+            if not node.has_joined:
                 problems.append(f"node {node.name} is not set up")
             elif machines.running_pid(node) is None:
                 problems.append(f"node {node.name} is stopped")
             elif node.link not in links:
                 problems.append(f"node {node.name} is cut off")
-        if lb := balancer.of(self.state):
-            problems += balancer.ailments(lb, links)
+        if lb := balancer.for_cluster(self.state):
+            problems += balancer.find_problems(lb, links)
         if problems:
             return problems
         try:
             items = self.kubectl.get("nodes,deployments,storageclasses", "-A", timeout=3)
         except ClusterError as error:
             return [f"the API server does not answer: {error}"]
-        problems = health.ailments(items, {node.name for node in self.nodes})
-        return problems or ([] if self._dns_answers(1) else ["the cluster's DNS Service does not answer"])
+        problems = health.find_problems(items, {node.name for node in self.nodes})
+        return problems or ([] if self._dns_resolves(1) else ["the cluster's DNS Service does not answer"])
 
     def load(self, archive: Path) -> None:
         """Load a docker-archive onto all nodes that do not have it yet.
 
         Stopped nodes load it when they start.
         """
-        imagestore.remember(archive, self.state)
-        with _stopping_on_interrupt():
-            self._load_remembered([node for node in self.nodes if machines.running_pid(node) is not None])
+        imagestore.record_archive(archive, self.state)
+        with _stop_subprocesses_on_error():
+            self._load_recorded_archives([node for node in self.nodes if machines.running_pid(node) is not None])
 
     def exec(self, node: str, argv: Sequence[str], *, timeout: float = 60) -> subprocess.CompletedProcess[str]:
         """Run a command inside a node for at most `timeout` seconds. Return its output and exit code."""
@@ -180,42 +180,42 @@ class Cluster:
     def start_node(self, name: str) -> None:
         """Boot a stopped node and wait until it is Ready."""
         node = self.node(name)
-        with state.cluster_lock(self.name), _stopping_on_interrupt():
+        with state.cluster_lock(self.name), _stop_subprocesses_on_error():
             if machines.running_pid(node) is None:
                 since = _now()
                 files = self._balancer_files(Progress())
-                _prepare_machine()
+                _prepare_host()
                 self._start_balancer(files)
                 machines.start(node, artifacts.ensure_node_programs(self.state.kubernetes, Progress()))
-                self._load_remembered([node])
+                self._load_recorded_archives([node])
                 self._wait_for_api_server()
                 self._wait_ready([node], since)
 
     def partition(self, name: str) -> None:
         """Disconnect the node from the network. The node keeps running."""
-        network.cut(self.node(name).link, off=True)
+        network.set_link_state(self.node(name).link, off=True)
 
     def heal(self, name: str) -> None:
         """Reconnect a partitioned node."""
-        network.cut(self.node(name).link, off=False)
+        network.set_link_state(self.node(name).link, off=False)
 
     def down(self) -> None:
         """Remove the cluster, including its data, processes and network."""
         remove(self.name)
 
-    def _mend(self, progress: Progress) -> None:
+    def _reconcile(self, progress: Progress) -> None:
         programs = artifacts.ensure_node_programs(self.state.kubernetes, progress)
         archives = artifacts.ensure_node_images(self.state.kubernetes, progress)
-        template = imagestore.ensure_pattern(archives, programs, progress)
+        template = imagestore.ensure_template(archives, programs, progress)
         files = self._balancer_files(progress)
         since = _now()
-        with progress.step(f"Starting {_count(self.nodes)} of cluster {self.name}", estimate=3):
-            _prepare_machine()
+        with progress.step(f"Starting {_format_node_count(self.nodes)} of cluster {self.name}", estimate=3):
+            _prepare_host()
             self._start_balancer(files)
             started_nodes = self._start_all(programs, template)
-            self._load_remembered(self.nodes)
+            self._load_recorded_archives(self.nodes)
         first, *others = self.nodes
-        if first.is_member:
+        if first.has_joined:
             kubeadm.write_kubeconfig(first, self.kubeconfig)
             with progress.step("Waiting for the API server", estimate=10):
                 self._wait_for_api_server()
@@ -224,22 +224,22 @@ class Cluster:
                 kubeadm.init(first)
                 kubeadm.write_kubeconfig(first, self.kubeconfig)
                 if self.state.etcd_servers:
-                    external_etcd.end_former_life(self.kubectl, self.nodes, since)
-        others = [node for node in others if not node.is_member]
+                    external_etcd.delete_stale_objects(self.kubectl, self.nodes, since)
+        others = [node for node in others if not node.has_joined]
         self._join_control_planes([node for node in others if node.is_control_plane], progress)
         with progress.step("Waiting until nodes, DNS and storage are ready", estimate=8):
             with ThreadPoolExecutor() as pool:
-                join_future = pool.submit(self._join, [node for node in others if not node.is_control_plane])
+                join_future = pool.submit(self._join_workers, [node for node in others if not node.is_control_plane])
                 self.kubectl.apply(addons(self.state))
                 join_future.result()
             self._wait_ready(self.nodes, since)
             self._wait_for_addons({node.name for node in started_nodes}, since)
 
     def _balancer_files(self, progress: Progress) -> Path | None:
-        return artifacts.ensure_haproxy_root(progress) if balancer.of(self.state) else None
+        return artifacts.ensure_haproxy_root(progress) if balancer.for_cluster(self.state) else None
 
     def _start_balancer(self, files: Path | None) -> None:
-        lb = balancer.of(self.state)
+        lb = balancer.for_cluster(self.state)
         if lb and files:
             balancer.ensure(lb, files)
 
@@ -251,70 +251,78 @@ class Cluster:
         so such a cluster was never fully created.
         """
         required_count = 1 if self.state.etcd_servers else self.state.control_planes
-        wipe_all = not all(node.is_member for node in self.nodes[:required_count])
+        wipe_all = not all(node.has_joined for node in self.nodes[:required_count])
         started_nodes = []
 
         def start(node: Node) -> None:
-            if wipe_all or not node.is_member:
+            if wipe_all or not node.has_joined:
                 machines.stop(node)
                 machines.wipe(node)
             if machines.running_pid(node) is None:
-                imagestore.give(template, node)
+                imagestore.copy_template(template, node)
                 machines.start(node, programs)
                 started_nodes.append(node)
-            network.plug_in(netns=node.netns, link=node.link, address=node.address, pods=node.pods)
+            network.connect(netns=node.netns, link=node.link, address=node.address, pods=node.pods)
 
-        _each(self.nodes, start)
+        _run_on_nodes(self.nodes, start)
         return started_nodes
 
-    def _load_remembered(self, nodes: list[Node]) -> None:
-        archives = imagestore.remembered(self.state)
-        _each(nodes, lambda node: [imagestore.load(archive, node) for archive in archives])
+    def _load_recorded_archives(self, nodes: list[Node]) -> None:
+        archives = imagestore.recorded_archives(self.state)
+        _run_on_nodes(nodes, lambda node: [imagestore.load(archive, node) for archive in archives])
 
     def _join_control_planes(self, new_nodes: list[Node], progress: Progress) -> None:
         """Join in parallel with external etcd. Stacked etcd accepts only one new member at a time."""
         if new_nodes:
-            credentials = self._invite(new_nodes)
+            credentials = self._create_join_credentials(new_nodes)
             for nodes in [new_nodes] if self.state.etcd_servers else [[node] for node in new_nodes]:
                 names = " and ".join(node.name for node in nodes)
                 with progress.step(f"Setting up another control plane on {names}", estimate=18):
-                    _each(nodes, lambda node: kubeadm.join(node, credentials))
+                    _run_on_nodes(nodes, lambda node: kubeadm.join(node, credentials))
 
-    def _join(self, new_nodes: list[Node]) -> None:
+    def _join_workers(self, new_nodes: list[Node]) -> None:
         if new_nodes:
-            credentials = self._invite(new_nodes)
-            _each(new_nodes, lambda node: kubeadm.join(node, credentials))
+            credentials = self._create_join_credentials(new_nodes)
+            _run_on_nodes(new_nodes, lambda node: kubeadm.join(node, credentials))
 
-    def _invite(self, new_nodes: list[Node]) -> kubeadm.Invitation:
-        return kubeadm.invite(self.nodes[0], control_planes=any(node.is_control_plane for node in new_nodes))
+    def _create_join_credentials(self, new_nodes: list[Node]) -> kubeadm.JoinCredentials:
+        return kubeadm.create_join_credentials(
+            self.nodes[0], control_planes=any(node.is_control_plane for node in new_nodes)
+        )
 
     def _wait_for_api_server(self) -> None:
         """Poll until the API server is ready, or raise ClusterError. A watch would fail while it is not listening."""
-        ready = self.kubectl.answers(API_TIMEOUT)
-        node = self.witness
-        require(ready, "the API server does not answer", culprit(node) or log_of(node, "kubelet"))
+        ready = self.kubectl.wait_until_ready(API_TIMEOUT_SECONDS)
+        node = self.probe_node
+        require(ready, "the API server does not answer", find_failure_log(node) or log_of(node, "kubelet"))
 
     def _wait_ready(self, nodes: list[Node], since: datetime.datetime) -> None:
         """Wait until each node's kubelet has reported Ready at or after `since`."""
         names = {node.name for node in nodes}
         ready = self.kubectl.watch_until(
-            "nodes", done=lambda objects: health.all_ready(objects, names, since), seconds=READY_TIMEOUT
+            "nodes", done=lambda objects: health.all_ready(objects, names, since), seconds=READY_TIMEOUT_SECONDS
         )
         last_node = nodes[-1]
         require(
             ready,
             f"not all of {', '.join(sorted(names))} become Ready",
-            culprit(last_node) or log_of(last_node, "kubelet"),
+            find_failure_log(last_node) or log_of(last_node, "kubelet"),
         )
 
     def _wait_for_addons(self, started_nodes: set[str], since: datetime.datetime) -> None:
         ready = self.kubectl.watch_until(
-            "pods", "-A", done=lambda objects: health.addons_run(objects, started_nodes, since), seconds=READY_TIMEOUT
+            "pods",
+            "-A",
+            done=lambda objects: health.addons_ready(objects, started_nodes, since),
+            seconds=READY_TIMEOUT_SECONDS,
         ) and self.kubectl.watch_until(
-            "deployments", "-A", done=lambda objects: health.available(objects, health.ADDONS), seconds=READY_TIMEOUT
+            "deployments",
+            "-A",
+            done=lambda objects: health.all_available(objects, health.ADDONS),
+            seconds=READY_TIMEOUT_SECONDS,
         )
-        require(ready, f"{' or '.join(health.ADDONS)} does not become available", culprit(self.witness))
-        if not self._dns_answers(30):
+        require(ready, f"{' or '.join(health.ADDONS)} does not become available", find_failure_log(self.probe_node))
+        if not self._dns_resolves(30):
             raise ClusterError("the cluster's DNS Service does not answer", log=self._log_of("coredns"))
 
     def _log_of(self, program: str) -> Path | None:
@@ -324,10 +332,10 @@ class Cluster:
                 return log_of(node, program)
         return None
 
-    def _dns_answers(self, seconds: float) -> bool:
+    def _dns_resolves(self, seconds: float) -> bool:
         """Return whether a control plane node can resolve a name through the DNS Service within `seconds`."""
         probe = [sys.executable, "-I", "-S", dns_probe.__file__, DNS_SERVICE, PROBED_NAME, str(seconds)]
-        prefix = ["nsenter", f"--net={network.NETNS_FOLDER / self.witness.netns}"]
+        prefix = ["nsenter", f"--net={network.NETNS_FOLDER / self.probe_node.netns}"]
         return run([*prefix, *probe], timeout=seconds + 10, check=False).returncode == 0
 
 
@@ -338,12 +346,12 @@ def remove(name: str) -> bool:
         return False
     with state.cluster_lock(name):
         nodes = machines.nodes_of(record)
-        _each(nodes, machines.stop)
-        if lb := balancer.of(record):
+        _run_on_nodes(nodes, machines.stop)
+        if lb := balancer.for_cluster(record):
             balancer.stop(lb)
         for node in nodes:
             machines.wipe(node)
-        with state.machine_lock():
+        with state.host_lock():
             machines.wipe_folder(record.folder)
             if not state.find_all():
                 network.remove_switch()
@@ -363,14 +371,14 @@ def leftovers(name: str) -> list[str]:
     return leaks + ([f"mounts below {folder}"] if f"{folder}/" in mounts else [])
 
 
-def _prepare_machine() -> None:
+def _prepare_host() -> None:
     """Set up the kernel limits and the switch, which all clusters share."""
-    with state.machine_lock():
+    with state.host_lock():
         limits.raise_all(state.limits_record())
         network.ensure_switch()
 
 
-def _each(nodes: Iterable[Node], action: Callable[[Node], object]) -> None:
+def _run_on_nodes(nodes: Iterable[Node], action: Callable[[Node], object]) -> None:
     """Run `action` on all nodes in parallel. If it fails on one node, the others still finish."""
     targets = list(nodes)
     with ThreadPoolExecutor(max_workers=max(1, len(targets))) as pool:
@@ -379,7 +387,7 @@ def _each(nodes: Iterable[Node], action: Callable[[Node], object]) -> None:
 
 
 @contextmanager
-def _stopping_on_interrupt() -> Iterator[None]:
+def _stop_subprocesses_on_error() -> Iterator[None]:
     """Terminate subprocesses on an interrupt or error, so that waiting threads return and release their locks."""
     try:
         yield
@@ -392,5 +400,5 @@ def _now() -> datetime.datetime:
     return datetime.datetime.now(datetime.UTC)
 
 
-def _count(nodes: Sequence[Node]) -> str:
+def _format_node_count(nodes: Sequence[Node]) -> str:
     return "the node" if len(nodes) == 1 else f"{len(nodes)} nodes"

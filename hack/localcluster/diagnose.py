@@ -26,7 +26,7 @@ def log_of(node: Node, program: str) -> Path:
     return max(matches, key=lambda path: path.stat().st_mtime)
 
 
-def culprit(node: Node) -> Path | None:
+def find_failure_log(node: Node) -> Path | None:
     """Return the log of the program that most likely prevented the node from starting, or None.
 
     Dependencies are checked first, for example containerd before the kubelet.

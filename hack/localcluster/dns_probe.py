@@ -12,7 +12,7 @@ import sys
 import time
 
 #: How long to wait for a response before retrying. UDP can lose the query or the response.
-PATIENCE = 0.3
+QUERY_TIMEOUT_SECONDS = 0.3
 
 
 def query(name: str) -> bytes:
@@ -21,7 +21,7 @@ def query(name: str) -> bytes:
     return struct.pack(">HHHHHH", 0x4554, 0x0100, 1, 0, 0, 0) + labels + b"\0" + struct.pack(">HH", 1, 1)
 
 
-def address_in(answer: bytes, question: bytes) -> str | None:
+def parse_address(answer: bytes, question: bytes) -> str | None:
     """Return the address from a response with a single A record, or None for an empty or failed response."""
     if len(answer) < len(question) + 16 or answer[:2] != question[:2]:
         return None
@@ -29,27 +29,27 @@ def address_in(answer: bytes, question: bytes) -> str | None:
     return socket.inet_ntoa(answer[-4:]) if answer[3] & 0x0F == 0 and answers >= 1 else None
 
 
-def ask(server: str, name: str, seconds: float) -> str | None:
+def resolve(server: str, name: str, seconds: float) -> str | None:
     """Return the address of `name`, or None if it does not resolve within `seconds`."""
     question = query(name)
     deadline = time.monotonic() + seconds
     while time.monotonic() < deadline:
         with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sock:
-            sock.settimeout(PATIENCE)
+            sock.settimeout(QUERY_TIMEOUT_SECONDS)
             sock.connect((server, 53))
             sent_at = time.monotonic()
             try:
                 sock.send(question)
-                if address := address_in(sock.recv(512), question):
+                if address := parse_address(sock.recv(512), question):
                     return address
             except OSError:
                 pass
             # Queries fail immediately while the Service has no endpoints, so limit the retry rate.
-            time.sleep(max(0.0, sent_at + PATIENCE - time.monotonic()))
+            time.sleep(max(0.0, sent_at + QUERY_TIMEOUT_SECONDS - time.monotonic()))
     return None
 
 
 if __name__ == "__main__":
-    found = ask(sys.argv[1], sys.argv[2], float(sys.argv[3]))
-    print(found or "no answer")
-    sys.exit(0 if found else 1)
+    resolved_address = resolve(sys.argv[1], sys.argv[2], float(sys.argv[3]))
+    print(resolved_address or "no answer")
+    sys.exit(0 if resolved_address else 1)

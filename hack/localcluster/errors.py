@@ -15,7 +15,7 @@ class ClusterError(Exception):
         super().__init__(message)
         self.log = log
 
-    def told(self, lines: int = 20) -> str:
+    def describe(self, lines: int = 20) -> str:
         """Return the message, followed by the path and last lines of the log if there is one."""
         if self.log is None:
             return str(self)

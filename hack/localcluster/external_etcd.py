@@ -54,9 +54,9 @@ def read(servers: str | None, certs: Path | None) -> ExternalEtcd | None:
     return ExternalEtcd(servers=urls, certificates={name: (certs / name).read_bytes() for name in FILES})
 
 
-def keep(etcd: ExternalEtcd, cluster: ClusterState) -> None:
+def save_certificates(etcd: ExternalEtcd, cluster: ClusterState) -> None:
     """Save the certificates in the cluster directory. Raises ClusterError if it already has different ones."""
-    if _kept(cluster) not in (None, etcd.certificates):
+    if _read_saved_certificates(cluster) not in (None, etcd.certificates):
         raise ClusterError(
             f"cluster {cluster.name} has other certificates for its etcd: take it down first "
             f"(hack/cluster down --name {cluster.name}), or replace the files below {PKI} on its control planes"
@@ -67,14 +67,14 @@ def keep(etcd: ExternalEtcd, cluster: ClusterState) -> None:
         (folder / name).write_bytes(content)
 
 
-def give(node: Node) -> None:
+def install_certificates(node: Node) -> None:
     """Copy the saved certificates to kubeadm's paths on a control plane. Do nothing with stacked etcd.
 
     Raises ClusterError if the saved certificates are missing.
     """
     if not node.cluster.etcd_servers:
         return
-    certificates = _kept(node.cluster)
+    certificates = _read_saved_certificates(node.cluster)
     if certificates is None:
         raise ClusterError(
             f"the certificates for the etcd of cluster {node.cluster.name} are gone: "
@@ -87,7 +87,7 @@ def give(node: Node) -> None:
         target.write_bytes(content)
 
 
-def end_former_life(kubectl: Kubectl, nodes: Iterable[Node], since: datetime.datetime) -> None:
+def delete_stale_objects(kubectl: Kubectl, nodes: Iterable[Node], since: datetime.datetime) -> None:
     """Delete objects that cannot work with the new CAs, if etcd holds a cluster created before `since`.
 
     kubeadm would mistake the old Node objects for running nodes. Their pods would start immediately and trust the
@@ -99,7 +99,7 @@ def end_former_life(kubectl: Kubectl, nodes: Iterable[Node], since: datetime.dat
     kubectl.delete("configmaps", "-A", "--field-selector=metadata.name=kube-root-ca.crt")
     for node in nodes:
         kubectl.delete("pods", "-A", f"--field-selector=spec.nodeName={node.name}", "--force", "--grace-period=0")
-        if not node.is_member:
+        if not node.has_joined:
             kubectl.delete("nodes", node.name)
 
 
@@ -119,7 +119,7 @@ def _check_url(url: str) -> None:
         raise ClusterError(f"{url!r} is no address of an etcd: https://HOST:PORT is, several with commas between them")
 
 
-def _kept(cluster: ClusterState) -> dict[str, bytes] | None:
+def _read_saved_certificates(cluster: ClusterState) -> dict[str, bytes] | None:
     """Return the saved certificates, or None if any is missing."""
     try:
         return {name: (_folder(cluster) / name).read_bytes() for name in FILES}

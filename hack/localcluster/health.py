@@ -14,7 +14,7 @@ STORAGE_CLASS = "local-path"
 _DEFAULT_CLASS = "storageclass.kubernetes.io/is-default-class"
 
 
-def ailments(items: Iterable[Mapping[str, Any]], nodes: set[str]) -> list[str]:
+def find_problems(items: Iterable[Mapping[str, Any]], nodes: set[str]) -> list[str]:
     """Return one message per problem, given all Nodes, Deployments and StorageClasses."""
     objects = {(item["kind"], item["metadata"]["name"]): dict(item) for item in items}
     problems = []
@@ -42,18 +42,18 @@ def all_ready(objects: Mapping[str, Mapping[str, Any]], nodes: set[str], since: 
     )
 
 
-def addons_run(objects: Mapping[str, Mapping[str, Any]], started_nodes: set[str], since: datetime.datetime) -> bool:
+def addons_ready(objects: Mapping[str, Mapping[str, Any]], started_nodes: set[str], since: datetime.datetime) -> bool:
     """Return whether each add-on has a ready pod.
 
     `started_nodes` were started at `since`. A pod on one of them has a stale status if its containers started earlier.
     """
     return all(
-        any(name.startswith(f"{addon}-") and _runs(pod, started_nodes, since) for name, pod in objects.items())
+        any(name.startswith(f"{addon}-") and _is_pod_ready(pod, started_nodes, since) for name, pod in objects.items())
         for addon in ADDONS
     )
 
 
-def _runs(pod: Mapping[str, Any], started_nodes: set[str], since: datetime.datetime) -> bool:
+def _is_pod_ready(pod: Mapping[str, Any], started_nodes: set[str], since: datetime.datetime) -> bool:
     if not condition_is_true(dict(pod), "Ready"):
         return False
     states = [status["state"].get("running", {}) for status in pod["status"].get("containerStatuses", [])]
@@ -63,7 +63,7 @@ def _runs(pod: Mapping[str, Any], started_nodes: set[str], since: datetime.datet
     )
 
 
-def available(objects: Mapping[str, Mapping[str, Any]], deployments: Iterable[str]) -> bool:
+def all_available(objects: Mapping[str, Mapping[str, Any]], deployments: Iterable[str]) -> bool:
     """Return whether all named Deployments exist and are available."""
     return all(name in objects and condition_is_true(dict(objects[name]), "Available") for name in deployments)
 

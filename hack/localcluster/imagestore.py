@@ -26,12 +26,12 @@ from localcluster.shell import run
 from localcluster.state import ClusterState
 
 #: Long enough to unpack one image on a slow disk.
-IMPORT_TIMEOUT = 300.0
+IMPORT_TIMEOUT_SECONDS = 300.0
 
 #: How long containerd may take to become ready.
-START_TIMEOUT = 60.0
+START_TIMEOUT_SECONDS = 60.0
 
-PATTERN_TOML = """\
+TEMPLATE_TOML = """\
 version = 2
 root = "{root}"
 state = "{state}/state"
@@ -49,7 +49,7 @@ def fingerprint(archives: Iterable[Path]) -> str:
     return hashlib.sha256("\n".join(parts).encode()).hexdigest()[:16]
 
 
-def ensure_pattern(archives: Sequence[Path], programs: Path, progress: Progress) -> Path:
+def ensure_template(archives: Sequence[Path], programs: Path, progress: Progress) -> Path:
     """Return a containerd directory with `archives` unpacked. Creating a template removes the older ones."""
     templates = artifacts.cache_dir() / "node-images"
     templates.mkdir(parents=True, exist_ok=True)
@@ -63,14 +63,14 @@ def ensure_pattern(archives: Sequence[Path], programs: Path, progress: Progress)
                 temporary = template.with_suffix(".new")
                 with _containerd(temporary, programs) as address:
                     for done, archive in enumerate(archives):
-                        step.at(done, len(archives))
-                        step.detail(archive.name)
+                        step.set_progress(done, len(archives))
+                        step.set_detail(archive.name)
                         import_image([str(programs / "ctr"), "--address", address], archive)
                 temporary.rename(template)
     return template
 
 
-def give(template: Path, node: Node) -> None:
+def copy_template(template: Path, node: Node) -> None:
     """Copy the template to the node, unless the node already has a containerd directory."""
     target = node.folder / "var" / "lib" / "containerd"
     if target.exists():
@@ -79,7 +79,7 @@ def give(template: Path, node: Node) -> None:
     temporary = target.with_suffix(".new")
     if temporary.exists():
         shutil.rmtree(temporary)
-    run(["cp", "--archive", "--link", template, temporary], timeout=IMPORT_TIMEOUT)
+    run(["cp", "--archive", "--link", template, temporary], timeout=IMPORT_TIMEOUT_SECONDS)
     for database in temporary.rglob("*.db"):
         copy = database.with_suffix(".copy")
         shutil.copy2(database, copy)
@@ -99,14 +99,14 @@ def load(archive: Path, node: Node) -> bool:
     return True
 
 
-def remember(archive: Path, cluster: ClusterState) -> None:
+def record_archive(archive: Path, cluster: ClusterState) -> None:
     """Record an archive, so that stopped and future nodes import it when they start."""
-    if archive.resolve() not in remembered(cluster):
+    if archive.resolve() not in recorded_archives(cluster):
         with (cluster.folder / "archives").open("a") as record:
             record.write(f"{archive.resolve()}\n")
 
 
-def remembered(cluster: ClusterState) -> list[Path]:
+def recorded_archives(cluster: ClusterState) -> list[Path]:
     """Return the recorded archives that still exist."""
     record = cluster.folder / "archives"
     paths = [Path(line) for line in record.read_text().splitlines()] if record.exists() else []
@@ -116,7 +116,7 @@ def remembered(cluster: ClusterState) -> list[Path]:
 def import_image(ctr: Sequence[str], archive: Path) -> None:
     """Pipe an archive to `ctr images import`, because the file may not be visible inside the node."""
     with archive.open("rb") as content:
-        run([*ctr, "-n", "k8s.io", "images", "import", "--local", "-"], stdin=content, timeout=IMPORT_TIMEOUT)
+        run([*ctr, "-n", "k8s.io", "images", "import", "--local", "-"], stdin=content, timeout=IMPORT_TIMEOUT_SECONDS)
 
 
 @contextmanager
@@ -126,12 +126,12 @@ def _containerd(root: Path, programs: Path) -> Iterator[str]:
     log = root.with_name(".containerd.log")
     with tempfile.TemporaryDirectory(prefix="external-etcd-", dir="/tmp") as state:
         config = Path(state, "containerd.toml")
-        config.write_text(PATTERN_TOML.format(root=root, state=state))
+        config.write_text(TEMPLATE_TOML.format(root=root, state=state))
         address = f"{state}/containerd.sock"
         argv = ["unshare", "--mount", str(programs / "containerd"), "--config", str(config)]
         notify = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
         notify.bind(f"{state}/notify")
-        notify.settimeout(START_TIMEOUT)
+        notify.settimeout(START_TIMEOUT_SECONDS)
         with log.open("wb") as sink:
             environment = {**os.environ, "NOTIFY_SOCKET": f"{state}/notify"}
             process = subprocess.Popen(argv, stdout=sink, stderr=sink, env=environment, start_new_session=True)
@@ -139,7 +139,7 @@ def _containerd(root: Path, programs: Path) -> Iterator[str]:
             notify.recv(4096)  # READY=1, by sd_notify
             yield address
         except TimeoutError:
-            raise ClusterError(f"containerd does not start within {START_TIMEOUT:.0f} s", log=log) from None
+            raise ClusterError(f"containerd does not start within {START_TIMEOUT_SECONDS:.0f} s", log=log) from None
         finally:
             process.terminate()
             process.wait(timeout=30)

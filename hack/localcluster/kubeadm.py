@@ -16,9 +16,9 @@ from typing import Any
 import yaml
 
 from localcluster import balancer, external_etcd, versions
-from localcluster.addresses import DNS_SERVICE, SERVICES, cluster_pods, node_address
-from localcluster.cgroups import TOP
-from localcluster.diagnose import culprit
+from localcluster.addresses import DNS_SERVICE, SERVICES, cluster_pod_cidr, node_address
+from localcluster.cgroups import PARENT_CGROUP
+from localcluster.diagnose import find_failure_log
 from localcluster.errors import ClusterError
 from localcluster.node import Node, command
 from localcluster.node_init import NODE
@@ -26,12 +26,12 @@ from localcluster.shell import run
 from localcluster.state import ClusterState
 
 #: How long `kubeadm init` or `kubeadm join` may take.
-TIMEOUT = 240.0
+TIMEOUT_SECONDS = 240.0
 #: Excludes the host's programs. If kubeadm found systemctl, it would use systemd instead of the OpenRC shims.
 KUBEADM_PATH = f"{NODE}/programs:{NODE}/shims"
 # kubeadm's first API call (EnsureAdminClusterRoleBinding) also waits for the API server to start. The default of one
 # minute is too short on a busy host. This timeout expires before ours, so that kubeadm can log the cause.
-_TIMEOUTS = {"kubernetesAPICall": f"{TIMEOUT - 30:.0f}s"}
+_TIMEOUTS = {"kubernetesAPICall": f"{TIMEOUT_SECONDS - 30:.0f}s"}
 
 
 def init_config(node: Node, certificate_key: str = "") -> str:
@@ -66,7 +66,7 @@ def _cluster_config(state: ClusterState) -> dict[str, Any]:
     # A single control plane needs no leader election, which would make it wait for the old lease after a restart.
     election_args = {"leader-elect": "false"} if state.control_planes == 1 else {}
     planes = [node_address(state.number, number) for number in range(1, state.control_planes + 1)]
-    lb = balancer.of(state)
+    lb = balancer.for_cluster(state)
     cluster: dict[str, Any] = {
         "apiVersion": "kubeadm.k8s.io/v1beta4",
         "kind": "ClusterConfiguration",
@@ -74,7 +74,7 @@ def _cluster_config(state: ClusterState) -> dict[str, Any]:
         "kubernetesVersion": f"v{state.kubernetes}",
         "encryptionAlgorithm": "ECDSA-P256",  # Generating RSA keys takes seconds.
         "dns": {"imageTag": versions.COREDNS_TAG},
-        "networking": {"podSubnet": cluster_pods(state.number), "serviceSubnet": SERVICES},
+        "networking": {"podSubnet": cluster_pod_cidr(state.number), "serviceSubnet": SERVICES},
         "etcd": _etcd(state),
         "apiServer": {"certSANs": [*planes, *([lb.address] if lb else []), "localhost", "127.0.0.1"]},
         "controllerManager": {
@@ -111,7 +111,7 @@ def _etcd(state: ClusterState) -> dict[str, Any]:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Invitation:
+class JoinCredentials:
     """The endpoint and credentials for `kubeadm join`."""
 
     #: The API server, as HOST:PORT.
@@ -122,7 +122,7 @@ class Invitation:
     certificate_key: str = ""
 
 
-def join_config(node: Node, credentials: Invitation) -> str:
+def join_config(node: Node, credentials: JoinCredentials) -> str:
     """Render the configuration for `kubeadm join`."""
     discovery = {
         "apiServerEndpoint": credentials.endpoint,
@@ -145,19 +145,19 @@ def join_config(node: Node, credentials: Invitation) -> str:
 
 def init(node: Node) -> None:
     """Initialize the first control plane. The node has no taints, so it also runs workloads."""
-    external_etcd.give(node)
-    _prepare(node, init_config(node))
-    _kubeadm(node, "init")
-    node.set_member()
+    external_etcd.install_certificates(node)
+    _write_config(node, init_config(node))
+    _run_kubeadm(node, "init")
+    node.mark_joined()
 
 
-def invite(control_plane: Node, *, control_planes: bool) -> Invitation:
+def create_join_credentials(control_plane: Node, *, control_planes: bool) -> JoinCredentials:
     """Create a bootstrap token. With `control_planes`, also upload the certificates that new control planes need."""
     key = _upload_certificates(control_plane) if control_planes else ""
     argv = ["env", f"PATH={KUBEADM_PATH}", "kubeadm", "token", "create", "--print-join-command"]
     words = run(command(control_plane, argv), timeout=30).stdout.split()
     value_after = dict(itertools.pairwise(words))
-    return Invitation(
+    return JoinCredentials(
         endpoint=value_after["join"],
         token=value_after["--token"],
         ca_hash=value_after["--discovery-token-ca-cert-hash"],
@@ -180,11 +180,11 @@ def _upload_certificates(control_plane: Node) -> str:
     return key
 
 
-def join(node: Node, credentials: Invitation) -> None:
+def join(node: Node, credentials: JoinCredentials) -> None:
     """Join the node as a worker or control plane. With stacked etcd, control planes must join one at a time."""
-    _prepare(node, join_config(node, credentials))
-    _kubeadm(node, "join")
-    node.set_member()
+    _write_config(node, join_config(node, credentials))
+    _run_kubeadm(node, "join")
+    node.mark_joined()
 
 
 def write_kubeconfig(control_plane: Node, target: Path) -> None:
@@ -244,17 +244,19 @@ def _arguments(values: Mapping[str, str]) -> list[dict[str, str]]:
     return [{"name": name, "value": value} for name, value in values.items()]
 
 
-def _prepare(node: Node, config: str) -> None:
+def _write_config(node: Node, config: str) -> None:
     patches = node.kubernetes / "patches"
     patches.mkdir(parents=True, exist_ok=True)
     (node.kubernetes / "kubeadm.yaml").write_text(config)
-    (patches / "kubeletconfiguration.json").write_text(json.dumps({"cgroupRoot": f"/{TOP}/{node.name}"}))
+    (patches / "kubeletconfiguration.json").write_text(json.dumps({"cgroupRoot": f"/{PARENT_CGROUP}/{node.name}"}))
 
 
-def _kubeadm(node: Node, verb: str) -> None:
+def _run_kubeadm(node: Node, verb: str) -> None:
     argv = ["env", f"PATH={KUBEADM_PATH}", "kubeadm", verb, "--config", "/etc/kubernetes/kubeadm.yaml"]
     log = node.logs / "kubeadm.log"
     try:
-        run(command(node, argv), timeout=TIMEOUT, log=log)
+        run(command(node, argv), timeout=TIMEOUT_SECONDS, log=log)
     except ClusterError as error:
-        raise ClusterError(f"kubeadm {verb} did not succeed on {node.name}", log=culprit(node) or log) from error
+        raise ClusterError(
+            f"kubeadm {verb} did not succeed on {node.name}", log=find_failure_log(node) or log
+        ) from error

@@ -44,7 +44,7 @@ class Kubectl:
         """Delete objects by name or selector, and wait until they are gone. Missing objects are ignored."""
         run(self.argv("delete", kind, *args, "--ignore-not-found"), timeout=60, env=direct_environment())
 
-    def answers(self, seconds: float) -> bool:
+    def wait_until_ready(self, seconds: float) -> bool:
         """Poll /readyz, and return whether the API server became ready within `seconds`."""
         deadline = time.monotonic() + seconds
         while time.monotonic() < deadline:
@@ -64,7 +64,7 @@ class Kubectl:
         assert process.stdout is not None
         objects: dict[str, Manifest] = {}
         try:
-            for item in documents(process.stdout.fileno(), time.monotonic() + seconds):
+            for item in read_json_stream(process.stdout.fileno(), time.monotonic() + seconds):
                 objects[item["metadata"]["name"]] = item
                 if done(objects):
                     return True
@@ -75,13 +75,13 @@ class Kubectl:
             process.stdout.close()
 
 
-def documents(descriptor: int, deadline: float, *, at_once: int = 1 << 16) -> Iterator[Manifest]:
+def read_json_stream(descriptor: int, deadline: float, *, chunk_bytes: int = 1 << 16) -> Iterator[Manifest]:
     """Yield JSON documents from a pipe until it closes or `deadline` (monotonic seconds) passes."""
     parser, decoder, text = json.JSONDecoder(), codecs.getincrementaldecoder("utf-8")(), ""
     with selectors.DefaultSelector() as selector:
         selector.register(descriptor, selectors.EVENT_READ)
         while selector.select(max(0.0, deadline - time.monotonic())):
-            chunk = os.read(descriptor, at_once)
+            chunk = os.read(descriptor, chunk_bytes)
             if not chunk:
                 return
             text = (text + decoder.decode(chunk)).lstrip()

@@ -11,14 +11,14 @@ from pathlib import Path
 from localcluster import records
 
 #: Paths below /proc/sys -> values that suffice for 16 clusters.
-WANTED = {"fs/inotify/max_user_instances": 4096}
+MINIMUM_LIMITS = {"fs/inotify/max_user_instances": 4096}
 PROC_SYS = Path("/proc/sys")
 
 
 def raise_all(record: Path) -> None:
     """Raise the limits that are too low, and save their original values in `record`."""
     originals = records.read(record) or {}
-    for name, minimum in WANTED.items():
+    for name, minimum in MINIMUM_LIMITS.items():
         value = int((PROC_SYS / name).read_text())
         if value < minimum:
             originals.setdefault(name, value)
@@ -29,6 +29,6 @@ def raise_all(record: Path) -> None:
 def restore_all(record: Path) -> None:
     """Restore the original limits, except those that were changed externally after `raise_all`."""
     for name, value in (records.read(record) or {}).items():
-        if int((PROC_SYS / name).read_text()) == WANTED.get(name):
+        if int((PROC_SYS / name).read_text()) == MINIMUM_LIMITS.get(name):
             (PROC_SYS / name).write_text(str(value))
     record.unlink(missing_ok=True)

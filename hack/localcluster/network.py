@@ -10,7 +10,7 @@ from __future__ import annotations
 import json
 from pathlib import Path
 
-from localcluster.addresses import HOST, NODES, PODS, SWITCH, clashing, hardware_address
+from localcluster.addresses import HOST, NODES, PODS, SWITCH, hardware_address, overlapping_networks
 from localcluster.errors import ClusterError
 from localcluster.shell import run
 
@@ -23,7 +23,7 @@ NETNS_FOLDER = Path("/run/netns")
 def ensure_switch() -> None:
     """Create any missing part of the switch. The caller must hold the host lock."""
     if SWITCH_NETNS not in namespaces():
-        _refuse_clashes()
+        _check_route_conflicts()
         run(["ip", "netns", "add", SWITCH_NETNS])
     if "bridge" not in _links(SWITCH_NETNS):
         _ip_switch("link", "set", "lo", "up")
@@ -31,9 +31,9 @@ def ensure_switch() -> None:
         _ip_switch("link", "add", "bridge", "address", hardware_address(str(SWITCH)), "type", "bridge")
         _ip_switch("addr", "add", f"{SWITCH}/{NODES.prefixlen}", "dev", "bridge")
         _ip_switch("link", "set", "bridge", "up")
-        _set(SWITCH_NETNS, "net/ipv4/ip_forward", "1")
+        _set_sysctl(SWITCH_NETNS, "net/ipv4/ip_forward", "1")
         for scope in ("all", "bridge"):  # The nodes share a subnet, so the switch would send ICMP redirects.
-            _set(SWITCH_NETNS, f"net/ipv4/conf/{scope}/send_redirects", "0")
+            _set_sysctl(SWITCH_NETNS, f"net/ipv4/conf/{scope}/send_redirects", "0")
     if HOST_LINK not in _links(None):
         run(["ip", "link", "add", HOST_LINK, "type", "veth", "peer", "name", "host", "netns", SWITCH_NETNS])
         _ip_switch("link", "set", "host", "master", "bridge", "up")
@@ -51,7 +51,7 @@ def remove_switch() -> None:
         run(["umount", NETNS_FOLDER], check=False)
 
 
-def plug_in(*, netns: str, link: str, address: str, pods: str | None) -> None:
+def connect(*, netns: str, link: str, address: str, pods: str | None) -> None:
     """Create a node's network namespace, link and routes if they are missing.
 
     `link` names the interface at the switch. `pods` is the node's pod CIDR, or None for a load balancer.
@@ -70,7 +70,7 @@ def plug_in(*, netns: str, link: str, address: str, pods: str | None) -> None:
         _ip_switch("route", "replace", pods, "via", address)
 
 
-def unplug(*, netns: str, link: str, pods: str | None) -> None:
+def disconnect(*, netns: str, link: str, pods: str | None) -> None:
     """Remove a node's link, route and network namespace, if they exist."""
     if SWITCH_NETNS in namespaces():
         if link in _links(SWITCH_NETNS):
@@ -80,12 +80,12 @@ def unplug(*, netns: str, link: str, pods: str | None) -> None:
     remove_namespace(netns)
 
 
-def cut(link: str, *, off: bool) -> None:
+def set_link_state(link: str, *, off: bool) -> None:
     """Take a link down at the switch, or bring it back up."""
     _ip_switch("link", "set", link, "down" if off else "up")
 
 
-def plugged_links() -> set[str]:
+def active_links() -> set[str]:
     """Return the names of the switch links that are up."""
     if SWITCH_NETNS not in namespaces() or HOST_LINK not in _links(None):
         return set()
@@ -109,9 +109,9 @@ def _links(netns: str | None) -> dict[str, list[str]]:
     return {link["ifname"]: link["flags"] for link in json.loads(run(["ip", *netns_args, "-j", "link"]).stdout or "[]")}
 
 
-def _refuse_clashes() -> None:
+def _check_route_conflicts() -> None:
     routes = json.loads(run(["ip", "-4", "-j", "route"]).stdout or "[]")
-    conflicts = clashing(
+    conflicts = overlapping_networks(
         route["dst"] for route in routes if route["dst"] != "default" and route.get("dev") != HOST_LINK
     )
     if conflicts:
@@ -125,7 +125,7 @@ def _ip_switch(*args: str) -> None:
     run(["ip", "-n", SWITCH_NETNS, *args])
 
 
-def _set(netns: str, name: str, value: str) -> None:
+def _set_sysctl(netns: str, name: str, value: str) -> None:
     """Set a sysctl from inside a network namespace, because /proc/sys/net reflects the caller's namespace."""
     script = f"echo {value} > /proc/sys/{name}"
     run(["nsenter", f"--net={NETNS_FOLDER / netns}", "sh", "-c", script])

@@ -17,12 +17,12 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from localcluster import cgroups, network, node_init, processes, versions
-from localcluster.addresses import SWITCH, node_address, node_pods
+from localcluster.addresses import SWITCH, node_address, node_pod_cidr
 from localcluster.errors import ClusterError
 from localcluster.state import ClusterState
 
 #: How long containerd may take to become ready after the node starts.
-START_TIMEOUT = 60.0
+START_TIMEOUT_SECONDS = 60.0
 
 CONTAINERD_TOML = """\
 version = 2
@@ -66,7 +66,7 @@ class Node:
 
     @property
     def pods(self) -> str:
-        return node_pods(self.cluster.number, self.number)
+        return node_pod_cidr(self.cluster.number, self.number)
 
     @property
     def netns(self) -> str:
@@ -95,11 +95,11 @@ class Node:
         return self.folder / "log"
 
     @property
-    def is_member(self) -> bool:
+    def has_joined(self) -> bool:
         """Whether `kubeadm init` or `kubeadm join` completed on this node."""
         return (self.folder / "member").exists()
 
-    def set_member(self) -> None:
+    def mark_joined(self) -> None:
         """Record that kubeadm completed."""
         (self.folder / "member").touch()
 
@@ -114,14 +114,14 @@ def running_pid(node: Node) -> int | None:
 
     If the node was just killed, wait until all its processes have exited.
     """
-    return processes.running(node.folder / "process.json", f"node {node.name}")
+    return processes.read_running_pid(node.folder / "process.json", f"node {node.name}")
 
 
 def start(node: Node, programs: Path) -> None:
     """Boot the node and wait until containerd is ready. Raises ClusterError with the relevant log."""
     stop(node)
     _write_files(node)
-    network.plug_in(netns=node.netns, link=node.link, address=node.address, pods=node.pods)
+    network.connect(netns=node.netns, link=node.link, address=node.address, pods=node.pods)
     spec = {
         "name": node.name,
         "address": node.address,
@@ -151,7 +151,7 @@ def stop(node: Node) -> None:
         processes.kill(pid, f"node {node.name}")
     (node.folder / "process.json").unlink(missing_ok=True)
     cgroups.remove(node.name)
-    network.unplug(netns=node.netns, link=node.link, pods=node.pods)
+    network.disconnect(netns=node.netns, link=node.link, pods=node.pods)
 
 
 def wipe(node: Node) -> None:
@@ -214,9 +214,9 @@ def _launch(node: Node) -> None:
     output = b""
     try:
         while b"ready\n" not in output:
-            if not select.select([reader], [], [], START_TIMEOUT)[0]:
+            if not select.select([reader], [], [], START_TIMEOUT_SECONDS)[0]:
                 raise ClusterError(
-                    f"containerd on {node.name} did not answer within {START_TIMEOUT:.0f} s",
+                    f"containerd on {node.name} did not answer within {START_TIMEOUT_SECONDS:.0f} s",
                     log=node.logs / "containerd.log",
                 )
             chunk = os.read(reader, 4096)

@@ -27,7 +27,7 @@ from pathlib import Path
 from typing import Any
 
 NODE = Path("/run/node")
-RESTART_DELAY = 1.0
+RESTART_DELAY_SECONDS = 1.0
 #: Host-wide sysctls that the kubelet overwrites unless it reads these values.
 KUBELET_TUNABLES = {
     "vm/overcommit_memory": 1,
@@ -45,7 +45,7 @@ SHIMS = {
 }
 
 
-def outside(spec_path: str, report: int) -> None:
+def enter_namespaces(spec_path: str, report: int) -> None:
     """Join the node's cgroups and exec the second stage in new namespaces. Never returns."""
     spec = json.loads(Path(spec_path).read_text())
     for procs_file in spec["cgroup_members"]:
@@ -55,7 +55,7 @@ def outside(spec_path: str, report: int) -> None:
     os.execvp(argv[0], argv)
 
 
-def inside(spec_path: str, report: int) -> None:
+def run_init(spec_path: str, report: int) -> None:
     """Run as PID 1 of the node. Never returns."""
     # /proc still belongs to the host, so this is the host PID.
     os.write(report, f"pid {Path('/proc/self').readlink()}\n".encode())
@@ -91,11 +91,11 @@ def mount_all(spec: dict[str, Any]) -> None:
     for name in ("lib/kubelet", "lib/containerd", "lib/etcd", "lib/local-pv", "log/pods", "log/containers", "tmp"):
         Path("/var", name).mkdir(parents=True, exist_ok=True)
     Path("/var/lib/etcd").chmod(0o700)
-    show_tunables()
+    mask_sysctls()
     mount("--make-rshared", "/")  # The kubelet's volume mounts must propagate to running containers.
 
 
-def show_tunables() -> None:
+def mask_sysctls() -> None:
     """Bind-mount files over `KUBELET_TUNABLES`, so that the kubelet does not change the host's sysctls."""
     (NODE / "tunables").mkdir()
     for name, value in KUBELET_TUNABLES.items():
@@ -143,7 +143,7 @@ class Program:
         self.wanted = wanted
         self.process: subprocess.Popen[bytes] | None = None
         #: Whether the supervisor terminated the program, so that its exit is not a failure.
-        self.told_to_end = False
+        self.stop_requested = False
         #: The earliest time of the next start, in monotonic seconds.
         self.not_before = 0.0
 
@@ -160,7 +160,7 @@ class Program:
             self.process = subprocess.Popen(
                 self.argv(), env=env, stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True
             )
-        say(f"{self.name} started")
+        log_message(f"{self.name} started")
 
 
 def kubelet_arguments(kubernetes: Path, kubelet: Path) -> list[str]:
@@ -194,8 +194,10 @@ class Supervisor:
         notify = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
         notify.bind(f"{NODE}/notify")
         self.events.register(wake, selectors.EVENT_READ, lambda: self.reap(wake))
-        self.events.register(control, selectors.EVENT_READ, lambda: self.obey(os.read(control, 4096).decode()))
-        self.events.register(notify, selectors.EVENT_READ, lambda: self.hear(notify.recv(4096).decode()))
+        self.events.register(
+            control, selectors.EVENT_READ, lambda: self.handle_commands(os.read(control, 4096).decode())
+        )
+        self.events.register(notify, selectors.EVENT_READ, lambda: self.handle_notification(notify.recv(4096).decode()))
         while True:
             for key, _ in self.events.select(self.start_due()):
                 key.data()
@@ -220,19 +222,19 @@ class Supervisor:
                 return
             for program in (self.containerd, self.kubelet):
                 if program.process and program.process.pid == pid:
-                    say(f"{program.name} ended with exit code {os.waitstatus_to_exitcode(status)}")
+                    log_message(f"{program.name} ended with exit code {os.waitstatus_to_exitcode(status)}")
                     program.process = None
-                    program.not_before = 0.0 if program.told_to_end else time.monotonic() + RESTART_DELAY
-                    program.told_to_end = False
+                    program.not_before = 0.0 if program.stop_requested else time.monotonic() + RESTART_DELAY_SECONDS
+                    program.stop_requested = False
 
-    def obey(self, commands: str) -> None:
+    def handle_commands(self, commands: str) -> None:
         for command in commands.split():
             self.kubelet.wanted = command != "stop"
             if command != "start" and self.kubelet.process:
-                self.kubelet.told_to_end = True
+                self.kubelet.stop_requested = True
                 self.kubelet.process.terminate()
 
-    def hear(self, message: str) -> None:
+    def handle_notification(self, message: str) -> None:
         """Report the node as ready when containerd sends READY=1 (sd_notify)."""
         if "READY=1" in message.splitlines() and self.report is not None:
             os.write(self.report, b"ready\n")
@@ -240,9 +242,9 @@ class Supervisor:
             self.report = None
 
 
-def say(text: str) -> None:
+def log_message(text: str) -> None:
     print(time.strftime("%H:%M:%S"), text, flush=True)
 
 
 if __name__ == "__main__":
-    {"outside": outside, "inside": inside}[sys.argv[1]](sys.argv[2], int(sys.argv[3]))
+    {"outside": enter_namespaces, "inside": run_init}[sys.argv[1]](sys.argv[2], int(sys.argv[3]))

@@ -16,7 +16,7 @@ from pathlib import Path
 from localcluster.errors import ClusterError
 
 #: How long a killed process and the rest of its PID namespace may take to exit.
-STOP_TIMEOUT = 30.0
+STOP_TIMEOUT_SECONDS = 30.0
 #: The flag of an exiting process (include/linux/sched.h).
 PF_EXITING = 0x4
 
@@ -26,7 +26,7 @@ def write_record(path: Path, pid: int) -> None:
     path.write_text(json.dumps(identify(pid)))
 
 
-def running(path: Path, what: str) -> int | None:
+def read_running_pid(path: Path, name: str) -> int | None:
     """Return the PID recorded at `path`, or None if that process is not running.
 
     If the process is exiting, wait until it is gone. `name` identifies it in error messages.
@@ -37,8 +37,8 @@ def running(path: Path, what: str) -> int | None:
         return None
     if record is None or record != identify(record["pid"]):
         return None
-    if _is_dying(record["pid"]):
-        kill(record["pid"], what)
+    if _is_exiting(record["pid"]):
+        kill(record["pid"], name)
         return None
     return int(record["pid"])
 
@@ -51,7 +51,7 @@ def kill(pid: int, name: str) -> None:
     with suppress(ProcessLookupError):
         pidfd = os.pidfd_open(pid)
         try:
-            _end(pidfd, name)
+            _kill_and_wait(pidfd, name)
         finally:
             os.close(pidfd)
 
@@ -63,14 +63,14 @@ def kill_rooted_in(folder: Path, name: str) -> None:
             pidfd = os.pidfd_open(pid)
             try:
                 if _root(pid) == str(folder):  # The PID may have been reused.
-                    _end(pidfd, name)
+                    _kill_and_wait(pidfd, name)
             finally:
                 os.close(pidfd)
 
 
 def rooted_in(folder: Path) -> list[int]:
     """Return the PIDs whose root directory is at or below `folder`, even if that directory was deleted."""
-    return [pid for pid in _all() if (root := _root(pid)) == str(folder) or root.startswith(f"{folder}/")]
+    return [pid for pid in _all_pids() if (root := _root(pid)) == str(folder) or root.startswith(f"{folder}/")]
 
 
 def identify(pid: int) -> dict[str, int | str] | None:
@@ -85,13 +85,13 @@ def identify(pid: int) -> dict[str, int | str] | None:
     return {"pid": pid, "started": int(fields[19]), "boot": boot}
 
 
-def _end(pidfd: int, name: str) -> None:
+def _kill_and_wait(pidfd: int, name: str) -> None:
     signal.pidfd_send_signal(pidfd, signal.SIGKILL)
-    if not select.select([pidfd], [], [], STOP_TIMEOUT)[0]:
-        raise ClusterError(f"processes of {name} do not end within {STOP_TIMEOUT:.0f} s")
+    if not select.select([pidfd], [], [], STOP_TIMEOUT_SECONDS)[0]:
+        raise ClusterError(f"processes of {name} do not end within {STOP_TIMEOUT_SECONDS:.0f} s")
 
 
-def _is_dying(pid: int) -> bool:
+def _is_exiting(pid: int) -> bool:
     """Return whether a process is exiting or has a pending SIGKILL."""
     try:
         flags = int(Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[6])
@@ -103,7 +103,7 @@ def _is_dying(pid: int) -> bool:
     return bool(flags & PF_EXITING) or any(signals & sigkill_mask for signals in pending)
 
 
-def _all() -> Iterator[int]:
+def _all_pids() -> Iterator[int]:
     return (int(path.name) for path in Path("/proc").iterdir() if path.name.isdigit())
 
 

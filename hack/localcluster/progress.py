@@ -39,11 +39,11 @@ class Step:
         self.total: int | None = None
         self.text = ""
 
-    def at(self, done: int, total: int) -> None:
+    def set_progress(self, done: int, total: int) -> None:
         """Record that `done` of `total` units are finished."""
         self.done, self.total = done, total
 
-    def detail(self, text: str) -> None:
+    def set_detail(self, text: str) -> None:
         """Set the text that describes the current activity."""
         self.text = text
 
@@ -55,7 +55,7 @@ class Step:
             return min((now - self.started) / self.estimate, 0.99)
         return None
 
-    def left(self, now: float) -> float | None:
+    def remaining_seconds(self, now: float) -> float | None:
         """Return the remaining seconds, or None. The weight shifts from the estimate to the measured rate over time."""
         elapsed = now - self.started
         by_estimate = None if self.estimate is None else max(self.estimate - elapsed, 1.0)
@@ -65,12 +65,12 @@ class Step:
         by_rate = elapsed * (1 - fraction) / fraction
         return by_rate if by_estimate is None else fraction * by_rate + (1 - fraction) * by_estimate
 
-    def told(self, now: float) -> str:
+    def describe(self, now: float) -> str:
         """Return one line with the finished units, the current activity and the remaining time."""
         parts = [f"{self.done} of {self.total}"] if self.total else []
         if self.text:
             parts.append(self.text[:DETAIL_WIDTH])
-        remaining = self.left(now)
+        remaining = self.remaining_seconds(now)
         if remaining is not None:
             parts.append(f"about {duration(remaining)} left")
         return ", ".join(parts)
@@ -142,7 +142,7 @@ class _Plain:
 
     def _tick(self, step: Step, stop: threading.Event) -> None:
         while not stop.wait(PLAIN_INTERVAL):
-            self.note(f"{step.title}: {step.told(time.monotonic()) or 'still running'}")
+            self.note(f"{step.title}: {step.describe(time.monotonic()) or 'still running'}")
 
 
 class _Terminal:
@@ -202,7 +202,7 @@ class _Terminal:
                         total=None if fraction is None else 1.0,
                         completed=fraction or 0.0,
                         elapsed=duration(now - step.started),
-                        told=escape(step.told(now)),
+                        told=escape(step.describe(now)),
                     )
 
 

@@ -52,7 +52,7 @@ def run(
     try:
         out, err = process.communicate(text, timeout=timeout)
     except subprocess.TimeoutExpired:
-        raise ClusterError(f"{_short(args)} did not end within {timeout:.0f} s", log=log) from None
+        raise ClusterError(f"{_format_command(args)} did not end within {timeout:.0f} s", log=log) from None
     finally:
         with _lock:
             _running.discard(process)
@@ -62,7 +62,7 @@ def run(
     if check and process.returncode:
         output = (err or out or "").strip()
         detail = f": {output}" if output else ""
-        raise ClusterError(f"{_short(args)} failed with exit code {process.returncode}{detail}", log=log)
+        raise ClusterError(f"{_format_command(args)} failed with exit code {process.returncode}{detail}", log=log)
     return subprocess.CompletedProcess(args, process.returncode, out or "", err or "")
 
 
@@ -78,6 +78,6 @@ def direct_environment() -> dict[str, str]:
     return {name: value for name, value in os.environ.items() if name not in PROXY_VARIABLES}
 
 
-def _short(args: Sequence[str]) -> str:
+def _format_command(args: Sequence[str]) -> str:
     text = " ".join(args)
     return text if len(text) <= 160 else text[:157] + "..."

@@ -106,10 +106,10 @@ def allocate(
     None keeps the current value. A new cluster defaults to one control plane, no workers and stacked etcd.
     Raises ClusterError for fewer nodes, or for a change of the control planes, etcd or Kubernetes version.
     """
-    with machine_lock():
+    with host_lock():
         current = find(name)
         if current:
-            _refuse_changes(current, nodes, control_planes, etcd_servers, kubernetes)
+            _validate_update(current, nodes, control_planes, etcd_servers, kubernetes)
             state = replace(current, nodes=nodes or current.nodes)
         else:
             state = ClusterState(
@@ -125,7 +125,7 @@ def allocate(
     return state
 
 
-def _refuse_changes(
+def _validate_update(
     current: ClusterState,
     nodes: int | None,
     control_planes: int | None,
@@ -167,7 +167,7 @@ def cluster_lock(name: str) -> Iterator[None]:
 
 
 @contextmanager
-def machine_lock() -> Iterator[None]:
+def host_lock() -> Iterator[None]:
     """Lock the resources that all clusters share, such as cluster numbers and the switch."""
     with _lock(clusters_dir()):
         yield
@@ -180,14 +180,14 @@ def _lock(folder: Path) -> Iterator[None]:
         handle = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
         try:
             fcntl.flock(handle, fcntl.LOCK_EX)
-            if _is_still(folder, handle):
+            if _is_same_directory(folder, handle):
                 yield
                 return
         finally:
             os.close(handle)
 
 
-def _is_still(folder: Path, handle: int) -> bool:
+def _is_same_directory(folder: Path, handle: int) -> bool:
     """Return whether `handle` still refers to `folder`. The previous lock holder may have removed the directory."""
     try:
         return os.path.samestat(folder.stat(), os.fstat(handle))

@@ -27,36 +27,36 @@ from etcd_operator.clients.kube.resources import VERSION
 from etcd_operator.core.kube.names import GROUP
 from etcd_operator.runtime import logs
 from etcd_operator.runtime.controller import Controller
-from etcd_operator.runtime.dispatcher import Reconciler
+from etcd_operator.runtime.dispatcher import Dispatcher
 from etcd_operator.runtime.health import HealthServer
-from etcd_operator.runtime.leader import REQUEST_TIMEOUT, Leader, LeadershipLostError
+from etcd_operator.runtime.leader import REQUEST_TIMEOUT_FRACTION, LeaderElector, LeadershipLostError
 from etcd_operator.runtime.metrics import Metrics
 from etcd_operator.runtime.resync import Resync
 from etcd_operator.runtime.settings import Settings, SettingsError
-from etcd_operator.runtime.watchdog import Silence, SilenceError
-from etcd_operator.runtime.watches import Edge
+from etcd_operator.runtime.watchdog import ApiServerUnreachableError, ApiServerWatchdog
+from etcd_operator.runtime.watches import Watcher
 
 #: One `kubectl apply` installs both the CRDs and the operator, so the CRDs may appear slightly later.
-WAIT_FOR_KINDS = 30.0
+CRD_WAIT_SECONDS = 30.0
 #: How long reconciles may continue after SIGTERM. A standby should take over within two seconds, and every step is
 #: safe to interrupt.
-STOP_GRACE = 0.7
+STOP_GRACE_SECONDS = 0.7
 #: How long to wait for the watches to stop after the Lease is released.
-WATCHES_GRACE = 2.0
+WATCHES_GRACE_SECONDS = 2.0
 #: Initial and maximum delay before failed watches are restarted.
-EDGE_RETRY = (0.5, 10.0)
+WATCH_BACKOFF_SECONDS = (0.5, 10.0)
 
 log = structlog.get_logger(__name__)
 
 #: Creates the controllers. Tests pass their own factory to run the runtime with other controllers.
-Compose = Callable[[Kube, EventRecorder, Settings, Metrics], Sequence[Controller]]
+ControllerFactory = Callable[[Kube, EventRecorder, Settings, Metrics], Sequence[Controller]]
 
 
 class StartError(Exception):
     """The operator cannot run in this environment. The message is shown to the user."""
 
 
-def compose(kube: Kube, events: EventRecorder, settings: Settings, metrics: Metrics) -> Sequence[Controller]:
+def create_controllers(kube: Kube, events: EventRecorder, settings: Settings, metrics: Metrics) -> Sequence[Controller]:
     """Create one controller for each custom resource."""
     from etcd_operator.controllers.backup.controller import EtcdBackupController
     from etcd_operator.controllers.binding.controller import ApiServerBindingController
@@ -65,17 +65,17 @@ def compose(kube: Kube, events: EventRecorder, settings: Settings, metrics: Metr
     from etcd_operator.controllers.schedule.controller import EtcdBackupScheduleController
 
     return [
-        ApiServerBindingController(kube=kube, events=events, settings=settings, on_etcd_call=metrics.etcd_call),
+        ApiServerBindingController(kube=kube, events=events, settings=settings, on_etcd_call=metrics.record_etcd_call),
         EtcdClusterController(
             kube=kube,
             events=events,
             settings=settings,
-            on_etcd_call=metrics.etcd_call,
-            on_conditions=metrics.conditions,
+            on_etcd_call=metrics.record_etcd_call,
+            on_conditions=metrics.set_conditions,
         ),
         EtcdBackupController(kube=kube, events=events, settings=settings),
         EtcdBackupScheduleController(
-            kube=kube, events=events, on_conditions=metrics.conditions, on_backups=metrics.backups
+            kube=kube, events=events, on_conditions=metrics.set_conditions, on_backups=metrics.set_last_backup
         ),
         EtcdRestoreController(kube=kube, events=events),
     ]
@@ -89,26 +89,26 @@ def main() -> None:
         print(f"external-etcd-operator: {error}", file=sys.stderr)
         sys.exit(2)
     logs.configure(format_=settings.log_format, level=settings.log_level)
-    code = asyncio.run(serve(settings, compose))
+    code = asyncio.run(serve(settings, create_controllers))
     logging.shutdown()
     sys.stderr.flush()
     # Do not wait for the watch thread, which may still be closing connections.
     os._exit(code)
 
 
-async def serve(settings: Settings, controller_factory: Compose) -> int:
+async def serve(settings: Settings, controller_factory: ControllerFactory) -> int:
     """Run the operator until SIGTERM or SIGINT and return the exit code, unless the process re-executes itself."""
     stop = asyncio.Event()
     for number in (signal.SIGTERM, signal.SIGINT):
         asyncio.get_running_loop().add_signal_handler(number, stop.set)
     try:
         await Operator(settings, controller_factory).run(stop)
-    except (LeadershipLostError, SilenceError) as error:
+    except (LeadershipLostError, ApiServerUnreachableError) as error:
         lost = isinstance(error, LeadershipLostError)
         log.error("operator.leadership_lost" if lost else "operator.no_answer", error=str(error))
         if stop.is_set():
             os._exit(0)
-        _begin_anew()
+        _restart_process()
     except (StartError, CredentialsError, OSError) as error:
         log.error("operator.failed", error=str(error))
         return 1
@@ -119,7 +119,7 @@ async def serve(settings: Settings, controller_factory: Compose) -> int:
     return 0
 
 
-def _begin_anew() -> NoReturn:
+def _restart_process() -> NoReturn:
     """Replace this process immediately and without cleanup, because another replica may already be the leader.
 
     exec ends all threads and closes Python's sockets (PEP 446).
@@ -135,15 +135,15 @@ def _begin_anew() -> NoReturn:
 class Operator:
     """Manages the lifecycle of the operator's components."""
 
-    def __init__(self, settings: Settings, compose: Compose) -> None:
+    def __init__(self, settings: Settings, compose: ControllerFactory) -> None:
         self._settings = settings
-        self._compose = compose
+        self._controller_factory = compose
         self._metrics = Metrics()
-        self._leader: Leader | None = None
-        self._reconciler: Reconciler | None = None
-        self._edge: Edge | None = None
+        self._leader: LeaderElector | None = None
+        self._dispatcher: Dispatcher | None = None
+        self._watcher: Watcher | None = None
         #: Why the custom resources are unavailable, or "" once the API server serves them.
-        self._unserved = "the API server was not asked yet"
+        self._crd_problem = "the API server was not asked yet"
         #: Port of the health server, or 0 before it starts.
         self.health_port = 0
 
@@ -158,7 +158,9 @@ class Operator:
         """
         settings = self._settings
         async with contextlib.AsyncExitStack() as stack:
-            health = HealthServer(healthy=self._problems, ready=self._obstacles, metrics=self._metrics.text)
+            health = HealthServer(
+                healthy=self._liveness_problems, ready=self._readiness_problems, metrics=self._metrics.text
+            )
             self.health_port = await health.open(settings.health_address, settings.health_port)
             stack.push_async_callback(health.close)
             connection = await Connection.open()
@@ -173,81 +175,81 @@ class Operator:
             # Leader election has its own client, so renewals bypass the write guard and never wait for other requests.
             election_client = Kube(
                 await Connection.open(),
-                timeout=REQUEST_TIMEOUT * settings.lease_duration_seconds,
+                timeout=REQUEST_TIMEOUT_FRACTION * settings.lease_duration_seconds,
                 retry_delays=(),
-                observer=self._metrics.api_request,
+                observer=self._metrics.record_api_request,
             )
             stack.push_async_callback(election_client.close)
-            leader = Leader(
+            leader = LeaderElector(
                 election_client,
                 namespace=settings.lease_namespace,
                 name=settings.lease_name,
                 identity=settings.pod_name,
                 duration=settings.lease_duration_seconds,
             )
-            kube = Kube(connection, observer=self._metrics.api_request, may_write=leader.may_write)
+            kube = Kube(connection, observer=self._metrics.record_api_request, may_write=leader.may_write)
             stack.push_async_callback(kube.close)
             events = EventRecorder(kube, instance=settings.pod_name)
-            controllers = self._compose(kube, events, settings, self._metrics)
+            controllers = self._controller_factory(kube, events, settings, self._metrics)
 
-            if await _unless(stop, self._wait_for_kinds(kube, controllers)):
+            if await _run_until_stopped(stop, self._wait_for_kinds(kube, controllers)):
                 return
             self._leader = leader
-            if await _unless(stop, leader.acquire()):
+            if await _run_until_stopped(stop, leader.acquire()):
                 return
-            await self._lead(stop, kube, events, controllers, leader)
+            await self._run_as_leader(stop, kube, events, controllers, leader)
 
-    async def _lead(
+    async def _run_as_leader(
         self,
         stop: asyncio.Event,
         kube: Kube,
         events: EventRecorder,
         controllers: Sequence[Controller],
-        leader: Leader,
+        leader: LeaderElector,
     ) -> None:
         settings = self._settings
-        self._metrics.leads(True)
-        dispatcher = Reconciler(
+        self._metrics.set_leader(True)
+        dispatcher = Dispatcher(
             controllers,
-            places=settings.workers,
+            workers=settings.workers,
             timeout=settings.reconcile_timeout_seconds,
-            observer=self._metrics.reconciled,
+            observer=self._metrics.record_reconcile,
         )
         self._metrics.watch_queue(dispatcher.kinds, dispatcher.queue.depth)
-        self._reconciler = dispatcher
+        self._dispatcher = dispatcher
         resync = Resync(kube, dispatcher, namespaces=settings.watch_namespaces, interval=settings.resync_seconds)
-        watcher = Edge(
+        watcher = Watcher(
             dispatcher.kinds,
             settings.watch_namespaces,
             on_change=dispatcher.add,
             on_list=resync.request,
-            observer=self._metrics.api_request,
+            observer=self._metrics.record_api_request,
         )
-        self._edge = watcher
+        self._watcher = watcher
         watch_task = asyncio.create_task(self._keep_watching(watcher, kube, controllers), name="edge")
         tasks = {
-            asyncio.create_task(leader.keep(), name="election"),
+            asyncio.create_task(leader.renew_forever(), name="election"),
             asyncio.create_task(resync.run(), name="resync"),
             watch_task,
         }
         try:
-            await _until_any_ends(tasks, stop)
+            await _supervise(tasks, stop)
         finally:
             watcher.stop()
             for task in tasks - {watch_task}:
                 task.cancel()
             graceful = leader.may_write()
-            await dispatcher.stop(grace=STOP_GRACE if graceful else 0.0)
+            await dispatcher.stop(grace=STOP_GRACE_SECONDS if graceful else 0.0)
             await events.close(grace=0.3 if graceful else 0.0)
-            self._metrics.leads(False)
+            self._metrics.set_leader(False)
             await leader.release()
             if graceful:
-                await asyncio.wait((watch_task,), timeout=WATCHES_GRACE)
+                await asyncio.wait((watch_task,), timeout=WATCHES_GRACE_SECONDS)
             watch_task.cancel()
 
-    async def _keep_watching(self, watcher: Edge, kube: Kube, controllers: Sequence[Controller]) -> None:
+    async def _keep_watching(self, watcher: Watcher, kube: Kube, controllers: Sequence[Controller]) -> None:
         """Restart the watches whenever they fail, as long as the CRDs are installed."""
-        wait = EDGE_RETRY[0]
+        wait = WATCH_BACKOFF_SECONDS[0]
         while True:
             started_at = monotonic()
             try:
@@ -256,7 +258,11 @@ class Operator:
             except Exception as error:  # noqa: BLE001 - a restart may fix any Kopf failure
                 log.warning("edge.failed", error=f"{type(error).__name__}: {error}", again_in_seconds=wait)
             await asyncio.sleep(wait)
-            wait = EDGE_RETRY[0] if monotonic() - started_at > 2 * EDGE_RETRY[1] else min(2 * wait, EDGE_RETRY[1])
+            wait = (
+                WATCH_BACKOFF_SECONDS[0]
+                if monotonic() - started_at > 2 * WATCH_BACKOFF_SECONDS[1]
+                else min(2 * wait, WATCH_BACKOFF_SECONDS[1])
+            )
             await self._wait_for_kinds(kube, controllers)
 
     async def _wait_for_kinds(self, kube: Kube, controllers: Sequence[Controller]) -> None:
@@ -269,44 +275,44 @@ class Operator:
             ApiServerUnreachableError: The API server did not respond for a minute.
         """
         deadline: float | None = None
-        watchdog = Silence()
+        watchdog = ApiServerWatchdog()
         while True:
             try:
                 missing = await _missing_kinds(kube, controllers)
-                watchdog.heard(None)
-                problem = _not_served(missing) if missing else ""
-                deadline = deadline or monotonic() + WAIT_FOR_KINDS
+                watchdog.record_result(None)
+                problem = _missing_kinds_message(missing) if missing else ""
+                deadline = deadline or monotonic() + CRD_WAIT_SECONDS
             except KubeError as error:
                 problem, deadline = f"the API server cannot be asked: {error}", None
-                watchdog.heard(error)
+                watchdog.record_result(error)
             if not problem:
-                self._unserved = ""
+                self._crd_problem = ""
                 return
             if deadline and monotonic() > deadline:
                 raise StartError(problem)
-            if problem != self._unserved:
+            if problem != self._crd_problem:
                 log.warning("operator.waiting", problem=problem)
-                self._unserved = problem
+                self._crd_problem = problem
             await asyncio.sleep(1.0)
 
-    def _problems(self) -> list[str]:
+    def _liveness_problems(self) -> list[str]:
         """Return the problems that only a restart can fix."""
         problems = []
-        if self._reconciler is not None and (stuck := self._reconciler.stuck()):
+        if self._dispatcher is not None and (stuck := self._dispatcher.stuck_keys()):
             problems.append(f"reconciles do not end: {', '.join(map(str, stuck[:5]))}")
-        if self._edge is not None and not self._edge.alive:
+        if self._watcher is not None and not self._watcher.alive:
             problems.append("the watches' event loop stands still")
         return problems
 
-    def _obstacles(self) -> list[str]:
+    def _readiness_problems(self) -> list[str]:
         """Return the reasons why this replica cannot lead or take over."""
-        if self._unserved:
-            return [self._unserved]
+        if self._crd_problem:
+            return [self._crd_problem]
         if self._leader is None:
             return ["not yet a candidate"]
         if self._leader.problem:
             return [self._leader.problem]
-        if self._leader.leads and not self._leader.may_write():
+        if self._leader.is_leader and not self._leader.may_write():
             return ["leadership is uncertain: the Lease could not be renewed"]
         return []
 
@@ -315,14 +321,14 @@ async def _missing_kinds(kube: Kube, controllers: Sequence[Controller]) -> set[s
     return {controller.kind for controller in controllers} - await kube.served_kinds(GROUP, VERSION)
 
 
-def _not_served(missing: set[str]) -> str:
+def _missing_kinds_message(missing: set[str]) -> str:
     return (
         f"the API server does not serve {', '.join(sorted(missing))} in {GROUP}/{VERSION}: "
         "apply the CustomResourceDefinitions (crds/), then the operator comes up by itself"
     )
 
 
-async def _unless(stop: asyncio.Event, work: Coroutine[Any, Any, None]) -> bool:
+async def _run_until_stopped(stop: asyncio.Event, work: Coroutine[Any, Any, None]) -> bool:
     """Run `work`, canceling it if `stop` is set. Return whether `stop` is set."""
     task, stop_task = asyncio.ensure_future(work), asyncio.ensure_future(stop.wait())
     try:
@@ -335,7 +341,7 @@ async def _unless(stop: asyncio.Event, work: Coroutine[Any, Any, None]) -> bool:
         stop_task.cancel()
 
 
-async def _until_any_ends(tasks: set[asyncio.Task[None]], stop: asyncio.Event) -> None:
+async def _supervise(tasks: set[asyncio.Task[None]], stop: asyncio.Event) -> None:
     """Wait for `stop`. If a task ends first, raise its exception, or RuntimeError if it returned."""
     stop_task = asyncio.create_task(stop.wait(), name="stop")
     done, _ = await asyncio.wait((*tasks, stop_task), return_when=asyncio.FIRST_COMPLETED)

@@ -14,19 +14,19 @@ import pytest
 
 from devtools import environment, kube, runner
 from devtools.s3_server import BUCKET, S3Server
-from devtools.timeouts import Patience
+from devtools.timeouts import TimeoutFactor
 from e2e.framework.cluster import Etcd, fresh_namespace
 from e2e.framework.diagnostics import OperatorLogs
-from e2e.framework.exclusive import turn
-from e2e.framework.hosted import Hosted
-from e2e.framework.volumes import Volumes
+from e2e.framework.exclusive import hold_run_lock
+from e2e.framework.hosted import HostedApiServer
+from e2e.framework.volumes import VolumeProvisioner
 from localcluster.addresses import HOST
 from localcluster.build import artifacts
 from localcluster.cluster import Cluster as LocalCluster
 from localcluster.progress import Progress
 
 #: These files run first, so that one worker does not run a long file at the end while the other is idle.
-LONG = (
+LONGEST_FILES = (
     "test_lifecycle.py",
     "test_storm.py",
     "test_healing.py",
@@ -44,7 +44,9 @@ def pytest_configure(config: pytest.Config) -> None:
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     """Run the longest files first, and mark every test in this directory as `e2e`."""
-    items.sort(key=lambda item: LONG.index(item.path.name) if item.path.name in LONG else len(LONG))
+    items.sort(
+        key=lambda item: LONGEST_FILES.index(item.path.name) if item.path.name in LONGEST_FILES else len(LONGEST_FILES)
+    )
     for item in items:
         if Path(__file__).parent in item.path.parents:
             item.add_marker(pytest.mark.e2e)
@@ -55,7 +57,7 @@ def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestR
     """Add the cluster state and the operator logs to the report of a failed test."""
     report = yield
     fixtures = getattr(item, "funcargs", {})
-    namespaces = {value.namespace for value in fixtures.values() if isinstance(value, Etcd | Hosted)}
+    namespaces = {value.namespace for value in fixtures.values() if isinstance(value, Etcd | HostedApiServer)}
     namespaces |= {fixtures["namespace"]} if "namespace" in fixtures else set()
     if report.failed and "operator_logs" in fixtures:
         for namespace in sorted(namespaces):
@@ -66,7 +68,9 @@ def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestR
 @pytest.fixture(autouse=True)
 def its_turn(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
     """Ensure that a test marked `alone` does not overlap with tests of other workers."""
-    with turn(tmp_path_factory.getbasetemp().parent, alone=request.node.get_closest_marker("alone") is not None):
+    with hold_run_lock(
+        tmp_path_factory.getbasetemp().parent, alone=request.node.get_closest_marker("alone") is not None
+    ):
         yield
 
 
@@ -80,13 +84,13 @@ def local() -> LocalCluster:
 @pytest.fixture(scope="session")
 def bare_cluster(local: LocalCluster) -> kube.Cluster:
     """A Kubernetes client for the local cluster. The operator may not be installed."""
-    return kube.Cluster(local.kubeconfig, patience=Patience())
+    return kube.Cluster(local.kubeconfig, timeout_factor=TimeoutFactor())
 
 
 @pytest.fixture(scope="session")
 def volumes(bare_cluster: kube.Cluster, local: LocalCluster) -> Iterator[None]:
     """Provision volumes for claims without a StorageClass, using no helper pods."""
-    provisioner = Volumes(bare_cluster, local)
+    provisioner = VolumeProvisioner(bare_cluster, local)
     yield
     provisioner.close()
 

@@ -27,7 +27,7 @@ from localcluster.build.artifacts import ensure_api_server, ensure_etcd_programs
 from localcluster.progress import Progress
 
 #: Startup takes 3 to 5 seconds on two cores.
-START_TIMEOUT = 90.0
+START_TIMEOUT_SECONDS = 90.0
 
 #: Logs the user, action, and response code of each request, so that tests can prove that nothing was written.
 AUDIT_POLICY = """
@@ -46,7 +46,7 @@ class ApiServer:
     ) -> None:
         """`etcd` holds the flags for an existing etcd, without leading dashes. If None, a dedicated etcd is used."""
         self._folder = folder
-        self._given = etcd
+        self._external_etcd_flags = etcd
         self._programs = {
             "kube-apiserver": ensure_api_server(version, Progress()),
             "etcd": ensure_etcd_programs(versions.ETCD, Progress()) / "etcd",
@@ -99,13 +99,13 @@ class ApiServer:
 
     def start(self) -> None:
         """Start any process that is not running, and wait until the API server is ready."""
-        if self._etcd is None and self._given is None:
+        if self._etcd is None and self._external_etcd_flags is None:
             self._etcd = self._spawn("etcd", self._etcd_arguments())
         if self._server is None:
             self._server = self._spawn("kube-apiserver", self._server_arguments())
         self._wait_until_ready()
 
-    def answers(self, method: str, path: str, body: str | None = None) -> bool:
+    def request_succeeds(self, method: str, path: str, body: str | None = None) -> bool:
         """Send a request as the administrator, and return whether it succeeded."""
         connection = http.client.HTTPSConnection("127.0.0.1", self.port, timeout=5, context=self.tls())
         with contextlib.closing(connection), contextlib.suppress(OSError, http.client.HTTPException):
@@ -116,13 +116,13 @@ class ApiServer:
     def stop(self, *, kill: bool = False) -> None:
         """Stop the API server and leave its etcd running."""
         if self._server is not None:
-            _end(self._server, kill=kill)
+            _stop_process(self._server, kill=kill)
             self._server = None
 
     def close(self) -> None:
         self.stop()
         if self._etcd is not None:
-            _end(self._etcd, kill=False)
+            _stop_process(self._etcd, kill=False)
             self._etcd = None
 
     def mark_audit(self) -> None:
@@ -156,7 +156,7 @@ class ApiServer:
         policy.write_text(AUDIT_POLICY)
         server_cert, server_key = self._pki.issue("kube-apiserver", (), server=True)
         signing_key = self._pki.signing_key()
-        etcd = self._given or {"etcd-servers": f"http://127.0.0.1:{self._etcd_port}"}
+        etcd = self._external_etcd_flags or {"etcd-servers": f"http://127.0.0.1:{self._etcd_port}"}
         return [
             *(f"--{flag}={value}" for flag, value in etcd.items()),
             "--bind-address=127.0.0.1",
@@ -186,21 +186,21 @@ class ApiServer:
     def _wait_until_ready(self) -> None:
         assert self._server is not None
         running = {"kube-apiserver": self._server} | ({"etcd": self._etcd} if self._etcd else {})
-        deadline = time.monotonic() + START_TIMEOUT
+        deadline = time.monotonic() + START_TIMEOUT_SECONDS
         while time.monotonic() < deadline:
             for program, process in running.items():
                 if process.poll() is not None:
-                    raise AssertionError(f"{program} ended with {process.returncode}:\n{self._last_words(program)}")
-            if self.answers("GET", "/readyz"):
+                    raise AssertionError(f"{program} ended with {process.returncode}:\n{self._log_tail(program)}")
+            if self.request_succeeds("GET", "/readyz"):
                 return
             time.sleep(0.1)
-        raise AssertionError(f"kube-apiserver did not become ready:\n{self._last_words('kube-apiserver')}")
+        raise AssertionError(f"kube-apiserver did not become ready:\n{self._log_tail('kube-apiserver')}")
 
-    def _last_words(self, program: str) -> str:
+    def _log_tail(self, program: str) -> str:
         return "\n".join((self._folder / f"{program}.log").read_text(errors="replace").splitlines()[-20:])
 
 
-def _end(process: subprocess.Popen[bytes], *, kill: bool) -> None:
+def _stop_process(process: subprocess.Popen[bytes], *, kill: bool) -> None:
     if process.poll() is None:
         process.kill() if kill else process.terminate()
         try:

@@ -18,16 +18,16 @@ from typing import Any
 import pytest
 
 from etcd_operator.clients.etcd.client import EtcdClient
-from etcd_operator.clients.etcd.probe import ask
+from etcd_operator.clients.etcd.probe import probe_members
 from etcd_operator.core.etcd.config import Options, member_file
-from etcd_operator.core.etcd.model import Answer, Endpoint, MemberList, TLSIdentity
-from etcd_operator.core.pki import Authority, issue, new_authority
+from etcd_operator.core.etcd.model import Endpoint, MemberList, MemberProbe, TLSIdentity
+from etcd_operator.core.pki import CAKeyPair, generate_ca, issue
 
-NEWEST = "3.7.3"
+NEWEST_ETCD_VERSION = "3.7.3"
 #: Test parameters. The older versions are slow because each needs its own source build.
-VERSIONS = (NEWEST, *(pytest.param(version, marks=pytest.mark.slow) for version in ("3.6.16", "3.5.35")))
+VERSIONS = (NEWEST_ETCD_VERSION, *(pytest.param(version, marks=pytest.mark.slow) for version in ("3.6.16", "3.5.35")))
 
-FAST = Options(heartbeat_ms=50, election_ms=500)
+FAST_ELECTION_OPTIONS = Options(heartbeat_ms=50, election_ms=500)
 
 
 def etcd_program(version: str, name: str = "etcd") -> Path:
@@ -105,7 +105,7 @@ class MemberProcess:
             "token": "lab-i1",
             "tls_peer": True,
             "tls_client": True,
-            "options": FAST,
+            "options": FAST_ELECTION_OPTIONS,
         }
         text = member_file(**(defaults | file))
         for port, real in zip((2379, 2380, 2381, 2382), self.ports, strict=True):
@@ -153,29 +153,29 @@ def _four(ports: list[int]) -> tuple[int, int, int, int]:
 
 
 @dataclass(slots=True)
-class Lab:
+class LocalEtcd:
     """A local etcd cluster with mutual TLS, its CAs, and a client."""
 
     folder: Path
     client: EtcdClient
-    version: str = NEWEST
+    version: str = NEWEST_ETCD_VERSION
     members: dict[str, MemberProcess] = field(default_factory=dict)
-    authority: Authority = field(default_factory=lambda: new_authority("lab clients", datetime.now(UTC)))
-    peers: Authority = field(default_factory=lambda: new_authority("lab peers", datetime.now(UTC)))
+    client_ca: CAKeyPair = field(default_factory=lambda: generate_ca("lab clients", datetime.now(UTC)))
+    peer_ca: CAKeyPair = field(default_factory=lambda: generate_ca("lab peers", datetime.now(UTC)))
     identity: TLSIdentity | None = None
 
     def __post_init__(self) -> None:
-        for side, ca in (("server", self.authority), ("peer", self.peers)):
+        for side, ca in (("server", self.client_ca), ("peer", self.peer_ca)):
             self.write_certificate(side, ca)
-        leaf = leaf_of(self.authority, "root", server=False)
-        self.identity = TLSIdentity(ca=self.authority.cert_pem, cert=leaf.cert_pem, key=leaf.key_pem)
+        leaf = issue_test_certificate(self.client_ca, "root", server=False)
+        self.identity = TLSIdentity(ca=self.client_ca.cert_pem, cert=leaf.cert_pem, key=leaf.key_pem)
 
     @property
     def tls(self) -> Path:
         return self.folder / "certificates"
 
-    def write_certificate(self, side: str, ca: Authority) -> None:
-        leaf = leaf_of(ca, side, server=True)
+    def write_certificate(self, side: str, ca: CAKeyPair) -> None:
+        leaf = issue_test_certificate(ca, side, server=True)
         folder = self.tls / side
         folder.mkdir(parents=True, exist_ok=True)
         for name, content in (("ca.crt", ca.cert_pem), ("tls.crt", leaf.cert_pem), ("tls.key", leaf.key_pem)):
@@ -204,14 +204,14 @@ class Lab:
         for member in self.members.values():
             member.write(self.tls, initial_cluster=self.urls(), state="new", **file)
         await asyncio.gather(*(member.start() for member in self.members.values()))
-        await self.all_well()
+        await self.wait_until_healthy()
 
-    async def all_well(self, within: float = 30) -> dict[str, Answer]:
+    async def wait_until_healthy(self, within: float = 30) -> dict[str, MemberProbe]:
         """Wait up to `within` seconds until each member returns a linearizable list in which all have started."""
         async with asyncio.timeout(within):
             while True:
-                answers = await ask(self.client, self.endpoints())
-                if all(answer.linearizable and _named(answer.members) for answer in answers.values()):
+                answers = await probe_members(self.client, self.endpoints())
+                if all(answer.linearizable and _all_started(answer.members) for answer in answers.values()):
                     return answers
                 for name, answer in answers.items():  # Fail early if a process has exited.
                     if answer.error and answer.error.kind == "refused":
@@ -221,9 +221,9 @@ class Lab:
 
     async def etcdctl(self, *arguments: str) -> None:
         """Run etcdctl as root against the first member. Raises RuntimeError with its output if it fails."""
-        root = leaf_of(self.authority, "root", server=False)
+        root = issue_test_certificate(self.client_ca, "root", server=False)
         flags = [f"--endpoints={next(iter(self.members.values())).client_url}"]
-        for flag, pem in (("cacert", self.authority.cert_pem), ("cert", root.cert_pem), ("key", root.key_pem)):
+        for flag, pem in (("cacert", self.client_ca.cert_pem), ("cert", root.cert_pem), ("key", root.key_pem)):
             path = self.tls / f"etcdctl-{flag}.pem"
             path.write_bytes(pem)
             flags.append(f"--{flag}={path}")
@@ -245,11 +245,11 @@ class Lab:
         return next(name for name, report in reports.items() if report.is_leader)
 
 
-def _named(members: MemberList | None) -> bool:
+def _all_started(members: MemberList | None) -> bool:
     return members is not None and all(member.started for member in members.members)
 
 
-def leaf_of(ca: Authority, name: str, *, server: bool) -> Any:
+def issue_test_certificate(ca: CAKeyPair, name: str, *, server: bool) -> Any:
     return issue(
         ca,
         common_name=name,
@@ -270,10 +270,10 @@ async def until(ready: Callable[[], bool], *, within: float) -> None:
 
 
 @contextlib.asynccontextmanager
-async def lab(folder: Path, version: str = NEWEST, **given: Any) -> AsyncIterator[Lab]:
+async def local_etcd(folder: Path, version: str = NEWEST_ETCD_VERSION, **given: Any) -> AsyncIterator[LocalEtcd]:
     """Yield a cluster without members, and stop all its members on exit."""
     async with EtcdClient(**given) as client:
-        etcd = Lab(folder=folder, client=client, version=version)
+        etcd = LocalEtcd(folder=folder, client=client, version=version)
         try:
             yield etcd
         finally:

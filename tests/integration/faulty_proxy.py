@@ -34,9 +34,9 @@ class FaultyProxy:
         self._transports: set[asyncio.Transport] = set()
         self.fault: Callable[[web.Request], Fault] = lambda request: None
         #: Number of times each fault was injected.
-        self.done: Counter[str] = Counter()
+        self.fault_counts: Counter[str] = Counter()
         #: Number of requests by (method, is a watch, user agent).
-        self.seen: Counter[tuple[str, bool, str]] = Counter()
+        self.request_counts: Counter[tuple[str, bool, str]] = Counter()
         self.port = 0
 
     async def __aenter__(self) -> "FaultyProxy":
@@ -104,10 +104,10 @@ class FaultyProxy:
 
     async def _handle(self, request: web.Request) -> web.StreamResponse:
         watching = "watch" in request.query
-        self.seen[(request.method, watching, request.headers.get("User-Agent", ""))] += 1
+        self.request_counts[(request.method, watching, request.headers.get("User-Agent", ""))] += 1
         fault = self.fault(request)
         if fault is not None:
-            self.done[str(fault)] += 1
+            self.fault_counts[str(fault)] += 1
         if isinstance(fault, int):
             status = {"kind": "Status", "apiVersion": "v1", "code": fault, "reason": "Injected", "message": "injected"}
             return web.json_response(status, status=fault)
@@ -121,11 +121,11 @@ class FaultyProxy:
             ) as answer:
                 if fault == "lose":
                     return _abort(request)
-                return await self._pass_on(request, answer, watching=watching)
+                return await self._forward_response(request, answer, watching=watching)
         except aiohttp.ClientError:
             return _abort(request)
 
-    async def _pass_on(
+    async def _forward_response(
         self, request: web.Request, answer: aiohttp.ClientResponse, *, watching: bool
     ) -> web.StreamResponse:
         headers = {key: value for key, value in answer.headers.items() if key.lower() not in _HOP_BY_HOP}
@@ -148,7 +148,7 @@ class FaultyProxy:
         return stream
 
 
-def sometimes(share: float, *faults: Fault, seed: int = 1) -> Callable[[web.Request], Fault]:
+def random_faults(share: float, *faults: Fault, seed: int = 1) -> Callable[[web.Request], Fault]:
     """Inject a uniformly chosen fault into `share` of the requests. Only writes get 409, as on a real server."""
     draw = random.Random(seed)
 

@@ -8,7 +8,7 @@ from typing import Any
 from localcluster.build.artifacts import ensure_kubectl
 from localcluster.progress import Progress
 
-Done = subprocess.CompletedProcess[str]
+KubectlResult = subprocess.CompletedProcess[str]
 
 
 class Kubectl:
@@ -19,7 +19,7 @@ class Kubectl:
         self.namespace = namespace
         self._program = ensure_kubectl(Progress())
 
-    def __call__(self, *arguments: str, stdin: dict[str, Any] | None = None) -> Done:
+    def __call__(self, *arguments: str, stdin: dict[str, Any] | None = None) -> KubectlResult:
         """Run kubectl. A nonzero exit code does not raise an error."""
         head = [str(self._program), "--kubeconfig", str(self._kubeconfig), "--namespace", self.namespace]
         text = None if stdin is None else json.dumps(stdin)
@@ -32,11 +32,11 @@ class Kubectl:
         assert result.stderr == ""
         return result.stdout
 
-    def apply(self, manifest: dict[str, Any]) -> Done:
+    def apply(self, manifest: dict[str, Any]) -> KubectlResult:
         return self("apply", "-f", "-", stdin=manifest)
 
 
-def refused(result: Done, field: str, message: str) -> None:
+def assert_rejected(result: KubectlResult, field: str, message: str) -> None:
     """Assert that the call failed with exactly one validation error, which names `field` and contains `message`."""
     assert result.returncode != 0, result.stdout
     assert f"{field}:" in result.stderr

@@ -20,7 +20,7 @@ from integration.support import until
 from integration.toy_operator import ToyController
 
 
-class Watched(ToyController):
+class RecordingController(ToyController):
     """A toy controller that records every reconcile."""
 
     def __init__(self, kube: Kube, events: EventRecorder) -> None:
@@ -35,15 +35,15 @@ class Watched(ToyController):
         return sum(call_key == key for call_key, _ in self.calls)
 
 
-class Running:
+class RunningOperator:
     """An operator in this process."""
 
     def __init__(self) -> None:
-        self.toy: Watched
+        self.toy: RecordingController
         self.operator: Operator
 
     def compose(self, kube: Kube, events: EventRecorder, settings: Settings, metrics: Metrics) -> Sequence[Controller]:
-        self.toy = Watched(kube, events)
+        self.toy = RecordingController(kube, events)
         return [self.toy]
 
     async def read(self, path: str) -> tuple[int, str]:
@@ -52,7 +52,7 @@ class Running:
             return answer.status, await answer.text()
 
 
-Run = Callable[..., AbstractAsyncContextManager[Running]]
+Run = Callable[..., AbstractAsyncContextManager[RunningOperator]]
 
 
 @pytest.fixture
@@ -60,9 +60,9 @@ def run(monkeypatch: pytest.MonkeyPatch, namespace: str) -> Run:
     """Provide `async with run(kubeconfig, **settings)`, which starts an operator and waits until it holds its Lease."""
 
     @asynccontextmanager
-    async def start(kubeconfig: Path, **settings: Any) -> AsyncIterator[Running]:
+    async def start(kubeconfig: Path, **settings: Any) -> AsyncIterator[RunningOperator]:
         monkeypatch.setenv("KUBECONFIG", str(kubeconfig))
-        running, stop = Running(), asyncio.Event()
+        running, stop = RunningOperator(), asyncio.Event()
         defaults = Settings(
             lease_namespace=namespace, health_port=0, health_address="127.0.0.1", watch_namespaces=(namespace,)
         )

@@ -120,7 +120,7 @@ def cluster_commands(monkeypatch: pytest.MonkeyPatch) -> list[str]:
         return 0
 
     monkeypatch.delenv("E2E_CLUSTER", raising=False)
-    monkeypatch.setattr(environment, "begin_images", lambda progress: None)
+    monkeypatch.setattr(environment, "start_image_builds", lambda progress: None)
     monkeypatch.setattr(runner, "run", run)
     return commands
 

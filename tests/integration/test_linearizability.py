@@ -10,12 +10,12 @@ import pytest
 
 from etcd_operator.core.etcd.errors import EtcdError, Kind
 from linearizability import checker
-from linearizability.checker import NoHistory, Verdict
+from linearizability.checker import InvalidHistory, Verdict
 from linearizability.history import Operation, Recorder, outcome_of
 from localcluster.progress import Progress
 
 History = list[Operation]
-Judge = Callable[[History], Verdict]
+HistoryChecker = Callable[[History], Verdict]
 
 
 @pytest.fixture(scope="module")
@@ -25,14 +25,14 @@ def program() -> Path:
 
 
 @pytest.fixture
-def judge(program: Path, tmp_path: Path) -> Judge:
+def judge(program: Path, tmp_path: Path) -> HistoryChecker:
     """Return a function that records a history as the clients do and runs the checker on it."""
 
     def check(history: History) -> Verdict:
         with Recorder(path=tmp_path / "history.jsonl") as recorder:
             for operation in history:
-                recorder.note(operation)
-        return checker.judge(program, tmp_path / "history.jsonl", pictures=tmp_path)
+                recorder.record(operation)
+        return checker.check_history(program, tmp_path / "history.jsonl", html_dir=tmp_path)
 
     return check
 
@@ -54,7 +54,7 @@ def operation(kind: str, call: int, returned: int, **more: object) -> Operation:
     return Operation(kind=kind, call=call, returned=returned, **fields)  # type: ignore[arg-type]
 
 
-def simulated(seed: int, *, count: int = 1500, clients: int = 6, keys: int = 4) -> History:
+def simulate_history(seed: int, *, count: int = 1500, clients: int = 6, keys: int = 4) -> History:
     """Generate a linearizable history, in which each operation takes effect between its call and its response.
 
     Some writes have an unknown outcome. Half of those take effect, sometimes long after the client timed out.
@@ -76,10 +76,10 @@ def simulated(seed: int, *, count: int = 1500, clients: int = 6, keys: int = 4) 
             kind, call, returned, client=client, key=f"k{number % keys}", value=value, outcome=outcome
         )
         heapq.heappush(planned, (point, number, planned_one, not doubtful or rng.random() < 0.5))
-    return _carried_out(planned, rng)
+    return _execute_operations(planned, rng)
 
 
-def _carried_out(planned: list[tuple[int, int, Operation, bool]], rng: Random) -> History:
+def _execute_operations(planned: list[tuple[int, int, Operation, bool]], rng: Random) -> History:
     held: dict[str, tuple[str, int]] = {}
     past_values: dict[str, list[str | None]] = {}
     history, revision = [], 1
@@ -101,24 +101,24 @@ def _carried_out(planned: list[tuple[int, int, Operation, bool]], rng: Random) -
     return sorted(history, key=lambda item: item.returned)
 
 
-def blind(history: History) -> History:
+def without_revisions(history: History) -> History:
     """Remove the revisions, so that the checker can use only the values that clients read and wrote."""
     return [replace(item, revision=0, modified=0) for item in history]
 
 
 @pytest.mark.parametrize("seed", range(8))
-def test_simulated_linearizable_history_is_accepted(judge: Judge, seed: int) -> None:
-    history = simulated(seed)
+def test_simulated_linearizable_history_is_accepted(judge: HistoryChecker, seed: int) -> None:
+    history = simulate_history(seed)
     verdict = judge(history)
     assert verdict.linearizable, verdict
     assert (verdict.operations, verdict.keys) == (1500, 4)
     assert verdict.unknown == sum(item.outcome == "unknown" for item in history) > 5
-    assert judge(blind(history)).linearizable
+    assert judge(without_revisions(history)).linearizable
 
 
 @pytest.mark.parametrize("seed", range(8))
-def test_one_stale_read_among_thousands_is_rejected(judge: Judge, tmp_path: Path, seed: int) -> None:
-    history = blind(simulated(seed))
+def test_one_stale_read_among_thousands_is_rejected(judge: HistoryChecker, tmp_path: Path, seed: int) -> None:
+    history = without_revisions(simulate_history(seed))
     index, stale = stale_read(history, Random(seed))
     verdict = judge([*history[:index], stale, *history[index + 1 :]])
     assert verdict.verdict == "NotLinearizable"
@@ -206,13 +206,13 @@ REJECTED = {
 
 
 @pytest.mark.parametrize("history", ACCEPTED.values(), ids=ACCEPTED)
-def test_valid_history_is_accepted(judge: Judge, history: History) -> None:
+def test_valid_history_is_accepted(judge: HistoryChecker, history: History) -> None:
     verdict = judge(history)
     assert verdict.linearizable, verdict
 
 
 @pytest.mark.parametrize("history", REJECTED.values(), ids=REJECTED)
-def test_invalid_history_is_rejected(judge: Judge, history: History) -> None:
+def test_invalid_history_is_rejected(judge: HistoryChecker, history: History) -> None:
     assert judge(history).verdict == "NotLinearizable"
 
 
@@ -238,18 +238,18 @@ REVISIONS = {
 
 
 @pytest.mark.parametrize(("history", "reason"), REVISIONS.values(), ids=REVISIONS)
-def test_inconsistent_revisions_are_rejected(judge: Judge, history: History, reason: str) -> None:
+def test_inconsistent_revisions_are_rejected(judge: HistoryChecker, history: History, reason: str) -> None:
     verdict = judge(history)
     assert verdict.verdict == "NotLinearizable"
     assert reason in verdict.reasons[0]
-    assert judge(blind(history)).linearizable
+    assert judge(without_revisions(history)).linearizable
 
 
 def test_timeout_yields_undecided(program: Path, tmp_path: Path) -> None:
     with Recorder(path=tmp_path / "history.jsonl") as recorder:
-        for item in simulated(1):
-            recorder.note(item)
-    verdict = checker.judge(program, tmp_path / "history.jsonl", pictures=tmp_path, timeout=0.000001)
+        for item in simulate_history(1):
+            recorder.record(item)
+    verdict = checker.check_history(program, tmp_path / "history.jsonl", html_dir=tmp_path, timeout=0.000001)
     assert verdict.verdict == "Undecided"
     assert not verdict.linearizable
 
@@ -267,8 +267,8 @@ def test_timeout_yields_undecided(program: Path, tmp_path: Path) -> None:
 )
 def test_malformed_history_raises_an_error(program: Path, tmp_path: Path, text: str, why: str) -> None:
     (tmp_path / "history.jsonl").write_text(text)
-    with pytest.raises(NoHistory, match=why):
-        checker.judge(program, tmp_path / "history.jsonl", pictures=tmp_path)
+    with pytest.raises(InvalidHistory, match=why):
+        checker.check_history(program, tmp_path / "history.jsonl", html_dir=tmp_path)
 
 
 @pytest.mark.parametrize("kind", ["refused", "is_learner"])

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from integration.etcd_processes import Lab, lab
+from integration.etcd_processes import LocalEtcd, local_etcd
 from linearizability import checker
 from linearizability.checker import Verdict
 from linearizability.clients import Answer, Clients, KeyClient
@@ -18,17 +18,17 @@ from localcluster.progress import Progress
 
 
 @pytest.fixture
-async def three(tmp_path: Path) -> AsyncIterator[Lab]:
-    async with lab(tmp_path) as opened:
+async def three(tmp_path: Path) -> AsyncIterator[LocalEtcd]:
+    async with local_etcd(tmp_path) as opened:
         await opened.bootstrap(3)
         yield opened
 
 
-def judge(folder: Path) -> Verdict:
-    return checker.judge(checker.program(Progress()), folder / "history.jsonl", pictures=folder)
+def check_recorded_history(folder: Path) -> Verdict:
+    return checker.check_history(checker.program(Progress()), folder / "history.jsonl", html_dir=folder)
 
 
-async def test_history_is_linearizable_when_members_hang_and_restart(three: Lab, tmp_path: Path) -> None:
+async def test_history_is_linearizable_when_members_hang_and_restart(three: LocalEtcd, tmp_path: Path) -> None:
     endpoints = three.endpoints()
     with Recorder(path=tmp_path / "history.jsonl") as recorder:
         clients = Clients(endpoints=lambda: endpoints, recorder=recorder, seed="1", pace=0.01)
@@ -39,13 +39,13 @@ async def test_history_is_linearizable_when_members_hang_and_restart(three: Lab,
                 leader.freeze()
                 await asyncio.sleep(1.5)
                 leader.thaw()
-                await three.all_well()
+                await three.wait_until_healthy()
                 follower = min(set(three.members) - {await three.leader()})
                 await three.members[follower].stop()
                 await three.members[follower].start()
-                await three.all_well()
+                await three.wait_until_healthy()
         failed_reads = await asyncio.to_thread(clients.read_all)
-    verdict = judge(tmp_path)
+    verdict = check_recorded_history(tmp_path)
     assert verdict.linearizable, verdict
     assert not failed_reads
     counts = recorder.counts
@@ -56,7 +56,7 @@ async def test_history_is_linearizable_when_members_hang_and_restart(three: Lab,
     assert verdict.unknown == counts["put", "unknown"] + counts["cas", "unknown"]
 
 
-async def test_key_client_returns_stored_values_and_revisions(three: Lab) -> None:
+async def test_key_client_returns_stored_values_and_revisions(three: LocalEtcd) -> None:
     endpoint = three.endpoint("m0")
     async with aclosing(KeyClient()) as client:
         assert (await client.read(endpoint, "k")).found is None
@@ -75,7 +75,7 @@ async def test_key_client_returns_stored_values_and_revisions(three: Lab) -> Non
         assert (await client.read(endpoint, "k")).found == "c"
 
 
-async def test_lost_write_is_detected(three: Lab, tmp_path: Path) -> None:
+async def test_lost_write_is_detected(three: LocalEtcd, tmp_path: Path) -> None:
     """Revert all disks to an earlier state, as a virtual machine snapshot would. etcd does not detect this."""
     endpoint = three.endpoint("m0")
 
@@ -84,7 +84,7 @@ async def test_lost_write_is_detected(three: Lab, tmp_path: Path) -> None:
         for member in three.members.values():
             then(member.folder / "i1", tmp_path / f"{member.name}-kept")
         await asyncio.gather(*(member.start() for member in three.members.values()))
-        await three.all_well()
+        await three.wait_until_healthy()
 
     def put_back(folder: Path, backup: Path) -> None:
         shutil.rmtree(folder)
@@ -95,18 +95,18 @@ async def test_lost_write_is_detected(three: Lab, tmp_path: Path) -> None:
             for value, then in (("old", shutil.copytree), ("new", put_back)):
                 call = time.monotonic_ns()
                 response = await client.write(endpoint, "k", value)
-                recorder.note(answered("put", call, response, value=value))
+                recorder.record(completed_operation("put", call, response, value=value))
                 await stop_all(then)
             call = time.monotonic_ns()
             read_response = await client.read(endpoint, "k")
-            recorder.note(answered("get", call, read_response))
+            recorder.record(completed_operation("get", call, read_response))
     assert read_response.found == "old"
-    verdict = judge(tmp_path)
+    verdict = check_recorded_history(tmp_path)
     assert verdict.verdict == "NotLinearizable"
     assert len(verdict.reasons) == 2  # One for the key and one for the decreased revision.
 
 
-def answered(kind: Kind, call: int, response: Answer, value: str = "") -> Operation:
+def completed_operation(kind: Kind, call: int, response: Answer, value: str = "") -> Operation:
     """Build an operation that has just succeeded."""
     return Operation(
         client=0,

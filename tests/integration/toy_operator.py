@@ -30,11 +30,11 @@ class ToyController:
         self._kube = kube
         self._events = events
 
-    def followers(self, key: Key) -> Iterable[Key]:
+    def dependents(self, key: Key) -> Iterable[Key]:
         return ()
 
     async def reconcile(self, key: Key, *, changed: bool) -> Result:
-        tell(key, changed)
+        print_reconcile(key, changed)
         if key.name.startswith("slow-"):
             await asyncio.Event().wait()
         if key.name.startswith("broken-"):
@@ -63,7 +63,7 @@ def config_map(key: Key, members: str) -> dict[str, object]:
     }
 
 
-def tell(key: Key, changed: bool) -> None:
+def print_reconcile(key: Key, changed: bool) -> None:
     print(json.dumps({"at": time.time(), "key": str(key), "changed": changed}), flush=True)
 
 

@@ -15,10 +15,10 @@ MODULE = Path(__file__).parent
 PORCUPINE = {"github.com/anishathalye/porcupine": "1.3.1"}
 BUILD = gobuild.Build(title="Building the linearizability checker", packages=(".",), linker_flags="-s -w")
 #: After this time the verdict is Undecided, which does not count as a pass.
-TIMEOUT = 300.0
+CHECK_TIMEOUT_SECONDS = 300.0
 
 
-class NoHistory(Exception):  # noqa: N818 - the name says what is wrong
+class InvalidHistory(Exception):  # noqa: N818 - the name says what is wrong
     """The file is not a valid history. The message comes from the checker."""
 
 
@@ -58,11 +58,11 @@ def program(progress: Progress) -> Path:
     return folder / "linearizability"
 
 
-def judge(checker: Path, history: Path, *, pictures: Path, timeout: float = TIMEOUT) -> Verdict:
+def check_history(checker: Path, history: Path, *, html_dir: Path, timeout: float = CHECK_TIMEOUT_SECONDS) -> Verdict:
     """Check a history file for up to `timeout` seconds. Raises InvalidHistory if the file is malformed."""
-    argv = [str(checker), f"-timeout={timeout:f}s", f"-html={pictures}", str(history)]
+    argv = [str(checker), f"-timeout={timeout:f}s", f"-html={html_dir}", str(history)]
     result = subprocess.run(argv, capture_output=True, text=True, check=False)
     if not result.stdout:
-        raise NoHistory(result.stderr.strip())
+        raise InvalidHistory(result.stderr.strip())
     report = json.loads(result.stdout)
     return Verdict(**{**report, "reasons": tuple(report["reasons"]), "pictures": tuple(report["pictures"])})

@@ -22,15 +22,15 @@ from etcd_operator.core.etcd.errors import EtcdError
 from etcd_operator.core.etcd.model import Endpoint
 from linearizability.history import Kind, Operation, Recorder, outcome_of
 
-DEADLINE = 1.0
+REQUEST_TIMEOUT_SECONDS = 1.0
 #: Operation kinds, repeated according to their relative frequency.
-MIX: tuple[Kind, ...] = ("get",) * 4 + ("put",) * 3 + ("cas",) * 3
+OPERATION_MIX: tuple[Kind, ...] = ("get",) * 4 + ("put",) * 3 + ("cas",) * 3
 #: A key is retired when it reaches either limit.
-KEY_LIFE, KEY_DOUBTS = 1500, 5
+MAX_OPERATIONS_PER_KEY, MAX_UNKNOWN_OUTCOMES_PER_KEY = 1500, 5
 #: Maximum attempts for the final read of a key through one member.
-ATTEMPTS = 3
+FINAL_READ_ATTEMPTS = 3
 #: A client chooses a member again after at most this many operations.
-STAY = 20
+MAX_OPERATIONS_PER_MEMBER = 20
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -48,13 +48,13 @@ class KeyClient(EtcdClient):
 
     async def write(self, endpoint: Endpoint, key: str, value: str) -> Answer:
         """Write a key. Raises EtcdError."""
-        return Answer(revision=await self.put(endpoint, key.encode(), value.encode(), timeout=DEADLINE))
+        return Answer(revision=await self.put(endpoint, key.encode(), value.encode(), timeout=REQUEST_TIMEOUT_SECONDS))
 
     async def read(self, endpoint: Endpoint, key: str) -> Answer:
         """Read a key, linearizably. Raises EtcdError."""
         request = rpc.RangeRequest(key=key.encode())
-        response = await self._call(endpoint, "KV", "Range", request, rpc.RangeResponse, DEADLINE)
-        return _found(response, response.header.revision, swapped=True)
+        response = await self._call(endpoint, "KV", "Range", request, rpc.RangeResponse, REQUEST_TIMEOUT_SECONDS)
+        return _parse_range_response(response, response.header.revision, swapped=True)
 
     async def swap(self, endpoint: Endpoint, key: str, expected: str | None, value: str) -> Answer:
         """Write a key if its value is `expected` (None: the key is absent), otherwise read it. Raises EtcdError."""
@@ -68,13 +68,13 @@ class KeyClient(EtcdClient):
             success=[rpc.RequestOp(request_put=rpc.PutRequest(key=name, value=value.encode()))],
             failure=[rpc.RequestOp(request_range=rpc.RangeRequest(key=name))],
         )
-        response = await self._call(endpoint, "KV", "Txn", request, rpc.TxnResponse, DEADLINE)
+        response = await self._call(endpoint, "KV", "Txn", request, rpc.TxnResponse, REQUEST_TIMEOUT_SECONDS)
         if response.succeeded:
             return Answer(revision=response.header.revision)
-        return _found(response.responses[0].response_range, response.header.revision, swapped=False)
+        return _parse_range_response(response.responses[0].response_range, response.header.revision, swapped=False)
 
 
-def _found(response: Any, revision: int, *, swapped: bool) -> Answer:
+def _parse_range_response(response: Any, revision: int, *, swapped: bool) -> Answer:
     if not response.kvs:
         return Answer(revision=revision, swapped=swapped)
     pair = response.kvs[0]
@@ -88,18 +88,18 @@ class Key:
     name: str
     last: str | None = None
     operations: int = 0
-    doubts: int = 0
+    unknown_outcomes: int = 0
 
-    def note(self, operation: Operation) -> None:
+    def record(self, operation: Operation) -> None:
         """Update the counters and the last value from an operation on this key."""
         self.operations += 1
-        self.doubts += operation.outcome == "unknown"
+        self.unknown_outcomes += operation.outcome == "unknown"
         if operation.outcome in ("done", "differs"):
             self.last = operation.value if operation.kind != "get" and operation.outcome == "done" else operation.found
 
     @property
-    def spent(self) -> bool:
-        return self.operations >= KEY_LIFE or self.doubts >= KEY_DOUBTS
+    def should_retire(self) -> bool:
+        return self.operations >= MAX_OPERATIONS_PER_KEY or self.unknown_outcomes >= MAX_UNKNOWN_OUTCOMES_PER_KEY
 
 
 @dataclass(kw_only=True, slots=True)
@@ -116,7 +116,7 @@ class Clients:
     recorder: Recorder
     seed: str
     count: int = 8
-    meeting_points: int = 5
+    active_key_count: int = 5
     pace: float = 0.08
     _keys: list[Key] = field(default_factory=list)
     _retired: list[Key] = field(default_factory=list)
@@ -126,7 +126,7 @@ class Clients:
     _failure: BaseException | None = None
 
     def __enter__(self) -> Self:
-        self._keys = [self._fresh() for _ in range(self.meeting_points)]
+        self._keys = [self._new_key() for _ in range(self.active_key_count)]
         self._thread = threading.Thread(target=self._work, daemon=True, name="clients")
         self._thread.start()
         return self
@@ -151,46 +151,50 @@ class Clients:
         async with aclosing(KeyClient(idle=60)) as client:
             for key in self._retired + self._keys:
                 for member, endpoint in sorted(self.endpoints().items()):
-                    for _ in range(ATTEMPTS):
-                        if await self._do(client, self.count, member, endpoint, "get", key):
+                    for _ in range(FINAL_READ_ATTEMPTS):
+                        if await self._run_operation(client, self.count, member, endpoint, "get", key):
                             break
                     else:
                         failed_reads.append(f"{key.name} through {member}")
         return failed_reads
 
-    def _fresh(self) -> Key:
+    def _new_key(self) -> Key:
         return Key(name=f"k{next(self._numbers):05}")
 
     def _work(self) -> None:
         try:
-            asyncio.run(self._all())
+            asyncio.run(self._run_clients())
         except BaseException as error:  # noqa: BLE001 - `check` raises it in the caller's thread
             self._failure = error
 
-    async def _all(self) -> None:
+    async def _run_clients(self) -> None:
         async with asyncio.TaskGroup() as clients:
             for number in range(self.count):
-                clients.create_task(self._one(number))
+                clients.create_task(self._run_client(number))
 
-    async def _one(self, number: int) -> None:
+    async def _run_client(self, number: int) -> None:
         rng = random.Random(f"{self.seed} client {number}")
         async with aclosing(KeyClient(idle=60)) as client:
             while not self._stop.is_set():
                 member = rng.choice(sorted(self.endpoints()) or [""])
-                for _ in range(rng.randint(1, STAY)):
+                for _ in range(rng.randint(1, MAX_OPERATIONS_PER_MEMBER)):
                     endpoint = self.endpoints().get(member)
                     if endpoint is not None and not self._stop.is_set():
-                        await self._do(client, number, member, endpoint, rng.choice(MIX), self._key(rng))
+                        await self._run_operation(
+                            client, number, member, endpoint, rng.choice(OPERATION_MIX), self._choose_key(rng)
+                        )
                     await asyncio.sleep(rng.choice((0, rng.uniform(0, 4 * self.pace))))
 
-    def _key(self, rng: random.Random) -> Key:
+    def _choose_key(self, rng: random.Random) -> Key:
         index = rng.randrange(len(self._keys))
-        if self._keys[index].spent:
+        if self._keys[index].should_retire:
             self._retired.append(self._keys[index])
-            self._keys[index] = self._fresh()
+            self._keys[index] = self._new_key()
         return self._keys[index]
 
-    async def _do(self, client: KeyClient, number: int, member: str, endpoint: Endpoint, kind: Kind, key: Key) -> bool:
+    async def _run_operation(
+        self, client: KeyClient, number: int, member: str, endpoint: Endpoint, kind: Kind, key: Key
+    ) -> bool:
         """Run and record one operation. Return whether it completed without an error."""
         value = f"v{next(self._numbers)}" if kind != "get" else ""
         expected = key.last if kind == "cas" else None
@@ -221,6 +225,6 @@ class Clients:
             member=member,
             error=f"{error.kind}: {error.detail}" if error else "",
         )
-        self.recorder.note(operation)
-        key.note(operation)
+        self.recorder.record(operation)
+        key.record(operation)
         return answer is not None

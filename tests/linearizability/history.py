@@ -16,7 +16,7 @@ Outcome = Literal["done", "differs", "unknown", "none"]
 
 #: Errors that prove that a write never reached etcd's log: the connection was refused, or the member rejected the call
 #: before processing it. Any other error leaves the outcome unknown, even if etcd itself returned it.
-NO_EFFECT = frozenset({"refused", "is_learner"})
+NO_EFFECT_ERRORS = frozenset({"refused", "is_learner"})
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -47,7 +47,7 @@ def outcome_of(kind: Kind, result: bool | EtcdError | None) -> Outcome:
             return "done"
         case False:
             return "differs"
-        case EtcdError(kind=error_kind) if kind == "get" or error_kind in NO_EFFECT:
+        case EtcdError(kind=error_kind) if kind == "get" or error_kind in NO_EFFECT_ERRORS:
             return "none"
         case _:
             return "unknown"
@@ -70,7 +70,7 @@ class Recorder:
     def __exit__(self, *_: object) -> None:
         self._file.close()
 
-    def note(self, operation: Operation) -> None:
+    def record(self, operation: Operation) -> None:
         """Append a finished operation."""
         line = asdict(operation)
         line["return"] = line.pop("returned")

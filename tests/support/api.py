@@ -19,7 +19,7 @@ class Api:
         self.events: list[str] = []
         self.reads = 0
         #: Kinds that `create` rejects, mapped to the error message.
-        self.refuses: dict[str, str] = {}
+        self.rejected_kinds: dict[str, str] = {}
         #: The timestamp for creations and deletions.
         self.now = "2026-11-21T09:00:00Z"
         self._version = 0
@@ -61,8 +61,8 @@ class Api:
 
     async def create(self, manifest: Manifest) -> Manifest:
         metadata, kind = manifest["metadata"], manifest["kind"]
-        if kind in self.refuses:
-            raise Invalid(status=422, reason="Invalid", message=self.refuses[kind])
+        if kind in self.rejected_kinds:
+            raise Invalid(status=422, reason="Invalid", message=self.rejected_kinds[kind])
         if (kind, metadata["namespace"], metadata["name"]) in self.objects:
             raise Conflict(status=409, reason="AlreadyExists", message="there is one")
         self.writes.append(f"create {kind} {metadata['name']}")
@@ -77,7 +77,7 @@ class Api:
         if version not in (None, existing["metadata"]["resourceVersion"]):
             raise Conflict(status=409, reason="Conflict", message="somebody was faster")
         self.writes.append(f"patch {resource.kind} {name}")
-        return self._settled(merged(existing, patch))
+        return self._store_or_remove(merged(existing, patch))
 
     async def delete(
         self, resource: Resource, namespace: str, name: str, *, uid: str | None = None, propagation: str = ""
@@ -86,10 +86,10 @@ class Api:
         if existing is None or uid not in (None, existing["metadata"]["uid"]):
             return False
         self.writes.append(f"delete {resource.kind} {name}")
-        self._settled(merged(existing, {"metadata": {"deletionTimestamp": self.now}}))
+        self._store_or_remove(merged(existing, {"metadata": {"deletionTimestamp": self.now}}))
         return True
 
-    def _settled(self, manifest: Manifest) -> Manifest:
+    def _store_or_remove(self, manifest: Manifest) -> Manifest:
         """Store the object, or remove it if it is terminating and has no finalizers."""
         made, metadata = self.put(manifest), manifest["metadata"]
         if metadata.get("deletionTimestamp") and not metadata.get("finalizers"):

@@ -11,7 +11,7 @@ NOW = datetime(2026, 12, 1, 12, tzinfo=UTC)
 S3 = {"s3": {"bucket": "etcd", "prefix": "tenant-a/", "credentialsRef": {"name": "s3"}}}
 KEYS = {"s3": frozenset({"AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"})}
 MEMBERS = [f"https://tenant-a-{ordinal}.tenant-a-peers.home.svc.cluster.local:2379" for ordinal in range(3)]
-DONE = {
+SAVE_RESULT = {
     "member": "tenant-a-1",
     "revision": 118204,
     "verified": "Checksum",
@@ -48,7 +48,7 @@ def cluster(**status: Any) -> EtcdCluster:
     )
 
 
-def seen(*, spec: dict[str, Any] | None = None, **given: Any) -> Observation:
+def backup_observation(*, spec: dict[str, Any] | None = None, **given: Any) -> Observation:
     raw = raw_backup(**(spec or {}))
     defaults: dict[str, Any] = {"backup": EtcdBackup.model_validate(raw), "cluster": cluster(), "image": "operator:1"}
     return Observation(raw=raw, at=NOW, **(defaults | {"secrets": KEYS} | given))
@@ -66,8 +66,11 @@ def pod(phase: str, said: str = "", **status: Any) -> dict[str, Any]:
     state: dict[str, Any] = {"running": {}} if phase == "Running" else {}
     if phase in ("Failed", "Succeeded"):
         state = {"terminated": {"message": said, "reason": "Error", "exitCode": int(phase == "Failed")}}
-    return {"metadata": {"name": "p"}, "status": {"phase": phase, "containerStatuses": [saving(state)], **status}}
+    return {
+        "metadata": {"name": "p"},
+        "status": {"phase": phase, "containerStatuses": [save_container_status(state)], **status},
+    }
 
 
-def saving(state: dict[str, Any]) -> dict[str, Any]:
+def save_container_status(state: dict[str, Any]) -> dict[str, Any]:
     return {"name": CONTAINER, "state": state}

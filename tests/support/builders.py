@@ -21,31 +21,31 @@ from etcd_operator.controllers.cluster.resources.proxy import Login
 from etcd_operator.controllers.cluster.resources.secrets import (
     LeafRequest,
     Side,
-    authority_name,
+    ca_secret_name,
     client_endpoints,
     client_leaf,
     peer_leaf,
     secret,
     server_leaf,
-    wanted_authorities,
+    tls_sides,
 )
 from etcd_operator.controllers.cluster.resources.services import client_service, peer_service
 from etcd_operator.controllers.cluster.resources.stateful_set import stateful_set
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
-from etcd_operator.controllers.cluster.state.desired.revision import revision_of, settled_json
-from etcd_operator.controllers.cluster.state.observation import Named, Objects, Observation, WarningEvent
+from etcd_operator.controllers.cluster.state.desired.revision import applied_spec_json, revision_of
+from etcd_operator.controllers.cluster.state.observation import ManifestsByName, Objects, Observation, WarningEvent
 from etcd_operator.core.etcd.errors import EtcdError, Kind
-from etcd_operator.core.etcd.model import Answer, Member, MemberList, MemberReport
+from etcd_operator.core.etcd.model import Member, MemberList, MemberProbe, MemberReport
 from etcd_operator.core.kube import names as n
 from etcd_operator.core.kube.compare import with_hash
 from etcd_operator.core.kube.names import Manifest, Names
 from etcd_operator.core.kube.views import secret_data
-from etcd_operator.core.pki import Authority, Leaf, issue, new_authority
+from etcd_operator.core.pki import CAKeyPair, Leaf, generate_ca, issue
 
 NOW = datetime(2026, 11, 21, 12, 0, 0, tzinfo=UTC)
 #: When the objects were created, and when the bootstrap was recorded.
-EARLIER, RECORDED = "2026-11-21T09:00:00Z", "2026-11-21T10:00:00Z"
-UID, INCARNATION, FRESH = "uid-a", "first", "fresh"
+EARLIER, BOOTSTRAP_TIME = "2026-11-21T09:00:00Z", "2026-11-21T10:00:00Z"
+UID, BOOTSTRAP_ID, FRESH_BOOTSTRAP_ID = "uid-a", "first", "fresh"
 LOGIN = Login("stats", "nobody-knows")
 NAMES = Names(name="a", namespace="ns", domain="cluster.local")
 #: The proxy is disabled unless a test enables it.
@@ -60,17 +60,17 @@ def etcd_cluster(*, members: int = 3, status: Mapping[str, Any] | None = None, *
     return EtcdCluster.model_validate(manifest)
 
 
-def blueprint(*, cluster_id: str | None = "", incarnation: str = INCARNATION, **spec: Any) -> DesiredCluster:
+def make_desired(*, cluster_id: str | None = "", bootstrap_id: str = BOOTSTRAP_ID, **spec: Any) -> DesiredCluster:
     """Build the desired state. `cluster_id` is computed if "", and None means that the bootstrap is not recorded."""
     wanted = EtcdClusterSpec.model_validate({"members": 3, **NO_PROXY, **spec})
-    revision = revision_of(settled_json(wanted), "")
+    revision = revision_of(applied_spec_json(wanted), "")
     desired = DesiredCluster(
         names=NAMES,
         uid=UID,
         spec=wanted,
-        applied_spec=settled_json(wanted),
+        applied_spec=applied_spec_json(wanted),
         members=NAMES.members(wanted.members),
-        bootstrap_id=incarnation,
+        bootstrap_id=bootstrap_id,
         revision=revision,
         template_revision=revision,
         target_revision=revision,
@@ -78,11 +78,14 @@ def blueprint(*, cluster_id: str | None = "", incarnation: str = INCARNATION, **
     if cluster_id is None:
         return desired
     member_records = {
-        member: MemberRecord(directory_id=incarnation, member_id=f"{member_id(desired, member):x}")
+        member: MemberRecord(directory_id=bootstrap_id, member_id=f"{member_id(desired, member):x}")
         for member in desired.members
     }
     return replace(
-        desired, cluster_id=cluster_id or desired.founding_id, recorded_at=RECORDED, member_records=member_records
+        desired,
+        cluster_id=cluster_id or desired.initial_cluster_id,
+        recorded_at=BOOTSTRAP_TIME,
+        member_records=member_records,
     )
 
 
@@ -97,39 +100,44 @@ def observation(
     *, members: int = 3, recorded: bool = True, status: Mapping[str, Any] | None = None, **spec: Any
 ) -> Observation:
     """Build a healthy cluster. With `recorded=False`, all members have joined but the bootstrap is not recorded."""
-    desired = blueprint(members=members, cluster_id="" if recorded else None, **spec)
-    proof = {"bootstrap": {"clusterID": desired.cluster_id, "incarnation": INCARNATION, "recordedAt": RECORDED}}
+    desired = make_desired(members=members, cluster_id="" if recorded else None, **spec)
+    proof = {"bootstrap": {"clusterID": desired.cluster_id, "incarnation": BOOTSTRAP_ID, "recordedAt": BOOTSTRAP_TIME}}
     return Observation(
         at=NOW,
         cluster=etcd_cluster(members=members, status={**(proof if recorded else {}), **(status or {})}, **spec),
         names=NAMES,
         objects=_objects(desired),
         answers={member: answer(desired, member) for member in desired.members},
-        fresh_incarnation=FRESH,
+        fresh_directory_id=FRESH_BOOTSTRAP_ID,
         fresh_login=LOGIN,
     )
 
 
-def unfounded(*, members: int = 3, **spec: Any) -> Observation:
+def uninitialized(*, members: int = 3, **spec: Any) -> Observation:
     """Build a newly applied EtcdCluster that has no objects yet."""
     cluster = etcd_cluster(members=members, **spec)
     return Observation(
-        at=NOW, cluster=cluster, names=NAMES, objects=Objects(), fresh_incarnation=FRESH, fresh_login=LOGIN
+        at=NOW,
+        cluster=cluster,
+        names=NAMES,
+        objects=Objects(),
+        fresh_directory_id=FRESH_BOOTSTRAP_ID,
+        fresh_login=LOGIN,
     )
 
 
-def judged(observed: Observation) -> ClusterState:
+def make_state(observed: Observation) -> ClusterState:
     return ClusterState.of(observed)
 
 
 # --- modifiers --------------------------------------------------------------------------------------------------------
 
 
-def with_spec(seen: Observation, **spec: Any) -> Observation:
+def with_spec(observed: Observation, **spec: Any) -> Observation:
     """Replace top-level spec fields without updating the cluster's objects."""
-    before = seen.cluster.spec.model_dump(by_alias=True, exclude_none=True, mode="json")
-    cluster = seen.cluster.model_copy(update={"spec": EtcdClusterSpec.model_validate({**before, **spec})})
-    return replace(seen, cluster=cluster)
+    before = observed.cluster.spec.model_dump(by_alias=True, exclude_none=True, mode="json")
+    cluster = observed.cluster.model_copy(update={"spec": EtcdClusterSpec.model_validate({**before, **spec})})
+    return replace(observed, cluster=cluster)
 
 
 def without_status(observed: Observation) -> Observation:
@@ -157,7 +165,7 @@ def edited(observed: Observation, kind: str, name: str, edit: Callable[[Manifest
     return with_object(observed, kind, manifest)
 
 
-def annotated(seen: Observation, kind: str, name: str, **changes: str | None) -> Observation:
+def annotated(observed: Observation, kind: str, name: str, **changes: str | None) -> Observation:
     """Set operator annotations. Keys omit the group prefix and use `_` for `-`. None removes an annotation."""
 
     def edit(manifest: Manifest) -> None:
@@ -166,19 +174,19 @@ def annotated(seen: Observation, kind: str, name: str, **changes: str | None) ->
             full = f"{n.GROUP}/{key.replace('_', '-')}"
             annotations.pop(full, None) if value is None else annotations.__setitem__(full, value)
 
-    return edited(seen, kind, name, edit)
+    return edited(observed, kind, name, edit)
 
 
-def with_answer(observed: Observation, member: str, answered: Answer | None) -> Observation:
+def with_answer(observed: Observation, member: str, answered: MemberProbe | None) -> Observation:
     """Set a member's probe response. None means that the member was not probed."""
     answers = {name: response for name, response in observed.answers.items() if name != member}
     return replace(observed, answers=answers if answered is None else {**answers, member: answered})
 
 
-def with_pod(seen: Observation, member: str, **changes: Any) -> Observation:
+def with_pod(observed: Observation, member: str, **changes: Any) -> Observation:
     """Rebuild a member's pod with these arguments to `pod`. Annotations are preserved unless given."""
-    annotations = seen.objects.pods[member]["metadata"]["annotations"]
-    return with_object(seen, "pods", pod(member, **{"annotations": annotations, **changes}))
+    annotations = observed.objects.pods[member]["metadata"]["annotations"]
+    return with_object(observed, "pods", pod(member, **{"annotations": annotations, **changes}))
 
 
 def down(observed: Observation, *members: str) -> Observation:
@@ -191,9 +199,9 @@ def down(observed: Observation, *members: str) -> Observation:
     return replace(observed, answers=answers)
 
 
-def complaining(observed: Observation, kind: str, name: str, reason: str, message: str) -> Observation:
+def with_warning_event(observed: Observation, kind: str, name: str, reason: str, message: str) -> Observation:
     warning = WarningEvent(kind=kind, name=name, reason=reason, message=message)
-    return replace(observed, complaints=(*observed.complaints, warning))
+    return replace(observed, warning_events=(*observed.warning_events, warning))
 
 
 # --- member responses -------------------------------------------------------------------------------------------------
@@ -208,7 +216,7 @@ def member_list(
 ) -> MemberList:
     """Build etcd's member list. Initial members always have a name, but client URLs only after publishing them."""
     return MemberList(
-        cluster_id=int(desired.cluster_id or desired.founding_id, 16),
+        cluster_id=int(desired.cluster_id or desired.initial_cluster_id, 16),
         members=tuple(
             Member(
                 id=member_id(desired, member),
@@ -222,13 +230,13 @@ def member_list(
     )
 
 
-def answer(plan: DesiredCluster, member: str, *, listed: MemberList | None = None, **report: Any) -> Answer:
+def answer(desired: DesiredCluster, member: str, *, listed: MemberList | None = None, **report: Any) -> MemberProbe:
     """Build a healthy response in which the first member is the leader. `report` overrides MemberReport fields."""
     fields = {
-        "cluster_id": int(plan.cluster_id or plan.founding_id, 16),
-        "member_id": member_id(plan, member),
-        "version": plan.spec.version,
-        "leader_id": member_id(plan, plan.members[0]),
+        "cluster_id": int(desired.cluster_id or desired.initial_cluster_id, 16),
+        "member_id": member_id(desired, member),
+        "version": desired.spec.version,
+        "leader_id": member_id(desired, desired.members[0]),
         "is_learner": False,
         "raft_index": 100,
         "raft_applied_index": 100,
@@ -237,16 +245,16 @@ def answer(plan: DesiredCluster, member: str, *, listed: MemberList | None = Non
         "db_size": 25 * 2**20,
         "db_size_in_use": 11 * 2**20,
     }
-    return Answer(
+    return MemberProbe(
         status=MemberReport(**{**fields, **report}),
-        members=listed or member_list(plan),
+        members=listed or member_list(desired),
         linearizable=True,
         error=None,
         asked_at=NOW,
     )
 
 
-def leaderless(response: Answer) -> Answer:
+def leaderless(response: MemberProbe) -> MemberProbe:
     """Return the same member's response after it has lost quorum."""
     assert response.status is not None
     return replace(
@@ -257,8 +265,8 @@ def leaderless(response: Answer) -> Answer:
     )
 
 
-def silent(kind: Kind = "timeout", message: str = "no answer in time") -> Answer:
-    return Answer(status=None, members=None, linearizable=False, error=EtcdError(kind, message), asked_at=NOW)
+def no_response(kind: Kind = "timeout", message: str = "no answer in time") -> MemberProbe:
+    return MemberProbe(status=None, members=None, linearizable=False, error=EtcdError(kind, message), asked_at=NOW)
 
 
 # --- objects ----------------------------------------------------------------------------------------------------------
@@ -305,21 +313,21 @@ def terminated(message: str = "", code: int = 1, reason: str = "Error") -> dict[
     return {"terminated": {"exitCode": code, "reason": reason, "message": message}}
 
 
-def claim(plan: DesiredCluster, member: str, *, phase: str = "Bound", **annotations: str) -> Manifest:
+def claim(desired: DesiredCluster, member: str, *, phase: str = "Bound", **annotations: str) -> Manifest:
     """Build a member's claim. It carries a volume record if the cluster is bootstrapped."""
     recorded = {
-        n.ORIGIN: plan.names.origin,
-        n.CLUSTER_ID: plan.cluster_id,
-        n.MEMBER_ID: f"{member_id(plan, member):x}",
+        n.ORIGIN: desired.names.origin,
+        n.CLUSTER_ID: desired.cluster_id,
+        n.MEMBER_ID: f"{member_id(desired, member):x}",
         n.MEMBER_STATE: "member",
-        n.INCARNATION: plan.bootstrap_id,
-        n.MEMBERS: ",".join(plan.members),
-        n.ETCD_VERSION: plan.spec.version,
-        n.TLS_MODES: f"{plan.spec.tls.peer.mode}/{plan.spec.tls.client.mode}",
+        n.DIRECTORY_ID_ANNOTATION: desired.bootstrap_id,
+        n.MEMBERS: ",".join(desired.members),
+        n.ETCD_VERSION: desired.spec.version,
+        n.TLS_MODES: f"{desired.spec.tls.peer.mode}/{desired.spec.tls.client.mode}",
     }
     metadata = {"name": f"data-{member}", "namespace": "ns", "labels": n.object_labels("a")}
-    fields = {**(recorded if plan.bootstrapped else {}), **annotations}
-    storage = {"storage": str(plan.spec.storage.size)}
+    fields = {**(recorded if desired.bootstrapped else {}), **annotations}
+    storage = {"storage": str(desired.spec.storage.size)}
     bound = {"volumeName": f"pv-{member}"} if phase == "Bound" else {}
     spec, capacity = {"resources": {"requests": storage}, **bound}, {"capacity": dict(storage)} if bound else {}
     manifest = {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata, "spec": spec}
@@ -329,34 +337,34 @@ def claim(plan: DesiredCluster, member: str, *, phase: str = "Bound", **annotati
 def _objects(desired: DesiredCluster) -> Objects:
     budget, service = pod_disruption_budget(desired), client_service(desired)
     policy = members_policy(desired)
-    desired = with_authorities(desired)
-    refreshed = {n.FILES_REFRESHED: desired.refreshed(desired.members[0])} if desired.bootstrapped else {}
-    annotations = {n.REVISION: desired.revision, **desired.authority_annotations, **refreshed}
+    desired = with_ca_digests(desired)
+    refreshed = {n.FILES_REFRESHED: desired.bootstrap_guard_marker(desired.members[0])} if desired.bootstrapped else {}
+    annotations = {n.REVISION: desired.revision, **desired.ca_annotations, **refreshed}
     return Objects(
-        stateful_sets=_named([live(with_hash(stateful_set(desired)))]),
-        config_maps=_named([live(with_hash(config_map(desired)))]),
-        services=_named(live(with_hash(item)) for item in (peer_service(desired), service) if item),
+        stateful_sets=_by_name([live(with_hash(stateful_set(desired)))]),
+        config_maps=_by_name([live(with_hash(config_map(desired)))]),
+        services=_by_name(live(with_hash(item)) for item in (peer_service(desired), service) if item),
         secrets=secrets(desired),
-        disruption_budgets=_named([live(with_hash(budget))] if budget else []),
-        network_policies=_named([live(with_hash(policy))] if policy else []),
-        pods=_named(pod(member, annotations=dict(annotations)) for member in desired.members),
-        claims=_named(claim(desired, member) for member in desired.members),
+        disruption_budgets=_by_name([live(with_hash(budget))] if budget else []),
+        network_policies=_by_name([live(with_hash(policy))] if policy else []),
+        pods=_by_name(pod(member, annotations=dict(annotations)) for member in desired.members),
+        claims=_by_name(claim(desired, member) for member in desired.members),
     )
 
 
-def with_authorities(desired: DesiredCluster) -> DesiredCluster:
+def with_ca_digests(desired: DesiredCluster) -> DesiredCluster:
     """Add the CA digests that the operator derives from the cluster's Secrets."""
     mounted = {desired.names.peer_certificate, desired.names.server_certificate}
     fields = {name: secret_data(secret)["ca.crt"] for name, secret in secrets(desired).items() if name in mounted}
     digests = {name: hashlib.sha256(certificate).hexdigest()[:16] for name, certificate in fields.items()}
     return replace(
         desired,
-        peer_authority=digests.get(desired.names.peer_certificate, ""),
-        client_authority=digests.get(desired.names.server_certificate, ""),
+        peer_ca_digest=digests.get(desired.names.peer_certificate, ""),
+        client_ca_digest=digests.get(desired.names.server_certificate, ""),
     )
 
 
-def _named(manifests: Iterable[Manifest]) -> Named:
+def _by_name(manifests: Iterable[Manifest]) -> ManifestsByName:
     return {manifest["metadata"]["name"]: manifest for manifest in manifests}
 
 
@@ -364,15 +372,15 @@ def _named(manifests: Iterable[Manifest]) -> Named:
 
 
 @lru_cache
-def authority(common_name: str) -> Authority:
-    return new_authority(common_name, NOW - timedelta(days=1))
+def make_ca(common_name: str) -> CAKeyPair:
+    return generate_ca(common_name, NOW - timedelta(days=1))
 
 
 @lru_cache
 def leaf(signer: str, request: LeafRequest, *, age: timedelta = timedelta(days=1)) -> Leaf:
     """Issue a certificate that is `age` old and has a lifetime of 90 days."""
     return issue(
-        authority(signer),
+        make_ca(signer),
         common_name=request.common_name,
         now=NOW - age,
         lifetime=timedelta(days=90),
@@ -383,18 +391,18 @@ def leaf(signer: str, request: LeafRequest, *, age: timedelta = timedelta(days=1
     )
 
 
-def authority_secret(desired: DesiredCluster, side: Side, *, of: str | None = None) -> Manifest:
+def make_ca_secret(desired: DesiredCluster, side: Side, *, of: str | None = None) -> Manifest:
     """Build the CA Secret for `side`. `of` selects a different CA by common name."""
-    ca = authority(of or side)
+    ca = make_ca(of or side)
     data = {"tls.crt": ca.cert_pem, "tls.key": ca.key_pem}
-    return live(secret(desired, authority_name(desired, side), data, issued_at=EARLIER))
+    return live(secret(desired, ca_secret_name(desired, side), data, issued_at=EARLIER))
 
 
 def leaf_secret(desired: DesiredCluster, request: LeafRequest, *, of: str | None = None, days: int = 1) -> Manifest:
     """Build the Secret of a certificate that was issued `days` ago."""
     certificate = leaf(of or request.side, request, age=timedelta(days=days))
     data = {
-        "ca.crt": authority(of or request.side).cert_pem,
+        "ca.crt": make_ca(of or request.side).cert_pem,
         "tls.crt": certificate.cert_pem,
         "tls.key": certificate.key_pem,
     }
@@ -403,9 +411,9 @@ def leaf_secret(desired: DesiredCluster, request: LeafRequest, *, of: str | None
     return live(secret(desired, request.secret, data, issued_at=EARLIER))
 
 
-def secrets(desired: DesiredCluster) -> Named:
+def secrets(desired: DesiredCluster) -> ManifestsByName:
     """Build all Secrets of the cluster."""
-    manifests = [authority_secret(desired, side) for side in wanted_authorities(desired)]
+    manifests = [make_ca_secret(desired, side) for side in tls_sides(desired)]
     if desired.peer_tls:
         manifests.append(leaf_secret(desired, peer_leaf(desired)))
     if desired.client_tls:
@@ -415,4 +423,4 @@ def secrets(desired: DesiredCluster) -> Named:
     elif desired.bootstrapped:
         endpoints = {"endpoints": client_endpoints(desired).encode()}
         manifests.append(live(secret(desired, desired.names.client_access, endpoints, issued_at="")))
-    return _named(manifests)
+    return _by_name(manifests)

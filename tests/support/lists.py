@@ -4,13 +4,13 @@ from dataclasses import replace
 
 from etcd_operator.controllers.cluster.state.observation import Observation
 from etcd_operator.core.etcd.model import Member, MemberList
-from support.builders import NAMES, blueprint
+from support.builders import NAMES, make_desired
 
 #: An added member's ID is this value plus its ordinal.
-ADDED = 0xABC0
+ADDED_MEMBER_ID_BASE = 0xABC0
 
 
-def listed(observed: Observation, members: MemberList) -> Observation:
+def with_member_list(observed: Observation, members: MemberList) -> Observation:
     """Make every voter report this member list."""
     answers = {
         name: replace(response, members=members) if response.members else response
@@ -19,18 +19,18 @@ def listed(observed: Observation, members: MemberList) -> Observation:
     return replace(observed, answers=answers)
 
 
-def the_list(observed: Observation) -> MemberList:
+def reported_member_list(observed: Observation) -> MemberList:
     result = next(response.members for response in observed.answers.values() if response.members)
     assert result is not None
     return result
 
 
-def added(observed: Observation, *names: str, started: bool = False) -> Observation:
+def with_learners(observed: Observation, *names: str, started: bool = False) -> Observation:
     """Add learners to the member list. Only a started learner has a name and client URLs."""
-    before, desired = the_list(observed), blueprint()
+    before, desired = reported_member_list(observed), make_desired()
     learners = tuple(
         Member(
-            id=ADDED + NAMES.members(7).index(name),
+            id=ADDED_MEMBER_ID_BASE + NAMES.members(7).index(name),
             name=name if started else "",
             peer_urls=(desired.peer_url(name),),
             client_urls=(desired.client_url(name),) if started else (),
@@ -41,14 +41,14 @@ def added(observed: Observation, *names: str, started: bool = False) -> Observat
     remaining = tuple(
         member for member in before.members if desired.peer_url(member.name or "?") not in _urls(learners)
     )
-    return listed(observed, MemberList(cluster_id=before.cluster_id, members=(*remaining, *learners)))
+    return with_member_list(observed, MemberList(cluster_id=before.cluster_id, members=(*remaining, *learners)))
 
 
 def _urls(members: tuple[Member, ...]) -> set[str]:
     return {url for member in members for url in member.peer_urls}
 
 
-def removed(observed: Observation, name: str) -> Observation:
-    before = the_list(observed)
+def without_member(observed: Observation, name: str) -> Observation:
+    before = reported_member_list(observed)
     remaining = tuple(member for member in before.members if member.name != name)
-    return listed(observed, MemberList(cluster_id=before.cluster_id, members=remaining))
+    return with_member_list(observed, MemberList(cluster_id=before.cluster_id, members=remaining))

@@ -9,10 +9,10 @@ from typing import Any
 import yaml
 
 from etcd_operator.agent.apiserver.node_files import Disk, NodeFiles
-from etcd_operator.agent.apiserver.readiness import Watch
+from etcd_operator.agent.apiserver.readiness import ApiServerMonitor
 from etcd_operator.core.apiserver import arguments, static_pod
 from etcd_operator.core.apiserver.static_pod import Probe
-from etcd_operator.core.apiserver.task import MANIFEST, PKI_FOLDER, SAVED_FOLDER, Plan
+from etcd_operator.core.apiserver.task import PKI_FOLDER, SAVED_FOLDER, STATIC_POD_PATH, Plan
 
 OLD_SERVERS, NEW_SERVERS = "https://127.0.0.1:2379", "https://new:2379"
 OLD_FLAGS = {
@@ -113,14 +113,14 @@ class Node:
     folder: Path
     accepts: Accepts = lambda flags, authority: True
     crashes: bool = False
-    deaf: bool = False
+    kubelet_stalled: bool = False
     disk: Disk = field(default_factory=Disk)
     time: float = 0.0
-    dies: float | None = None
+    kill_at: float | None = None
     #: The API server's manifest, flags, CA as read at startup, and PID (None while it is stopped).
     text: bytes = b""
     flags: Mapping[str, str] = field(default_factory=dict)
-    authority: bytes | None = None
+    ca: bytes | None = None
     pid: int | None = None
     started: int = 100
 
@@ -136,21 +136,21 @@ class Node:
         return NodeFiles(root=self.folder / "kubernetes", disk=self.disk)
 
     @property
-    def watch(self) -> Watch:
-        return Watch(proc=self.folder / "proc", ask=self.ask, now=lambda: self.time, sleep=self.sleep)
+    def watch(self) -> ApiServerMonitor:
+        return ApiServerMonitor(proc=self.folder / "proc", ask=self.ask, now=lambda: self.time, sleep=self.sleep)
 
     @property
     def manifest(self) -> bytes:
-        return self.files.path(MANIFEST).read_bytes()
+        return self.files.path(STATIC_POD_PATH).read_bytes()
 
     def run_with(self, wanted: dict[str, Any]) -> bytes:
         """Write a manifest directly and start its API server."""
         text = yaml.safe_dump(wanted).encode()
-        self.files.path(MANIFEST).write_bytes(text)
+        self.files.path(STATIC_POD_PATH).write_bytes(text)
         self.kubelet()
         return text
 
-    def held(self) -> dict[str, bytes]:
+    def file_contents(self) -> dict[str, bytes]:
         """Return the files under /etc/kubernetes by path, except those that the agent saves for later runs."""
         root = self.folder / "kubernetes"
         fields = {str(Path("/etc/kubernetes") / item.relative_to(root)): item for item in root.rglob("*")}
@@ -165,12 +165,12 @@ class Node:
         listed = [item for item in (self.folder / "kubernetes/manifests").iterdir() if item.name[0] != "."]
         assert [item.name for item in listed] == ["kube-apiserver.yaml"]
         text = listed[0].read_bytes()
-        if self.deaf or (text == self.text and self.pid):
+        if self.kubelet_stalled or (text == self.text and self.pid):
             return
         self.end()
         container = read_manifest(text)["spec"]["containers"][0]
         self.text, self.flags = text, arguments.flags(container)
-        self.authority = self.files.read(self.flags["etcd-cafile"]) if "etcd-cafile" in self.flags else None
+        self.ca = self.files.read(self.flags["etcd-cafile"]) if "etcd-cafile" in self.flags else None
         self.start_process(container["command"])
 
     def start_process(self, args: list[str]) -> None:
@@ -199,9 +199,9 @@ class Node:
 
     def sleep(self, seconds: float) -> None:
         self.time += seconds
-        if self.dies is not None and self.time >= self.dies:
+        if self.kill_at is not None and self.time >= self.kill_at:
             raise Killed
-        if self.crashes and self.pid is not None and not self.accepts(self.flags, self.authority):
+        if self.crashes and self.pid is not None and not self.accepts(self.flags, self.ca):
             self.end()
         else:
             self.kubelet()
@@ -210,4 +210,4 @@ class Node:
         assert (probe.host, probe.port) == ("10.0.0.1", 6443)
         if self.pid is None:
             return "/readyz does not answer: connection refused"
-        return "" if self.accepts(self.flags, self.authority) else "/readyz answers 500: [-]etcd failed"
+        return "" if self.accepts(self.flags, self.ca) else "/readyz answers 500: [-]etcd failed"

@@ -5,24 +5,24 @@ from typing import Any
 from etcd_operator.controllers.cluster.plan.common.steps import Apply, Plan
 from etcd_operator.controllers.cluster.plan.phases import plan
 from etcd_operator.controllers.cluster.state.observation import Observation
-from support.builders import judged, live, with_object
+from support.builders import live, make_state, with_object
 
 
-def planned(observed: Observation) -> Plan:
+def plan_for(observed: Observation) -> Plan:
     """Return the plan, including the name of the rule that produced it."""
-    return plan(judged(observed))
+    return plan(make_state(observed))
 
 
-def the_step(observed: Observation) -> Any:
+def only_step(observed: Observation) -> Any:
     """Return the plan's step, and fail unless there is exactly one."""
-    (step,) = planned(observed).steps
+    (step,) = plan_for(observed).steps
     return step
 
 
-def carried_out(observed: Observation) -> Observation:
+def apply_plans(observed: Observation) -> Observation:
     """Simulate up to five reconciles, for as long as the plan contains only Apply steps."""
     for _ in range(5):
-        steps = planned(observed).steps
+        steps = plan_for(observed).steps
         applies = [step for step in steps if isinstance(step, Apply)]
         if not applies or len(applies) < len(steps):
             return observed

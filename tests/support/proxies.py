@@ -17,7 +17,7 @@ from etcd_operator.core.kube.compare import with_hash
 from etcd_operator.core.kube.names import Manifest, helper_labels
 from support.builders import EARLIER, LOGIN, live, observation, with_object
 
-PLACES = {
+FIELD_BY_KIND = {
     "Secret": "secrets",
     "ConfigMap": "config_maps",
     "Service": "services",
@@ -43,7 +43,7 @@ def proxied(*, ready: int = 2, through_proxy: bool = True, **proxy: Any) -> Obse
     )
     for manifest in manifests:
         if manifest is not None:
-            observed = with_object(observed, PLACES[manifest["kind"]], live(with_hash(manifest)))
+            observed = with_object(observed, FIELD_BY_KIND[manifest["kind"]], live(with_hash(manifest)))
     for number in range(2):
         observed = with_object(observed, "other_pods", proxy_pod(number, ready=number < ready))
     return observed

@@ -11,9 +11,9 @@ from etcd_operator.api import (
     RestoreRequest,
     RestoreSource,
 )
-from etcd_operator.controllers.restore.state import Observation, Snapshot
-from etcd_operator.core.backup.restorable import Obstacle
-from etcd_operator.core.kube.names import MADE_BY
+from etcd_operator.controllers.restore.state import Observation, SafetySnapshot
+from etcd_operator.core.backup.restorable import RestoreProblem
+from etcd_operator.core.kube.names import CREATED_BY_RESTORE
 
 NOW = datetime(2026, 11, 21, 9, tzinfo=UTC)
 LONG_AGO = "2026-11-20T00:00:00Z"
@@ -22,7 +22,7 @@ SOURCE = RestoreSource(location=LOCATION, etcd_version="3.7.3", revision=7, snap
 #: Request IDs of `manifest()`. They are literals because IDs are stored and must not change between releases.
 REQUEST_ID = "back-932f16eb"
 NEW_CLUSTER_REQUEST_ID = "back-34e03593"
-NEW: dict[str, Any] = {"name": "b", "spec": {"members": 1}}
+NEW_CLUSTER: dict[str, Any] = {"name": "b", "spec": {"members": 1}}
 
 
 def manifest(*, status: dict[str, Any] | None = None, **spec: Any) -> dict[str, Any]:
@@ -45,37 +45,43 @@ def cluster(
     of: str = REQUEST_ID,
     request: dict[str, Any] | None = None,
     available: str = "True",
-    why: str = "R",
+    reason: str = "R",
     since: str = LONG_AGO,
-    founded: bool = True,
+    bootstrapped: bool = True,
     version: str = "3.7.3",
     made_by: str = "",
     members: list[dict[str, Any]] | None = None,
 ) -> EtcdCluster:
     """Build an EtcdCluster. `state` is the state of the restore with ID `of`; `request` sets the restore annotation."""
-    condition = {"type": "Available", "status": available, "reason": why, "message": "m", "lastTransitionTime": since}
+    condition = {
+        "type": "Available",
+        "status": available,
+        "reason": reason,
+        "message": "m",
+        "lastTransitionTime": since,
+    }
     status: dict[str, Any] = {
         "version": version,
         "clusterID": "c1",
         "conditions": [condition],
         "members": members or [],
     }
-    if founded:
+    if bootstrapped:
         status["bootstrap"] = {"clusterID": "c1", "incarnation": "i"}
     if state:
         status["restore"] = {"id": of, "state": state, "message": "as told", "since": "2026-11-21T08:59:00Z"}
-    annotations = {MADE_BY: made_by} if made_by else {}
+    annotations = {CREATED_BY_RESTORE: made_by} if made_by else {}
     if request is not None:
         annotations[RESTORE_ANNOTATION] = RestoreRequest.model_validate({"id": of, **request}).model_dump_json()
     metadata = {"name": "a", "namespace": "ns", "uid": "u-a", "resourceVersion": "5", "annotations": annotations}
     return EtcdCluster.model_validate({"metadata": metadata, "spec": {"version": version}, "status": status})
 
 
-def seen(
+def restore_observation(
     there: EtcdCluster | None = None,
     *,
-    source: RestoreSource | Obstacle = SOURCE,
-    snapshot: Snapshot | None = None,
+    source: RestoreSource | RestoreProblem = SOURCE,
+    snapshot: SafetySnapshot | None = None,
     holder: str = "",
     status: dict[str, Any] | None = None,
     **spec: Any,
@@ -90,5 +96,5 @@ def seen(
         cluster=there,
         source=source,
         snapshot=snapshot,
-        holder=holder,
+        blocking_restore=holder,
     )

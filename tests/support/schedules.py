@@ -4,10 +4,10 @@ from datetime import UTC, datetime, timedelta
 from typing import Any
 
 from etcd_operator.api import EtcdBackupSchedule
-from etcd_operator.controllers.schedule.state.observation import Made, Observation
+from etcd_operator.controllers.schedule.state.observation import BackupRecord, Observation
 
 #: The default schedule runs every 30 minutes. It is created at 08:30 and observed at 09:01.
-BORN = datetime(2026, 11, 21, 8, 30, tzinfo=UTC)
+SCHEDULE_CREATED_AT = datetime(2026, 11, 21, 8, 30, tzinfo=UTC)
 NOW = datetime(2026, 11, 21, 9, 1, tzinfo=UTC)
 
 
@@ -17,31 +17,35 @@ def manifest(*, status: dict[str, Any] | None = None, **spec: Any) -> dict[str, 
     return {
         "apiVersion": "externaletcd.io/v1alpha1",
         "kind": "EtcdBackupSchedule",
-        "metadata": {**metadata, "creationTimestamp": BORN.strftime("%Y-%m-%dT%H:%M:%SZ")},
+        "metadata": {**metadata, "creationTimestamp": SCHEDULE_CREATED_AT.strftime("%Y-%m-%dT%H:%M:%SZ")},
         "spec": {**defaults, **spec},
         "status": status or {},
     }
 
 
-def seen(*backups: Made, at: datetime = NOW, status: dict[str, Any] | None = None, **spec: Any) -> Observation:
+def schedule_observation(
+    *backups: BackupRecord, at: datetime = NOW, status: dict[str, Any] | None = None, **spec: Any
+) -> Observation:
     raw = manifest(status=status, **spec)
     return Observation(schedule=EtcdBackupSchedule.model_validate(raw), raw=raw, at=at, backups=backups)
 
 
-def made(scheduled: datetime = BORN, *, state: str = "good", **other: Any) -> Made:
+def make_backup(scheduled: datetime = SCHEDULE_CREATED_AT, *, state: str = "good", **other: Any) -> BackupRecord:
     """Build a scheduled backup. `state` is "good", "failed" or "running"."""
     name = f"a-{scheduled:%Y%m%d-%H%M}"
-    defaults = {"uid": f"u-{name}", "version": "1", "etcd": "e1", "bytes": 2**20}
+    defaults = {"uid": f"u-{name}", "resource_version": "1", "cluster_id": "e1", "snapshot_bytes": 2**20}
     fields = {
         "running": state == "running",
         "good": state == "good",
-        "why": "the store is away" if state == "failed" else "",
+        "failure_message": "the store is away" if state == "failed" else "",
     }
-    return Made(**{"name": name, "scheduled": scheduled, "created": scheduled, **defaults, **fields, **other})
+    return BackupRecord(
+        **{"name": name, "scheduled_at": scheduled, "created_at": scheduled, **defaults, **fields, **other}
+    )
 
 
-def row(
+def backup_series(
     count: int, *, every: timedelta = timedelta(minutes=30), last: datetime = NOW, **other: Any
-) -> tuple[Made, ...]:
+) -> tuple[BackupRecord, ...]:
     """Build `count` evenly spaced backups, oldest first."""
-    return tuple(made(last - number * every, **other) for number in reversed(range(count)))
+    return tuple(make_backup(last - number * every, **other) for number in reversed(range(count)))

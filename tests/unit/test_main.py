@@ -10,7 +10,7 @@ from etcd_operator.clients.kube import Kube, Unavailable
 from etcd_operator.main import Operator, serve
 from etcd_operator.runtime import watchdog
 from etcd_operator.runtime.settings import Settings
-from etcd_operator.runtime.watchdog import PATIENCE, SilenceError
+from etcd_operator.runtime.watchdog import UNREACHABLE_TIMEOUT_SECONDS, ApiServerUnreachableError
 
 
 class SilentServer:
@@ -32,21 +32,21 @@ async def test_crd_wait_requests_restart_after_minute_without_response(
     async def sleep(seconds: float) -> None:
         nonlocal now
         now += seconds
-        assert now < 1000 + 2 * PATIENCE
+        assert now < 1000 + 2 * UNREACHABLE_TIMEOUT_SECONDS
 
     monkeypatch.setattr(asyncio, "sleep", sleep)
-    monkeypatch.setattr(main, "Silence", lambda: watchdog.Silence(lambda: now))
-    with pytest.raises(SilenceError, match="certificate verify failed"):
+    monkeypatch.setattr(main, "ApiServerWatchdog", lambda: watchdog.ApiServerWatchdog(lambda: now))
+    with pytest.raises(ApiServerUnreachableError, match="certificate verify failed"):
         await operator()._wait_for_kinds(cast(Kube, SilentServer()), [])
-    assert now == 1000 + PATIENCE
+    assert now == 1000 + UNREACHABLE_TIMEOUT_SECONDS
 
 
 async def test_process_restarts_when_api_server_is_unreachable(monkeypatch: pytest.MonkeyPatch) -> None:
     async def run(*_: Any) -> None:
-        raise SilenceError("the API server has not answered")
+        raise ApiServerUnreachableError("the API server has not answered")
 
     restarts: list[bool] = []
     monkeypatch.setattr(Operator, "run", run)
-    monkeypatch.setattr(main, "_begin_anew", lambda: restarts.append(True))
+    monkeypatch.setattr(main, "_restart_process", lambda: restarts.append(True))
     await serve(Settings(lease_namespace="ns"), lambda *_: [])
     assert restarts

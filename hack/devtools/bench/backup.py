@@ -25,7 +25,7 @@ from pathlib import Path
 from typing import Self
 
 from devtools import environment, kube
-from devtools.bench.baseline import NAMESPACE, PATIENCE, etcd_cluster
+from devtools.bench.baseline import BENCH_TIMEOUT_SECONDS, NAMESPACE, etcd_cluster
 from devtools.endpoints import Endpoints
 from devtools.s3_server import BUCKET, S3Server
 from etcd_operator.clients.etcd.client import EtcdClient
@@ -38,9 +38,9 @@ from localcluster.progress import Progress
 NAME = "saved"
 MIB = 1024 * 1024
 #: The approximate size of one object, and the number of concurrent clients that write the objects.
-OBJECT, CLIENTS = 8 * 1024, 24
+OBJECT_BYTES, CLIENTS = 8 * 1024, 24
 #: The interval between timed puts, and how long they run before each snapshot.
-PACE, BEFORE = 0.01, 10.0
+PUT_INTERVAL_SECONDS, LEAD_IN_SECONDS = 0.01, 10.0
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -64,35 +64,35 @@ class Report:
     put_p50_ratio_during_save_floor: float
 
 
-def measure(cluster: kube.Cluster, *, mib: int, start: Callable[[], float]) -> Report:
+def measure(cluster: kube.Cluster, *, mib: int, time_pod_startup: Callable[[], float]) -> Report:
     """Write `mib` MiB, then back up and restore with the operator and with etcd's tools.
 
     `time_pod_startup` returns the seconds that three baseline pods take to start.
     """
-    startup_seconds = start()
+    startup_seconds = time_pod_startup()
     cluster.apply(_manifest(mib), namespace=NAMESPACE)
-    cluster.wait_for_one(environment.is_available, "etcdclusters", NAMESPACE, NAME, timeout=PATIENCE)
+    cluster.wait_for_one(environment.is_available, "etcdclusters", NAMESPACE, NAME, timeout=BENCH_TIMEOUT_SECONDS)
     endpoints = Endpoints(cluster=cluster, namespace=NAMESPACE, name=NAME).read()
-    asyncio.run(_fill(list(endpoints.values()), mib))
+    asyncio.run(_write_objects(list(endpoints.values()), mib))
     with tempfile.TemporaryDirectory() as folder, _s3(cluster, Path(folder) / "s3") as store:
         snapshot = Path(folder) / "snapshot.db"
-        with Puts(endpoints=list(endpoints.values())) as puts:
-            time.sleep(BEFORE)
+        with PutLatencyProbe(endpoints=list(endpoints.values())) as puts:
+            time.sleep(LEAD_IN_SECONDS)
             puts.phase = "save"
-            save_seconds = _save(next(iter(endpoints.values())), snapshot)
+            save_seconds = _time_baseline_save(next(iter(endpoints.values())), snapshot)
             puts.phase = "between"
-            time.sleep(BEFORE)
+            time.sleep(LEAD_IN_SECONDS)
             puts.phase = "backup"
-            backup_seconds, status = _back_up(cluster, store)
+            backup_seconds, status = _time_backup(cluster, store)
             puts.phase = "after"
         size, single_restore_seconds, triple_restore_seconds = (
             snapshot.stat().st_size,
-            _restore(snapshot, 1),
-            _restore(snapshot, 3),
+            _time_baseline_restore(snapshot, 1),
+            _time_baseline_restore(snapshot, 3),
         )
         snapshot.unlink()
         memory = _peak_memory(cluster)
-        restore_seconds = _bring_back(cluster)
+        restore_seconds = _time_restore(cluster)
     return Report(
         bytes=size,
         stored_bytes=status["storedBytes"],
@@ -117,9 +117,9 @@ def _manifest(mib: int) -> kube.Manifest:
     return manifest
 
 
-async def _fill(endpoints: list[Endpoint], mib: int) -> None:
+async def _write_objects(endpoints: list[Endpoint], mib: int) -> None:
     """Write `mib` MiB of objects that resemble a kube-apiserver's."""
-    numbers = iter(range(mib * MIB // OBJECT))
+    numbers = iter(range(mib * MIB // OBJECT_BYTES))
 
     async def write(endpoint: Endpoint) -> None:
         async with EtcdClient(idle=60) as client:
@@ -150,7 +150,7 @@ def _pod(namespace: str, number: int) -> bytes:
     metadata = {"name": f"worker-{number}", "namespace": namespace, "uid": rng.randbytes(16).hex()}
     pod = {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": {"containers": [container] * 3}}
     text = json.dumps({**pod, "status": {"phase": "Running", "conditions": conditions}}).encode()
-    return text + rng.randbytes(max(OBJECT - len(text), 0) // 2).hex().encode()
+    return text + rng.randbytes(max(OBJECT_BYTES - len(text), 0) // 2).hex().encode()
 
 
 @contextmanager
@@ -159,7 +159,7 @@ def _s3(cluster: kube.Cluster, folder: Path) -> Iterator[kube.Manifest]:
     server = S3Server(folder, address=str(HOST))
     server.bucket(BUCKET)
     server.start()
-    for name, content in (("s3", server.keys), ("s3-ca", {"ca.crt": server.authority.cert_pem.decode()})):
+    for name, content in (("s3", server.keys), ("s3-ca", {"ca.crt": server.ca.cert_pem.decode()})):
         secret = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": name}, "stringData": content}
         cluster.apply(secret, namespace=NAMESPACE)
     refs = {"credentialsRef": {"name": "s3"}, "caRef": {"name": "s3-ca"}}
@@ -169,7 +169,7 @@ def _s3(cluster: kube.Cluster, folder: Path) -> Iterator[kube.Manifest]:
         server.stop()
 
 
-def _save(endpoint: Endpoint, snapshot: Path) -> float:
+def _time_baseline_save(endpoint: Endpoint, snapshot: Path) -> float:
     """Return the duration of `etcdctl snapshot save` in seconds."""
     assert endpoint.tls is not None
     # The certificate contains DNS names but not the pod IP, and etcdctl cannot override the server name.
@@ -178,34 +178,34 @@ def _save(endpoint: Endpoint, snapshot: Path) -> float:
         path = snapshot.with_name(name)
         path.write_bytes(content or b"")
         options.append(f"--{name}={path}")
-    return _timed(["etcdctl", *options, "snapshot", "save", str(snapshot)])
+    return _time_etcd_tool(["etcdctl", *options, "snapshot", "save", str(snapshot)])
 
 
-def _restore(snapshot: Path, count: int) -> float:
+def _time_baseline_restore(snapshot: Path, count: int) -> float:
     """Return the duration of `count` concurrent runs of `etcdutl snapshot restore` in seconds."""
     folders = [snapshot.with_name(f"restored-{number}") for number in range(count)]
     commands = [["etcdutl", "snapshot", "restore", str(snapshot), f"--data-dir={folder}"] for folder in folders]
     with ThreadPoolExecutor(count) as threads:
-        seconds = max(threads.map(_timed, commands))
+        seconds = max(threads.map(_time_etcd_tool, commands))
     for folder in folders:
         shutil.rmtree(folder)
     return seconds
 
 
-def _timed(command: list[str]) -> float:
+def _time_etcd_tool(command: list[str]) -> float:
     """Run an etcd tool, and return its duration in seconds."""
     program = ensure_etcd_programs(versions.ETCD, Progress()) / command[0]
     started = time.monotonic()
     environ = {name: value for name, value in os.environ.items() if not name.lower().endswith("_proxy")}
-    result = subprocess.run([program, *command[1:]], env=environ, capture_output=True, timeout=PATIENCE)
+    result = subprocess.run([program, *command[1:]], env=environ, capture_output=True, timeout=BENCH_TIMEOUT_SECONDS)
     assert result.returncode == 0, f"{command[0]} failed: {result.stderr.decode(errors='replace')[-500:]}"
     return time.monotonic() - started
 
 
-def _back_up(cluster: kube.Cluster, store: kube.Manifest) -> tuple[float, kube.Manifest]:
+def _time_backup(cluster: kube.Cluster, store: kube.Manifest) -> tuple[float, kube.Manifest]:
     """Apply an EtcdBackup without verification. Return the seconds until it is complete, and its status."""
     spec = {"clusterRef": {"name": NAME}, "store": store, "verify": "None"}
-    return _until(cluster, "EtcdBackup", "etcdbackups", spec, "Complete")
+    return _time_until_state(cluster, "EtcdBackup", "etcdbackups", spec, "Complete")
 
 
 def _peak_memory(cluster: kube.Cluster) -> int:
@@ -216,16 +216,16 @@ def _peak_memory(cluster: kube.Cluster) -> int:
     return int(match[1])
 
 
-def _bring_back(cluster: kube.Cluster) -> float:
+def _time_restore(cluster: kube.Cluster) -> float:
     """Apply an EtcdRestore, and return the seconds until all members serve the verified data."""
     backup = cluster.get("etcdbackups", NAMESPACE, NAME)
     assert backup is not None
     source = {"location": {"store": backup["spec"]["store"], "name": NAME}}
     spec = {"clusterRef": {"name": NAME}, "from": source, "safetySnapshot": False}
-    return _until(cluster, "EtcdRestore", "etcdrestores", spec, "Done")[0]
+    return _time_until_state(cluster, "EtcdRestore", "etcdrestores", spec, "Done")[0]
 
 
-def _until(
+def _time_until_state(
     cluster: kube.Cluster, kind: str, plural: str, spec: kube.Manifest, state: str
 ) -> tuple[float, kube.Manifest]:
     """Apply an object. Return the seconds until it reaches `state`, and its status."""
@@ -236,7 +236,7 @@ def _until(
     manifest = {"apiVersion": "externaletcd.io/v1alpha1", "kind": kind, "metadata": {"name": NAME}, "spec": spec}
     started = time.monotonic()
     cluster.apply(manifest, namespace=NAMESPACE)
-    result = cluster.wait_for_one(is_finished, plural, NAMESPACE, NAME, timeout=PATIENCE)
+    result = cluster.wait_for_one(is_finished, plural, NAMESPACE, NAME, timeout=BENCH_TIMEOUT_SECONDS)
     elapsed = time.monotonic() - started
     status: kube.Manifest = result["status"]
     assert status["state"] == state, f"{kind}: {status}"
@@ -244,13 +244,13 @@ def _until(
 
 
 @dataclass(kw_only=True, slots=True)
-class Puts:
+class PutLatencyProbe:
     """A context manager that sends puts to the members in turn, and records their latency."""
 
     endpoints: list[Endpoint]
     phase: str = "before"
     #: Latencies in seconds, by the phase in which the put started.
-    took: dict[str, list[float]] = field(default_factory=dict)
+    latencies: dict[str, list[float]] = field(default_factory=dict)
     _stop: threading.Event = field(default_factory=threading.Event)
     _thread: threading.Thread = field(init=False)
 
@@ -264,7 +264,7 @@ class Puts:
         self._thread.join(30)
 
     def median(self, phase: str) -> float:
-        return statistics.median(self.took[phase])
+        return statistics.median(self.latencies[phase])
 
     async def _write(self) -> None:
         number = 0
@@ -274,5 +274,5 @@ class Puts:
                 phase, started_at = self.phase, time.monotonic()
                 key = f"/registry/leases/{number % 100}".encode()
                 await client.put(self.endpoints[number % len(self.endpoints)], key, b"x" * 512, timeout=10)
-                self.took.setdefault(phase, []).append(time.monotonic() - started_at)
-                await asyncio.sleep(PACE)
+                self.latencies.setdefault(phase, []).append(time.monotonic() - started_at)
+                await asyncio.sleep(PUT_INTERVAL_SECONDS)

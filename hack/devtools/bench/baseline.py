@@ -10,17 +10,17 @@ import subprocess
 from devtools import kube
 from devtools.project import ROOT
 
-GOLDEN = ROOT / "tests" / "bench" / "golden.sh"
+BASELINE_SCRIPT = ROOT / "tests" / "bench" / "golden.sh"
 VERSION = "3.7.3"
 NAMESPACE = "bench"
 #: Time limit for either setup to become ready or to be deleted.
-PATIENCE = 300.0
+BENCH_TIMEOUT_SECONDS = 300.0
 
 
-def golden(name: str) -> str:
+def baseline_manifest(name: str) -> str:
     """Return the baseline manifest. This generates its TLS keys, so call it before timing starts."""
     result = subprocess.run(
-        ["bash", str(GOLDEN), name, f"v{VERSION}"],
+        ["bash", str(BASELINE_SCRIPT), name, f"v{VERSION}"],
         env={**os.environ, "NS": NAMESPACE},
         capture_output=True,
         text=True,
@@ -44,7 +44,7 @@ def etcd_cluster(name: str, *, version: str = VERSION) -> kube.Manifest:
     }
 
 
-def remove_golden(cluster: kube.Cluster, name: str, manifest: str) -> None:
+def delete_baseline(cluster: kube.Cluster, name: str, manifest: str) -> None:
     """Delete the baseline's objects and claims without waiting."""
     cluster.kubectl("delete", "-n", NAMESPACE, "--wait=false", "-f", "-", stdin=manifest)
     for ordinal in range(3):
@@ -54,10 +54,10 @@ def remove_golden(cluster: kube.Cluster, name: str, manifest: str) -> None:
 def wait_until_clean(cluster: kube.Cluster) -> None:
     """Wait until a round's objects and volumes are deleted, so that the cleanup does not slow the next round."""
     for plural in ("etcdclusters", "statefulsets", "pods", "persistentvolumeclaims", "secrets", "services"):
-        cluster.wait_until_gone(plural, NAMESPACE, timeout=PATIENCE)
+        cluster.wait_until_gone(plural, NAMESPACE, timeout=BENCH_TIMEOUT_SECONDS)
 
     def no_volumes(volumes: kube.Snapshot) -> bool:
         claims = (volume["spec"].get("claimRef", {}) for volume in volumes.values())
         return all(claim.get("namespace") != NAMESPACE for claim in claims)
 
-    cluster.wait_for(no_volumes, "persistentvolumes", timeout=PATIENCE, what="the volumes gone")
+    cluster.wait_for(no_volumes, "persistentvolumes", timeout=BENCH_TIMEOUT_SECONDS, what="the volumes gone")

@@ -13,7 +13,14 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 
 from devtools import environment, kube
-from devtools.bench.baseline import NAMESPACE, VERSION, etcd_cluster, golden, remove_golden, wait_until_clean
+from devtools.bench.baseline import (
+    NAMESPACE,
+    VERSION,
+    baseline_manifest,
+    delete_baseline,
+    etcd_cluster,
+    wait_until_clean,
+)
 from devtools.endpoints import Endpoints
 from devtools.writers import Writers
 from etcd_operator.clients.etcd.client import EtcdClient
@@ -22,18 +29,18 @@ from localcluster.cluster import Cluster as LocalCluster
 
 NAME = "lifecycle"
 LABELS = f"app.kubernetes.io/name=etcd,externaletcd.io/cluster={NAME}"
-OLDER = "3.6.16"
-PATIENCE = 180.0
+UPGRADE_FROM_VERSION = "3.6.16"
+CHANGE_TIMEOUT_SECONDS = 180.0
 #: Pause before each change. etcd requires voters to be connected for 5 s before a membership change (HealthInterval).
-SETTLED = 6.0
+HEALTH_INTERVAL_WAIT_SECONDS = 6.0
 #: The interval between writes to each member.
-PACE = 0.01
+WRITE_INTERVAL_SECONDS = 0.01
 #: etcd's member list cannot be watched.
-LOOK = 0.02
+MEMBER_LIST_POLL_SECONDS = 0.02
 
 
 @dataclass(kw_only=True, slots=True)
-class Figures:
+class Report:
     """Benchmark results. Durations are medians in seconds, except for the longest write stalls."""
 
     pod_start_s: float = 0.0
@@ -51,19 +58,19 @@ class Figures:
     lost: int = 0
 
 
-def measure(cluster: kube.Cluster, local: LocalCluster, rounds: int) -> Figures:
+def measure(cluster: kube.Cluster, local: LocalCluster, rounds: int) -> Report:
     """Measure every change. Raises kube.Timeout if one does not finish."""
     wait_until_clean(cluster)
     times: dict[str, list[float]] = {}
     for number in range(1, rounds + 1):
         # Alternate the order, so that neither side always benefits from warm caches.
-        for side in (time_floors, time_changes) if number % 2 else (time_changes, time_floors):
+        for side in (time_baselines, time_changes) if number % 2 else (time_changes, time_baselines):
             for metric, seconds in side(cluster).items():
                 times.setdefault(metric, []).append(seconds)
                 print(f"round {number}  {metric:13} {seconds:6.2f} s", flush=True)
             wait_until_clean(cluster)
     median = {metric: statistics.median(seconds) for metric, seconds in times.items()}
-    report = Figures(
+    report = Report(
         pod_start_s=median["pod_start_s"],
         pod_restart_s=median["pod_restart_s"],
         scale_up_s=median["scale_up_s"],
@@ -75,30 +82,34 @@ def measure(cluster: kube.Cluster, local: LocalCluster, rounds: int) -> Figures:
         lost_volume_ratio=median["lost_volume_s"] / median["pod_start_s"],
         restart_ratio=median["restart_s"] / median["pod_restart_s"],
     )
-    load(cluster, local, report)
+    measure_under_load(cluster, local, report)
     wait_until_clean(cluster)
     return report
 
 
-def time_floors(cluster: kube.Cluster) -> dict[str, float]:
+def time_baselines(cluster: kube.Cluster) -> dict[str, float]:
     """Time the startup of baseline pods on new volumes, and the restart of one pod."""
     name = "floor"
-    manifest, labels = golden(name), f"app={name}"
+    manifest, labels = baseline_manifest(name), f"app={name}"
     started = time.monotonic()
     cluster.apply(manifest, namespace=NAMESPACE)
 
     def ready(count: int) -> Callable[[kube.Snapshot], bool]:
         return lambda pods: sum(map(kube.is_ready_pod, pods.values())) >= count
 
-    cluster.wait_for(ready(2), "pods", NAMESPACE, labels=labels, timeout=PATIENCE, what="two ready pods")
+    cluster.wait_for(ready(2), "pods", NAMESPACE, labels=labels, timeout=CHANGE_TIMEOUT_SECONDS, what="two ready pods")
     start_seconds = time.monotonic() - started
-    cluster.wait_for(ready(3), "pods", NAMESPACE, labels=labels, timeout=PATIENCE, what="three ready pods")
+    cluster.wait_for(
+        ready(3), "pods", NAMESPACE, labels=labels, timeout=CHANGE_TIMEOUT_SECONDS, what="three ready pods"
+    )
     started = time.monotonic()
     cluster.delete("pods", NAMESPACE, f"{name}-1")
-    cluster.wait_for(lambda pods: not ready(3)(pods), "pods", NAMESPACE, labels=labels, timeout=PATIENCE)
-    cluster.wait_for(ready(3), "pods", NAMESPACE, labels=labels, timeout=PATIENCE, what="the third pod again")
+    cluster.wait_for(lambda pods: not ready(3)(pods), "pods", NAMESPACE, labels=labels, timeout=CHANGE_TIMEOUT_SECONDS)
+    cluster.wait_for(
+        ready(3), "pods", NAMESPACE, labels=labels, timeout=CHANGE_TIMEOUT_SECONDS, what="the third pod again"
+    )
     restart_seconds = time.monotonic() - started
-    remove_golden(cluster, name, manifest)
+    delete_baseline(cluster, name, manifest)
     return {"pod_start_s": start_seconds, "pod_restart_s": restart_seconds}
 
 
@@ -114,46 +125,46 @@ def time_changes(cluster: kube.Cluster) -> dict[str, float]:
     changes: dict[str, Callable[[], float]] = {
         "scale_up_s": lambda: scale(cluster, 5)[1],
         "scale_down_s": scale_down,
-        "lost_volume_s": lambda: lose_the_leaders_volume(cluster),
+        "lost_volume_s": lambda: delete_leader_volume(cluster),
         "restart_s": lambda: restart(cluster),
     }
     for metric, change in changes.items():
-        time.sleep(SETTLED)
+        time.sleep(HEALTH_INTERVAL_WAIT_SECONDS)
         times[metric] = change()
     cluster.delete("etcdclusters", NAMESPACE, NAME)
     return times
 
 
-def load(cluster: kube.Cluster, local: LocalCluster, report: Figures) -> None:
+def measure_under_load(cluster: kube.Cluster, local: LocalCluster, report: Report) -> None:
     """Run every change, an upgrade and a leader failure under write load, and add the results to the report."""
-    create(cluster, OLDER)
-    with Writers(cluster=cluster, namespace=NAMESPACE, name=NAME, pace=PACE) as writers:
-        with stall(report, writers, "scale_up"):
+    create(cluster, UPGRADE_FROM_VERSION)
+    with Writers(cluster=cluster, namespace=NAMESPACE, name=NAME, interval_seconds=WRITE_INTERVAL_SECONDS) as writers:
+        with record_stall(report, writers, "scale_up"):
             scale(cluster, 5)
-        with stall(report, writers, "scale_down"):
+        with record_stall(report, writers, "scale_down"):
             scale(cluster, 3)
-        with stall(report, writers, "restart"):
+        with record_stall(report, writers, "restart"):
             restart(cluster)
-        with stall(report, writers, "heal"):
-            kill_the_leader(cluster, local)
-        with stall(report, writers, "lost_volume"):
-            lose_the_leaders_volume(cluster)
-        with stall(report, writers, "upgrade"):
+        with record_stall(report, writers, "heal"):
+            kill_leader(cluster, local)
+        with record_stall(report, writers, "lost_volume"):
+            delete_leader_volume(cluster)
+        with record_stall(report, writers, "upgrade"):
             upgrade(cluster)
-    report.acknowledged, report.lost = len(writers.acknowledged), len(writers.lost())
+    report.acknowledged, report.lost = len(writers.acknowledged), len(writers.find_lost_keys())
     cluster.delete("etcdclusters", NAMESPACE, NAME)
 
 
 def create(cluster: kube.Cluster, version: str) -> None:
     """Create a three-member EtcdCluster and wait until it is available."""
     cluster.apply(etcd_cluster(NAME, version=version), namespace=NAMESPACE)
-    cluster.wait_for_one(environment.is_available, "etcdclusters", NAMESPACE, NAME, timeout=PATIENCE)
+    cluster.wait_for_one(environment.is_available, "etcdclusters", NAMESPACE, NAME, timeout=CHANGE_TIMEOUT_SECONDS)
 
 
 @contextmanager
-def stall(report: Figures, writers: Writers, change: str) -> Iterator[None]:
+def record_stall(report: Report, writers: Writers, change: str) -> Iterator[None]:
     """Wait until etcd accepts changes, then record the longest gap between acknowledged writes in the block."""
-    time.sleep(SETTLED)
+    time.sleep(HEALTH_INTERVAL_WAIT_SECONDS)
     writers.longest_gap = 0.0
     yield
     report.longest_write_stall_s[change] = writers.longest_gap
@@ -167,46 +178,50 @@ def scale(cluster: kube.Cluster, members: int) -> tuple[float, float]:
     first = Endpoints(cluster=cluster, namespace=NAMESPACE, name=NAME).read()[f"{NAME}-0"]
     started = time.monotonic()
     cluster.kubectl("-n", NAMESPACE, "scale", f"etcd/{NAME}", f"--replicas={members}")
-    asyncio.run(wait_until_listed(first, members))
+    asyncio.run(wait_for_member_count(first, members))
     list_seconds = time.monotonic() - started
-    wait_until_well(cluster, members)
-    cluster.wait_for(lambda pods: len(pods) == members, "pods", NAMESPACE, labels=LABELS, timeout=PATIENCE)
+    wait_until_healthy(cluster, members)
+    cluster.wait_for(
+        lambda pods: len(pods) == members, "pods", NAMESPACE, labels=LABELS, timeout=CHANGE_TIMEOUT_SECONDS
+    )
     return list_seconds, time.monotonic() - started
 
 
-async def wait_until_listed(endpoint: Endpoint, members: int) -> None:
+async def wait_for_member_count(endpoint: Endpoint, members: int) -> None:
     """Poll etcd's member list until it has exactly `members` entries. Raises kube.Timeout."""
-    deadline = time.monotonic() + PATIENCE
+    deadline = time.monotonic() + CHANGE_TIMEOUT_SECONDS
     async with EtcdClient(idle=60) as client:
         while len((await client.members(endpoint, linearizable=False)).members) != members:
             if time.monotonic() > deadline:
-                raise kube.Timeout(f"after {PATIENCE:g} s: not {members} members in etcd's list")
-            await asyncio.sleep(LOOK)
+                raise kube.Timeout(f"after {CHANGE_TIMEOUT_SECONDS:g} s: not {members} members in etcd's list")
+            await asyncio.sleep(MEMBER_LIST_POLL_SECONDS)
 
 
-def kill_the_leader(cluster: kube.Cluster, local: LocalCluster) -> None:
+def kill_leader(cluster: kube.Cluster, local: LocalCluster) -> None:
     """Kill the leader with SIGKILL, which prevents a leadership transfer, and wait until it is healthy again."""
     leader = (cluster.get("etcdclusters", NAMESPACE, NAME) or {})["status"]["leader"]
     pod = cluster.get("pods", NAMESPACE, leader) or {}
-    container = container_of(pod)
+    container = container_id(pod)
     kill = ["ctr", "-n", "k8s.io", "tasks", "kill", "-s", "SIGKILL", container.removeprefix("containerd://")]
     result = local.exec(pod["spec"]["nodeName"], kill)
     assert result.returncode == 0, result
 
     def has_restarted(pods: kube.Snapshot) -> bool:
-        return kube.is_ready_pod(pods[leader]) and container_of(pods[leader]) != container
+        return kube.is_ready_pod(pods[leader]) and container_id(pods[leader]) != container
 
-    cluster.wait_for(has_restarted, "pods", NAMESPACE, labels=LABELS, timeout=PATIENCE, what=f"{leader} started again")
-    wait_until_well(cluster, 3)
+    cluster.wait_for(
+        has_restarted, "pods", NAMESPACE, labels=LABELS, timeout=CHANGE_TIMEOUT_SECONDS, what=f"{leader} started again"
+    )
+    wait_until_healthy(cluster, 3)
 
 
-def container_of(pod: kube.Manifest) -> str:
+def container_id(pod: kube.Manifest) -> str:
     """Return the ID of the pod's only container."""
     (status,) = pod["status"]["containerStatuses"]
     return str(status["containerID"])
 
 
-def lose_the_leaders_volume(cluster: kube.Cluster) -> float:
+def delete_leader_volume(cluster: kube.Cluster) -> float:
     """Delete the leader's claim and pod. Return the seconds from the pod's removal until its replacement votes."""
     status = cluster.get("etcdclusters", NAMESPACE, NAME) or {}
     leader = status["status"]["leader"]
@@ -218,9 +233,11 @@ def lose_the_leaders_volume(cluster: kube.Cluster) -> float:
     def is_deleted(pods: kube.Snapshot) -> bool:
         return bool(pods.get(leader, {}).get("metadata", {}).get("uid") != pod["metadata"]["uid"])
 
-    cluster.wait_for(is_deleted, "pods", NAMESPACE, labels=LABELS, timeout=PATIENCE, what="the old pod gone")
+    cluster.wait_for(
+        is_deleted, "pods", NAMESPACE, labels=LABELS, timeout=CHANGE_TIMEOUT_SECONDS, what="the old pod gone"
+    )
     started = time.monotonic()
-    wait_until_well(cluster, 3, without=old_ids)
+    wait_until_healthy(cluster, 3, without=old_ids)
     return time.monotonic() - started
 
 
@@ -247,11 +264,13 @@ def replace_pods(cluster: kube.Cluster, *arguments: str) -> float:
         fresh = [pod for pod in pods.values() if pod["metadata"]["uid"] not in old_ids]
         return len(fresh) == 3 and all(map(kube.is_ready_pod, fresh))
 
-    cluster.wait_for(all_replaced, "pods", NAMESPACE, labels=LABELS, timeout=PATIENCE, what="three new pods")
+    cluster.wait_for(
+        all_replaced, "pods", NAMESPACE, labels=LABELS, timeout=CHANGE_TIMEOUT_SECONDS, what="three new pods"
+    )
     return time.monotonic() - started
 
 
-def wait_until_well(cluster: kube.Cluster, members: int, *, without: set[str] | None = None) -> None:
+def wait_until_healthy(cluster: kube.Cluster, members: int, *, without: set[str] | None = None) -> None:
     """Wait until the status lists exactly `members` members, all healthy voters, and lacks an ID in `without`."""
 
     def is_healthy(etcd: kube.Manifest) -> bool:
@@ -260,4 +279,6 @@ def wait_until_well(cluster: kube.Cluster, members: int, *, without: set[str] | 
         replaced = without is None or not without <= ids
         return status.get("quorum") == f"{members}/{members}" and len(ids) == members and replaced
 
-    cluster.wait_for_one(is_healthy, "etcdclusters", NAMESPACE, NAME, timeout=PATIENCE, what=f"{members}/{members}")
+    cluster.wait_for_one(
+        is_healthy, "etcdclusters", NAMESPACE, NAME, timeout=CHANGE_TIMEOUT_SECONDS, what=f"{members}/{members}"
+    )

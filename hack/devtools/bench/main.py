@@ -21,13 +21,20 @@ from devtools.bench import backup as bench_backup
 from devtools.bench import lifecycle as bench_lifecycle
 from devtools.bench import proxy as bench_proxy
 from devtools.bench import steady_state
-from devtools.bench.baseline import NAMESPACE, PATIENCE, etcd_cluster, golden, remove_golden, wait_until_clean
+from devtools.bench.baseline import (
+    BENCH_TIMEOUT_SECONDS,
+    NAMESPACE,
+    baseline_manifest,
+    delete_baseline,
+    etcd_cluster,
+    wait_until_clean,
+)
 from localcluster.build import artifacts
 from localcluster.cluster import Cluster as LocalCluster
 from localcluster.progress import Progress
 
 #: The namespace for crash-looping clusters that run during the measurement.
-CRASHING = f"{NAMESPACE}-crashing"
+CRASHING_NAMESPACE = f"{NAMESPACE}-crashing"
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -45,42 +52,46 @@ def summarize(baseline_times: list[float], operator_times: list[float]) -> Summa
     return Summary(floor_s=round(baseline, 2), ours_s=round(operator, 2), ratio=round(operator / baseline, 2))
 
 
-def time_floor(cluster: kube.Cluster, name: str) -> float:
+def time_baseline(cluster: kube.Cluster, name: str) -> float:
     """Return the seconds from applying the baseline manifest until three pods are ready."""
-    manifest = golden(name)
+    manifest = baseline_manifest(name)
     started = time.monotonic()
     cluster.apply(manifest, namespace=NAMESPACE)
 
     def three_ready(pods: kube.Snapshot) -> bool:
         return sum(map(kube.is_ready_pod, pods.values())) == 3
 
-    cluster.wait_for(three_ready, "pods", NAMESPACE, labels=f"app={name}", timeout=PATIENCE, what="three ready pods")
+    cluster.wait_for(
+        three_ready, "pods", NAMESPACE, labels=f"app={name}", timeout=BENCH_TIMEOUT_SECONDS, what="three ready pods"
+    )
     elapsed = time.monotonic() - started
-    remove_golden(cluster, name, manifest)
+    delete_baseline(cluster, name, manifest)
     return elapsed
 
 
-def time_ours(cluster: kube.Cluster, name: str) -> float:
+def time_operator(cluster: kube.Cluster, name: str) -> float:
     """Return the seconds from applying an EtcdCluster until all members are healthy and its client Secret exists."""
     manifest = etcd_cluster(name)
     started = time.monotonic()
     cluster.apply(manifest, namespace=NAMESPACE)
-    cluster.wait_for_one(environment.is_available, "etcdclusters", NAMESPACE, name, timeout=PATIENCE, what="available")
-    cluster.wait_for_one(bool, "secrets", NAMESPACE, f"{name}-client", timeout=PATIENCE)
+    cluster.wait_for_one(
+        environment.is_available, "etcdclusters", NAMESPACE, name, timeout=BENCH_TIMEOUT_SECONDS, what="available"
+    )
+    cluster.wait_for_one(bool, "secrets", NAMESPACE, f"{name}-client", timeout=BENCH_TIMEOUT_SECONDS)
     elapsed = time.monotonic() - started
     cluster.delete("etcdclusters", NAMESPACE, name)
     return elapsed
 
 
-def create(options: argparse.Namespace) -> None:
+def run_create(options: argparse.Namespace) -> None:
     """Benchmark cluster creation. Print each round, then the medians and their ratio."""
     cluster = open_cluster(options)
-    sides: dict[str, Callable[[kube.Cluster, str], float]] = {"floor": time_floor, "ours": time_ours}
+    sides: dict[str, Callable[[kube.Cluster, str], float]] = {"floor": time_baseline, "ours": time_operator}
     times: dict[str, list[float]] = {side: [] for side in sides}
     environment.make_namespace(cluster, NAMESPACE)
     try:
         wait_until_clean(cluster)
-        make_crashing(cluster, options.crashing)
+        create_crashing_clusters(cluster, options.crashing)
         for number in range(1, options.rounds + 1):
             # Alternate the order, so that neither side always benefits from warm caches.
             for side in sorted(sides, reverse=number % 2 == 0):
@@ -89,7 +100,7 @@ def create(options: argparse.Namespace) -> None:
                 print(f"round {number}  {side:5}  {elapsed:6.2f} s", flush=True)
                 wait_until_clean(cluster)
     finally:
-        cluster.kubectl("delete", "namespace", NAMESPACE, CRASHING, "--wait=false", "--ignore-not-found")
+        cluster.kubectl("delete", "namespace", NAMESPACE, CRASHING_NAMESPACE, "--wait=false", "--ignore-not-found")
     summary = summarize(times["floor"], times["ours"])
     print(
         f"median   floor {summary.floor_s:.2f} s   ours {summary.ours_s:.2f} s   ratio {summary.ratio:.2f}", flush=True
@@ -98,24 +109,30 @@ def create(options: argparse.Namespace) -> None:
         print(json.dumps(asdict(summary)), flush=True)
 
 
-def make_crashing(cluster: kube.Cluster, count: int) -> None:
+def create_crashing_clusters(cluster: kube.Cluster, count: int) -> None:
     """Create single-member EtcdClusters that crash on an invalid option, as background load for both sides."""
     if not count:
         return
-    environment.make_namespace(cluster, CRASHING)
+    environment.make_namespace(cluster, CRASHING_NAMESPACE)
     for number in range(count):
         manifest = etcd_cluster(f"crashing-{number}")
         manifest["spec"] |= {"members": 1, "options": {"extra": {"log-level": "loud"}}}
-        cluster.apply(manifest, namespace=CRASHING)
+        cluster.apply(manifest, namespace=CRASHING_NAMESPACE)
 
     def all_reported(snapshot: kube.Snapshot) -> bool:
         reasons = [kube.condition_of(etcd, "Available").get("reason") for etcd in snapshot.values()]
         return reasons == ["InvalidOption"] * count
 
-    cluster.wait_for(all_reported, "etcdclusters", CRASHING, timeout=PATIENCE, what=f"{count} that crash, told as such")
+    cluster.wait_for(
+        all_reported,
+        "etcdclusters",
+        CRASHING_NAMESPACE,
+        timeout=BENCH_TIMEOUT_SECONDS,
+        what=f"{count} that crash, told as such",
+    )
 
 
-def rest(options: argparse.Namespace) -> None:
+def run_steady_state(options: argparse.Namespace) -> None:
     """Benchmark the operator's requests and resource usage in steady state."""
     cluster = open_cluster(options)
     report = steady_state.measure(cluster, clusters=options.clusters, seconds=options.seconds)
@@ -128,29 +145,31 @@ def rest(options: argparse.Namespace) -> None:
         print(json.dumps(asdict(report)), flush=True)
 
 
-def lifecycle(options: argparse.Namespace) -> None:
+def run_lifecycle(options: argparse.Namespace) -> None:
     """Benchmark each change against its baseline, then under write load."""
-    with namespace(open_cluster(options, old_etcd=bench_lifecycle.OLDER)) as cluster:
+    with bench_namespace(open_cluster(options, old_etcd=bench_lifecycle.UPGRADE_FROM_VERSION)) as cluster:
         report = asdict(bench_lifecycle.measure(cluster, LocalCluster.find(options.name), options.rounds))
-    tell({key: _rounded(value) for key, value in report.items()}, options)
+    print_report({key: _round_floats(value) for key, value in report.items()}, options)
 
 
-def proxy(options: argparse.Namespace) -> None:
+def run_proxy(options: argparse.Namespace) -> None:
     """Benchmark puts and ranges with and without the proxies."""
-    with namespace(open_cluster(options)) as cluster:
+    with bench_namespace(open_cluster(options)) as cluster:
         report = asdict(bench_proxy.measure(cluster))
-    tell(report, options)
+    print_report(report, options)
 
 
-def backup(options: argparse.Namespace) -> None:
+def run_backup(options: argparse.Namespace) -> None:
     """Benchmark a large backup and restore against etcd's own tools."""
-    with namespace(open_cluster(options)) as cluster:
-        report = asdict(bench_backup.measure(cluster, mib=options.mib, start=lambda: time_floor(cluster, "floor")))
-    tell(report, options)
+    with bench_namespace(open_cluster(options)) as cluster:
+        report = asdict(
+            bench_backup.measure(cluster, mib=options.mib, time_pod_startup=lambda: time_baseline(cluster, "floor"))
+        )
+    print_report(report, options)
 
 
 @contextlib.contextmanager
-def namespace(cluster: kube.Cluster) -> Iterator[kube.Cluster]:
+def bench_namespace(cluster: kube.Cluster) -> Iterator[kube.Cluster]:
     """Create the benchmark namespace, and delete it on exit."""
     environment.make_namespace(cluster, NAMESPACE)
     try:
@@ -159,7 +178,7 @@ def namespace(cluster: kube.Cluster) -> Iterator[kube.Cluster]:
         cluster.kubectl("delete", "namespace", NAMESPACE, "--wait=false")
 
 
-def tell(report: dict[str, Any], options: argparse.Namespace) -> None:
+def print_report(report: dict[str, Any], options: argparse.Namespace) -> None:
     """Print one result per line. With --json, also print all results as one line of JSON."""
     width = max(map(len, report))
     for key, value in report.items():
@@ -168,9 +187,9 @@ def tell(report: dict[str, Any], options: argparse.Namespace) -> None:
         print(json.dumps(report), flush=True)
 
 
-def _rounded(value: object) -> object:
+def _round_floats(value: object) -> object:
     if isinstance(value, dict):
-        return {key: _rounded(item) for key, item in value.items()}
+        return {key: _round_floats(item) for key, item in value.items()}
     return round(value, 2) if isinstance(value, float) else value
 
 
@@ -200,23 +219,23 @@ def parse(argv: list[str] | None) -> argparse.Namespace:
     create_parser.add_argument(
         "--crashing", type=int, default=0, help="EtcdClusters beside them that crash all the time (%(default)s)"
     )
-    create_parser.set_defaults(run=create)
+    create_parser.set_defaults(run=run_create)
     proxy_parser = commands.add_parser("proxy", parents=[common], help="what the proxy costs its clients")
-    proxy_parser.set_defaults(run=proxy)
+    proxy_parser.set_defaults(run=run_proxy)
     steady_state_parser = commands.add_parser(
         "rest", parents=[common], help="what the operator costs while nothing happens"
     )
     steady_state_parser.add_argument("--seconds", type=float, default=120.0, help="how long to look (%(default)g)")
     steady_state_parser.add_argument("--clusters", type=int, default=3, help="EtcdClusters at rest (%(default)s)")
-    steady_state_parser.set_defaults(run=rest)
+    steady_state_parser.set_defaults(run=run_steady_state)
     backup_parser = commands.add_parser("backup", parents=[common], help="how fast backups and restores are")
     backup_parser.add_argument("--mib", type=int, default=1024, help="how much data, in MiB (%(default)s)")
-    backup_parser.set_defaults(run=backup)
+    backup_parser.set_defaults(run=run_backup)
     lifecycle_parser = commands.add_parser(
         "lifecycle", parents=[common], help="how long changes take, and clients wait"
     )
     lifecycle_parser.add_argument("--rounds", type=int, default=3, help="rounds of each side (%(default)s)")
-    lifecycle_parser.set_defaults(run=lifecycle)
+    lifecycle_parser.set_defaults(run=run_lifecycle)
     return parser.parse_args(argv)
 
 
@@ -225,7 +244,7 @@ def main(argv: list[str] | None = None) -> int:
     options = parse(argv)
     try:
         options.run(options)
-    except (AssertionError, subprocess.TimeoutExpired, *environment.FAILURES) as error:
+    except (AssertionError, subprocess.TimeoutExpired, *environment.SETUP_ERRORS) as error:
         print(f"hack/bench: {error}", file=sys.stderr)
         return 1
     return 0

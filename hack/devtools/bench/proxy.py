@@ -20,7 +20,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from devtools import environment, kube
-from devtools.bench.baseline import NAMESPACE, PATIENCE
+from devtools.bench.baseline import BENCH_TIMEOUT_SECONDS, NAMESPACE
 from devtools.endpoints import Endpoints
 from etcd_operator.clients.etcd.client import EtcdClient
 from etcd_operator.core.etcd.model import Endpoint
@@ -30,7 +30,7 @@ NAME = "proxied"
 CLIENTS = max(2, os.cpu_count() or 2)
 #: The length and number of rounds per route and request type. The number divides evenly among three members.
 #: Rounds are short because the machine's speed varies more than the measured effect (observed: a third in minutes).
-ROUND, ROUNDS = 1.0, 30
+ROUND_SECONDS, ROUNDS = 1.0, 30
 VALUE = b"x" * 256
 
 Request = Callable[[EtcdClient, Endpoint, int], Awaitable[object]]
@@ -61,38 +61,38 @@ class Report:
 
 
 @dataclass(kw_only=True, slots=True)
-class Side:
+class RouteSamples:
     """The measurements for one request type on one route. All times are in seconds."""
 
-    took: list[float] = field(default_factory=list)
+    latencies: list[float] = field(default_factory=list)
     seconds: float = 0.0
-    proxies: float = 0.0
+    proxy_cpu_seconds: float = 0.0
 
     @property
     def throughput(self) -> float:
-        return len(self.took) / self.seconds
+        return len(self.latencies) / self.seconds
 
     @property
     def median_ms(self) -> float:
-        return 1000 * statistics.median(self.took)
+        return 1000 * statistics.median(self.latencies)
 
 
 def measure(cluster: kube.Cluster) -> Report:
     """Create an EtcdCluster, and alternate between direct and proxied requests."""
     cluster.apply(_etcd_cluster(), namespace=NAMESPACE)
-    cluster.wait_for_one(environment.is_available, "etcdclusters", NAMESPACE, NAME, timeout=PATIENCE)
+    cluster.wait_for_one(environment.is_available, "etcdclusters", NAMESPACE, NAME, timeout=BENCH_TIMEOUT_SECONDS)
     routes = {route: _endpoints(cluster, route) for route in ("etcd", "etcd-proxy")}
     requests: dict[str, Request] = {"put": _put, "range": _range}
-    samples = {(route, kind): Side() for route in routes for kind in requests}
+    samples = {(route, kind): RouteSamples() for route in routes for kind in requests}
     for number in range(ROUNDS):
         for kind, request in requests.items():
             # Alternate the order, so that neither route always inherits the other's compactions and caches.
             for route in sorted(routes, reverse=number % 2 == 0):
-                asyncio.run(_round(routes[route], number * CLIENTS, request, samples[route, kind]))
+                asyncio.run(_run_round(routes[route], number * CLIENTS, request, samples[route, kind]))
     return compare(samples)
 
 
-def compare(samples: dict[tuple[str, str], Side]) -> Report:
+def compare(samples: dict[tuple[str, str], RouteSamples]) -> Report:
     """Compare the proxied measurements with the direct ones."""
 
     def ratio(kind: str) -> float:
@@ -106,13 +106,15 @@ def compare(samples: dict[tuple[str, str], Side]) -> Report:
         range_ratio=ratio("range"),
         put_added_ms_p50=added_latency_ms("put"),
         range_added_ms_p50=added_latency_ms("range"),
-        proxy_cpu_us=round(1e6 * samples["etcd-proxy", "put"].proxies / len(samples["etcd-proxy", "put"].took)),
+        proxy_cpu_us=round(
+            1e6 * samples["etcd-proxy", "put"].proxy_cpu_seconds / len(samples["etcd-proxy", "put"].latencies)
+        ),
         direct_puts_s=round(samples["etcd", "put"].throughput),
         direct_ranges_s=round(samples["etcd", "range"].throughput),
     )
 
 
-async def _round(endpoints: list[Endpoint], first: int, request: Request, samples: Side) -> None:
+async def _run_round(endpoints: list[Endpoint], first: int, request: Request, samples: RouteSamples) -> None:
     """Connect all clients, starting at endpoint index `first`, then send requests for ROUND_SECONDS."""
     connected = asyncio.Barrier(CLIENTS)
 
@@ -121,19 +123,19 @@ async def _round(endpoints: list[Endpoint], first: int, request: Request, sample
         async with EtcdClient(idle=60) as client:
             await request(client, endpoint, number)
             await connected.wait()
-            end = time.monotonic() + ROUND
+            end = time.monotonic() + ROUND_SECONDS
             while (started_at := time.monotonic()) < end:
                 number += CLIENTS
                 await request(client, endpoint, number)
-                samples.took.append(time.monotonic() - started_at)
+                samples.latencies.append(time.monotonic() - started_at)
 
-    before = proxies_cpu()
+    before = read_proxy_cpu_seconds()
     await asyncio.gather(*(run_client(number) for number in range(CLIENTS)))
-    samples.seconds += ROUND
-    samples.proxies += proxies_cpu() - before
+    samples.seconds += ROUND_SECONDS
+    samples.proxy_cpu_seconds += read_proxy_cpu_seconds() - before
 
 
-def proxies_cpu() -> float:
+def read_proxy_cpu_seconds() -> float:
     """Return the total CPU time of this machine's HAProxy processes. See proc_pid_stat(5)."""
     ticks = 0
     for path in Path("/proc").glob("[0-9]*/stat"):
@@ -152,7 +154,9 @@ def _endpoints(cluster: kube.Cluster, application: str) -> list[Endpoint]:
     def all_ready(pods: kube.Snapshot) -> bool:
         return sum(map(kube.is_ready_pod, pods.values())) == len(pods) == replicas
 
-    cluster.wait_for(all_ready, "pods", NAMESPACE, labels=labels, timeout=PATIENCE, what=f"all of {application} ready")
+    cluster.wait_for(
+        all_ready, "pods", NAMESPACE, labels=labels, timeout=BENCH_TIMEOUT_SECONDS, what=f"all of {application} ready"
+    )
     endpoints = Endpoints(cluster=cluster, namespace=NAMESPACE, name=NAME, application=application)
     return list(endpoints.read().values())
 

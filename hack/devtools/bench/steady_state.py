@@ -12,12 +12,12 @@ from prometheus_client.parser import text_string_to_metric_families
 from devtools import environment, kube
 
 NAMESPACE = "bench-rest"
-PATIENCE = 300.0
+STARTUP_TIMEOUT_SECONDS = 300.0
 #: The clusters are in steady state after this long without a watch event.
-QUIET = 15.0
+QUIET_PERIOD_SECONDS = 15.0
 
 #: Values of the metric's `verb` label. All other verbs count as writes.
-READS = frozenset({"get", "list", "watch"})
+READ_VERBS = frozenset({"get", "list", "watch"})
 #: The operator uses this verb only for its Lease.
 LEASE_WRITE = "replace"
 REQUESTS = "external_etcd_operator_api_requests_total"
@@ -53,7 +53,7 @@ def read_sample(text: str, *, at: float) -> Sample:
     for family in text_string_to_metric_families(text):
         for sample in family.samples:
             if sample.name == REQUESTS:
-                if sample.labels["verb"] in READS:
+                if sample.labels["verb"] in READ_VERBS:
                     reads += sample.value
                 elif sample.labels["verb"] != LEASE_WRITE:
                     writes += sample.value
@@ -91,8 +91,10 @@ def measure(cluster: kube.Cluster, *, clusters: int, seconds: float) -> Report:
     try:
         cluster.apply(*map(etcd_cluster, names), namespace=NAMESPACE)
         for name in names:
-            cluster.wait_for_one(environment.is_available, "etcdclusters", NAMESPACE, name, timeout=PATIENCE)
-        wait_for_rest(cluster)
+            cluster.wait_for_one(
+                environment.is_available, "etcdclusters", NAMESPACE, name, timeout=STARTUP_TIMEOUT_SECONDS
+            )
+        wait_for_steady_state(cluster)
         pod = environment.leader_pod(cluster)
         versions = resource_versions(cluster)
         before = sample(cluster, pod)
@@ -102,7 +104,7 @@ def measure(cluster: kube.Cluster, *, clusters: int, seconds: float) -> Report:
             raise AssertionError("the operator restarted or lost its lead while it was measured")
         # Count the EtcdClusters in all namespaces, because they all contribute to the cost.
         report = compare(before, after, clusters=len(cluster.list("etcdclusters")))
-        modified_names = differing(versions, resource_versions(cluster))
+        modified_names = changed_names(versions, resource_versions(cluster))
         if modified_names and not report.writes:
             raise AssertionError(f"changed without the operator counting a write: {', '.join(modified_names)}")
         return report
@@ -128,13 +130,13 @@ def sample(cluster: kube.Cluster, pod: str) -> Sample:
     return read_sample(environment.operator_metrics(cluster, pod), at=time.monotonic())
 
 
-def wait_for_rest(cluster: kube.Cluster) -> None:
+def wait_for_steady_state(cluster: kube.Cluster) -> None:
     """Wait until no EtcdCluster has changed for QUIET_PERIOD_SECONDS. Raises kube.Timeout."""
-    for _ in range(int(PATIENCE / QUIET)):
-        changes = sum(1 for _ in cluster.snapshots("etcdclusters", NAMESPACE, timeout=QUIET))
+    for _ in range(int(STARTUP_TIMEOUT_SECONDS / QUIET_PERIOD_SECONDS)):
+        changes = sum(1 for _ in cluster.snapshots("etcdclusters", NAMESPACE, timeout=QUIET_PERIOD_SECONDS))
         if changes <= 1:
             return
-    raise kube.Timeout(f"the EtcdClusters still change after {PATIENCE:g} s")
+    raise kube.Timeout(f"the EtcdClusters still change after {STARTUP_TIMEOUT_SECONDS:g} s")
 
 
 def resource_versions(cluster: kube.Cluster) -> dict[str, str]:
@@ -148,6 +150,6 @@ def resource_versions(cluster: kube.Cluster) -> dict[str, str]:
     }
 
 
-def differing(before: Mapping[str, str], after: Mapping[str, str]) -> Iterable[str]:
+def changed_names(before: Mapping[str, str], after: Mapping[str, str]) -> Iterable[str]:
     """Return the names that were added, removed or changed."""
     return sorted(name for name in before.keys() | after.keys() if before.get(name) != after.get(name))

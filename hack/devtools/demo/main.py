@@ -32,11 +32,11 @@ The demo adds the following to the cluster:
 SECRET_KEYS = """{{range $key, $_ := .data}}{{$key}} {{end}}"""
 
 #: Time limit for the members to become healthy. A user's cluster may have to pull images first.
-READY_TIMEOUT = 300.0
+READY_TIMEOUT_SECONDS = 300.0
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Stage:
+class DemoContext:
     """The demo's output, Kubernetes client and EtcdCluster name."""
 
     screen: Screen
@@ -49,61 +49,59 @@ class Stage:
             self.screen.command(shlex.join(["kubectl", "-n", NAMESPACE, *arguments]))
         output = self.cluster.kubectl("-n", NAMESPACE, *arguments, stdin=stdin)
         if show:
-            self.screen.answer(output)
+            self.screen.output(output)
         return output
 
 
-def set_stage(options: argparse.Namespace, screen: Screen) -> Stage:
+def set_up_demo(options: argparse.Namespace, screen: Screen) -> DemoContext:
     """Install the operator in the local cluster or in the user's cluster."""
     etcd = str(yaml.safe_load(SAMPLE.read_text())["metadata"]["name"])
     if options.kubeconfig:
         screen.heading("1. The operator, into the cluster that you have")
-        screen.answer(CLUSTER_CHANGES)
+        screen.output(CLUSTER_CHANGES)
         cluster = kube.Cluster(options.kubeconfig)
         image = options.image
     else:
         screen.heading("1. A local Kubernetes, and the operator in it")
         progress = Progress()
         if not environment.exists(options.name):
-            screen.answer(host_changes.describe(options.name))
+            screen.output(host_changes.describe(options.name))
         version = f" --kubernetes {options.kubernetes}" if options.kubernetes else ""
         screen.command(f"hack/cluster up --name {options.name} --nodes {options.nodes or environment.NODES}{version}")
         if not options.image:
-            environment.begin_images(progress)
+            environment.start_image_builds(progress)
         local = environment.local_cluster(options.name, options.nodes, progress, kubernetes=options.kubernetes)
         cluster = kube.Cluster(local.kubeconfig)
         image = options.image or environment.load_images(local, progress)
-        screen.answer(cluster.kubectl("get", "nodes"))
+        screen.output(cluster.kubectl("get", "nodes"))
     screen.command(f"kubectl apply -f deploy/install.yaml   # with image {image}")
     environment.install(cluster, image)
-    screen.answer(cluster.kubectl("get", "pods", "-n", OPERATOR))
-    return Stage(screen=screen, cluster=cluster, etcd=etcd)
+    screen.output(cluster.kubectl("get", "pods", "-n", OPERATOR))
+    return DemoContext(screen=screen, cluster=cluster, etcd=etcd)
 
 
-def create(stage: Stage) -> None:
+def create(demo: DemoContext) -> None:
     """Apply the sample manifest, and display the members as they start."""
-    stage.screen.heading("2. An etcd: three members, TLS, volumes")
-    stage.screen.answer(SAMPLE.read_text())
-    environment.make_namespace(stage.cluster, NAMESPACE)
+    demo.screen.heading("2. An etcd: three members, TLS, volumes")
+    demo.screen.output(SAMPLE.read_text())
+    environment.make_namespace(demo.cluster, NAMESPACE)
     started = time.monotonic()
-    stage.kubectl("apply", "-f", environment.relative(SAMPLE))
-    watch_members(stage)
-    stage.cluster.wait_for_one(bool, "secrets", NAMESPACE, f"{stage.etcd}-client", timeout=60)
-    stage.screen.remark(
-        f"All members healthy, client Secret published: {time.monotonic() - started:.1f} s after apply."
-    )
-    stage.kubectl("get", "etcd")
+    demo.kubectl("apply", "-f", environment.relative_path(SAMPLE))
+    watch_members(demo)
+    demo.cluster.wait_for_one(bool, "secrets", NAMESPACE, f"{demo.etcd}-client", timeout=60)
+    demo.screen.remark(f"All members healthy, client Secret published: {time.monotonic() - started:.1f} s after apply.")
+    demo.kubectl("get", "etcd")
 
 
-def watch_members(demo: Stage, *, gone: str = "") -> None:
+def watch_members(demo: DemoContext, *, deleted_uid: str = "") -> None:
     """Display the members until all are healthy and the pod with `deleted_uid` is replaced.
 
     Raises kube.Timeout, whose message includes the last status.
     """
     status = ""
     with demo.screen.members() as board:
-        for snapshots in feed.follow(
-            demo.cluster.kubeconfig, ["pods", "etcdclusters"], NAMESPACE, timeout=READY_TIMEOUT
+        for snapshots in feed.watch_resources(
+            demo.cluster.kubeconfig, ["pods", "etcdclusters"], NAMESPACE, timeout=READY_TIMEOUT_SECONDS
         ):
             etcd = snapshots.get("etcdclusters", {}).get(demo.etcd)
             if etcd is None or "pods" not in snapshots:
@@ -111,11 +109,11 @@ def watch_members(demo: Stage, *, gone: str = "") -> None:
             pods = members_of(snapshots["pods"], demo.etcd)
             status = str(etcd.get("status", {}).get("summary", ""))
             board.show({name: member_line(pod, etcd) for name, pod in pods.items()}, status)
-            replaced = all(pod["metadata"]["uid"] != gone for pod in pods.values())
+            replaced = all(pod["metadata"]["uid"] != deleted_uid for pod in pods.values())
             ready = len(pods) == etcd["spec"]["members"] and all(map(kube.is_ready_pod, pods.values()))
             if replaced and ready and environment.is_available(etcd):
                 return
-    raise kube.Timeout(f"not healthy after {READY_TIMEOUT:g} s; status: {status or 'none yet'}")
+    raise kube.Timeout(f"not healthy after {READY_TIMEOUT_SECONDS:g} s; status: {status or 'none yet'}")
 
 
 def members_of(pods: kube.Snapshot, etcd: str) -> kube.Snapshot:
@@ -150,19 +148,19 @@ def waiting_reason(pod: kube.Manifest) -> str:
     return ""
 
 
-def write_and_read(demo: Stage) -> None:
+def write_and_read(demo: DemoContext) -> None:
     """Put and get a key over TLS, using only the client Secret."""
     demo.screen.heading("3. A key, over TLS, with the client Secret")
     demo.kubectl("get", "secret", f"{demo.etcd}-client", "-o", f"go-template={SECRET_KEYS}")
     demo.screen.command("kubectl apply -f docs/etcdctl.yaml   # a pod that mounts the Secret")
     demo.kubectl("apply", "-f", "-", stdin=environment.etcdctl_pod(demo.etcd), show=False)
     pod = f"{demo.etcd}-etcdctl"
-    demo.cluster.wait_for_one(kube.is_ready_pod, "pods", NAMESPACE, pod, timeout=READY_TIMEOUT)
+    demo.cluster.wait_for_one(kube.is_ready_pod, "pods", NAMESPACE, pod, timeout=READY_TIMEOUT_SECONDS)
     demo.kubectl("exec", pod, "--", "etcdctl", "put", "greeting", "hello")
     demo.kubectl("exec", pod, "--", "etcdctl", "get", "greeting")
 
 
-def refuse_even(demo: Stage) -> None:
+def show_even_size_rejection(demo: DemoContext) -> None:
     """Show that the API server rejects scaling to four members."""
     demo.screen.heading("4. Four members? The API server refuses, and says why")
     arguments = ["-n", NAMESPACE, "scale", f"etcd/{demo.etcd}", "--replicas=4"]
@@ -170,10 +168,10 @@ def refuse_even(demo: Stage) -> None:
     result = demo.cluster.try_kubectl(*arguments)
     if not result.returncode:
         raise AssertionError("four members were accepted")
-    demo.screen.answer(result.stderr)
+    demo.screen.output(result.stderr)
 
 
-def kill_a_pod(demo: Stage) -> None:
+def delete_leader_pod(demo: DemoContext) -> None:
     """Delete the leader's pod, and show that it recovers without data loss."""
     etcd = demo.cluster.get("etcdclusters", NAMESPACE, demo.etcd) or {}
     leader = etcd["status"].get("leader") or f"{demo.etcd}-0"
@@ -181,15 +179,15 @@ def kill_a_pod(demo: Stage) -> None:
     pod = demo.cluster.get("pods", NAMESPACE, leader) or {}
     started = time.monotonic()
     demo.kubectl("delete", "pod", leader, "--wait=false")
-    watch_members(demo, gone=pod["metadata"]["uid"])
+    watch_members(demo, deleted_uid=pod["metadata"]["uid"])
     demo.screen.remark(f"Back, all members healthy: {time.monotonic() - started:.1f} s after the kill.")
     demo.kubectl("exec", f"{demo.etcd}-etcdctl", "--", "etcdctl", "get", "greeting")
 
 
-def farewell(demo: Stage, options: argparse.Namespace) -> None:
+def print_next_steps(demo: DemoContext, options: argparse.Namespace) -> None:
     demo.screen.heading("It keeps running. Try next:")
     kubeconfig = options.kubeconfig or f"$(hack/cluster kubeconfig --name {options.name})"
-    demo.screen.answer(
+    demo.screen.output(
         f"export KUBECONFIG={kubeconfig}\n"
         f"kubectl -n {NAMESPACE} get etcd -w\n"
         f"kubectl -n {NAMESPACE} describe etcd {demo.etcd}\n"
@@ -204,11 +202,11 @@ def main(argv: list[str] | None = None) -> int:
     options = demo_options.parse(argv)
     screen = Screen()
     try:
-        demo = set_stage(options, screen)
-        for step in (create, write_and_read, refuse_even, kill_a_pod):
+        demo = set_up_demo(options, screen)
+        for step in (create, write_and_read, show_even_size_rejection, delete_leader_pod):
             step(demo)
-        farewell(demo, options)
-    except (AssertionError, *environment.FAILURES) as error:
+        print_next_steps(demo, options)
+    except (AssertionError, *environment.SETUP_ERRORS) as error:
         print(f"hack/demo: {error}", file=sys.stderr)
         return 1
     except KeyboardInterrupt:

@@ -35,7 +35,7 @@ class Screen:
         """Print a command with a shell prompt."""
         self.console.print(f"[green]$[/green] {text}", soft_wrap=True)
 
-    def answer(self, text: str) -> None:
+    def output(self, text: str) -> None:
         """Print text without interpreting markup."""
         self.console.print(text.rstrip(), markup=False, soft_wrap=True)
 
@@ -44,9 +44,9 @@ class Screen:
         self.console.print(f"[dim]{text}[/dim]", soft_wrap=True)
 
     @contextmanager
-    def members(self) -> Iterator["Members"]:
+    def members(self) -> Iterator["MemberTable"]:
         """Yield a member table that the caller can update within the context."""
-        board = Members(self.console)
+        board = MemberTable(self.console)
         if not self.console.is_terminal:
             yield board
             return
@@ -55,7 +55,7 @@ class Screen:
             yield board
 
 
-class Members:
+class MemberTable:
     """Displays members as a live table on a terminal, and as one line per change otherwise."""
 
     def __init__(self, console: Console) -> None:

@@ -92,7 +92,7 @@ def unpack(package: str, folder: Path) -> None:
     shutil.rmtree(archives)
 
 
-def root_file_system(
+def write_root_file_system(
     archive: Path, packages: Iterable[str], *, variant: str, suite: str = "", drop: Iterable[str] = ()
 ) -> None:
     """Write a tar of a Debian root file system with `packages` and their dependencies.

@@ -101,7 +101,7 @@ def go_build(go: Path, module: Path, build: Build, target: Path, progress: Progr
     env = _environment(go)
     log = log_file("go-" + re.sub(r"\W+", "-", build.title.lower()))
     with progress.step(f"{build.title} (downloading sources)", estimate=None) as step:
-        stale = _stale_packages([go, "list", "-deps", *FLAGS], module, build, env, log, step)
+        stale = _count_stale_packages([go, "list", "-deps", *FLAGS], module, build, env, log, step)
     estimate = SECONDS_PER_1000_PACKAGES * stale / 1000 + LINK_SECONDS * len(build.packages) / 10
     with progress.step(build.title, estimate=estimate) as step:
         counter = _Counter(step, stale)
@@ -110,11 +110,11 @@ def go_build(go: Path, module: Path, build: Build, target: Path, progress: Progr
             log=log,
             cwd=module,
             env=env,
-            on_line=counter.line,
+            on_line=counter.on_line,
         )
 
 
-def _stale_packages(
+def _count_stale_packages(
     listing: Sequence[str | Path], module: Path, build: Build, env: Mapping[str, str], log: Path, step: Step
 ) -> int:
     """Download the sources, and return how many packages are not in Go's build cache (at least 1)."""
@@ -126,7 +126,7 @@ def _stale_packages(
         if text.startswith("stale "):
             count += 1
         elif text.startswith("go: downloading "):
-            step.detail(text.removeprefix("go: "))
+            step.set_detail(text.removeprefix("go: "))
 
     run(command, log=log, cwd=module, env=env, on_line=line)
     return max(count, 1)
@@ -140,12 +140,12 @@ class _Counter:
         self._total = total
         self._done = 0
 
-    def line(self, text: str) -> None:
+    def on_line(self, text: str) -> None:
         if " " in text or "/" not in text:
             return
         self._done = min(self._done + 1, self._total)
-        self._step.at(self._done, self._total)
-        self._step.detail("linking" if self._done >= self._total - 1 else text)
+        self._step.set_progress(self._done, self._total)
+        self._step.set_detail("linking" if self._done >= self._total - 1 else text)
 
 
 def check_versions(folder: Path, modules: Mapping[str, str]) -> None:

@@ -15,7 +15,7 @@ from localcluster.build.pack import Folder, Image, Layer, Link, write_archive
 from localcluster.progress import Progress
 
 #: Increment to invalidate cached archives when the output of this module or `pack` changes.
-LAYOUT = "1"
+LAYOUT_VERSION = "1"
 
 #: The base files of a distroless image.
 DISTROLESS: Layer = {
@@ -36,9 +36,9 @@ DISTROLESS: Layer = {
 #: kube-proxy 1.31 also runs conntrack.
 NFT_PACKAGES = ("nftables", "netbase", "conntrack")
 #: Paths excluded from the nft layer. Character sets account for most of the C library's size.
-NOT_FOR_NFT = ("/usr/lib/*/gconv/*", "/usr/share/zoneinfo/*", "/usr/share/perl*", "/var/cache/*")
+NFT_EXCLUDED_PATHS = ("/usr/lib/*/gconv/*", "/usr/share/zoneinfo/*", "/usr/share/perl*", "/var/cache/*")
 #: Paths excluded from the HAProxy image because HAProxy never opens them.
-NOT_FOR_HAPROXY = (*NOT_FOR_NFT, "/usr/bin/dpkg*", "/usr/bin/perl*", "/var/lib/dpkg/info/*", "/bin/tar")
+HAPROXY_EXCLUDED_PATHS = (*NFT_EXCLUDED_PATHS, "/usr/bin/dpkg*", "/usr/bin/perl*", "/var/lib/dpkg/info/*", "/bin/tar")
 
 
 def node_images(kubernetes_version: str, progress: Progress) -> list[Path]:
@@ -73,7 +73,7 @@ def _addon_images(progress: Progress) -> Path:
 
 def haproxy_image(progress: Progress) -> Path:
     """Return a docker-archive of Debian's HAProxy with the path, user and stop signal of the official image."""
-    key = digest(LAYOUT, versions.HAPROXY_IMAGE, Path(__file__), Path(__file__).with_name("pack.py"))
+    key = digest(LAYOUT_VERSION, versions.HAPROXY_IMAGE, Path(__file__), Path(__file__).with_name("pack.py"))
     return entry("images", f"haproxy-{key}", lambda folder: _write_haproxy(folder, progress)) / "images.tar"
 
 
@@ -81,8 +81,8 @@ def _write_haproxy(folder: Path, progress: Progress) -> None:
     debian.ensure_packages(debian.IMAGE_PACKAGES, progress)
     with progress.step("Making the image of HAProxy from Debian's package", estimate=10):
         root = folder / "root.tar"
-        debian.root_file_system(
-            root, ["haproxy"], variant="extract", suite=versions.HAPROXY_SUITE, drop=NOT_FOR_HAPROXY
+        debian.write_root_file_system(
+            root, ["haproxy"], variant="extract", suite=versions.HAPROXY_SUITE, drop=HAPROXY_EXCLUDED_PATHS
         )
         accounts: Layer = {
             "/etc/passwd": b"root:x:0:0:root:/root:/sbin/nologin\nhaproxy:x:99:99::/var/lib/haproxy:/sbin/nologin\n",
@@ -106,7 +106,9 @@ def _write_haproxy(folder: Path, progress: Progress) -> None:
 
 def _key(*sources: Path) -> str:
     # The path of a cache entry contains a digest of its inputs.
-    return digest(LAYOUT, *map(str, sources), versions.PAUSE, Path(__file__), Path(__file__).with_name("pack.py"))
+    return digest(
+        LAYOUT_VERSION, *map(str, sources), versions.PAUSE, Path(__file__), Path(__file__).with_name("pack.py")
+    )
 
 
 def _write_etcd(folder: Path, version: str, binaries: Path, progress: Progress) -> None:
@@ -165,7 +167,7 @@ def _write_kubernetes(folder: Path, version: str, binaries: Path, progress: Prog
     base = folder / "nft.tar"
     with progress.step(f"Packing the images of Kubernetes {version}", estimate=10):
         suite = versions.KUBERNETES_BASE_SUITE
-        debian.root_file_system(base, NFT_PACKAGES, variant="extract", suite=suite, drop=NOT_FOR_NFT)
+        debian.write_root_file_system(base, NFT_PACKAGES, variant="extract", suite=suite, drop=NFT_EXCLUDED_PATHS)
         images = [
             Image(
                 names=(versions.kubernetes_image(name, version),),

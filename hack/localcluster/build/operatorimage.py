@@ -33,7 +33,7 @@ BASE_PACKAGES = ("base-files", "libc6", "python3", "libstdc++6", "zlib1g", "tzda
 #: Packages of the build image, which also runs pip.
 BUILD_PACKAGES = (*BASE_PACKAGES, "python3-pip", "dash", "coreutils", "findutils")
 #: Paths excluded from the image because the operator never opens them.
-NOT_FOR_BASE = (
+BASE_EXCLUDED_PATHS = (
     "/usr/lib/*/gconv/*",
     "/usr/lib/python3*/test/*",
     "/usr/lib/python3*/idlelib/*",
@@ -51,7 +51,7 @@ NOT_FOR_BASE = (
 )
 
 #: Each archive takes about 150 MB.
-ARCHIVES_KEPT = 4
+MAX_CACHED_ARCHIVES = 4
 
 
 def ensure(progress: Progress, *, tag: str | None = None) -> tuple[str, Path]:
@@ -67,23 +67,23 @@ def ensure(progress: Progress, *, tag: str | None = None) -> tuple[str, Path]:
         debian.ensure_packages(debian.IMAGE_PACKAGES, progress)
         store = _Store(cache_dir() / "lab" / "buildah")
         names = [f"localhost/{part}:{base}" for part in ("base", "build")]
-        if not any(store.has(name) for name in names):
-            store.empty()  # All stored layers belong to an outdated base image.
+        if not any(store.has_image(name) for name in names):
+            store.clear()  # All stored layers belong to an outdated base image.
         for name, part, packages in zip(names, ("base", "build"), (BASE_PACKAGES, BUILD_PACKAGES), strict=True):
-            if not store.has(name):
+            if not store.has_image(name):
                 with progress.step(f"Making the {part} image of Debian packages", estimate=12):
                     store.pull(_write_base(folder, name, packages))
         layers = digest(base, *(ROOT / name for name in ("Containerfile", "pyproject.toml", "constraints.txt")))
-        with progress.step("Building the operator's image", estimate=8 if store.knows(layers) else 40):
-            store.build(image, base, _context(folder))
+        with progress.step("Building the operator's image", estimate=8 if store.has_layers(layers) else 40):
+            store.build(image, base, _copy_context(folder))
             store.export(image, folder / "image.tar")
-        store.learn(layers)
+        store.record_layers(layers)
 
     name = key if tag is None else f"{key}-{tag}"
-    return image, entry("operator-image", name, build, keep=ARCHIVES_KEPT) / "image.tar"
+    return image, entry("operator-image", name, build, keep=MAX_CACHED_ARCHIVES) / "image.tar"
 
 
-def _context(folder: Path) -> Path:
+def _copy_context(folder: Path) -> Path:
     """Copy the build context without Python caches, so that later edits do not affect the running build."""
     context = folder / "context"
     context.mkdir()
@@ -101,7 +101,7 @@ def _write_base(folder: Path, name: str, packages: Sequence[str]) -> Path:
     work = folder / "base"
     work.mkdir()
     root = work / "root.tar"
-    debian.root_file_system(root, packages, variant="extract", drop=NOT_FOR_BASE)
+    debian.write_root_file_system(root, packages, variant="extract", drop=BASE_EXCLUDED_PATHS)
     # Build the CA bundle here, because the package's install script needs openssl and perl.
     debian.unpack("ca-certificates", work / "ca-certificates")
     files = sorted((work / "ca-certificates/usr/share/ca-certificates/mozilla").glob("*.crt"))
@@ -125,23 +125,23 @@ class _Store:
     def _command(self, verb: str, *args: str | Path) -> list[str | Path]:
         return ["buildah", "--root", self._folder / "storage", "--runroot", self._folder / "run", verb, *args]
 
-    def has(self, image: str) -> bool:
+    def has_image(self, image: str) -> bool:
         command = self._command("images", "--quiet", image)
         return subprocess.run(command, capture_output=True, check=False).returncode == 0
 
-    def empty(self) -> None:
+    def clear(self) -> None:
         """Remove all images and layers."""
         run(self._command("rmi", "--all", "--force"), log=log_file("operator-image-clean"))
 
-    def knows(self, layers: str) -> bool:
+    def has_layers(self, layers: str) -> bool:
         """Return whether an earlier build cached the layers with this digest."""
-        return self._mark(layers).exists()
+        return self._marker_path(layers).exists()
 
-    def learn(self, layers: str) -> None:
+    def record_layers(self, layers: str) -> None:
         """Record that the layers with this digest are cached."""
-        self._mark(layers).touch()
+        self._marker_path(layers).touch()
 
-    def _mark(self, layers: str) -> Path:
+    def _marker_path(self, layers: str) -> Path:
         return self._folder / f"built-{layers}"
 
     def pull(self, archive: Path) -> None:
@@ -164,7 +164,7 @@ class _Store:
                         "--build-arg",
                         f"BUILD_BASE=localhost/build:{base}",
                     ),
-                    *pip_access(Path(folder)),
+                    *pip_mount_options(Path(folder)),
                     *("--tag", image, "--tag", f"{NAME}:latest"),
                     *("--file", context / "Containerfile", context),
                 ),
@@ -178,7 +178,7 @@ class _Store:
         run(command, log=log_file("operator-image-export"))
 
 
-def pip_access(folder: Path) -> list[str]:
+def pip_mount_options(folder: Path) -> list[str]:
     """Return buildah options that give pip in the build the same index access as pip on the host.
 
     The host's settings from all files and the environment are merged into one pip.conf in `folder`.

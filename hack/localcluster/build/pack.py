@@ -79,16 +79,16 @@ def write_archive(archive: Path, images: Sequence[Image]) -> None:
                     if layer.digest not in written:
                         written.add(layer.digest)
                         with layer.path.open("rb") as content:
-                            tar.addfile(_plain(f"{layer.digest}.tar", layer.path.stat().st_size), content)
+                            tar.addfile(_file_header(f"{layer.digest}.tar", layer.path.stat().st_size), content)
                 config = json.dumps(_config(image, layers), sort_keys=True).encode()
                 name = f"{hashlib.sha256(config).hexdigest()}.json"
                 if name not in written:
                     written.add(name)
-                    tar.addfile(_plain(name, len(config)), io.BytesIO(config))
+                    tar.addfile(_file_header(name, len(config)), io.BytesIO(config))
                 files = [f"{layer.digest}.tar" for layer in layers]
                 manifest.append({"Config": name, "RepoTags": list(image.names), "Layers": files})
             text = json.dumps(manifest).encode()
-            tar.addfile(_plain("manifest.json", len(text)), io.BytesIO(text))
+            tar.addfile(_file_header("manifest.json", len(text)), io.BytesIO(text))
         temporary.rename(archive)
 
 
@@ -135,7 +135,7 @@ def _add(tar: tarfile.TarFile, name: str, content: Content) -> None:
                 tar.addfile(entry, file)
 
 
-def _plain(name: str, size: int) -> tarfile.TarInfo:
+def _file_header(name: str, size: int) -> tarfile.TarInfo:
     entry = tarfile.TarInfo(name)
     entry.size = size
     return entry

@@ -50,7 +50,7 @@ def containerd(progress: Progress) -> Path:
         debian.ensure_packages(debian.IMAGE_PACKAGES, progress)
         with progress.step("Downloading containerd from Debian", estimate=10):
             archive = target / "containerd.tar"
-            debian.root_file_system(archive, ["containerd"], variant="extract", suite=versions.CONTAINERD_SUITE)
+            debian.write_root_file_system(archive, ["containerd"], variant="extract", suite=versions.CONTAINERD_SUITE)
             members = [f"./usr/bin/{name}" for name in CONTAINERD_PROGRAMS]
             run(["tar", "-x", "-f", archive, "-C", target, *members], log=log_file("containerd"))
             archive.unlink()

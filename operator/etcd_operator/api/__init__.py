@@ -33,7 +33,7 @@ from etcd_operator.api.cluster.restore import (
 )
 from etcd_operator.api.cluster.spec import (
     DEFAULT_VERSION,
-    LONGEST_NAME,
+    MAX_CLUSTER_NAME_LENGTH,
     SUPPORTED_MINORS,
     EtcdCluster,
     EtcdClusterSpec,
@@ -45,7 +45,7 @@ from etcd_operator.api.cluster.spec import (
 from etcd_operator.api.cluster.status import Bootstrap, Endpoints, EtcdClusterStatus, MemberStatus
 from etcd_operator.api.cluster.tls import ClientTLS, PeerTLS, TLSSpec
 from etcd_operator.api.restore import (
-    RESTORE_OVER,
+    FINISHED_RESTORE_STATES,
     SAFETY_SNAPSHOT_LABEL,
     EtcdRestore,
     EtcdRestoreSpec,
@@ -68,11 +68,11 @@ from etcd_operator.api.units import Duration, Quantity
 __all__ = [
     "API_VERSION",
     "DEFAULT_VERSION",
+    "FINISHED_RESTORE_STATES",
     "GROUP",
-    "LONGEST_NAME",
+    "MAX_CLUSTER_NAME_LENGTH",
     "OWNED_OPTIONS",
     "RESTORE_ANNOTATION",
-    "RESTORE_OVER",
     "SAFETY_SNAPSHOT_LABEL",
     "SCHEDULE_LABEL",
     "SUPPORTED_MINORS",

@@ -19,7 +19,7 @@ from etcd_operator.api.cel import immutable
 from etcd_operator.api.store import BackupLocation, Store
 from etcd_operator.api.units import Quantity
 
-_ONE_MOMENT = immutable("a backup is of one moment; create another one")
+_IMMUTABLE = immutable("a backup is of one moment; create another one")
 
 Verification = Literal["None", "Checksum", "Restore"]
 
@@ -27,11 +27,11 @@ Verification = Literal["None", "Checksum", "Restore"]
 class EtcdBackupSpec(ApiModel):
     """Desired state of the backup."""
 
-    cluster_ref: Annotated[LocalObjectReference, _ONE_MOMENT]
+    cluster_ref: Annotated[LocalObjectReference, _IMMUTABLE]
     """EtcdCluster to back up, in the same namespace. Immutable."""
-    store: Annotated[Store, _ONE_MOMENT]
+    store: Annotated[Store, _IMMUTABLE]
     """Storage for the backup. The backup is stored under the name of this EtcdBackup. Immutable."""
-    verify: Annotated[Verification, _ONE_MOMENT] = "Checksum"
+    verify: Annotated[Verification, _IMMUTABLE] = "Checksum"
     """How the backup is verified. Immutable.
 
     Checksum reads the whole backup from the store and compares it with the snapshot that etcd sent. Restore also

@@ -49,14 +49,14 @@ class KubeconfigReference(ApiModel):
     """Key in the Secret that contains the kubeconfig."""
 
 
-_NODE_LABELS = {
+_NODE_SELECTOR_SCHEMA = {
     "type": "object",
     "maxProperties": 8,
     "additionalProperties": {"type": "string", "maxLength": 63},
 }
 
 
-_LONG_ENOUGH = Rule(
+_READY_TIMEOUT_RULE = Rule(
     f"{is_duration('self')} && duration(self) >= duration('30s') && duration(self) <= duration('1h')",
     "must be a duration between 30s and 1h, such as 3m",
 )
@@ -69,11 +69,11 @@ class KubeadmTarget(ApiModel):
     """Secret in the binding's namespace with an administrator kubeconfig for the target cluster. Credentials must be
     embedded. Credential plugins and file references are not allowed.
     """
-    node_selector: Annotated[dict[str, str], WithJsonSchema(_NODE_LABELS)] = Field(
+    node_selector: Annotated[dict[str, str], WithJsonSchema(_NODE_SELECTOR_SCHEMA)] = Field(
         default_factory=lambda: {"node-role.kubernetes.io/control-plane": ""}
     )
     """Labels that select the nodes that run kube-apiserver."""
-    ready_within: Annotated[Duration, _LONG_ENOUGH] = Duration("3m")
+    ready_within: Annotated[Duration, _READY_TIMEOUT_RULE] = Duration("3m")
     """Timeout for an API server to become ready. If it expires, the node's previous manifest is restored."""
 
 

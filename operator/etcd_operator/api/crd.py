@@ -12,11 +12,11 @@ from etcd_operator.api.base import GROUP, VERSION, Column, KindInfo
 Schema = dict[str, Any]
 
 #: JSON schema keywords that are copied unchanged to the structural schema.
-_KEPT = (
+_COPIED_KEYWORDS = (
     "type", "format", "enum", "minimum", "maximum", "minLength", "maxLength", "pattern",
     "minItems", "maxItems", "minProperties", "maxProperties", "required",
 )  # fmt: skip
-_PRESERVE = "x-kubernetes-preserve-unknown-fields"
+_PRESERVE_UNKNOWN_FIELDS = "x-kubernetes-preserve-unknown-fields"
 _VALIDATIONS = "x-kubernetes-validations"
 
 
@@ -82,12 +82,12 @@ def object_schema(kind: type[Kind]) -> Schema:
     """Return the structural schema of a resource. The API server defines apiVersion, kind and metadata itself."""
     raw = kind.model_json_schema()
     defs = raw.get("$defs", {})
-    spec = _structural(raw["properties"]["spec"], defs, defaults=True)
+    spec = _to_structural(raw["properties"]["spec"], defs, defaults=True)
     if "required" not in spec:
-        spec["default"] = _defaults_below(spec)
-    status = _structural(raw["properties"]["status"], defs, defaults=False)
+        spec["default"] = _nested_defaults(spec)
+    status = _to_structural(raw["properties"]["status"], defs, defaults=False)
     schema: Schema = {
-        "description": _prose(raw.get("description", "")),
+        "description": _unwrap_lines(raw.get("description", "")),
         "type": "object",
         "properties": {
             "apiVersion": {"type": "string", "description": f"{GROUP}/{VERSION}."},
@@ -104,13 +104,13 @@ def object_schema(kind: type[Kind]) -> Schema:
     return schema
 
 
-def _structural(node: Mapping[str, Any], defs: Mapping[str, Schema], *, defaults: bool) -> Schema:
+def _to_structural(node: Mapping[str, Any], defs: Mapping[str, Schema], *, defaults: bool) -> Schema:
     """Convert a JSON schema node to a structural schema without references, null alternatives or titles."""
-    node = _resolved(node, defs)
+    node = _resolve(node, defs)
     schema: Schema = {}
     if description := node.get("description"):
-        schema["description"] = _prose(description)
-    schema |= {key: node[key] for key in _KEPT if key in node}
+        schema["description"] = _unwrap_lines(description)
+    schema |= {key: node[key] for key in _COPIED_KEYWORDS if key in node}
     schema |= {key: value for key, value in node.items() if key.startswith("x-kubernetes-")}
     if "const" in node:
         schema["enum"] = [node["const"]]
@@ -121,36 +121,38 @@ def _structural(node: Mapping[str, Any], defs: Mapping[str, Schema], *, defaults
     elif "anyOf" in node:
         raise ValueError(f"a structural schema knows no alternatives but a number or text: {node}")
     if node.get("type") == "array":
-        schema["items"] = _structural(node["items"], defs, defaults=defaults)
+        schema["items"] = _to_structural(node["items"], defs, defaults=defaults)
         schema.setdefault("x-kubernetes-list-type", "atomic")
     if node.get("type") == "object":
-        schema |= _object(node, defs, defaults=defaults)
+        schema |= _object_keywords(node, defs, defaults=defaults)
     return schema
 
 
-def _object(node: Mapping[str, Any], defs: Mapping[str, Schema], *, defaults: bool) -> Schema:
+def _object_keywords(node: Mapping[str, Any], defs: Mapping[str, Schema], *, defaults: bool) -> Schema:
     """Return the schema keywords for an object's properties or map values."""
     schema: Schema = {}
     if properties := node.get("properties"):
         required = node.get("required", ())
-        schema["properties"] = {name: _structural(child, defs, defaults=defaults) for name, child in properties.items()}
+        schema["properties"] = {
+            name: _to_structural(child, defs, defaults=defaults) for name, child in properties.items()
+        }
         # pydantic omits defaults that come from a factory. Optional fields differ: they have the default None.
         for name, child in schema["properties"].items():
             if (
                 name not in required
                 and "default" not in properties[name]
-                and (nested_defaults := _defaults_below(child))
+                and (nested_defaults := _nested_defaults(child))
             ):
                 child["default"] = nested_defaults
     values = node.get("additionalProperties")
     if isinstance(values, Mapping):
-        schema["additionalProperties"] = _structural(values, defs, defaults=defaults)
+        schema["additionalProperties"] = _to_structural(values, defs, defaults=defaults)
     elif not properties:
-        schema[_PRESERVE] = True
+        schema[_PRESERVE_UNKNOWN_FIELDS] = True
     return schema
 
 
-def _defaults_below(schema: Schema) -> Schema:
+def _nested_defaults(schema: Schema) -> Schema:
     """Build an object's default from its field defaults, so that they also apply when the object is omitted.
 
     An empty default is not enough: the API server validates it against the CEL rules before applying nested defaults.
@@ -158,25 +160,25 @@ def _defaults_below(schema: Schema) -> Schema:
     return {name: child["default"] for name, child in schema.get("properties", {}).items() if "default" in child}
 
 
-def _resolved(node: Mapping[str, Any], defs: Mapping[str, Schema]) -> Mapping[str, Any]:
+def _resolve(node: Mapping[str, Any], defs: Mapping[str, Schema]) -> Mapping[str, Any]:
     """Drop the null alternative and inline `$ref`. The node's keywords override those of the referenced schema."""
     alternatives = [choice for choice in node.get("anyOf", ()) if choice.get("type") != "null"]
     overrides = {key: value for key, value in node.items() if key not in ("anyOf", "$ref")}
     if len(alternatives) == 1:
-        return _resolved({**alternatives[0], **overrides}, defs)
+        return _resolve({**alternatives[0], **overrides}, defs)
     if "anyOf" in node:
         return {**overrides, "anyOf": alternatives}
     if "$ref" not in node:
         return node
     target = defs[node["$ref"].removeprefix("#/$defs/")]
     validations = [*target.get(_VALIDATIONS, ()), *overrides.get(_VALIDATIONS, ())]
-    return _resolved({**target, **overrides, **({_VALIDATIONS: validations} if validations else {})}, defs)
+    return _resolve({**target, **overrides, **({_VALIDATIONS: validations} if validations else {})}, defs)
 
 
 def _is_int_or_string(node: Mapping[str, Any]) -> bool:
     return {choice.get("type") for choice in node.get("anyOf", ())} == {"integer", "string"}
 
 
-def _prose(docstring: str) -> str:
+def _unwrap_lines(docstring: str) -> str:
     """Join wrapped lines, preserving indented and blank lines."""
     return re.sub(r"(?<=\S)\n(?=\S)", " ", docstring.strip())

@@ -23,13 +23,13 @@ from etcd_operator.api.units import Quantity
 #: Same constraints as the name of an EtcdCluster, from which Service names are derived.
 _CLUSTER_NAME = Field(min_length=1, max_length=48, pattern="^[a-z]([-a-z0-9]*[a-z0-9])?$")
 #: The names of the safety snapshot and its Job are derived from the name of the EtcdRestore.
-LONGEST_RESTORE_NAME = 42
+MAX_RESTORE_NAME_LENGTH = 42
 
 #: Label on the EtcdBackup taken before an in-place restore. The value is the name of the EtcdRestore.
 SAFETY_SNAPSHOT_LABEL = "externaletcd.io/safety-snapshot-of"
 
 #: States in which a restore is finished, regardless of later changes to its EtcdCluster.
-RESTORE_OVER = ("Done", "Failed", "RolledBack", "Skipped")
+FINISHED_RESTORE_STATES = ("Done", "Failed", "RolledBack", "Skipped")
 
 _IMMUTABLE = Rule("self == oldSelf", "is immutable: delete this EtcdRestore and create another")
 
@@ -179,8 +179,9 @@ class EtcdRestore(ApiModel):
     )
     rules: ClassVar[tuple[Rule, ...]] = (
         Rule(
-            f"size(self.metadata.name) <= {LONGEST_RESTORE_NAME}",
-            f"metadata.name must have at most {LONGEST_RESTORE_NAME} characters: the safety snapshot is named after it",
+            f"size(self.metadata.name) <= {MAX_RESTORE_NAME_LENGTH}",
+            f"metadata.name must have at most {MAX_RESTORE_NAME_LENGTH} "
+            f"characters: the safety snapshot is named after it",
         ),
     )
 

@@ -23,30 +23,30 @@ from etcd_operator.api.units import Duration, Quantity
 #: Label on the EtcdBackups that a schedule creates. The value is the name of the schedule.
 SCHEDULE_LABEL = "externaletcd.io/schedule"
 #: The name is used as a label value and, with a timestamp appended, as the name of EtcdBackups and their Jobs.
-LONGEST_SCHEDULE_NAME = 42
+MAX_SCHEDULE_NAME_LENGTH = 42
 
 #: Patterns for one value of each cron field: minute, hour, day of month, month, day of week.
-_VALUES = (
+_CRON_VALUES = (
     "[0-5]?[0-9]",
     "([01]?[0-9]|2[0-3])",
     "(0?[1-9]|[12][0-9]|3[01])",
     "(0?[1-9]|1[0-2]|[A-Za-z]{3})",
     "([0-7]|[A-Za-z]{3})",
 )
-_PARTS = tuple(f"([*]|{value}(-{value})?)(/[0-9]{{1,2}})?" for value in _VALUES)
-_FIELDS = " +".join(f"{part}(,{part})*" for part in _PARTS)
+_CRON_RANGES = tuple(f"([*]|{value}(-{value})?)(/[0-9]{{1,2}})?" for value in _CRON_VALUES)
+_CRON_FIELDS = " +".join(f"{part}(,{part})*" for part in _CRON_RANGES)
 #: Lets the API server reject malformed cron expressions. The controller reports other errors in the status.
-_CRON = f"^(@(yearly|annually|monthly|weekly|daily|midnight|hourly)|{_FIELDS})$"
+_CRON_PATTERN = f"^(@(yearly|annually|monthly|weekly|daily|midnight|hourly)|{_CRON_FIELDS})$"
 
 
-def _span(minimum: str) -> Rule:
+def _min_duration_rule(minimum: str) -> Rule:
     return Rule(
         f"{is_duration('self')} && duration(self) >= duration('{minimum}')",
         f"must be a duration of at least {minimum}, such as 90m or 336h",
     )
 
 
-_Span = Annotated[Duration, _span("1m")]
+_ScheduleDuration = Annotated[Duration, _min_duration_rule("1m")]
 
 
 class Retention(ApiModel):
@@ -58,7 +58,7 @@ class Retention(ApiModel):
 
     keep_last: Annotated[int, Field(ge=1, le=10000)] | None = None
     """Number of most recent successful backups to retain."""
-    max_age: _Span | None = None
+    max_age: _ScheduleDuration | None = None
     """How long to retain backups, such as 336h for two weeks, measured back from the latest successful backup.
     Periods without backups do not count, so nothing expires while no new backups are taken.
     """
@@ -76,7 +76,7 @@ class EtcdBackupScheduleSpec(ApiModel):
         str,
         Field(min_length=1, max_length=128),
         Rule(
-            f"self.matches('{_CRON}')",
+            f"self.matches('{_CRON_PATTERN}')",
             "must be a cron expression of five fields (minute, hour, day of month, month, day of week), such as"
             " */30 * * * * for every half hour, or @hourly, @daily, @weekly, @monthly, @yearly",
         ),
@@ -100,11 +100,11 @@ class EtcdBackupScheduleSpec(ApiModel):
 
     A backup that has not started, for example because a Secret is missing, is always replaced.
     """
-    starting_deadline: _Span | None = None
+    starting_deadline: _ScheduleDuration | None = None
     """Maximum delay after the scheduled time before a run is skipped. If omitted, there is no deadline."""
     suspend: bool = False
     """If true, no new backups start."""
-    max_backup_age: _Span | None = None
+    max_backup_age: _ScheduleDuration | None = None
     """Maximum age of the latest successful backup. If exceeded, condition UpToDate is False and a metric reports it.
 
     If omitted, the limit is reached after three consecutive runs without a successful backup.
@@ -170,8 +170,8 @@ class EtcdBackupSchedule(ApiModel):
     )
     rules: ClassVar[tuple[Rule, ...]] = (
         Rule(
-            f"size(self.metadata.name) <= {LONGEST_SCHEDULE_NAME}",
-            f"metadata.name must have at most {LONGEST_SCHEDULE_NAME} characters: backups and their Jobs are named"
+            f"size(self.metadata.name) <= {MAX_SCHEDULE_NAME_LENGTH}",
+            f"metadata.name must have at most {MAX_SCHEDULE_NAME_LENGTH} characters: backups and their Jobs are named"
             " after it",
         ),
     )

@@ -11,9 +11,9 @@ from pydantic import Field
 from etcd_operator.api.base import ApiModel, LocalObjectReference, Rule
 
 #: A path segment that is portable across object stores and file systems. Excludes `.` and `..`.
-_PART = "[A-Za-z0-9_=][A-Za-z0-9._=-]*"
-_Prefix = Annotated[str, Field(max_length=256, pattern=f"^({_PART}/)*({_PART})?$")]
-_Folder = Annotated[str, Field(max_length=256, pattern=f"^({_PART}(/{_PART})*)?$")]
+_PATH_SEGMENT = "[A-Za-z0-9_=][A-Za-z0-9._=-]*"
+_Prefix = Annotated[str, Field(max_length=256, pattern=f"^({_PATH_SEGMENT}/)*({_PATH_SEGMENT})?$")]
+_Directory = Annotated[str, Field(max_length=256, pattern=f"^({_PATH_SEGMENT}(/{_PATH_SEGMENT})*)?$")]
 _Bucket = Annotated[str, Field(min_length=1, max_length=222, pattern="^[A-Za-z0-9][A-Za-z0-9._-]*$")]
 _Endpoint = Annotated[
     str, Field(max_length=512, pattern=r"^https?://[A-Za-z0-9.-]+(:[0-9]{1,5})?(/[A-Za-z0-9._~-]+)*/?$")
@@ -89,7 +89,7 @@ class VolumeStore(ApiModel):
 
     claim_name: Annotated[str, Field(min_length=1, max_length=253)]
     """Name of the PersistentVolumeClaim. ReadWriteOnce is sufficient, because a restore mounts it in only one pod."""
-    path: _Folder = ""
+    path: _Directory = ""
     """Directory on the volume. It is created if it does not exist."""
 
 

@@ -9,13 +9,13 @@ from typing import Any, Final, Self
 from pydantic import GetCoreSchemaHandler, GetJsonSchemaHandler
 from pydantic_core import CoreSchema, core_schema
 
-_BINARY: Final = {"Ki": 2**10, "Mi": 2**20, "Gi": 2**30, "Ti": 2**40, "Pi": 2**50, "Ei": 2**60}
-_DECIMAL: Final = {"n": -9, "u": -6, "m": -3, "": 0, "k": 3, "M": 6, "G": 9, "T": 12, "P": 15, "E": 18}
+_BINARY_MULTIPLIERS: Final = {"Ki": 2**10, "Mi": 2**20, "Gi": 2**30, "Ti": 2**40, "Pi": 2**50, "Ei": 2**60}
+_DECIMAL_EXPONENTS: Final = {"n": -9, "u": -6, "m": -3, "": 0, "k": 3, "M": 6, "G": 9, "T": 12, "P": 15, "E": 18}
 _QUANTITY: Final = re.compile(r"([+-]?(?:\d+(?:\.\d*)?|\.\d+))([KMGTPE]i|[eE][+-]?\d+|[numkMGTPE]?)")
 
 #: Quantities are capped as in Kubernetes. The exponent is bounded only to keep the arithmetic cheap.
-_LARGEST: Final = 2**63 - 1
-_LARGEST_EXPONENT: Final = 60
+_MAX_QUANTITY_BYTES: Final = 2**63 - 1
+_MAX_EXPONENT: Final = 60
 
 #: JSON schema of a quantity. maxLength bounds the API server's cost estimate for CEL rules.
 QUANTITY_SCHEMA: Final[dict[str, Any]] = {
@@ -67,11 +67,11 @@ class _Measure:
     @classmethod
     def __get_pydantic_core_schema__(cls, source: Any, handler: GetCoreSchemaHandler) -> CoreSchema:
         return core_schema.no_info_plain_validator_function(
-            cls._validated, serialization=core_schema.to_string_ser_schema(when_used="json")
+            cls._validate, serialization=core_schema.to_string_ser_schema(when_used="json")
         )
 
     @classmethod
-    def _validated(cls, value: Any) -> Self:
+    def _validate(cls, value: Any) -> Self:
         if isinstance(value, cls):
             return value
         if isinstance(value, str | int) and not isinstance(value, bool):
@@ -96,7 +96,7 @@ class Quantity(_Measure):
     def from_bytes(cls, count: int) -> Self:
         """Round a byte count for display to the largest unit that leaves at least two digits, such as `24Mi`."""
         unit, scale = "", 1
-        for suffix, size in _BINARY.items():
+        for suffix, size in _BINARY_MULTIPLIERS.items():
             if count >= 10 * size:
                 unit, scale = suffix, size
         return cls(f"{round(count / scale)}{unit}")
@@ -108,10 +108,10 @@ class Quantity(_Measure):
         if match is None:
             raise ValueError(f"{text!r} is no quantity; write it as 8Gi, 500M or 1073741824")
         number, unit = Decimal(match[1]), match[2]
-        if unit in _BINARY:
-            return min(math.ceil(number * _BINARY[unit]), _LARGEST)
-        exponent = _DECIMAL[unit] if unit in _DECIMAL else int(unit[1:])
-        return min(math.ceil(number.scaleb(max(-_LARGEST_EXPONENT, min(exponent, _LARGEST_EXPONENT)))), _LARGEST)
+        if unit in _BINARY_MULTIPLIERS:
+            return min(math.ceil(number * _BINARY_MULTIPLIERS[unit]), _MAX_QUANTITY_BYTES)
+        exponent = _DECIMAL_EXPONENTS[unit] if unit in _DECIMAL_EXPONENTS else int(unit[1:])
+        return min(math.ceil(number.scaleb(max(-_MAX_EXPONENT, min(exponent, _MAX_EXPONENT)))), _MAX_QUANTITY_BYTES)
 
     @classmethod
     def __get_pydantic_json_schema__(cls, schema: CoreSchema, handler: GetJsonSchemaHandler) -> dict[str, Any]:

@@ -37,7 +37,7 @@ class Controller(Protocol):
         """The kind that this controller reconciles, such as `EtcdCluster`."""
         ...
 
-    def followers(self, key: Key) -> Iterable[Key]:
+    def dependents(self, key: Key) -> Iterable[Key]:
         """Return this controller's keys that need a reconcile when `key`, an object of another kind, changes."""
         ...
 

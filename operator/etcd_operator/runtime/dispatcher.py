@@ -18,19 +18,19 @@ from etcd_operator.runtime.queue import WorkQueue
 RunObserver = Callable[[str, str, float], None]
 
 #: A resync stops adding keys at this backlog, and polls until there is room.
-AHEAD, PACE = 100, 0.02
+MAX_RESYNC_BACKLOG, BACKLOG_POLL_SECONDS = 100, 0.02
 
 log = structlog.get_logger(__name__)
 
 
-class Reconciler:
+class Dispatcher:
     """Dispatches keys from the work queue to their controllers. Use it on one event loop."""
 
     def __init__(
         self,
         controllers: Sequence[Controller],
         *,
-        places: int,
+        workers: int,
         timeout: float,
         observer: RunObserver = lambda kind, outcome, seconds: None,
     ) -> None:
@@ -40,7 +40,7 @@ class Reconciler:
         self._tasks: dict[Key, asyncio.Task[None]] = {}
         #: Objects that existed when last observed.
         self._known: set[Key] = set()
-        self.queue = WorkQueue(self._start, places=places, clock=asyncio.get_running_loop())
+        self.queue = WorkQueue(self._start, workers=workers, clock=asyncio.get_running_loop())
 
     @property
     def kinds(self) -> tuple[str, ...]:
@@ -52,7 +52,7 @@ class Reconciler:
             self._known.add(key)
             self.queue.add(key)
         for controller in self._controllers.values():
-            for dependent in controller.followers(key):
+            for dependent in controller.dependents(key):
                 self.queue.add(dependent)
 
     async def add_all(self, kind: str, namespace: str | None, listed: Sequence[Key]) -> None:
@@ -64,13 +64,13 @@ class Reconciler:
         known = {key for key in self._known if key.kind == kind and namespace in (None, key.namespace)}
         deleted_keys = known.difference(listed)
         for key in (*listed, *deleted_keys):
-            while self.queue.backlog >= AHEAD:  # noqa: ASYNC110 - the queue has no event to wait on
-                await asyncio.sleep(PACE)
+            while self.queue.backlog >= MAX_RESYNC_BACKLOG:  # noqa: ASYNC110 - the queue has no event to wait on
+                await asyncio.sleep(BACKLOG_POLL_SECONDS)
             self.add(key)
             if key in deleted_keys:
                 self._known.discard(key)
 
-    def stuck(self) -> list[Key]:
+    def stuck_keys(self) -> list[Key]:
         """Return keys whose reconcile is still running long after cancellation. This is a bug and needs a restart."""
         return self.queue.running_longer_than(2 * self._timeout + 10)
 

@@ -18,9 +18,9 @@ class HealthServer:
     def __init__(self, *, healthy: Check, ready: Check, metrics: Callable[[], bytes]) -> None:
         self._metrics = metrics
         app = web.Application()
-        app.router.add_get("/healthz", _probe(healthy))
-        app.router.add_get("/readyz", _probe(ready))
-        app.router.add_get("/metrics", self._tell_metrics)
+        app.router.add_get("/healthz", _probe_handler(healthy))
+        app.router.add_get("/readyz", _probe_handler(ready))
+        app.router.add_get("/metrics", self._serve_metrics)
         self._runner = web.AppRunner(app, access_log=None, shutdown_timeout=0.2)
 
     async def open(self, address: str, port: int) -> int:
@@ -33,11 +33,11 @@ class HealthServer:
     async def close(self) -> None:
         await self._runner.cleanup()
 
-    async def _tell_metrics(self, _: web.Request) -> web.Response:
+    async def _serve_metrics(self, _: web.Request) -> web.Response:
         return web.Response(body=self._metrics(), headers={"Content-Type": "text/plain; version=0.0.4; charset=utf-8"})
 
 
-def _probe(check: Check) -> Callable[[web.Request], Awaitable[web.Response]]:
+def _probe_handler(check: Check) -> Callable[[web.Request], Awaitable[web.Response]]:
     async def handle(_: web.Request) -> web.Response:
         problems = check()
         return web.Response(status=503 if problems else 200, text="\n".join(problems or ["ok"]) + "\n")

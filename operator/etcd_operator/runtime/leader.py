@@ -21,15 +21,15 @@ from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.errors import Conflict, KubeError, NotFound
 from etcd_operator.clients.kube.resources import LEASES
 from etcd_operator.core.kube.names import Manifest
-from etcd_operator.runtime.watchdog import Silence
+from etcd_operator.runtime.watchdog import ApiServerWatchdog
 
 #: Fractions of the lease duration. The request timeout leaves time for a second attempt if a renewal hangs.
-RENEW_EVERY = 0.2
-REQUEST_TIMEOUT = 0.3
-GIVE_UP_AFTER = 0.75
-FENCED_AFTER = 0.8
+RENEW_INTERVAL_FRACTION = 0.2
+REQUEST_TIMEOUT_FRACTION = 0.3
+RENEW_DEADLINE_FRACTION = 0.75
+WRITE_DEADLINE_FRACTION = 0.8
 #: Interval between attempts to acquire the Lease, and between retries of a failed renewal.
-LOOK_EVERY = 0.5
+RETRY_PERIOD_SECONDS = 0.5
 
 log = structlog.get_logger(__name__)
 
@@ -43,7 +43,7 @@ def machine_clock() -> float:
     return time.clock_gettime(time.CLOCK_BOOTTIME) if hasattr(time, "CLOCK_BOOTTIME") else time.monotonic()
 
 
-class Leader:
+class LeaderElector:
     """Acquires and renews the Lease. `kube` must be a dedicated client, so that renewals never wait for other calls."""
 
     def __init__(
@@ -66,33 +66,35 @@ class Leader:
         #: Why this replica cannot take part in the election, or None if it can.
         self.problem: str | None = None
         #: The last observed Lease spec, and the local time when it was first observed.
-        self._seen: dict[str, Any] | None = None
-        self._seen_at = 0.0
+        self._observed_spec: dict[str, Any] | None = None
+        self._observed_at = 0.0
         #: Local time when the last successful renewal was sent, or None if this replica is not the leader.
         self._renewed_at: float | None = None
 
     @property
-    def leads(self) -> bool:
+    def is_leader(self) -> bool:
         return self._renewed_at is not None
 
     def may_write(self) -> bool:
         """Return whether no other replica can have taken over yet. Every write checks this."""
-        return self._renewed_at is not None and self._clock() - self._renewed_at < FENCED_AFTER * self._duration
+        return (
+            self._renewed_at is not None and self._clock() - self._renewed_at < WRITE_DEADLINE_FRACTION * self._duration
+        )
 
     async def acquire(self) -> None:
         """Wait to become the leader. Raises `ApiServerUnreachableError` after a minute without a response."""
         lease = f"{self._namespace}/{self._name}"
         last_logged: str | None = None
-        watchdog = Silence(self._clock)
+        watchdog = ApiServerWatchdog(self._clock)
         while True:
             try:
-                holder = await self._try_to_take()
+                holder = await self._try_acquire_or_renew()
                 self.problem = None
-                watchdog.heard(None)
+                watchdog.record_result(None)
             except KubeError as error:
                 holder = ""
                 self.problem = f"the Lease {lease} cannot be read or written: {error}"
-                watchdog.heard(error)
+                watchdog.record_result(error)
             if holder == self.identity:
                 log.info("election.leading", lease=lease, identity=self.identity)
                 return
@@ -100,15 +102,15 @@ class Leader:
                 last_logged = self.problem or holder
                 log.info("election.standby", lease=lease, leader=holder or None, problem=self.problem)
             # Jitter keeps standbys from colliding repeatedly.
-            await asyncio.sleep(LOOK_EVERY * random.uniform(0.8, 1.2))
+            await asyncio.sleep(RETRY_PERIOD_SECONDS * random.uniform(0.8, 1.2))
 
-    async def keep(self) -> None:
+    async def renew_forever(self) -> None:
         """Renew the Lease until canceled. Raises `LeadershipLostError` if it is taken over or not renewed in time."""
         assert self._renewed_at is not None, "acquire() comes first"
         while True:
             # Measure from when the last renewal was sent, so that a slow response does not delay the next one.
-            await asyncio.sleep(max(0.0, self._renewed_at + RENEW_EVERY * self._duration - self._clock()))
-            deadline = self._renewed_at + GIVE_UP_AFTER * self._duration
+            await asyncio.sleep(max(0.0, self._renewed_at + RENEW_INTERVAL_FRACTION * self._duration - self._clock()))
+            deadline = self._renewed_at + RENEW_DEADLINE_FRACTION * self._duration
             await self._renew_until(deadline)
 
     async def release(self) -> None:
@@ -131,7 +133,7 @@ class Leader:
         while (remaining := deadline - self._clock()) > 0:
             try:
                 async with asyncio.timeout(remaining):
-                    holder = await self._try_to_take()
+                    holder = await self._try_acquire_or_renew()
                 if holder == self.identity:
                     return
                 self._renewed_at = None
@@ -140,11 +142,11 @@ class Leader:
                 already_logged, error = bool(error), str(failure) or "no answer"
                 if not already_logged:
                     log.warning("election.renewal_failed", error=error, give_up_in_seconds=round(remaining, 1))
-                await asyncio.sleep(min(LOOK_EVERY, max(0.0, deadline - self._clock())))
+                await asyncio.sleep(min(RETRY_PERIOD_SECONDS, max(0.0, deadline - self._clock())))
         self._renewed_at = None
         raise LeadershipLostError(f"the Lease {self._namespace}/{self._name} could not be renewed in time: {error}")
 
-    async def _try_to_take(self) -> str:
+    async def _try_acquire_or_renew(self) -> str:
         """Acquire or renew the Lease if possible. Return the holder, or "" if unknown. Raises `KubeError`."""
         sent_at = self._clock()
         lease = await self._kube.get(LEASES, self._namespace, self._name)
@@ -154,7 +156,7 @@ class Leader:
             if lease is None:
                 await self._kube.create(self._new_lease())
             else:
-                await self._kube.replace(self._ours(lease))
+                await self._kube.replace(self._updated_lease(lease))
         except (Conflict, NotFound):
             # Another replica wrote first, or the Lease was just deleted. The next attempt finds out who holds it.
             if self._renewed_at is None:
@@ -168,12 +170,12 @@ class Leader:
 
         A deleted Lease is treated as unchanged, because its holder may keep writing until its next renewal.
         """
-        spec = (self._seen if lease is None else lease.get("spec")) or {}
-        if spec != self._seen:
-            self._seen, self._seen_at = spec, self._clock()
+        spec = (self._observed_spec if lease is None else lease.get("spec")) or {}
+        if spec != self._observed_spec:
+            self._observed_spec, self._observed_at = spec, self._clock()
         holder = str(spec.get("holderIdentity") or "")
         duration = float(spec.get("leaseDurationSeconds") or self._duration)
-        return holder if holder == self.identity or self._clock() - self._seen_at < duration else ""
+        return holder if holder == self.identity or self._clock() - self._observed_at < duration else ""
 
     def _new_lease(self) -> Manifest:
         return {
@@ -183,7 +185,7 @@ class Leader:
             "spec": self._spec(acquired=_now(), transitions=0),
         }
 
-    def _ours(self, lease: Manifest) -> Manifest:
+    def _updated_lease(self, lease: Manifest) -> Manifest:
         spec = lease.get("spec") or {}
         renewal = spec.get("holderIdentity") == self.identity
         acquired = spec.get("acquireTime") if renewal else None

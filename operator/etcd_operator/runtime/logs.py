@@ -12,9 +12,9 @@ from typing import Any, Literal
 import structlog
 
 #: These loggers emit only warnings and errors unless the log level is debug.
-LIBRARIES = ("aiohttp", "asyncio", "grpc", "kopf", "kubernetes")
+LIBRARY_LOGGERS = ("aiohttp", "asyncio", "grpc", "kopf", "kubernetes")
 #: Minimum interval between Kopf's retry messages. An API server outage produces hundreds of them.
-REPEAT_EVERY = 10.0
+RETRY_LOG_INTERVAL_SECONDS = 10.0
 
 
 def configure(*, format_: Literal["json", "console"], level: str) -> None:
@@ -54,7 +54,7 @@ def configure(*, format_: Literal["json", "console"], level: str) -> None:
     root = logging.getLogger()
     root.handlers[:] = [handler]
     root.setLevel(level.upper())
-    for library in LIBRARIES:
+    for library in LIBRARY_LOGGERS:
         logging.getLogger(library).setLevel("DEBUG" if level == "debug" else "WARNING")
 
 
@@ -67,7 +67,7 @@ class _KopfFilter(logging.Filter):
     def __init__(self, *, debug: bool) -> None:
         super().__init__()
         self._debug = debug
-        self._last = -REPEAT_EVERY
+        self._last = -RETRY_LOG_INTERVAL_SECONDS
 
     def filter(self, record: logging.LogRecord) -> bool:
         if self._debug or not record.name.startswith("kopf"):
@@ -77,7 +77,7 @@ class _KopfFilter(logging.Filter):
             return False
         if message.startswith("Request attempt"):
             record.levelno, record.levelname = logging.WARNING, "WARNING"
-            if monotonic() - self._last < REPEAT_EVERY:
+            if monotonic() - self._last < RETRY_LOG_INTERVAL_SECONDS:
                 return False
             self._last = monotonic()
         return True

@@ -15,7 +15,7 @@ from etcd_operator.runtime.controller import Key
 
 PREFIX = "external_etcd_operator"
 #: A steady-state reconcile takes about 10 ms. One that waits for an unresponsive member takes several seconds.
-BUCKETS = (0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60)
+RECONCILE_BUCKETS_SECONDS = (0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60)
 
 
 class Metrics:
@@ -28,7 +28,7 @@ class Metrics:
             f"{PREFIX}_reconcile_seconds",
             "Duration of reconciles by kind and outcome (ok, requeued, error, timeout, cancelled).",
             ("kind", "outcome"),
-            buckets=BUCKETS,
+            buckets=RECONCILE_BUCKETS_SECONDS,
             registry=registry,
         )
         self._requests = prometheus.Counter(
@@ -43,29 +43,29 @@ class Metrics:
             ("method", "code"),
             registry=registry,
         )
-        self._leads = prometheus.Gauge(f"{PREFIX}_leader", "1 while this replica leads, else 0.", registry=registry)
-        self._conditions = _Conditions()
+        self._leader = prometheus.Gauge(f"{PREFIX}_leader", "1 while this replica leads, else 0.", registry=registry)
+        self._conditions = _ConditionCollector()
         registry.register(self._conditions)
-        self._backups = _Backups()
+        self._backups = _BackupCollector()
         registry.register(self._backups)
 
-    def reconciled(self, kind: str, outcome: str, seconds: float) -> None:
+    def record_reconcile(self, kind: str, outcome: str, seconds: float) -> None:
         self._reconciles.labels(kind, outcome).observe(seconds)
 
-    def api_request(self, verb: str, code: str) -> None:
+    def record_api_request(self, verb: str, code: str) -> None:
         self._requests.labels(verb, code).inc()
 
-    def etcd_call(self, method: str, code: str) -> None:
+    def record_etcd_call(self, method: str, code: str) -> None:
         self._etcd_calls.labels(method, code).inc()
 
-    def leads(self, is_leader: bool) -> None:
-        self._leads.set(is_leader)
+    def set_leader(self, is_leader: bool) -> None:
+        self._leader.set(is_leader)
 
-    def conditions(self, key: Key, conditions: Mapping[str, str] | None) -> None:
+    def set_conditions(self, key: Key, conditions: Mapping[str, str] | None) -> None:
         """Record an object's conditions as a map from type to status. None removes a deleted object."""
         self._conditions.set(key, conditions)
 
-    def backups(self, key: Key, state: tuple[float | None, bool] | None) -> None:
+    def set_last_backup(self, key: Key, state: tuple[float | None, bool] | None) -> None:
         """Record the Unix time of a schedule's latest successful backup, if any, and whether it is too old.
 
         A `state` of None removes a deleted schedule.
@@ -74,14 +74,14 @@ class Metrics:
 
     def watch_queue(self, kinds: Iterable[str], depth: Callable[[], Mapping[str, int]]) -> None:
         """Register a callback that provides the queue depth on each scrape."""
-        self.registry.register(_Depth(tuple(kinds), depth))
+        self.registry.register(_QueueDepthCollector(tuple(kinds), depth))
 
     def text(self) -> bytes:
         """Return all metrics in the Prometheus text format."""
         return prometheus.generate_latest(self.registry)
 
 
-class _Depth(prometheus.registry.Collector):
+class _QueueDepthCollector(prometheus.registry.Collector):
     def __init__(self, kinds: tuple[str, ...], depth: Callable[[], Mapping[str, int]]) -> None:
         self._kinds = kinds
         self._depth = depth
@@ -96,7 +96,7 @@ class _Depth(prometheus.registry.Collector):
         yield gauge
 
 
-class _Conditions(prometheus.registry.Collector):
+class _ConditionCollector(prometheus.registry.Collector):
     """Counts objects by condition on each scrape, so that deleted objects leave no stale series."""
 
     def __init__(self) -> None:
@@ -127,7 +127,7 @@ class _Conditions(prometheus.registry.Collector):
         yield gauge
 
 
-class _Backups(prometheus.registry.Collector):
+class _BackupCollector(prometheus.registry.Collector):
     """Reports each schedule's latest successful backup. Deleted schedules leave no stale series."""
 
     def __init__(self) -> None:

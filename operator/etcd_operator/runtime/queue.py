@@ -17,12 +17,12 @@ from typing import Any, Protocol
 
 from etcd_operator.runtime.controller import Key
 
-FIRST_BACKOFF = 0.2
-LONGEST_BACKOFF = 60.0
-LONGEST_BACKOFF_WITH_EVENT = 1.0
+INITIAL_BACKOFF_SECONDS = 0.2
+MAX_BACKOFF_SECONDS = 60.0
+MAX_BACKOFF_WITH_EVENT_SECONDS = 1.0
 #: A key counts as slow if its last run took longer than this. A cluster with an unresponsive member exceeds it,
 #: because the member is probed twice for 1.5 s.
-SLOW = 2.0
+SLOW_RUN_SECONDS = 2.0
 
 
 class Clock(Protocol):
@@ -42,7 +42,7 @@ class _Entry:
     queued: bool = False
     running: bool = False
     #: The `changed` value passed to the current run. It is passed again if the run fails.
-    told_changed: bool = False
+    changed_at_start: bool = False
     started: float = 0.0
     timer: asyncio.TimerHandle | None = None
     failures: int = 0
@@ -58,18 +58,18 @@ class WorkQueue:
         self,
         start: Callable[[Key, bool], None],
         *,
-        places: int,
+        workers: int,
         clock: Clock,
         jitter: Callable[[], float] = random.random,
     ) -> None:
         """The queue calls `start(key, changed)` to begin a run. The caller must call `finish` when the run ends."""
         self._start = start
-        self._places = places
-        self._slow_places = max(1, places // 2)
+        self._workers = workers
+        self._max_slow_workers = max(1, workers // 2)
         self._clock = clock
         self._jitter = jitter
         self._entries: dict[Key, _Entry] = {}
-        self._quick: deque[Key] = deque()
+        self._fast: deque[Key] = deque()
         self._slow: deque[Key] = deque()
         self._running = 0
         self._running_slow = 0
@@ -82,7 +82,7 @@ class WorkQueue:
         entry = self._entries.setdefault(key, _Entry())
         entry.changed = True
         if not entry.running and not entry.queued:
-            self._wait(key, entry, entry.not_before - self._clock.time())
+            self._enqueue_after(key, entry, entry.not_before - self._clock.time())
             self._dispatch()
 
     def finish(self, key: Key, *, failed: bool, requeue_after: float | None = None) -> None:
@@ -92,15 +92,15 @@ class WorkQueue:
         self._running -= 1
         self._running_slow -= entry.slow
         duration = self._clock.time() - entry.started
-        entry.slow = duration > SLOW
+        entry.slow = duration > SLOW_RUN_SECONDS
         if failed:
             self._back_off(key, entry)
         else:
             entry.failures, entry.not_before = 0, 0.0
             if entry.changed:
-                self._wait(key, entry, 0.0)
+                self._enqueue_after(key, entry, 0.0)
             elif requeue_after is not None:
-                self._wait(key, entry, requeue_after)
+                self._enqueue_after(key, entry, requeue_after)
             elif not entry.slow:
                 del self._entries[key]
         self._dispatch()
@@ -112,13 +112,13 @@ class WorkQueue:
             if entry.timer is not None:
                 entry.timer.cancel()
                 entry.timer = None
-        self._quick.clear()
+        self._fast.clear()
         self._slow.clear()
 
     @property
     def backlog(self) -> int:
         """Number of keys ahead of a newly added key. Slow keys have a separate queue and are not counted."""
-        return len(self._quick)
+        return len(self._fast)
 
     def depth(self) -> Counter[str]:
         """Return the number of keys of each kind that are waiting for a worker."""
@@ -131,15 +131,15 @@ class WorkQueue:
     def _back_off(self, key: Key, entry: _Entry) -> None:
         entry.failures += 1
         # The exponent is bounded, as 2.0 ** 1100 raises OverflowError.
-        max_backoff = min(LONGEST_BACKOFF, FIRST_BACKOFF * 2.0 ** min(entry.failures - 1, 20))
+        max_backoff = min(MAX_BACKOFF_SECONDS, INITIAL_BACKOFF_SECONDS * 2.0 ** min(entry.failures - 1, 20))
         backoff = max_backoff * (0.5 + 0.5 * self._jitter())
-        with_event = min(backoff, LONGEST_BACKOFF_WITH_EVENT)
+        with_event = min(backoff, MAX_BACKOFF_WITH_EVENT_SECONDS)
         entry.not_before = self._clock.time() + with_event
         wait = with_event if entry.changed else backoff
-        entry.changed = entry.changed or entry.told_changed
-        self._wait(key, entry, wait)
+        entry.changed = entry.changed or entry.changed_at_start
+        self._enqueue_after(key, entry, wait)
 
-    def _wait(self, key: Key, entry: _Entry, seconds: float) -> None:
+    def _enqueue_after(self, key: Key, entry: _Entry, seconds: float) -> None:
         """Queue the key after `seconds`, replacing any pending timer."""
         if entry.timer is not None:
             entry.timer.cancel()
@@ -147,29 +147,29 @@ class WorkQueue:
         if self._closed:
             return
         if seconds > 0:
-            entry.timer = self._clock.call_later(seconds, self._due, key)
+            entry.timer = self._clock.call_later(seconds, self._on_timer, key)
             return
         entry.queued = True
-        (self._slow if entry.slow else self._quick).append(key)
+        (self._slow if entry.slow else self._fast).append(key)
 
-    def _due(self, key: Key) -> None:
+    def _on_timer(self, key: Key) -> None:
         entry = self._entries[key]
         entry.timer = None
-        self._wait(key, entry, 0.0)
+        self._enqueue_after(key, entry, 0.0)
         self._dispatch()
 
     def _dispatch(self) -> None:
-        while self._running < self._places:
+        while self._running < self._workers:
             # Prefer slow keys up to their limit. The remaining workers are always available to fast keys.
-            if self._slow and self._running_slow < self._slow_places:
+            if self._slow and self._running_slow < self._max_slow_workers:
                 key = self._slow.popleft()
-            elif self._quick:
-                key = self._quick.popleft()
+            elif self._fast:
+                key = self._fast.popleft()
             else:
                 return
             entry = self._entries[key]
-            entry.told_changed, entry.changed = entry.changed, False
+            entry.changed_at_start, entry.changed = entry.changed, False
             entry.queued, entry.running, entry.started = False, True, self._clock.time()
             self._running += 1
             self._running_slow += entry.slow
-            self._start(key, entry.told_changed)
+            self._start(key, entry.changed_at_start)

@@ -65,7 +65,7 @@ class Settings:
         env = _Environment(os.environ if environ is None else environ)
         return cls(
             watch_namespaces=env.read("WATCH_NAMESPACES", _namespaces, ()),
-            workers=env.read("WORKERS", _whole(1, 1000), 32),
+            workers=env.read("WORKERS", _integer(1, 1000), 32),
             reconcile_timeout_seconds=env.read("RECONCILE_TIMEOUT_SECONDS", _seconds(5, 3600), 60.0),
             resync_seconds=env.read("RESYNC_SECONDS", _seconds(10, 86400), 600.0),
             lease_name=env.read("LEASE_NAME", _dns_name, "external-etcd-operator"),
@@ -75,7 +75,7 @@ class Settings:
             pod_name=env.read("POD_NAME", str, socket.gethostname()),
             log_format=env.read("LOG_FORMAT", _one_of("json", "console"), "console" if sys.stderr.isatty() else "json"),
             log_level=env.read("LOG_LEVEL", _one_of("debug", "info", "warning", "error"), "info"),
-            health_port=env.read("HEALTH_PORT", _whole(0, 65535), 8080),
+            health_port=env.read("HEALTH_PORT", _integer(0, 65535), 8080),
             health_address=env.read("HEALTH_ADDRESS", str, ""),
             agent_image=env.read("AGENT_IMAGE", str, ""),
             cluster_domain=env.read("CLUSTER_DOMAIN", _dns_name, ""),
@@ -103,7 +103,7 @@ def _own_namespace() -> str:
         return "default"
 
 
-def _whole(low: int, high: int) -> Callable[[str], int]:
+def _integer(low: int, high: int) -> Callable[[str], int]:
     def parse(text: str) -> int:
         if not text.isdecimal() or not low <= int(text) <= high:
             raise ValueError(f"it must be a whole number from {low} to {high}")

@@ -46,30 +46,30 @@ from etcd_operator.core.kube.names import (
 from etcd_operator.runtime.controller import Key
 
 #: Events for these resources are mapped to a custom resource through the object's labels and annotations.
-OWNED = (STATEFULSETS, DEPLOYMENTS, JOBS, PODS, PVCS, SERVICES, CONFIGMAPS, SECRETS, PDBS, NETWORKPOLICIES)
+OWNED_RESOURCES = (STATEFULSETS, DEPLOYMENTS, JOBS, PODS, PVCS, SERVICES, CONFIGMAPS, SECRETS, PDBS, NETWORKPOLICIES)
 
 METADATA_WATCH = "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1"
 #: Objects per page in the initial lists.
 PAGE_SIZE = 500
 #: Interval between attempts to load credentials.
-LOGIN_INTERVAL = 2.0
+LOGIN_INTERVAL_SECONDS = 2.0
 #: The watch thread counts as dead if its event loop produces no heartbeat within the timeout.
-BEAT = 1.0
-DEAD_AFTER = 60.0
+HEARTBEAT_INTERVAL_SECONDS = 1.0
+HEARTBEAT_TIMEOUT_SECONDS = 60.0
 
 #: Name of the Kopf task that runs all watches, and how long it may be missing before the watches are restarted.
 WATCHES_TASK = "multidimensional multitasker"
-LOST_AFTER = 6.0
+WATCHES_TASK_TIMEOUT_SECONDS = 6.0
 
 
 log = structlog.get_logger(__name__)
 
 
-class EdgeError(Exception):
+class WatchError(Exception):
     """The watches failed and must be restarted."""
 
 
-class Edge:
+class Watcher:
     """Runs the watches in a thread and delivers callbacks on the event loop that created this object."""
 
     def __init__(
@@ -98,12 +98,12 @@ class Edge:
         self._stopped = False
         #: Signals the watch thread's event loop to stop.
         self._wake: Callable[[], object] = lambda: None
-        self._beat = monotonic()
+        self._last_heartbeat = monotonic()
 
     async def run(self) -> None:
         """Watch until `stop` is called. Raises `WatchError` or the exception that terminated Kopf."""
         result: asyncio.Future[None] = self._loop.create_future()
-        self._beat = monotonic()
+        self._last_heartbeat = monotonic()
 
         def finish(error: BaseException | None) -> None:
             if not result.done():
@@ -112,10 +112,10 @@ class Edge:
         def run_thread() -> None:
             failure: BaseException | None = None
             try:
-                asyncio.run(self._operate(lambda error: self._tell(finish, error)))
+                asyncio.run(self._run_kopf(lambda error: self._notify(finish, error)))
             except Exception as error:  # noqa: BLE001 - carried over to the other thread
                 failure = error
-            self._tell(finish, failure)
+            self._notify(finish, failure)
 
         # Use a daemon thread, so that a stuck watch cannot prevent the process from exiting.
         threading.Thread(target=run_thread, name="edge", daemon=True).start()
@@ -130,9 +130,9 @@ class Edge:
     @property
     def alive(self) -> bool:
         """Whether the watch thread produced a heartbeat recently."""
-        return monotonic() - self._beat < DEAD_AFTER
+        return monotonic() - self._last_heartbeat < HEARTBEAT_TIMEOUT_SECONDS
 
-    async def _operate(self, report_failure: Callable[[EdgeError], None]) -> None:
+    async def _run_kopf(self, report_failure: Callable[[WatchError], None]) -> None:
         stop = asyncio.Event()
         loop = asyncio.get_running_loop()
         # A failing Kopf leaves unhandled exceptions from individual watches. They duplicate the error that it raises.
@@ -141,7 +141,7 @@ class Edge:
         if self._stopped:
             stop.set()
         # Create this task before Kopf starts, so that Kopf does not cancel it.
-        monitor_task = asyncio.create_task(self._oversee())
+        monitor_task = asyncio.create_task(self._monitor_kopf())
         kopf_task = asyncio.create_task(
             kopf.operator(
                 registry=self._registry(),
@@ -154,23 +154,23 @@ class Edge:
         await asyncio.wait((monitor_task, kopf_task), return_when=asyncio.FIRST_COMPLETED)
         if not kopf_task.done():
             # Report the error now, because this thread may never exit. It holds only its own connections.
-            report_failure(EdgeError("Kopf lost its watches and does not end"))
+            report_failure(WatchError("Kopf lost its watches and does not end"))
             kopf_task.cancel()
         monitor_task.cancel()
         await kopf_task
 
-    async def _oversee(self) -> None:
+    async def _monitor_kopf(self) -> None:
         """Update the heartbeat, and return if Kopf keeps running after its watch task has ended.
 
         This was observed when Kopf was stopped while waiting for credentials. The task name is internal to Kopf. If it
         changes, the watches restart every few seconds, which the tests detect.
         """
         last_running_at = monotonic()  # The task may start and end between two heartbeats.
-        while self._stopped or monotonic() - last_running_at < LOST_AFTER:
-            self._beat = monotonic()
+        while self._stopped or monotonic() - last_running_at < WATCHES_TASK_TIMEOUT_SECONDS:
+            self._last_heartbeat = monotonic()
             if any(task.get_name() == WATCHES_TASK for task in asyncio.all_tasks()):
-                last_running_at = self._beat
-            await asyncio.sleep(BEAT)
+                last_running_at = self._last_heartbeat
+            await asyncio.sleep(HEARTBEAT_INTERVAL_SECONDS)
 
     def _registry(self) -> kopf.OperatorRegistry:
         registry = kopf.OperatorRegistry()
@@ -178,7 +178,7 @@ class Edge:
         for kind in self._kinds:
             resource = OWN_KINDS[kind]
             _on_event(registry, resource)(self._handler(own=kind))
-        for resource in OWNED:
+        for resource in OWNED_RESOURCES:
             _on_event(registry, resource)(self._handler(own=None))
         return registry
 
@@ -193,7 +193,7 @@ class Edge:
         settings.networking.request_timeout = 60
         settings.networking.error_backoffs = _Backoffs()
         settings.queueing.exit_timeout = 0.5
-        for owned in OWNED:
+        for owned in OWNED_RESOURCES:
             settings.watching.label_selectors[owned.group, owned.version, owned.plural] = (
                 f"{MANAGED_BY_LABEL}={MANAGER}"
             )
@@ -206,27 +206,27 @@ class Edge:
                 return
             metadata = event["object"].get("metadata") or {}
             if own is not None:
-                self._tell(self._on_change, Key(own, metadata["namespace"], metadata["name"]))
+                self._notify(self._on_change, Key(own, metadata["namespace"], metadata["name"]))
                 return
             labels = metadata.get("labels") or {}
             owner = str((metadata.get("annotations") or {}).get(WORKS_FOR, ""))
             for kind in self._kinds:
                 if owner.startswith(f"{kind}/"):
-                    self._tell(self._on_change, Key(kind, metadata["namespace"], owner.partition("/")[2]))
+                    self._notify(self._on_change, Key(kind, metadata["namespace"], owner.partition("/")[2]))
             if cluster := labels.get(CLUSTER_LABEL):
-                self._tell(self._on_change, Key("EtcdCluster", metadata["namespace"], cluster))
-            elif (cluster := labels.get(CLIENT_CLUSTER)) and self._serves(
+                self._notify(self._on_change, Key("EtcdCluster", metadata["namespace"], cluster))
+            elif (cluster := labels.get(CLIENT_CLUSTER)) and self._watches_namespace(
                 namespace := labels.get(CLIENT_NAMESPACE, "")
             ):
-                self._tell(self._on_change, Key("EtcdCluster", namespace, cluster))
+                self._notify(self._on_change, Key("EtcdCluster", namespace, cluster))
 
         return handle
 
-    def _serves(self, namespace: str) -> bool:
+    def _watches_namespace(self, namespace: str) -> bool:
         """Return whether the operator watches `namespace`, which comes from a label that anyone can set."""
         return bool(namespace) and (not self._namespaces or namespace in self._namespaces)
 
-    def _tell(self, callback: Callable[..., object], *args: object) -> None:
+    def _notify(self, callback: Callable[..., object], *args: object) -> None:
         try:
             self._loop.call_soon_threadsafe(callback, *args)
         except RuntimeError:
@@ -237,7 +237,7 @@ class Edge:
         try:
             connection = await Connection.open()
         except CredentialsError as error:
-            raise kopf.TemporaryError(str(error), delay=LOGIN_INTERVAL) from error
+            raise kopf.TemporaryError(str(error), delay=LOGIN_INTERVAL_SECONDS) from error
         session = aiohttp.ClientSession(
             connector=aiohttp.TCPConnector(limit=0, ssl=connection.rest.ssl_context),
             headers={"User-Agent": f"{MANAGER}/watch"},
@@ -268,7 +268,7 @@ class Edge:
                 await connection.reload()
                 raise aiohttp.ClientConnectionError("the API server refused the credentials (401)")
             if is_list and response.ok:
-                self._tell(self._on_list)
+                self._notify(self._on_list)
             return response
 
         return send

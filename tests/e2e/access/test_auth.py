@@ -3,8 +3,8 @@
 import pytest
 
 from devtools.s3_server import S3Server
-from e2e.data.test_backup import backup, secrets, wait_state
-from e2e.data.test_restore import restore, store_of, wait_told
+from e2e.data.test_backup import apply_backup, apply_s3_secrets, wait_backup_state
+from e2e.data.test_restore import restore, store_of, wait_restore_state
 from e2e.framework.cluster import Etcd
 
 
@@ -18,21 +18,21 @@ def test_healing_backup_restore_and_scaling_work_with_auth_enabled(etcd: Etcd, s
     lost_id = etcd.member_ids()["a-1"]
     etcd.cluster.delete("persistentvolumeclaims", etcd.namespace, "data-a-1")
     etcd.wait_replaced("a-1", etcd.kill("a-1"))
-    etcd.wait_settled()
+    etcd.wait_reconciled()
     assert etcd.member_ids()["a-1"] != lost_id
     assert etcd.read_from("a-1", "greeting") == "old"
 
-    secrets(etcd, s3)
-    backup(etcd, "old", store_of(etcd, s3), verify="Restore")
-    wait_state(etcd, "old", "Complete", timeout=120)
+    apply_s3_secrets(etcd, s3)
+    apply_backup(etcd, "old", store_of(etcd, s3), verify="Restore")
+    wait_backup_state(etcd, "old", "Complete", timeout=120)
     etcd.put("greeting", "new")
     etcd.etcdctl("auth", "disable")
     restore(etcd, "back", clusterRef={"name": "a"}, **{"from": {"backupRef": {"name": "old"}}})
-    wait_told(etcd, "back", "Done")
+    wait_restore_state(etcd, "back", "Done")
     assert etcd.read("greeting") == "old"
     assert "Authentication Status: true" in etcd.etcdctl("auth", "status")
 
     etcd.scale(1)
-    etcd.wait_settled()
+    etcd.wait_reconciled()
     assert etcd.voters() == {"a-0"}
     assert "EtcdAccessDenied" not in etcd.event_reasons()

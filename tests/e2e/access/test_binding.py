@@ -8,32 +8,32 @@ from typing import Any
 import pytest
 
 from e2e.framework.cluster import Cluster, Etcd, Manifest, fresh_namespace
-from e2e.framework.hosted import CONTROLLERS, LABELS, NAME, Binding, Hosted, running
-from e2e.framework.hosted_workload import using
+from e2e.framework.hosted import CONTROLLERS, LABELS, NAME, Binding, HostedApiServer, all_use_servers
+from e2e.framework.hosted_workload import run_workload
 
 PROXY = {"resources": {"requests": {"cpu": "20m", "memory": "32Mi"}}}
 TLS = {"client": {"rotationGrace": "20s"}}
 #: Field manager of the tests' requests.
-EDITOR = "pykube-ng"
+TEST_FIELD_MANAGER = "pykube-ng"
 #: Seconds for two API servers to be replaced one after the other on a busy machine.
-ROLLOUT = 240.0
+ROLLOUT_TIMEOUT_SECONDS = 240.0
 
 
 pytestmark = pytest.mark.filterwarnings("ignore:Unverified HTTPS request")
 
 
 @pytest.fixture(scope="module")
-def hosted(installed: Cluster) -> Iterator[Hosted]:
+def hosted(installed: Cluster) -> Iterator[HostedApiServer]:
     """A kube-apiserver with one ConfigMap, bound to EtcdCluster `a` through the proxy. Tests restore this state."""
     with fresh_namespace(installed) as namespace:
         etcd = Etcd(cluster=installed, namespace=namespace, name="a")
         etcd.apply(proxy=PROXY, tls=TLS)
-        server = Hosted(cluster=installed, namespace=namespace)
+        server = HostedApiServer(cluster=installed, namespace=namespace)
         installed.apply(*server.manifests())
         binding = Binding(cluster=installed, namespace=namespace)
         binding.apply()
         etcd.wait_available()
-        binding.wait_reason("Bound", "all 2 instances use EtcdCluster a", timeout=ROLLOUT)
+        binding.wait_reason("Bound", "all 2 instances use EtcdCluster a", timeout=ROLLOUT_TIMEOUT_SECONDS)
         server.put("kept")
         installed.apply(*server.controllers())
         for name in CONTROLLERS:
@@ -51,38 +51,38 @@ def is_up(deployment: Manifest) -> bool:
     return bool(deployment.get("status", {}).get("readyReplicas") == 1)
 
 
-def etcd_of(hosted: Hosted) -> Etcd:
+def etcd_of(hosted: HostedApiServer) -> Etcd:
     return Etcd(cluster=hosted.cluster, namespace=hosted.namespace, name="a")
 
 
-def binding_of(hosted: Hosted, name: str = "hosted") -> Binding:
+def binding_of(hosted: HostedApiServer, name: str = "hosted") -> Binding:
     return Binding(cluster=hosted.cluster, namespace=hosted.namespace, name=name)
 
 
 WITHOUT_TLS = {"client": {"mode": "Off"}}
 
 
-def proxied(hosted: Hosted) -> str:
+def proxy_url(hosted: HostedApiServer) -> str:
     return f"https://a.{hosted.namespace}.svc:2379"
 
 
-def members(hosted: Hosted, count: int) -> str:
+def members(hosted: HostedApiServer, count: int) -> str:
     domain = f"a-peers.{hosted.namespace}.svc.cluster.local:2379"
     return ",".join(f"https://a-{ordinal}.{domain}" for ordinal in range(count))
 
 
-def wait_running(hosted: Hosted, servers: str) -> None:
+def wait_running(hosted: HostedApiServer, servers: str) -> None:
     hosted.cluster.wait_for(
-        lambda observed: running(observed, servers),
+        lambda observed: all_use_servers(observed, servers),
         "pods",
         hosted.namespace,
         labels=LABELS,
         what=f"all API servers use {servers}",
-        timeout=ROLLOUT,
+        timeout=ROLLOUT_TIMEOUT_SECONDS,
     )
 
 
-def test_binding_keeps_other_arguments_and_reports_status(hosted: Hosted) -> None:
+def test_binding_keeps_other_arguments_and_reports_status(hosted: HostedApiServer) -> None:
     arguments = hosted.arguments()
     assert arguments[: len(arguments) - 5] == hosted.manifests()[1]["spec"]["template"]["spec"]["containers"][0]["args"]
     manifest = hosted.cluster.get("apiserverbindings", hosted.namespace, "hosted")
@@ -90,7 +90,7 @@ def test_binding_keeps_other_arguments_and_reports_status(hosted: Hosted) -> Non
     status = manifest["status"]
     assert status["arguments"] == arguments[-5:]
     assert (status["ready"], status["target"], status["secretName"]) == ("2/2", f"deployment/{NAME}", "a-client")
-    assert [item["etcdServers"] for item in status["instances"]] == [proxied(hosted)] * 2
+    assert [item["etcdServers"] for item in status["instances"]] == [proxy_url(hosted)] * 2
     client_pods = hosted.cluster.list("pods", hosted.namespace, labels=f"{LABELS},externaletcd.io/client-of=a")
     assert set(hosted.pods()) <= {pod["metadata"]["name"] for pod in client_pods}
     line = hosted.cluster.kubectl("-n", hosted.namespace, "get", "apibind", "hosted", "--no-headers").split()
@@ -99,29 +99,29 @@ def test_binding_keeps_other_arguments_and_reports_status(hosted: Hosted) -> Non
 
 @pytest.mark.slow
 @pytest.mark.alone
-def test_member_changes_do_not_restart_proxied_api_servers(hosted: Hosted) -> None:
+def test_member_changes_do_not_restart_proxied_api_servers(hosted: HostedApiServer) -> None:
     etcd, before = etcd_of(hosted), hosted.deployment()["metadata"]["generation"]
-    with using(hosted) as workload:
+    with run_workload(hosted) as workload:
         for count in (5, 3):
             etcd.apply(members=count, proxy=PROXY, tls=TLS)
-            etcd.wait_settled()
+            etcd.wait_reconciled()
         kill_and_restart(etcd)
         lose_a_member(etcd)
     workload.check()
     workload.check_gap()
-    workload.elections.check_kept()
+    workload.elections.check_leaders_unchanged()
     assert hosted.deployment()["metadata"]["generation"] == before
 
 
 def kill_and_restart(etcd: Etcd) -> None:
     """Kill one member, then perform a rolling restart."""
     etcd.kill("a-0", grace=0)
-    etcd.wait_whole()
+    etcd.wait_three_ready()
     uids = {name: pod["metadata"]["uid"] for name, pod in etcd.pods().items()}
     annotate(etcd, "restart")
     for name, uid in uids.items():
-        etcd.wait_replaced(name, uid, timeout=ROLLOUT)
-    etcd.wait_settled()
+        etcd.wait_replaced(name, uid, timeout=ROLLOUT_TIMEOUT_SECONDS)
+    etcd.wait_reconciled()
 
 
 def lose_a_member(etcd: Etcd) -> None:
@@ -130,19 +130,19 @@ def lose_a_member(etcd: Etcd) -> None:
     etcd.cluster.delete("persistentvolumeclaims", etcd.namespace, "data-a-1")
     etcd.kill("a-1", grace=0)
     etcd.wait_status(lambda current: lost not in str(current["members"]), what="a-1 removed", timeout=90)
-    etcd.wait_settled()
+    etcd.wait_reconciled()
 
 
 @pytest.mark.slow
 @pytest.mark.alone
-def test_rotated_ca_reaches_all_api_servers(hosted: Hosted) -> None:
-    with using(hosted) as workload:
+def test_rotated_ca_reaches_all_api_servers(hosted: HostedApiServer) -> None:
+    with run_workload(hosted) as workload:
         rotate(hosted)
     workload.check()
-    workload.elections.check_kept()
+    workload.elections.check_leaders_unchanged()
 
 
-def rotate(hosted: Hosted) -> None:
+def rotate(hosted: HostedApiServer) -> None:
     """Rotate the client CA, and wait until all API servers have restarted."""
     etcd = etcd_of(hosted)
     old_ca = etcd.secret("client")["ca.crt"]
@@ -151,8 +151,8 @@ def rotate(hosted: Hosted) -> None:
         lambda _: etcd.secret("client")["ca.crt"] != old_ca, "secrets", etcd.namespace, "a-client", timeout=30
     )
     binding_of(hosted).wait_reason("RollingOut")
-    binding_of(hosted).wait_reason("Bound", timeout=ROLLOUT)
-    etcd.wait_settled(timeout=ROLLOUT)
+    binding_of(hosted).wait_reason("Bound", timeout=ROLLOUT_TIMEOUT_SECONDS)
+    etcd.wait_reconciled(timeout=ROLLOUT_TIMEOUT_SECONDS)
 
 
 def annotate(etcd: Etcd, what: str) -> None:
@@ -163,31 +163,31 @@ def annotate(etcd: Etcd, what: str) -> None:
 
 @pytest.mark.slow
 @pytest.mark.alone
-def test_members_mode_tolerates_member_failures_and_ca_rotation(hosted: Hosted) -> None:
+def test_members_mode_tolerates_member_failures_and_ca_rotation(hosted: HostedApiServer) -> None:
     etcd, binding = etcd_of(hosted), binding_of(hosted)
     binding.apply(endpoints="Members")
     wait_running(hosted, members(hosted, 3))
-    binding.wait_reason("Bound", timeout=ROLLOUT)
-    with using(hosted) as workload:
+    binding.wait_reason("Bound", timeout=ROLLOUT_TIMEOUT_SECONDS)
+    with run_workload(hosted) as workload:
         kill_and_restart(etcd)
         lose_a_member(etcd)
     workload.check()
     workload.check_gap()
-    workload.elections.check_kept()
-    with using(hosted) as workload:
+    workload.elections.check_leaders_unchanged()
+    with run_workload(hosted) as workload:
         rotate(hosted)
     workload.check()
-    workload.elections.check_kept()
+    workload.elections.check_leaders_unchanged()
     binding.apply()
-    wait_running(hosted, proxied(hosted))
-    binding.wait_reason("Bound", timeout=ROLLOUT)
+    wait_running(hosted, proxy_url(hosted))
+    binding.wait_reason("Bound", timeout=ROLLOUT_TIMEOUT_SECONDS)
 
 
 @pytest.mark.slow
 @pytest.mark.alone
-def test_members_mode_follows_scaling(hosted: Hosted) -> None:
+def test_members_mode_follows_scaling(hosted: HostedApiServer) -> None:
     etcd, binding = etcd_of(hosted), binding_of(hosted)
-    with using(hosted) as workload:
+    with run_workload(hosted) as workload:
         binding.apply(endpoints="Members")
         wait_running(hosted, members(hosted, 3))
         etcd.apply(members=5, proxy=PROXY, tls=TLS)
@@ -195,15 +195,15 @@ def test_members_mode_follows_scaling(hosted: Hosted) -> None:
         etcd.apply(members=3, proxy=PROXY, tls=TLS)
         wait_running(hosted, members(hosted, 3))
         binding.apply()
-        wait_running(hosted, proxied(hosted))
-        binding.wait_reason("Bound", timeout=ROLLOUT)
+        wait_running(hosted, proxy_url(hosted))
+        binding.wait_reason("Bound", timeout=ROLLOUT_TIMEOUT_SECONDS)
     workload.check()
-    workload.elections.check_kept()
+    workload.elections.check_leaders_unchanged()
     assert "kept" in hosted.names()
 
 
 @pytest.mark.slow
-def test_drift_is_corrected_and_repeated_drift_is_reported(hosted: Hosted) -> None:
+def test_drift_is_corrected_and_repeated_drift_is_reported(hosted: HostedApiServer) -> None:
     binding, bound_arguments = binding_of(hosted), hosted.arguments()
     for _ in range(3):
         set_arguments(hosted, [item for item in bound_arguments if not item.startswith("--etcd-prefix")])
@@ -216,10 +216,10 @@ def test_drift_is_corrected_and_repeated_drift_is_reported(hosted: Hosted) -> No
             timeout=60,
         )
     set_arguments(hosted, [item for item in bound_arguments if not item.startswith("--etcd-prefix")])
-    binding.wait_reason("Contested", EDITOR, NAME)
+    binding.wait_reason("Contested", TEST_FIELD_MANAGER, NAME)
     set_arguments(hosted, bound_arguments)
     hosted.cluster.wait_for(
-        lambda events: any(f"{EDITOR} had changed" in event["message"] for event in events.values()),
+        lambda events: any(f"{TEST_FIELD_MANAGER} had changed" in event["message"] for event in events.values()),
         "events",
         hosted.namespace,
         fields="involvedObject.kind=ApiServerBinding,reason=DriftCorrected",
@@ -227,7 +227,7 @@ def test_drift_is_corrected_and_repeated_drift_is_reported(hosted: Hosted) -> No
     )
 
 
-def set_arguments(hosted: Hosted, arguments: list[str]) -> None:
+def set_arguments(hosted: HostedApiServer, arguments: list[str]) -> None:
     patch = [{"op": "replace", "path": "/spec/template/spec/containers/0/args", "value": arguments}]
     response = hosted.cluster.request(
         "PATCH",
@@ -243,7 +243,7 @@ def arguments_of(deployment: Manifest) -> list[str]:
     return arguments
 
 
-def test_cluster_with_different_data_is_rejected_with_key_counts(hosted: Hosted) -> None:
+def test_cluster_with_different_data_is_rejected_with_key_counts(hosted: HostedApiServer) -> None:
     other = Etcd(cluster=hosted.cluster, namespace=hosted.namespace, name="other")
     other.create(members=1)
     before = hosted.arguments()
@@ -276,7 +276,9 @@ REFUSED: list[tuple[str, dict[str, Any], str]] = [
 
 
 @pytest.mark.parametrize(("reason", "spec", "words"), REFUSED)
-def test_unusable_binding_reports_reason(hosted: Hosted, reason: str, spec: dict[str, Any], words: str) -> None:
+def test_unusable_binding_reports_reason(
+    hosted: HostedApiServer, reason: str, spec: dict[str, Any], words: str
+) -> None:
     binding = binding_of(hosted, "refused")
     binding.apply(**spec)
     binding.wait_reason(reason, words)
@@ -300,7 +302,7 @@ def test_unusable_binding_reports_reason(hosted: Hosted, reason: str, spec: dict
         ({"endpoints": "All"}, "spec.endpoints"),
     ],
 )
-def test_invalid_spec_is_rejected_by_api_server(hosted: Hosted, spec: dict[str, Any], words: str) -> None:
+def test_invalid_spec_is_rejected_by_api_server(hosted: HostedApiServer, spec: dict[str, Any], words: str) -> None:
     manifest = json.dumps(binding_of(hosted, "mistaken").manifest(**spec))
     refused = hosted.cluster.try_kubectl("apply", "-f", "-", stdin=manifest)
     assert refused.returncode
@@ -308,26 +310,26 @@ def test_invalid_spec_is_rejected_by_api_server(hosted: Hosted, spec: dict[str, 
 
 
 @pytest.mark.parametrize("spec", [{"prefix": "/b"}, {"clusterRef": {"name": "b"}}, {"target": {"manual": {}}}])
-def test_prefix_cluster_and_target_are_immutable(hosted: Hosted, spec: dict[str, Any]) -> None:
+def test_prefix_cluster_and_target_are_immutable(hosted: HostedApiServer, spec: dict[str, Any]) -> None:
     refused = hosted.cluster.try_kubectl("apply", "-f", "-", stdin=json.dumps(binding_of(hosted).manifest(**spec)))
     assert "is immutable: the API server would find other data there" in refused.stderr
 
 
-def test_manual_binding_reports_arguments(hosted: Hosted) -> None:
+def test_manual_binding_reports_arguments(hosted: HostedApiServer) -> None:
     binding = binding_of(hosted, "unit")
     binding.apply(target={"manual": {}}, prefix="/other")
     current = binding.wait_reason("Manual")["status"]
-    assert current["arguments"][0] == f"--etcd-servers={proxied(hosted)}"
+    assert current["arguments"][0] == f"--etcd-servers={proxy_url(hosted)}"
     assert current["arguments"][-1] == "--etcd-prefix=/other"
     assert current["secretName"] == "a-client"
     hosted.cluster.delete("apiserverbindings", hosted.namespace, "unit")
 
 
 @pytest.mark.slow
-def test_cross_namespace_binding_needs_permission_and_reverts_on_delete(hosted: Hosted) -> None:
+def test_cross_namespace_binding_needs_permission_and_reverts_on_delete(hosted: HostedApiServer) -> None:
     etcd = etcd_of(hosted)
     with fresh_namespace(hosted.cluster) as namespace:
-        guest = Hosted(cluster=hosted.cluster, namespace=namespace)
+        guest = HostedApiServer(cluster=hosted.cluster, namespace=namespace)
         before = guest.manifests(replicas=1, arguments=("--etcd-servers=",))
         hosted.cluster.apply(*before)
         binding = binding_of(guest, "guest")
@@ -335,7 +337,7 @@ def test_cross_namespace_binding_needs_permission_and_reverts_on_delete(hosted: 
         binding.wait_reason("NotAllowed", f"add {namespace} to its spec.access.bindings")
         assert hosted.cluster.get("secrets", namespace, "guest-etcd-client") is None
         etcd.apply(proxy=PROXY, tls=TLS, access={"bindings": [namespace]})
-        binding.wait_reason("Bound", f"EtcdCluster a in namespace {hosted.namespace}", timeout=ROLLOUT)
+        binding.wait_reason("Bound", f"EtcdCluster a in namespace {hosted.namespace}", timeout=ROLLOUT_TIMEOUT_SECONDS)
         guest.put("theirs")
         assert "theirs" not in hosted.names()
         hosted.cluster.delete("apiserverbindings", namespace, "guest")

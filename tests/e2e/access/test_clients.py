@@ -6,7 +6,7 @@ from collections.abc import Iterator
 import pytest
 import yaml
 
-from e2e.framework.cluster import Cluster, Etcd, Manifest, fresh_namespace, is_ready_pod, lasting_pod
+from e2e.framework.cluster import Cluster, Etcd, Manifest, fresh_namespace, is_ready_pod, pinned_etcdctl_pod
 from etcd_operator.core.pki import inspect
 
 pytestmark = pytest.mark.slow
@@ -21,7 +21,7 @@ def shop(bare_cluster: Cluster) -> Iterator[str]:
         yield name
 
 
-def agree(etcd: Etcd, namespace: str, *, agrees: bool = True) -> None:
+def set_opt_in(etcd: Etcd, namespace: str, *, agrees: bool = True) -> None:
     word = f"{LABEL}={etcd.namespace}" if agrees else f"{LABEL}-"
     etcd.cluster.kubectl("label", "namespace", namespace, word)
 
@@ -40,7 +40,7 @@ def wait_no_copy(etcd: Etcd, namespace: str, client: str = "web") -> None:
     etcd.cluster.wait_until_gone("secrets", namespace, name=copy_name(etcd, client), timeout=60)
 
 
-def wait_held(etcd: Etcd, *, held: bool) -> None:
+def wait_finalizer(etcd: Etcd, *, held: bool) -> None:
     etcd.wait(
         lambda observed: (FINALIZER in observed["metadata"].get("finalizers", [])) is held,
         what=f"held: {held}",
@@ -50,7 +50,7 @@ def wait_held(etcd: Etcd, *, held: bool) -> None:
 
 def etcdctl(etcd: Etcd, namespace: str, secret: str, *arguments: str) -> str:
     """Run etcdctl in a pod in `namespace` that mounts only this Secret."""
-    pod: Manifest = yaml.safe_load(yaml.safe_dump(lasting_pod(etcd.name)).replace(f"{etcd.name}-client", secret))
+    pod: Manifest = yaml.safe_load(yaml.safe_dump(pinned_etcdctl_pod(etcd.name)).replace(f"{etcd.name}-client", secret))
     name = pod["metadata"]["name"]
     if etcd.cluster.get("pods", namespace, name) is None:
         etcd.cluster.apply(pod, namespace=namespace)
@@ -60,30 +60,30 @@ def etcdctl(etcd: Etcd, namespace: str, secret: str, *arguments: str) -> str:
 
 def test_secret_copy_exists_only_while_namespace_opts_in(etcd: Etcd, shop: str) -> None:
     etcd.create(members=1, clients=[{"name": "web", "namespaces": [shop, "not-there"]}])
-    etcd.wait_told("ClientsNotServed", f"kubectl label namespace {shop} {LABEL}={etcd.namespace}", "not-there")
+    etcd.wait_condition("ClientsNotServed", f"kubectl label namespace {shop} {LABEL}={etcd.namespace}", "not-there")
     assert etcd.cluster.get("secrets", shop, copy_name(etcd, "web")) is None
-    wait_held(etcd, held=False)
+    wait_finalizer(etcd, held=False)
 
-    agree(etcd, shop)
+    set_opt_in(etcd, shop)
     copy = wait_copy(etcd, shop)
     assert copy == etcd.secret("client-web")
     info = inspect(copy["tls.crt"])
     assert (info.common_name, info.client, info.server) == ("web", True, False)
-    wait_held(etcd, held=True)
+    wait_finalizer(etcd, held=True)
     assert etcdctl(etcd, shop, copy_name(etcd, "web"), "put", "from-shop", "yes") == "OK"
     assert etcd.read("from-shop") == "yes"
 
     etcd.cluster.delete("secrets", shop, copy_name(etcd, "web"))  # Simulate an accidental deletion.
     assert wait_copy(etcd, shop) == copy
 
-    agree(etcd, shop, agrees=False)
+    set_opt_in(etcd, shop, agrees=False)
     wait_no_copy(etcd, shop)
-    wait_held(etcd, held=False)
+    wait_finalizer(etcd, held=False)
     assert etcd.secret("client-web") == copy
 
 
 def test_secrets_are_deleted_with_their_client_or_cluster(etcd: Etcd, shop: str) -> None:
-    agree(etcd, shop)
+    set_opt_in(etcd, shop)
     web, worker = ({"name": name, "namespaces": [shop]} for name in ("web", "worker"))
     etcd.create(members=1, clients=[web, worker])
     wait_copy(etcd, shop)
@@ -93,7 +93,7 @@ def test_secrets_are_deleted_with_their_client_or_cluster(etcd: Etcd, shop: str)
     etcd.patch({"spec": {"clients": [worker]}})
     wait_no_copy(etcd, shop)
     etcd.cluster.wait_until_gone("secrets", etcd.namespace, name="a-client-web")
-    etcd.wait_settled()
+    etcd.wait_reconciled()
     assert etcd.cluster.get("secrets", shop, copy_name(etcd, "worker"))
 
     etcd.delete()
@@ -104,7 +104,7 @@ def test_secrets_are_deleted_with_their_client_or_cluster(etcd: Etcd, shop: str)
 def test_secret_copies_are_deleted_with_cluster_namespace(cluster: Cluster, shop: str) -> None:
     with fresh_namespace(cluster) as namespace:
         etcd = Etcd(cluster=cluster, namespace=namespace, name="a")
-        agree(etcd, shop)
+        set_opt_in(etcd, shop)
         etcd.create(members=1, clients=[{"name": "web", "namespaces": [shop]}])
         wait_copy(etcd, shop)
     cluster.kubectl("delete", "namespace", namespace, "--ignore-not-found", "--wait=false")
@@ -113,7 +113,7 @@ def test_secret_copies_are_deleted_with_cluster_namespace(cluster: Cluster, shop
 
 
 def test_unowned_secret_is_kept_and_does_not_block_other_clients(etcd: Etcd, shop: str) -> None:
-    agree(etcd, shop)
+    set_opt_in(etcd, shop)
     unowned_secrets = [(shop, copy_name(etcd, "web")), (etcd.namespace, "a-client-batch")]
     for namespace, name in unowned_secrets:
         mine = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": name, "namespace": namespace}}
@@ -121,7 +121,7 @@ def test_unowned_secret_is_kept_and_does_not_block_other_clients(etcd: Etcd, sho
     clients = [{"name": "web", "namespaces": [shop]}, {"name": "batch"}, {"name": "worker", "namespaces": [shop]}]
     etcd.create(members=1, clients=clients)
     wait_copy(etcd, shop, "worker")
-    etcd.wait_told("ClientsNotServed", "a-client-batch", copy_name(etcd, "web"), timeout=30)
+    etcd.wait_condition("ClientsNotServed", "a-client-batch", copy_name(etcd, "web"), timeout=30)
     etcd.put("still", "served")
     for namespace, name in unowned_secrets:
         manifest = etcd.cluster.get("secrets", namespace, name)
@@ -129,5 +129,5 @@ def test_unowned_secret_is_kept_and_does_not_block_other_clients(etcd: Etcd, sho
         assert set(manifest["data"]) == {"whose"}
         etcd.cluster.delete("secrets", namespace, name)
     assert wait_copy(etcd, shop) == etcd.secret("client-web")
-    etcd.wait_settled()
+    etcd.wait_reconciled()
     assert etcd.secret("client-batch")["endpoints"]

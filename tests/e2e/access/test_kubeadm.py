@@ -16,8 +16,8 @@ import yaml
 from devtools.kube import is_ready_pod
 from devtools.project import ROOT
 from devtools.s3_server import S3Server
-from e2e.data.test_backup import backup, in_bucket, secrets, wait_state
-from e2e.data.test_restore import restore, wait_told
+from e2e.data.test_backup import apply_backup, apply_s3_secrets, s3_store, wait_backup_state
+from e2e.data.test_restore import restore, wait_restore_state
 from e2e.framework.cluster import Cluster, Etcd, Manifest, fresh_namespace, kill_operator
 from e2e.framework.tenant import Tenant
 from localcluster import cluster as localcluster
@@ -29,7 +29,7 @@ NAME = "tenant"
 NODES = [f"{NAME}-{number}" for number in (1, 2, 3)]
 SPEC: dict[str, Any] = {"proxy": {"service": {"type": "NodePort"}}, "access": {"members": "NodePort"}}
 #: Seconds for three API servers to be restarted one after the other on a busy machine.
-ROLLOUT = 400.0
+ROLLOUT_TIMEOUT_SECONDS = 400.0
 #: Rate-limits connections, so that a reachability check passes but an API server cannot start.
 FIREWALL = """
 table inet fault {{
@@ -48,7 +48,9 @@ def etcd(installed: Cluster) -> Iterator[Etcd]:
         etcd_cluster = Etcd(cluster=installed, namespace=namespace, name="a")
         etcd_cluster.apply(**SPEC)
         etcd_cluster.wait_available()
-        etcd_cluster.wait(lambda observed: len(outside(observed)) == 3, what="all members are reached from outside")
+        etcd_cluster.wait(
+            lambda observed: len(external_addresses(observed)) == 3, what="all members are reached from outside"
+        )
         yield etcd_cluster
 
 
@@ -62,7 +64,7 @@ def tenant(etcd: Etcd, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Ten
         localcluster.remove(NAME)
 
 
-def outside(observed: Manifest) -> list[str]:
+def external_addresses(observed: Manifest) -> list[str]:
     """Return the external addresses of the voters."""
     members = observed.get("status", {}).get("members") or ()
     return [item["external"] for item in members if item.get("external") and item.get("role") == "Voter"]
@@ -80,7 +82,7 @@ def bind(etcd: Etcd, **spec: Any) -> None:
     )
 
 
-def bound(observed: Manifest) -> dict[str, str]:
+def bound_condition(observed: Manifest) -> dict[str, str]:
     conditions = observed.get("status", {}).get("conditions") or ()
     return next((dict(item) for item in conditions if item["type"] == "Bound"), {})
 
@@ -90,18 +92,25 @@ def wait_reason(etcd: Etcd, reason: str, servers: list[str] | None = None, *, na
 
     def matches(observed: Manifest) -> bool:
         used = [item.get("etcdServers") for item in observed.get("status", {}).get("instances") or ()]
-        return bound(observed).get("reason") == reason and (servers is None or used == [",".join(servers)] * 3)
+        return bound_condition(observed).get("reason") == reason and (
+            servers is None or used == [",".join(servers)] * 3
+        )
 
-    observed = etcd.cluster.wait_for_one(matches, "apiserverbindings", etcd.namespace, name, timeout=ROLLOUT)
-    return bound(observed)
+    observed = etcd.cluster.wait_for_one(
+        matches, "apiserverbindings", etcd.namespace, name, timeout=ROLLOUT_TIMEOUT_SECONDS
+    )
+    return bound_condition(observed)
 
 
-def scaled(etcd: Etcd, members: int) -> list[str]:
+def scale_and_get_addresses(etcd: Etcd, members: int) -> list[str]:
     """Scale the cluster, and return the members' external addresses."""
     etcd.apply(members=members, **SPEC)
-    etcd.wait_settled()
-    etcd.wait(lambda observed: len(outside(observed)) == members, what=f"{members} members are reached from outside")
-    return outside(etcd.get())
+    etcd.wait_reconciled()
+    etcd.wait(
+        lambda observed: len(external_addresses(observed)) == members,
+        what=f"{members} members are reached from outside",
+    )
+    return external_addresses(etcd.get())
 
 
 def test_kind_sample_is_valid_kubeadm_configuration(local: LocalCluster) -> None:
@@ -118,10 +127,10 @@ def test_kubeadm_cluster_tolerates_member_failures(etcd: Etcd, tenant: Tenant) -
     other = tenant.cluster()
     assert sorted(item["metadata"]["name"] for item in other.list("nodes", None)) == [*NODES, f"{NAME}-4"]
     assert len(etcd.etcdctl("get", "/registry/", "--prefix", "--keys-only", "--limit=101").split()) == 101
-    with tenant.in_use():
+    with tenant.under_write_load():
         for member in ("a-0", "a-1", "a-2"):
             etcd.kill(member, grace=0)
-            etcd.wait_whole()
+            etcd.wait_three_ready()
         other.wait_for_one(
             lambda observed: observed.get("status", {}).get("readyReplicas") == observed["spec"]["replicas"],
             "deployments",
@@ -140,16 +149,16 @@ def test_api_servers_use_every_member(etcd: Etcd, tenant: Tenant) -> None:
         }
     )
     before = tenant.arguments()
-    with tenant.in_use(), tenant.always_led():
+    with tenant.under_write_load(), tenant.expect_timely_failover():
         bind(etcd, endpoints="Members")
-        wait_reason(etcd, "Bound", outside(etcd.get()))
+        wait_reason(etcd, "Bound", external_addresses(etcd.get()))
     after = tenant.arguments()
     assert sorted(after) == NODES
     assert all(len(words) == 5 for words in after.values())
     assert before != after
     external = tenant.configuration()["etcd"]["external"]
     assert (external["endpoints"], external["caFile"]) == (
-        outside(etcd.get()),
+        external_addresses(etcd.get()),
         "/etc/kubernetes/pki/external-etcd/ca.crt",
     )
     left = etcd.cluster.kubectl("--kubeconfig", str(tenant.local.kubeconfig), "-n", "kube-system", "get", "secrets")
@@ -157,10 +166,10 @@ def test_api_servers_use_every_member(etcd: Etcd, tenant: Tenant) -> None:
 
 
 def test_api_servers_follow_scaling(etcd: Etcd, tenant: Tenant) -> None:
-    with tenant.in_use():
+    with tenant.under_write_load():
         for count in (5, 3):
-            wait_reason(etcd, "Bound", scaled(etcd, count))
-    assert tenant.configuration()["etcd"]["external"]["endpoints"] == outside(etcd.get())
+            wait_reason(etcd, "Bound", scale_and_get_addresses(etcd, count))
+    assert tenant.configuration()["etcd"]["external"]["endpoints"] == external_addresses(etcd.get())
 
 
 def test_unready_api_server_is_rolled_back_while_others_serve(etcd: Etcd, tenant: Tenant) -> None:
@@ -169,7 +178,7 @@ def test_unready_api_server_is_rolled_back_while_others_serve(etcd: Etcd, tenant
     fault = FIREWALL.format(port=port)
     assert tenant.local.exec(NODES[1], ["sh", "-c", f"nft -f - <<'E'\n{fault}\nE"]).returncode == 0
     try:
-        with tenant.in_use(), tenant.two_always_serve():
+        with tenant.under_write_load(), tenant.expect_two_ready_servers():
             bind(etcd, endpoints="Proxy")
             condition = wait_reason(etcd, "NotReady")
         assert f"node {NODES[1]}" in condition["message"]
@@ -203,13 +212,13 @@ def test_renewed_certificate_reaches_nodes_without_restart(etcd: Etcd, tenant: T
         "pods",
         "kube-system",
         what="all nodes have the renewed certificate",
-        timeout=ROLLOUT,
+        timeout=ROLLOUT_TIMEOUT_SECONDS,
     )
     assert tenant.local.exec(NODES[0], ["pgrep", "-o", "kube-apiserver"]).stdout == started
 
 
 def test_node_rollout_survives_operator_crashes(etcd: Etcd, tenant: Tenant) -> None:
-    with tenant.in_use():
+    with tenant.under_write_load():
         bind(etcd, endpoints="Members")
         for node in NODES[:2]:
             tenant.cluster().wait_for_one(
@@ -218,30 +227,30 @@ def test_node_rollout_survives_operator_crashes(etcd: Etcd, tenant: Tenant) -> N
                 "kube-system",
                 f"external-etcd-{node}",
                 what=f"the manifest of {node} is changed",
-                timeout=ROLLOUT,
+                timeout=ROLLOUT_TIMEOUT_SECONDS,
             )
             kill_operator(etcd.cluster)
-        wait_reason(etcd, "Bound", outside(etcd.get()))
+        wait_reason(etcd, "Bound", external_addresses(etcd.get()))
     assert sorted(tenant.arguments()) == NODES
-    assert tenant.configuration()["etcd"]["external"]["endpoints"] == outside(etcd.get())
+    assert tenant.configuration()["etcd"]["external"]["endpoints"] == external_addresses(etcd.get())
 
 
 def test_api_servers_recover_from_backup_in_new_cluster(
     etcd: Etcd, tenant: Tenant, s3: S3Server, tmp_path: Path
 ) -> None:
     """Runs the exact commands from docs/disaster-recovery.md."""
-    secrets(etcd, s3)
+    apply_s3_secrets(etcd, s3)
     tenant.put("of-the-backup")
-    backup(etcd, "of-kubeadm", in_bucket(s3))
-    wait_state(etcd, "of-kubeadm", "Complete")
+    apply_backup(etcd, "of-kubeadm", s3_store(s3))
+    wait_backup_state(etcd, "of-kubeadm", "Complete")
     tenant.put("too-late")
     etcd.cluster.kubectl("-n", etcd.namespace, "delete", f"apibind/{NAME}", "etcd/a")
     with fresh_namespace(etcd.cluster) as namespace:
         other = Etcd(cluster=etcd.cluster, namespace=namespace, name="tenant-a")
-        secrets(other, s3)
-        source = {"location": {"store": in_bucket(s3), "name": "of-kubeadm"}}
+        apply_s3_secrets(other, s3)
+        source = {"location": {"store": s3_store(s3), "name": "of-kubeadm"}}
         restore(other, "back", newCluster={"name": other.name, "spec": {}}, **{"from": source})
-        wait_told(other, "back", "Done")
+        wait_restore_state(other, "back", "Done")
         take_addresses, stop, point, bind_them = commands("API servers that kubeadm made have lost their etcd")
         (tmp_path / "admin.conf").write_bytes(tenant.local.kubeconfig.read_bytes())
         run_as_written(take_addresses, other, tmp_path)
@@ -253,7 +262,7 @@ def test_api_servers_recover_from_backup_in_new_cluster(
                 assert tenant.local.exec(node, ["sh", "-c", written]).returncode == 0
             result = tenant.local.exec(node, ["sh", "-ec", f"cd /root\n{point}"])
             assert result.returncode == 0, result
-        with tenant.in_use():
+        with tenant.under_write_load():
             run_as_written(bind_them, other, tmp_path)
             wait_reason(other, "Bound", other.get()["status"]["endpoints"]["external"], name=other.name)
         assert "of-the-backup" in tenant.names()

@@ -18,11 +18,11 @@ import pytest
 import requests
 
 from devtools.endpoints import Endpoints
-from devtools.writers import DEADLINE
+from devtools.writers import WRITE_TIMEOUT_SECONDS
 from e2e.framework.cluster import Cluster, Etcd, Manifest, Snapshot, fresh_namespace, is_ready_pod
-from e2e.framework.faults import Scene, without_peers
+from e2e.framework.faults import FaultContext, block_peer_traffic
 from e2e.framework.watches import Watches
-from e2e.framework.writers import writing
+from e2e.framework.writers import run_writers
 from etcd_operator.clients.etcd.client import EtcdClient
 from etcd_operator.core.etcd.errors import EtcdError
 from localcluster.cluster import Cluster as LocalCluster
@@ -30,7 +30,7 @@ from localcluster.cluster import Cluster as LocalCluster
 #: The proxy is enabled by default.
 PROXY = {"resources": {"requests": {"cpu": "10m", "memory": "32Mi"}}}
 #: Number of idle watches, each with its own connection, and their timeout.
-WATCHES, LASTING = 1000, aiohttp.ClientTimeout(total=300)
+WATCHES, WATCH_TIMEOUT = 1000, aiohttp.ClientTimeout(total=300)
 PROXIES = "app.kubernetes.io/name=etcd-proxy"
 
 
@@ -40,7 +40,7 @@ def front(installed: Cluster) -> Iterator[Etcd]:
     with fresh_namespace(installed) as namespace:
         etcd = Etcd(cluster=installed, namespace=namespace, name="a")
         etcd.create(proxy=PROXY)
-        wait_led_to(etcd, "etcd-proxy")
+        wait_service_selects(etcd, "etcd-proxy")
         wait_proxies(etcd, ready=2)
         wait_members(etcd, 3)
         etcd.put("kept", "yes")
@@ -59,7 +59,7 @@ def wait_proxies(etcd: Etcd, *, ready: int) -> None:
     etcd.cluster.wait_for(are_ready, "pods", etcd.namespace, labels=PROXIES, what=f"{ready} proxies ready", timeout=90)
 
 
-def wait_led_to(etcd: Etcd, application: str) -> None:
+def wait_service_selects(etcd: Etcd, application: str) -> None:
     """Wait until the client Service selects the pods of this application."""
     etcd.cluster.wait_for_one(
         lambda observed: bool(observed["spec"]["selector"]["app.kubernetes.io/name"] == application),
@@ -113,24 +113,24 @@ def test_connections_to_remaining_members_survive_scaling(front: Etcd, tmp_path:
 
     async def watch_meanwhile() -> Watches:
         watches = Watches(front, "staying", tmp_path)
-        async with aiohttp.ClientSession(timeout=LASTING) as session:
+        async with aiohttp.ClientSession(timeout=WATCH_TIMEOUT) as session:
             running = [asyncio.create_task(watches.watch(session, address)) for address in addresses * 3]
-            await reached(watches, len(running))
-            await asyncio.to_thread(come_and_go, front)
+            await wait_watches_opened(watches, len(running))
+            await asyncio.to_thread(scale_up_and_down, front)
             await asyncio.to_thread(front.put, "staying", "yes")
             await asyncio.gather(*running)
         return watches
 
     watches = asyncio.run(watch_meanwhile())
-    assert (watches.opened, watches.told) == (6, 6)
+    assert (watches.opened, watches.events_received) == (6, 6)
     assert containers(front) == before
 
 
-def come_and_go(etcd: Etcd) -> None:
+def scale_up_and_down(etcd: Etcd) -> None:
     """Scale to five members and back to three."""
     for count in (5, 3):
         etcd.apply(members=count, proxy=PROXY)
-        etcd.wait_settled()
+        etcd.wait_reconciled()
         wait_members(etcd, count)
 
 
@@ -142,12 +142,12 @@ def containers(etcd: Etcd) -> dict[str, str]:
 def wait_members(etcd: Etcd, count: int) -> None:
     """Poll until every proxy has `count` healthy members. HAProxy has no watch API."""
     deadline = time.monotonic() + 60
-    while (now := [up(etcd, pod) for pod in proxies(etcd).values()]) != [count] * 2:
+    while (now := [count_healthy_members(etcd, pod) for pod in proxies(etcd).values()]) != [count] * 2:
         assert time.monotonic() < deadline, f"members behind the proxies: {now}"
         time.sleep(0.5)
 
 
-def up(etcd: Etcd, pod: Manifest) -> int:
+def count_healthy_members(etcd: Etcd, pod: Manifest) -> int:
     return sum(row["status"].startswith("UP") for row in statistics(etcd, pod).values())
 
 
@@ -155,7 +155,7 @@ def test_partitioned_member_gets_no_connections(front: Etcd, local: LocalCluster
     """The member runs and clients can reach it, but it has no quorum."""
     pod = front.pods()["a-2"]
     endpoints = Endpoints(cluster=front.cluster, namespace=front.namespace, name=front.name)
-    with without_peers(Scene(etcd=front, local=local, endpoints=endpoints), pod):
+    with block_peer_traffic(FaultContext(etcd=front, local=local, endpoints=endpoints), pod):
         wait_members(front, 2)
         before = sessions(front)
         assert [front.read("kept") for _ in range(12)] == ["yes"] * 12
@@ -166,13 +166,13 @@ def test_partitioned_member_gets_no_connections(front: Etcd, local: LocalCluster
 @pytest.mark.slow
 def test_rolling_restart_causes_few_client_errors(front: Etcd) -> None:
     """etcd's graceful shutdown finishes in-flight requests, and new connections go to the other members."""
-    before = {proxy: drained(front, proxy) for proxy in proxies(front)}
-    with writing(front, application="etcd-proxy") as writers, ThreadPoolExecutor(1) as executor:
+    before = {proxy: count_drains(front, proxy) for proxy in proxies(front)}
+    with run_writers(front, application="etcd-proxy") as writers, ThreadPoolExecutor(1) as executor:
         restarted = threading.Event()
-        arrivals = executor.submit(lambda: asyncio.run(arrive(front, restarted)))
+        arrivals = executor.submit(lambda: asyncio.run(read_over_new_connections(front, restarted)))
         try:
             front.apply(members=3, proxy=PROXY, options={"snapshotCount": 5000})
-            front.wait_settled()
+            front.wait_reconciled()
         finally:
             restarted.set()
         outcomes = arrivals.result()
@@ -181,12 +181,12 @@ def test_rolling_restart_causes_few_client_errors(front: Etcd) -> None:
         assert served > 50
         assert outcomes.total() < served / 20, (served, outcomes)
     writers.check_each()
-    assert {proxy: drained(front, proxy) - before[proxy] for proxy in before} == dict.fromkeys(before, 3)
+    assert {proxy: count_drains(front, proxy) - before[proxy] for proxy in before} == dict.fromkeys(before, 3)
     front.apply(members=3, proxy=PROXY)
-    front.wait_settled()
+    front.wait_reconciled()
 
 
-def drained(etcd: Etcd, proxy: str) -> int:
+def count_drains(etcd: Etcd, proxy: str) -> int:
     """Count how often a proxy was instructed to drain a member. Its health checks may have undone a drain since."""
     output = etcd.cluster.kubectl("-n", etcd.namespace, "logs", proxy, "--tail=-1")
     count, out = 0, set[str]()
@@ -199,7 +199,7 @@ def drained(etcd: Etcd, proxy: str) -> int:
     return count
 
 
-async def arrive(etcd: Etcd, stop: threading.Event) -> Counter[str]:
+async def read_over_new_connections(etcd: Etcd, stop: threading.Event) -> Counter[str]:
     """Read a key over new connections through the proxies until stopped. Count outcomes: `served` or the error."""
     ends = Endpoints(cluster=etcd.cluster, namespace=etcd.namespace, name=etcd.name, application="etcd-proxy").read()
     outcomes = Counter[str]()
@@ -208,7 +208,7 @@ async def arrive(etcd: Etcd, stop: threading.Event) -> Counter[str]:
             break
         try:
             async with EtcdClient() as client:
-                value = await client.get(end, b"kept", timeout=10 * etcd.cluster.patience())
+                value = await client.get(end, b"kept", timeout=10 * etcd.cluster.timeout_factor())
             outcomes["served" if value == b"yes" else f"wrong value {value!r}"] += 1
         except EtcdError as error:
             outcomes[str(error)] += 1
@@ -244,7 +244,7 @@ def test_certificate_covers_node_port_addresses(front: Etcd, local: LocalCluster
     front.cluster.wait_for_one(
         lambda observed: observed["spec"]["type"] == "ClusterIP", "services", front.namespace, "a", what="no node port"
     )
-    front.wait_settled()
+    front.wait_reconciled()
 
 
 def gateway_client(etcd: Etcd, folder: Path) -> requests.Session:
@@ -271,13 +271,15 @@ def verifies(client: requests.Session, gateway: str) -> bool:
 @pytest.mark.slow
 def test_clients_tolerate_loss_of_one_proxy(front: Etcd) -> None:
     victim = next(iter(proxies(front)))
-    with writing(front, application="etcd-proxy") as writers:
+    with run_writers(front, application="etcd-proxy") as writers:
         front.cluster.delete("pods", front.namespace, victim, gracePeriodSeconds=0)
         front.put("without", "one")
         wait_proxies(front, ready=2)
     writers.check()
     # Only writes in flight through the killed proxy may fail. The client then switches to another proxy.
-    assert sum(writers.refused.values()) < DEADLINE / writers.pace * writers.patience, writers.refused
+    assert (
+        sum(writers.error_counts.values()) < WRITE_TIMEOUT_SECONDS / writers.interval_seconds * writers.timeout_factor
+    ), writers.error_counts
     assert victim not in proxies(front)
 
 
@@ -288,21 +290,21 @@ def test_thousand_watches_reconnect_after_proxy_is_killed(front: Etcd, tmp_path:
 
     async def lose_the_proxy() -> Watches:
         watches = Watches(front, "idle", tmp_path)
-        async with aiohttp.ClientSession(connector=aiohttp.TCPConnector(limit=0), timeout=LASTING) as session:
+        async with aiohttp.ClientSession(connector=aiohttp.TCPConnector(limit=0), timeout=WATCH_TIMEOUT) as session:
             running = [asyncio.create_task(watches.watch(session, first, second)) for _ in range(WATCHES)]
-            await reached(watches, WATCHES)
+            await wait_watches_opened(watches, WATCHES)
             front.cluster.delete("pods", front.namespace, victim["metadata"]["name"], gracePeriodSeconds=0)
-            await reached(watches, 2 * WATCHES)
+            await wait_watches_opened(watches, 2 * WATCHES)
             await asyncio.to_thread(front.put, "idle", "no more")
             await asyncio.gather(*running)
         return watches
 
     watches = asyncio.run(lose_the_proxy())
-    assert (watches.opened, watches.failed, watches.told) == (2 * WATCHES, 0, WATCHES)
+    assert (watches.opened, watches.failed, watches.events_received) == (2 * WATCHES, 0, WATCHES)
     wait_proxies(front, ready=2)
 
 
-async def reached(watches: Watches, opened: int) -> None:
+async def wait_watches_opened(watches: Watches, opened: int) -> None:
     """Poll until at least `opened` watches have been opened."""
     async with asyncio.timeout(120):
         while watches.opened < opened:
@@ -313,7 +315,7 @@ async def reached(watches: Watches, opened: int) -> None:
 @pytest.mark.slow
 def test_invalid_proxy_image_is_reported_without_outage(front: Etcd) -> None:
     front.apply(members=3, proxy={**PROXY, "image": "registry.invalid/haproxy:1", "pullPolicy": "IfNotPresent"})
-    text = front.wait_told("ProxiesUnhealthy", "registry.invalid/haproxy:1 cannot be used", timeout=60)
+    text = front.wait_condition("ProxiesUnhealthy", "registry.invalid/haproxy:1 cannot be used", timeout=60)
     assert "2 of 2 proxies are ready" in text
     front.put("meanwhile", "written")
     front.apply(members=3, proxy=PROXY)
@@ -327,7 +329,7 @@ def test_invalid_proxy_image_is_reported_without_outage(front: Etcd) -> None:
 def test_disabling_proxy_deletes_its_objects(front: Etcd) -> None:
     address = front.cluster.get("services", front.namespace, "a")
     front.apply(members=3, proxy={"enabled": False})
-    wait_led_to(front, "etcd")
+    wait_service_selects(front, "etcd")
     front.cluster.wait_until_gone("pods", front.namespace, labels=PROXIES, timeout=90)
     for plural, name in (
         ("deployments", "a-proxy"),

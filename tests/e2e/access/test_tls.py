@@ -9,37 +9,37 @@ import pytest
 from devtools import environment
 from e2e.cluster.test_restart import Restarts, uids
 from e2e.framework.cluster import Cluster, Etcd, identity, kill_operator
-from e2e.framework.writers import Writers, writing
-from etcd_operator.clients.etcd.handshake import shake_hands
+from e2e.framework.writers import Writers, run_writers
+from etcd_operator.clients.etcd.handshake import probe_tls
 from etcd_operator.core.etcd.model import TLSIdentity
-from etcd_operator.core.pki import Authority, inspect, new_authority, signed_by, split_bundle
+from etcd_operator.core.pki import CAKeyPair, generate_ca, inspect, signed_by, split_bundle
 
 pytestmark = pytest.mark.slow
 
 PEER, CLIENT = 2380, 2382
 #: One election timeout plus one second.
-PLANNED_GAP = 2.0
+MAX_WRITE_GAP_SECONDS = 2.0
 #: The shortest lifetime that the API accepts. The certificate is renewed after a quarter of it.
-SHORT = {"certificateDuration": "10m", "renewBefore": "9m", "client": {"rotationGrace": "5s"}}
+SHORT_LIVED_TLS = {"certificateDuration": "10m", "renewBefore": "9m", "client": {"rotationGrace": "5s"}}
 
 
-def shown(etcd: Etcd, port: int) -> dict[str, str]:
+def served_fingerprints(etcd: Etcd, port: int) -> dict[str, str]:
     """Return the fingerprint of the certificate that each member presents on this port."""
     access = etcd.secret("client")
     tls = TLSIdentity(ca=access["ca.crt"], cert=access["tls.crt"], key=access["tls.key"])
     targets = {name: (f"{pod['status']['podIP']}:{port}", tls) for name, pod in etcd.pods().items()}
-    observed = asyncio.run(shake_hands(targets, timeout=2.0))
+    observed = asyncio.run(probe_tls(targets, timeout=2.0))
     return {name: inspect(item.certificate).fingerprint for name, item in observed.items()}
 
 
-def wait_shown(etcd: Etcd, port: int, fingerprint: str) -> None:
+def wait_certificate_served(etcd: Etcd, port: int, fingerprint: str) -> None:
     """Poll until all members present this certificate."""
     timer = threading.Event()
     for _ in range(120):
-        if list(shown(etcd, port).values()) == [fingerprint] * len(etcd.pods()):
+        if list(served_fingerprints(etcd, port).values()) == [fingerprint] * len(etcd.pods()):
             return
         timer.wait(1)
-    raise AssertionError(f"members show {shown(etcd, port)}, not {fingerprint}")
+    raise AssertionError(f"members show {served_fingerprints(etcd, port)}, not {fingerprint}")
 
 
 def rotate(etcd: Etcd, side: str, value: str) -> None:
@@ -48,9 +48,9 @@ def rotate(etcd: Etcd, side: str, value: str) -> None:
 
 def wait_rotated(etcd: Etcd, side: str, before: bytes) -> None:
     """Wait until the CA rotation has finished and the cluster is in steady state."""
-    etcd.wait_told("Rotating", timeout=30)
+    etcd.wait_condition("Rotating", timeout=30)
     wait_replaced(etcd, side, before)
-    etcd.wait_settled()
+    etcd.wait_reconciled()
 
 
 def wait_replaced(etcd: Etcd, side: str, before: bytes) -> None:
@@ -70,19 +70,19 @@ def wait_replaced(etcd: Etcd, side: str, before: bytes) -> None:
     )
 
 
-def check_unharmed(etcd: Etcd, writers: Writers, before: object) -> None:
+def check_no_disruption(etcd: Etcd, writers: Writers, before: object) -> None:
     """Assert that no write was lost or stalled, and that the cluster's identity is unchanged."""
     writers.check()
-    assert writers.longest_gap < PLANNED_GAP * writers.patience
+    assert writers.longest_gap < MAX_WRITE_GAP_SECONDS * writers.timeout_factor
     assert identity(etcd) == before
     assert etcd.read("kept") == "yes"
 
 
 def test_ca_rotation_and_certificate_renewal_lose_no_writes(cluster: Cluster, etcd: Etcd) -> None:
-    etcd.create(tls=SHORT)
+    etcd.create(tls=SHORT_LIVED_TLS)
     etcd.put("kept", "yes")
     before, old, peer = identity(etcd), etcd.secret("client-ca")["tls.crt"], etcd.secret("peer")["tls.crt"]
-    with writing(etcd) as writers:
+    with run_writers(etcd) as writers:
         with Restarts(etcd=etcd) as restarts:
             rotate(etcd, "client", "now")
             etcd.wait_event("Deleting", "the client authority is rotated")
@@ -97,7 +97,7 @@ def test_ca_rotation_and_certificate_renewal_lose_no_writes(cluster: Cluster, et
         new = etcd.secret("client-ca")["tls.crt"]
         assert split_bundle(access["ca.crt"]) == split_bundle(server["ca.crt"]) == (new,)
         assert signed_by(access["tls.crt"], new)
-        wait_shown(etcd, CLIENT, inspect(server["tls.crt"]).fingerprint)
+        wait_certificate_served(etcd, CLIENT, inspect(server["tls.crt"]).fingerprint)
         # The peer certificate is due for renewal soon. etcd reloads it without a restart.
         pods = uids(etcd)
         etcd.cluster.wait_for_one(
@@ -108,12 +108,12 @@ def test_ca_rotation_and_certificate_renewal_lose_no_writes(cluster: Cluster, et
             what="the members' certificate renewed",
             timeout=240,
         )
-        wait_shown(etcd, PEER, inspect(etcd.secret("peer")["tls.crt"]).fingerprint)
+        wait_certificate_served(etcd, PEER, inspect(etcd.secret("peer")["tls.crt"]).fingerprint)
         assert uids(etcd) == pods
-    check_unharmed(etcd, writers, before)
+    check_no_disruption(etcd, writers, before)
 
 
-def wait_for_half_its_life(certificate: bytes) -> None:
+def wait_until_rotation_due(certificate: bytes) -> None:
     """Sleep until shortly before the CA is due for rotation, which is never before half of its lifetime."""
     info = inspect(certificate)
     due = info.not_before + (info.not_after - info.not_before) / 2
@@ -126,19 +126,19 @@ def test_expiring_cas_are_rotated_under_load(etcd: Etcd) -> None:
     before, old = identity(etcd), {side: etcd.secret(f"{side}-ca")["tls.crt"] for side in ("client", "peer")}
     # Give the next CAs a long lifetime.
     etcd.patch({"spec": {"tls": {"authorityDuration": "1000h", "authorityRenewBefore": "1h"}}})
-    wait_for_half_its_life(old["peer"])
-    with writing(etcd) as writers:
+    wait_until_rotation_due(old["peer"])
+    with run_writers(etcd) as writers:
         with Restarts(etcd=etcd) as restarts:
             for side, certificate in old.items():
                 wait_replaced(etcd, side, certificate)
-            etcd.wait_settled()
+            etcd.wait_reconciled()
         assert restarts.most_down == 1
         assert len(restarts.order) == 12, restarts.order
     for side in old:
         valid = inspect(etcd.secret(f"{side}-ca")["tls.crt"]).not_after - datetime.now(UTC)
         assert timedelta(hours=999) < valid <= timedelta(hours=1000)
-    wait_shown(etcd, PEER, inspect(etcd.secret("peer")["tls.crt"]).fingerprint)
-    check_unharmed(etcd, writers, before)
+    wait_certificate_served(etcd, PEER, inspect(etcd.secret("peer")["tls.crt"]).fingerprint)
+    check_no_disruption(etcd, writers, before)
 
 
 def test_cas_that_expired_while_paused_are_replaced_immediately(cluster: Cluster, etcd: Etcd) -> None:
@@ -154,20 +154,20 @@ def test_cas_that_expired_while_paused_are_replaced_immediately(cluster: Cluster
     etcd.patch({"spec": {"paused": False}})
     for side, certificate in old.items():
         wait_replaced(etcd, side, certificate)
-    etcd.wait_settled()
-    etcd.forget_client()
+    etcd.wait_reconciled()
+    etcd.delete_client_pod()
     assert identity(etcd) == before
     assert etcd.read("kept") == "yes"
 
 
-def keep(etcd: Etcd, name: str, ca: Authority) -> None:
+def apply_ca_secret(etcd: Etcd, name: str, ca: CAKeyPair) -> None:
     """Store a user-provided CA in a Secret."""
     metadata = {"name": name, "namespace": etcd.namespace}
     data = {"tls.crt": ca.cert_pem.decode(), "tls.key": ca.key_pem.decode()}
     etcd.cluster.apply({"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "stringData": data})
 
 
-def provide(etcd: Etcd, side: str, secret: str) -> None:
+def use_provided_ca(etcd: Etcd, side: str, secret: str) -> None:
     etcd.patch({"spec": {"tls": {side: {"mode": "Provided", "secretRef": {"name": secret}}}}})
 
 
@@ -176,18 +176,18 @@ def test_provided_ca_replaces_generated_ca_under_load(etcd: Etcd) -> None:
     etcd.put("kept", "yes")
     before, old, pods = identity(etcd), etcd.secret("peer-ca")["tls.crt"], uids(etcd)
     now = datetime.now(UTC)
-    keep(etcd, "dying", new_authority("dying", now - timedelta(days=1), timedelta(days=1, minutes=5)))
-    provided_ca = new_authority("ours", now - timedelta(minutes=1), timedelta(days=100))
-    with writing(etcd) as writers:
-        provide(etcd, "peer", "missing")
-        etcd.wait_told("AuthorityRefused", "Secret missing (spec.tls.peer.secretRef): it does not exist")
-        provide(etcd, "peer", "dying")
-        etcd.wait_told("AuthorityRefused", "put one there that lasts longer; the members keep the authority")
+    apply_ca_secret(etcd, "dying", generate_ca("dying", now - timedelta(days=1), timedelta(days=1, minutes=5)))
+    provided_ca = generate_ca("ours", now - timedelta(minutes=1), timedelta(days=100))
+    with run_writers(etcd) as writers:
+        use_provided_ca(etcd, "peer", "missing")
+        etcd.wait_condition("AuthorityRefused", "Secret missing (spec.tls.peer.secretRef): it does not exist")
+        use_provided_ca(etcd, "peer", "dying")
+        etcd.wait_condition("AuthorityRefused", "put one there that lasts longer; the members keep the authority")
         assert etcd.secret("peer-ca")["tls.crt"] == old
         assert uids(etcd) == pods
-        keep(etcd, "ours", provided_ca)
+        apply_ca_secret(etcd, "ours", provided_ca)
         with Restarts(etcd=etcd) as restarts:
-            provide(etcd, "peer", "ours")
+            use_provided_ca(etcd, "peer", "ours")
             etcd.wait_event("Deleting", "the peer authority is rotated")
             kill_operator(etcd.cluster)
             etcd.wait_event("Applying", "certificates are issued by it from now on")
@@ -197,5 +197,5 @@ def test_provided_ca_replaces_generated_ca_under_load(etcd: Etcd) -> None:
         assert restarts.most_down == 1
     assert split_bundle(etcd.secret("peer-ca")["tls.crt"]) == split_bundle(provided_ca.cert_pem)
     assert signed_by(etcd.secret("peer")["tls.crt"], provided_ca.cert_pem)
-    wait_shown(etcd, PEER, inspect(etcd.secret("peer")["tls.crt"]).fingerprint)
-    check_unharmed(etcd, writers, before)
+    wait_certificate_served(etcd, PEER, inspect(etcd.secret("peer")["tls.crt"]).fingerprint)
+    check_no_disruption(etcd, writers, before)

@@ -15,7 +15,7 @@ OWNED = ("statefulsets", "configmaps", "services", "poddisruptionbudgets", "netw
 
 def delete_all(etcd: Etcd) -> None:
     """Delete the etcdctl pod and the EtcdCluster, and wait until all owned objects are gone."""
-    etcd.forget_client()
+    etcd.delete_client_pod()
     etcd.delete()
     for plural in OWNED:
         etcd.cluster.wait_until_gone(plural, etcd.namespace, labels=etcd.labels)
@@ -34,7 +34,7 @@ def test_recreated_cluster_adopts_retained_volumes(etcd: Etcd) -> None:
         what="the recorded three before there are five",
         timeout=90,
     )
-    assert etcd.wait_settled()["status"]["clusterID"] == before
+    assert etcd.wait_reconciled()["status"]["clusterID"] == before
     assert etcd.voters() == {f"a-{number}" for number in range(5)}
     assert etcd.read("kept") == "yes"
     now = etcd.member_ids()
@@ -49,7 +49,7 @@ def test_all_members_are_adopted_before_scale_down(etcd: Etcd) -> None:
     first = etcd.member_ids()["a-0"]
     delete_all(etcd)
     etcd.apply(members=1)
-    assert etcd.wait_settled()["status"]["clusterID"] == before
+    assert etcd.wait_reconciled()["status"]["clusterID"] == before
     assert etcd.member_ids() == {"a-0": first}
     assert etcd.read("kept") == "yes"
     assert set(etcd.claims()) == {"data-a-0", "data-a-1", "data-a-2"}
@@ -64,7 +64,7 @@ def test_cluster_can_be_recreated_before_cleanup_finishes(etcd: Etcd) -> None:
     etcd.wait(lambda observed: observed["metadata"]["uid"] != old and environment.is_available(observed), timeout=90)
     assert etcd.status()["clusterID"] == before
     # The existing etcdctl pod trusts the deleted cluster's CA.
-    etcd.forget_client()
+    etcd.delete_client_pod()
     assert etcd.read("kept") == "yes"
 
 
@@ -79,7 +79,7 @@ def test_retained_volumes_determine_initial_size(etcd: Etcd) -> None:
         what="1/1 as it was",
         timeout=90,
     )
-    assert etcd.wait_settled()["status"]["clusterID"] == before
+    assert etcd.wait_reconciled()["status"]["clusterID"] == before
     assert etcd.voters() == {"a-0", "a-1", "a-2"}
     assert etcd.member_ids()["a-0"] == first
     assert etcd.read("kept") == "yes"
@@ -128,23 +128,23 @@ def test_data_on_unannotated_volumes_is_not_served(etcd: Etcd) -> None:
 def test_volume_of_another_cluster_blocks_adoption(etcd: Etcd) -> None:
     before = etcd.create()["status"]["clusterID"]
     delete_all(etcd)
-    tell(etcd, "data-a-1", "badc0ffee0ddf00d")
+    annotate_cluster_id(etcd, "data-a-1", "badc0ffee0ddf00d")
     etcd.apply()
-    etcd.wait_told("RecordsDisagree", "data-a-1 says badc0ffee0ddf00d", before)
+    etcd.wait_condition("RecordsDisagree", "data-a-1 says badc0ffee0ddf00d", before)
     assert condition_of(etcd.get(), "Available")["status"] != "True"
     assert etcd.cluster.get("secrets", etcd.namespace, "a-client") is None
     assert etcd.pods() == {}
-    tell(etcd, "data-a-1", before)
+    annotate_cluster_id(etcd, "data-a-1", before)
     assert etcd.wait_available()["status"]["clusterID"] == before
 
 
-def tell(etcd: Etcd, claim: str, cluster_id: str) -> None:
+def annotate_cluster_id(etcd: Etcd, claim: str, cluster_id: str) -> None:
     """Set the cluster ID annotation on a claim."""
     patch = json.dumps({"metadata": {"annotations": {"externaletcd.io/cluster-id": cluster_id}}})
     etcd.cluster.kubectl("-n", etcd.namespace, "patch", "pvc", claim, "--type=merge", "-p", patch)
 
 
-def pinned(local: LocalCluster) -> dict[str, object]:
+def pinned_pod_template(local: LocalCluster) -> dict[str, object]:
     """Return a pod template pinned to the last node, so that the volumes of two clusters share a disk."""
     return {"spec": {"nodeSelector": {"kubernetes.io/hostname": local.nodes[-1].name}}}
 
@@ -159,7 +159,7 @@ def test_data_copied_from_another_cluster_is_not_served(etcd: Etcd, local: Local
     """Copies the foreign data first under its own directory name, then under this cluster's directory name."""
     other = Etcd(cluster=etcd.cluster, namespace=etcd.namespace, name="other")
     for item in (etcd, other):
-        item.apply(members=1, podTemplate=pinned(local))
+        item.apply(members=1, podTemplate=pinned_pod_template(local))
     for item in (etcd, other):
         item.wait_available()
         item.put("whose", item.name)
@@ -168,13 +168,13 @@ def test_data_copied_from_another_cluster_is_not_served(etcd: Etcd, local: Local
     delete_all(other)
     run(local, f"mkdir {own}/aside; mv {own}/{bootstrap_id} {own}/aside; cp -a {foreign}/* {own}/")
     etcd.kill("a-0", grace=0)
-    etcd.wait_told("a-0", "the data directory is empty", timeout=30)
+    etcd.wait_condition("a-0", "the data directory is empty", timeout=30)
     assert etcd.condition("Available")["status"] == "False"
 
     # etcd left an empty directory behind when it exited.
-    run(local, f"rm -r {own}/{bootstrap_id}; mv {own}/{other_incarnation(local, foreign)} {own}/{bootstrap_id}")
+    run(local, f"rm -r {own}/{bootstrap_id}; mv {own}/{only_data_directory(local, foreign)} {own}/{bootstrap_id}")
     etcd.kill("a-0", grace=0)
-    etcd.wait_told("a-0", "data of another etcd cluster", timeout=60)
+    etcd.wait_condition("a-0", "data of another etcd cluster", timeout=60)
     assert etcd.condition("Available")["status"] != "True"
     etcd.cluster.wait_for(
         lambda _: not etcd.ready_addresses(), "endpointslices", etcd.namespace, timeout=15, what="nothing behind a"
@@ -186,7 +186,7 @@ def test_data_copied_from_another_cluster_is_not_served(etcd: Etcd, local: Local
     assert etcd.read("whose") == "a"
 
 
-def other_incarnation(local: LocalCluster, folder: str) -> str:
+def only_data_directory(local: LocalCluster, folder: str) -> str:
     """The name of the one data directory on a volume."""
     listed = local.exec(local.nodes[-1].name, ["ls", folder]).stdout.split()
     (name,) = listed

@@ -10,14 +10,14 @@ from typing import Any
 import pytest
 
 from devtools import environment
-from e2e.framework.cluster import SMALL, Cluster, Etcd, Manifest, fresh_namespace, sentence
+from e2e.framework.cluster import SMALL_RESOURCES, Cluster, Etcd, Manifest, find_condition_text, fresh_namespace
 
 pytestmark = pytest.mark.slow
 
 #: Time for an error to appear in the status.
-TOLD = 15.0
+STATUS_TIMEOUT_SECONDS = 15.0
 #: Time for all clusters to become available after the fixes, including container restart backoff.
-HEALED = 90.0
+RECOVERY_TIMEOUT_SECONDS = 90.0
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -27,9 +27,9 @@ class Mistake:
     If `fix_environment` is None, the test fixes the spec instead.
     """
 
-    told: tuple[str, ...]
+    expected_words: tuple[str, ...]
     spec: dict[str, Any] = field(default_factory=dict)
-    relief: Callable[[Cluster, str], None] | None = None
+    fix_environment: Callable[[Cluster, str], None] | None = None
 
 
 def make_class(cluster: Cluster, namespace: str) -> None:
@@ -55,11 +55,11 @@ def allow_pods(cluster: Cluster, namespace: str) -> None:
     cluster.delete("resourcequotas", namespace, "none")
 
 
-def insist_on_a_node(key: str) -> dict[str, Any]:
+def node_selector_spec(key: str) -> dict[str, Any]:
     return {"podTemplate": {"spec": {"nodeSelector": {key: "yes"}}}}
 
 
-def mounting(config_map: str) -> dict[str, Any]:
+def config_map_mount(config_map: str) -> dict[str, Any]:
     return {
         "volumes": [{"name": "more", "configMap": {"name": config_map}}],
         "containers": [{"name": "etcd", "volumeMounts": [{"name": "more", "mountPath": "/more"}]}],
@@ -72,64 +72,68 @@ def mistakes(namespace: str) -> dict[str, Mistake]:
     return {
         "image": Mistake(
             spec={"image": {"repository": "registry.example.com/no/such"}},
-            told=("ImageUnavailable", "image-0", "registry.example.com/no/such:v3.7.3"),
+            expected_words=("ImageUnavailable", "image-0", "registry.example.com/no/such:v3.7.3"),
         ),
         "class": Mistake(
             spec={"storage": {"size": "1Gi", "storageClassName": namespace}},
-            relief=make_class,
-            told=("data-class-0", namespace),
+            fix_environment=make_class,
+            expected_words=("data-class-0", namespace),
         ),
         "class-edited": Mistake(
             spec={"storage": {"size": "1Gi", "storageClassName": "no-such-class"}},
-            told=("data-class-edited-0", "no-such-class"),
+            expected_words=("data-class-edited-0", "no-such-class"),
         ),
         "room": Mistake(
-            spec={"resources": {"requests": {"cpu": "1000"}}}, told=("Unschedulable", "room-0", "Insufficient cpu")
+            spec={"resources": {"requests": {"cpu": "1000"}}},
+            expected_words=("Unschedulable", "room-0", "Insufficient cpu"),
         ),
         "node": Mistake(
-            spec=insist_on_a_node("example.com/no-such"), told=("Unschedulable", "node-0", "node affinity/selector")
+            spec=node_selector_spec("example.com/no-such"),
+            expected_words=("Unschedulable", "node-0", "node affinity/selector"),
         ),
         "unknown-option": Mistake(
             spec={"options": {"extra": {"max-reqest-bytes": 1}}},
-            told=("InvalidSpec", "max-reqest-bytes", "max-request-bytes"),
+            expected_words=("InvalidSpec", "max-reqest-bytes", "max-request-bytes"),
         ),
         "wrong-option": Mistake(
-            spec={"options": {"extra": {"log-level": "loud"}}}, told=("InvalidOption", "wrong-option-0", "loud")
+            spec={"options": {"extra": {"log-level": "loud"}}},
+            expected_words=("InvalidOption", "wrong-option-0", "loud"),
         ),
         "overlay": Mistake(
             spec={"podTemplate": {"spec": {"hostNetwork": True}}},
-            told=("InvalidSpec", "spec.podTemplate.spec.hostNetwork belongs to the operator"),
+            expected_words=("InvalidSpec", "spec.podTemplate.spec.hostNetwork belongs to the operator"),
         ),
         "malformed": Mistake(
             spec={"podTemplate": {"spec": {"tolerations": [{"key": "x", "operator": "Perhaps"}]}}},
-            told=("Refused", "StatefulSet", "Perhaps"),
+            expected_words=("Refused", "StatefulSet", "Perhaps"),
         ),
         "pod-security": Mistake(
             spec={"podTemplate": {"spec": {"containers": [privileged]}}},
-            told=("PodsRefused", "StatefulSet pod-security", "violates PodSecurity"),
+            expected_words=("PodsRefused", "StatefulSet pod-security", "violates PodSecurity"),
         ),
         "account": Mistake(
             spec={"podTemplate": {"spec": {"serviceAccountName": "runner"}}},
-            relief=make_account,
-            told=("PodsRefused", "StatefulSet account", 'serviceaccount "runner" not found'),
+            fix_environment=make_account,
+            expected_words=("PodsRefused", "StatefulSet account", 'serviceaccount "runner" not found'),
         ),
         "config-map": Mistake(
-            spec={"podTemplate": {"spec": mounting("no-such-map")}}, told=("config-map-0", "no-such-map")
+            spec={"podTemplate": {"spec": config_map_mount("no-such-map")}},
+            expected_words=("config-map-0", "no-such-map"),
         ),
     }
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Made:
+class MisconfiguredClusters:
     """The misconfigured clusters and the condition texts that they reported in time, by name."""
 
     etcds: dict[str, Etcd]
     mistakes: dict[str, Mistake]
-    told: dict[str, str]
+    messages: dict[str, str]
 
 
 @pytest.fixture(scope="module")
-def made(installed: Cluster) -> Iterator[Made]:
+def made(installed: Cluster) -> Iterator[MisconfiguredClusters]:
     environment.wait_for_operator(installed)
     with fresh_namespace(installed) as namespace:
         wrong = mistakes(namespace)
@@ -138,52 +142,54 @@ def made(installed: Cluster) -> Iterator[Made]:
         installed.apply(*manifests)
         messages: dict[str, str] = {}
         # Double the timeout, because a dozen pods start at once and compete for two cores.
-        for observed in installed.snapshots("etcdclusters", namespace, timeout=2 * TOLD):
+        for observed in installed.snapshots("etcdclusters", namespace, timeout=2 * STATUS_TIMEOUT_SECONDS):
             for name, etcd in observed.items():
-                if name not in messages and (words := sentence(etcd, *wrong[name].told)):
+                if name not in messages and (words := find_condition_text(etcd, *wrong[name].expected_words)):
                     messages[name] = words
             if len(messages) == len(wrong):
                 break
-        yield Made(etcds=etcds, mistakes=wrong, told=messages)
+        yield MisconfiguredClusters(etcds=etcds, mistakes=wrong, messages=messages)
         installed.delete("storageclasses", None, namespace)
 
 
 def base() -> dict[str, Any]:
-    return {"members": 1, "storage": {"size": "1Gi"}, "resources": SMALL, "proxy": {"enabled": False}}
+    return {"members": 1, "storage": {"size": "1Gi"}, "resources": SMALL_RESOURCES, "proxy": {"enabled": False}}
 
 
 @pytest.mark.parametrize("name", mistakes("any"))
-def test_error_is_reported_with_object_and_reason(made: Made, name: str) -> None:
-    assert name in made.told, made.etcds[name].status().get("conditions")
+def test_error_is_reported_with_object_and_reason(made: MisconfiguredClusters, name: str) -> None:
+    assert name in made.messages, made.etcds[name].status().get("conditions")
     assert made.etcds[name].condition("Available").get("status") == "False"
 
 
 @pytest.fixture(scope="module")
-def corrected(made: Made) -> dict[str, Manifest]:
+def corrected(made: MisconfiguredClusters) -> dict[str, Manifest]:
     """Fix every error, and return the EtcdClusters that become available in time, by name."""
     for name, mistake in made.mistakes.items():
         etcd = made.etcds[name]
-        if mistake.relief:
-            mistake.relief(etcd.cluster, etcd.namespace)
+        if mistake.fix_environment:
+            mistake.fix_environment(etcd.cluster, etcd.namespace)
         else:
             etcd.apply(members=1)
     some = next(iter(made.etcds.values()))
     observed: dict[str, Manifest] = {}
-    for observed in some.cluster.snapshots("etcdclusters", some.namespace, timeout=HEALED):
+    for observed in some.cluster.snapshots("etcdclusters", some.namespace, timeout=RECOVERY_TIMEOUT_SECONDS):
         if all(map(environment.is_available, observed.values())):
             break
     return {name: etcd for name, etcd in observed.items() if environment.is_available(etcd)}
 
 
 @pytest.mark.parametrize("name", mistakes("any"))
-def test_cluster_becomes_available_after_fix(made: Made, corrected: dict[str, Manifest], name: str) -> None:
+def test_cluster_becomes_available_after_fix(
+    made: MisconfiguredClusters, corrected: dict[str, Manifest], name: str
+) -> None:
     assert name in corrected, made.etcds[name].status().get("conditions")
 
 
 def test_exceeded_pod_quota_is_reported_until_removed(etcd: Etcd) -> None:
     forbid_pods(etcd.cluster, etcd.namespace)
     etcd.apply(members=1)
-    etcd.wait_told("PodsRefused", "StatefulSet a", "exceeded quota", timeout=TOLD)
+    etcd.wait_condition("PodsRefused", "StatefulSet a", "exceeded quota", timeout=STATUS_TIMEOUT_SECONDS)
     allow_pods(etcd.cluster, etcd.namespace)
     etcd.wait_available()
 
@@ -192,8 +198,8 @@ def test_invalid_edit_is_reported_without_outage(etcd: Etcd) -> None:
     etcd.create(members=1)
     etcd.put("kept", "yes")
     etcd.apply(members=1, options={"extra": {"max-reqest-bytes": 1}})
-    etcd.wait_told("InvalidSpec", "max-reqest-bytes", timeout=TOLD)
+    etcd.wait_condition("InvalidSpec", "max-reqest-bytes", timeout=STATUS_TIMEOUT_SECONDS)
     assert etcd.condition("Available")["status"] == "True"
     assert etcd.read("kept") == "yes"
     etcd.apply(members=1)
-    etcd.wait_told("AsSpecified", timeout=TOLD)
+    etcd.wait_condition("AsSpecified", timeout=STATUS_TIMEOUT_SECONDS)

@@ -9,7 +9,7 @@ from collections.abc import Callable
 import pytest
 
 from devtools import environment, feed
-from e2e.framework.cluster import OPERATOR, OPERATOR_PODS, SMALL, Cluster, Etcd, Manifest, kill_operator
+from e2e.framework.cluster import OPERATOR, OPERATOR_PODS, SMALL_RESOURCES, Cluster, Etcd, Manifest, kill_operator
 from localcluster.cluster import Cluster as LocalCluster
 
 pytestmark = pytest.mark.slow
@@ -19,7 +19,7 @@ def is_running(pod: Manifest) -> bool:
     return any("running" in status["state"] for status in pod["status"].get("containerStatuses", []))
 
 
-def recorded(observed: feed.Picture) -> str:
+def recorded_cluster_id(observed: feed.ResourceSnapshots) -> str:
     """The cluster ID on the StatefulSet; empty before bootstrap was recorded there."""
     for item in observed.get("statefulsets", {}).values():
         if cluster_id := item["metadata"].get("annotations", {}).get("externaletcd.io/cluster-id"):
@@ -28,12 +28,12 @@ def recorded(observed: feed.Picture) -> str:
 
 
 #: Predicates that detect each bootstrap stage. The keys are also the cluster names.
-MOMENTS: dict[str, Callable[[feed.Picture], bool]] = {
+BOOTSTRAP_STAGES: dict[str, Callable[[feed.ResourceSnapshots], bool]] = {
     "files-made": lambda seen: bool(seen.get("configmaps")),
     "pods-wanted": lambda seen: bool(seen.get("statefulsets")),
     "first-pod-runs": lambda seen: any(is_running(pod) for pod in seen.get("pods", {}).values()),
     "all-pods-run": lambda seen: sum(is_running(pod) for pod in seen.get("pods", {}).values()) == 3,
-    "recorded": lambda seen: bool(recorded(seen)),
+    "recorded": lambda seen: bool(recorded_cluster_id(seen)),
     "published": lambda seen: any(name.endswith("-client") for name in seen.get("secrets", {})),
 }
 
@@ -64,7 +64,7 @@ def delete_status(etcd: Etcd) -> None:
     etcd.cluster.try_kubectl("-n", etcd.namespace, "patch", subject, "--subresource=status", "--type=json", "-p", patch)
 
 
-def everything(etcd: Etcd, local: LocalCluster) -> None:
+def inject_all_faults(etcd: Etcd, local: LocalCluster) -> None:
     kill_operator(etcd.cluster)
     delete_objects(etcd, local)
     kill_pods(etcd, local)
@@ -75,11 +75,11 @@ FAULTS: dict[str, Callable[[Etcd, LocalCluster], None]] = {
     "pods killed": kill_pods,
     "processes killed": kill_processes,
     "objects and status deleted": delete_objects,
-    "everything at once": everything,
+    "everything at once": inject_all_faults,
 }
 #: Faults that are injected only at some stages. Early stages have no pods to kill, and test_objects covers
 #: clusters that already serve clients.
-STRUCK_AT = {
+STAGES_BY_FAULT = {
     "pods killed": ("first-pod-runs", "all-pods-run", "recorded"),
     "processes killed": ("first-pod-runs", "all-pods-run", "recorded"),
     "objects and status deleted": ("pods-wanted", "all-pods-run", "recorded"),
@@ -90,12 +90,12 @@ STRUCK_AT = {
 def test_interrupted_bootstrap_ends_in_healthy_cluster(
     cluster: Cluster, namespace: str, local: LocalCluster, fault: str
 ) -> None:
-    stages = STRUCK_AT.get(fault, tuple(MOMENTS))
+    stages = STAGES_BY_FAULT.get(fault, tuple(BOOTSTRAP_STAGES))
     etcds = [Etcd(cluster=cluster, namespace=namespace, name=stage) for stage in stages]
-    recorded_ids = {etcd.name: disturb(etcd, FAULTS[fault], local) for etcd in etcds}
+    recorded_ids = {etcd.name: interrupt_bootstrap(etcd, FAULTS[fault], local) for etcd in etcds}
     environment.wait_for_operator(cluster)
     for etcd in etcds:
-        status = etcd.wait_whole()["status"]
+        status = etcd.wait_three_ready()["status"]
         assert recorded_ids[etcd.name] in ("", status["clusterID"]), f"{etcd.name}: another etcd than was recorded"
         assert {member["name"] for member in status["members"]} == {f"{etcd.name}-{number}" for number in range(3)}
     written = etcds[0]
@@ -103,15 +103,15 @@ def test_interrupted_bootstrap_ends_in_healthy_cluster(
     assert written.read("greeting") == "hello"
 
 
-def disturb(etcd: Etcd, fault: Callable[[Etcd, LocalCluster], None], local: LocalCluster) -> str:
+def interrupt_bootstrap(etcd: Etcd, fault: Callable[[Etcd, LocalCluster], None], local: LocalCluster) -> str:
     """Apply the cluster and inject the fault at the stage it is named after. Return the recorded cluster ID, or ""."""
-    etcd.apply(resources=SMALL)
+    etcd.apply(resources=SMALL_RESOURCES)
     kinds = ["configmaps", "statefulsets", "pods", "secrets"]
     labels = f"{etcd.labels},app.kubernetes.io/name=etcd"
-    for live in feed.follow(etcd.cluster.kubeconfig, kinds, etcd.namespace, labels=labels, timeout=240):
-        if MOMENTS[etcd.name](live):
+    for live in feed.watch_resources(etcd.cluster.kubeconfig, kinds, etcd.namespace, labels=labels, timeout=240):
+        if BOOTSTRAP_STAGES[etcd.name](live):
             fault(etcd, local)
-            return recorded(live)
+            return recorded_cluster_id(live)
     raise AssertionError(f"never seen: {etcd.name}")
 
 

@@ -7,11 +7,11 @@ import pytest
 import yaml
 
 from devtools import environment, feed, kube
-from e2e.framework.cluster import SMALL, Cluster, Etcd, Manifest, condition_of, fresh_namespace, is_ready_pod
+from e2e.framework.cluster import SMALL_RESOURCES, Cluster, Etcd, Manifest, condition_of, fresh_namespace, is_ready_pod
 from localcluster.cluster import Cluster as LocalCluster
 
 #: How long a cluster in steady state is watched for writes. This spans several reconciles.
-REST = 30.0
+STEADY_STATE_SECONDS = 30.0
 
 
 @pytest.fixture(scope="module")
@@ -138,7 +138,7 @@ def test_steady_state_causes_no_writes(plain: Etcd) -> None:
     before = versions(etcd)
     objects = ["secrets", "services", "poddisruptionbudgets", "networkpolicies"]
     changes = ["etcdclusters", "statefulsets", "configmaps", *objects]
-    for live in feed.follow(etcd.cluster.kubeconfig, changes, etcd.namespace, timeout=REST):
+    for live in feed.watch_resources(etcd.cluster.kubeconfig, changes, etcd.namespace, timeout=STEADY_STATE_SECONDS):
         observed = {
             f"{plural}/{name}": item["metadata"]["resourceVersion"]
             for plural, snapshot in live.items()
@@ -216,8 +216,8 @@ def test_image_repository_can_be_overridden(etcd: Etcd, local: LocalCluster) -> 
 @pytest.mark.slow
 def test_clusters_in_one_namespace_are_independent(etcd: Etcd) -> None:
     other = Etcd(cluster=etcd.cluster, namespace=etcd.namespace, name="a-0")
-    etcd.apply(members=1, resources=SMALL)
-    other.apply(members=1, resources=SMALL)
+    etcd.apply(members=1, resources=SMALL_RESOURCES)
+    other.apply(members=1, resources=SMALL_RESOURCES)
     etcd.wait_available()
     other.wait_available()
     etcd.put("whose", "mine")

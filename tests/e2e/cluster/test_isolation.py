@@ -5,7 +5,7 @@ import time
 import pytest
 
 from devtools import environment
-from e2e.framework.cluster import OPERATOR, Cluster, Etcd, sentence
+from e2e.framework.cluster import OPERATOR, Cluster, Etcd, find_condition_text
 from localcluster.cluster import Cluster as LocalCluster
 
 pytestmark = pytest.mark.slow
@@ -40,7 +40,7 @@ def test_standby_creates_cluster_applied_during_failover(
         lambda observed: bool(observed.get("status", {}).get("conditions")), timeout=limit + 10, what="taken care of"
     )
     # The extra 2 s cover `kubectl apply` and, in a graceful shutdown, the delivery of the signal.
-    assert time.monotonic() - gone <= (limit + 2.0) * cluster.patience()
+    assert time.monotonic() - gone <= (limit + 2.0) * cluster.timeout_factor()
     # The old leader may have written the status before it received the signal, so check the Lease too.
     cluster.wait_for_one(
         lambda lease: lease["spec"].get("holderIdentity") not in (None, "", before),
@@ -65,6 +65,6 @@ def test_crashing_clusters_do_not_block_new_cluster(cluster: Cluster, namespace:
     for etcd in crashing:
         etcd.apply(members=1, options={"extra": {"log-level": "loud"}})
     for etcd in crashing:
-        etcd.wait_told("InvalidOption", timeout=30)
+        etcd.wait_condition("InvalidOption", timeout=30)
     Etcd(cluster=cluster, namespace=namespace, name="beside").create(members=1)
-    assert [sentence(etcd.get(), "InvalidOption") != "" for etcd in crashing] == [True] * len(crashing)
+    assert [find_condition_text(etcd.get(), "InvalidOption") != "" for etcd in crashing] == [True] * len(crashing)

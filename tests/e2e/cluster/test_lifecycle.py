@@ -13,7 +13,7 @@ from e2e.data import test_backup as backups
 from e2e.data import test_restore as restores
 from e2e.faults import test_membership as membership
 from e2e.framework.cluster import Cluster, Etcd, KubectlError, fresh_namespace, identity
-from e2e.framework.writers import writing
+from e2e.framework.writers import run_writers
 
 
 @pytest.fixture(scope="module")
@@ -21,7 +21,7 @@ def etcd(installed: Cluster) -> Iterator[Etcd]:
     with fresh_namespace(installed) as namespace:
         shared = Etcd(cluster=installed, namespace=namespace, name="a")
         shared.create(proxy=proxy.PROXY)
-        proxy.wait_led_to(shared, "etcd-proxy")
+        proxy.wait_service_selects(shared, "etcd-proxy")
         proxy.wait_proxies(shared, ready=2)
         shared.put("kept", "yes")
         yield shared
@@ -37,10 +37,10 @@ def test_even_size_is_rejected(etcd: Etcd, members: int) -> None:
 def test_scaling_loses_no_writes_and_proxies_follow(etcd: Etcd) -> None:
     original = identity(etcd)
     proxy_containers = proxy.containers(etcd)
-    with writing(etcd) as writers:
+    with run_writers(etcd) as writers:
         for members in (5, 3):
             etcd.scale(members)
-            membership.check(etcd, members)
+            membership.check_cluster_size(etcd, members)
             proxy.wait_members(etcd, members)
     writers.check()
     assert identity(etcd) == original
@@ -48,10 +48,10 @@ def test_scaling_loses_no_writes_and_proxies_follow(etcd: Etcd) -> None:
 
 
 def test_leader_with_lost_volume_is_replaced(etcd: Etcd) -> None:
-    status = etcd.wait_settled()["status"]
+    status = etcd.wait_reconciled()["status"]
     member_ids = etcd.member_ids()
-    with writing(etcd) as writers:
-        membership.lose(etcd, status["leader"])
+    with run_writers(etcd) as writers:
+        membership.delete_claim_and_pod(etcd, status["leader"])
         membership.check_replaced(etcd, status["leader"], member_ids, status["clusterID"])
     writers.check()
     proxy.wait_members(etcd, 3)
@@ -60,29 +60,29 @@ def test_leader_with_lost_volume_is_replaced(etcd: Etcd) -> None:
 def test_rolling_restart_loses_no_writes(etcd: Etcd) -> None:
     original = identity(etcd)
     old_pods = etcd.pods()
-    with writing(etcd) as writers:
+    with run_writers(etcd) as writers:
         etcd.patch({"spec": {"options": {"snapshotCount": 5000}}})
         for name, pod in old_pods.items():
             etcd.wait_replaced(name, pod["metadata"]["uid"])
-        etcd.wait_settled()
+        etcd.wait_reconciled()
     writers.check()
     assert identity(etcd) == original
 
 
 def test_s3_backup_is_restored_in_place(etcd: Etcd, s3: S3Server) -> None:
-    client_configuration = restores.what_clients_know(etcd)
-    backups.secrets(etcd, s3)
+    client_configuration = restores.client_settings(etcd)
+    backups.apply_s3_secrets(etcd, s3)
     etcd.put("greeting", "before the backup")
-    backups.backup(etcd, "manual", backups.in_bucket(s3))
-    backup = backups.wait_state(etcd, "manual", "Complete", timeout=90)
-    assert "manual.json" in backups.stored(s3)
+    backups.apply_backup(etcd, "manual", backups.s3_store(s3))
+    backup = backups.wait_backup_state(etcd, "manual", "Complete", timeout=90)
+    assert "manual.json" in backups.stored_files(s3)
     etcd.put("greeting", "after the backup")
 
     restores.restore(etcd, "revert", clusterRef={"name": etcd.name}, **{"from": {"backupRef": {"name": "manual"}}})
-    restore = restores.wait_told(etcd, "revert", "Done")
+    restore = restores.wait_restore_state(etcd, "revert", "Done")
 
     assert etcd.read("greeting") == "before the backup"
-    assert backups.wait_state(etcd, restore["safetySnapshot"], "Complete")["revision"] > backup["revision"]
-    assert etcd.wait_settled()["status"]["clusterID"] != backup["clusterID"]
-    assert restores.what_clients_know(etcd) == client_configuration
+    assert backups.wait_backup_state(etcd, restore["safetySnapshot"], "Complete")["revision"] > backup["revision"]
+    assert etcd.wait_reconciled()["status"]["clusterID"] != backup["clusterID"]
+    assert restores.client_settings(etcd) == client_configuration
     etcd.put("greeting", "after the restore")

@@ -53,7 +53,7 @@ def made(shared: Etcd) -> Iterator[Etcd]:
     before = identity(shared)
     yield shared
     environment.wait_for_operator(shared.cluster)
-    shared.wait_whole(timeout=150)
+    shared.wait_three_ready(timeout=150)
     for plural, name in OBJECTS:
         shared.cluster.wait_for_one(bool, plural, shared.namespace, name, timeout=15)
     assert identity(shared) == before
@@ -130,11 +130,11 @@ CHANGES: dict[tuple[str, str], tuple[str, Any]] = {
 @pytest.mark.parametrize(("plural", "name"), CHANGES, ids=[f"{plural}/{name}" for plural, name in CHANGES])
 def test_changed_object_is_reverted(made: Etcd, plural: str, name: str) -> None:
     pointer, value = CHANGES[plural, name]
-    before = pointed_at(get(made, plural, name), pointer)
+    before = resolve_pointer(get(made, plural, name), pointer)
     patch = json.dumps([{"op": "replace", "path": pointer, "value": value}])
     made.cluster.kubectl("-n", made.namespace, "patch", plural, name, "--type=json", "-p", patch)
     made.cluster.wait_for_one(
-        lambda observed: bool(pointed_at(observed, pointer) == before),
+        lambda observed: bool(resolve_pointer(observed, pointer) == before),
         plural,
         made.namespace,
         name,
@@ -143,7 +143,7 @@ def test_changed_object_is_reverted(made: Etcd, plural: str, name: str) -> None:
     )
 
 
-def pointed_at(manifest: Manifest, pointer: str) -> Any:
+def resolve_pointer(manifest: Manifest, pointer: str) -> Any:
     target: Any = manifest
     for part in pointer.split("/")[1:]:
         target = target[int(part)] if isinstance(target, list) else target.get(part.replace("~1", "/"))
@@ -239,13 +239,13 @@ def scale_stateful_set(replicas: int) -> Callable[[Etcd], None]:
     return scale
 
 
-def strip_proof(etcd: Etcd) -> None:
+def remove_cluster_id(etcd: Etcd) -> None:
     """Remove the cluster ID annotation from the StatefulSet and the ConfigMap."""
     for plural, name in (("statefulset", "a"), ("configmap", "a-config")):
         etcd.cluster.kubectl("-n", etcd.namespace, "annotate", plural, name, "externaletcd.io/cluster-id-")
 
 
-def everything_at_once(etcd: Etcd) -> None:
+def inject_all_faults(etcd: Etcd) -> None:
     kill_operator(etcd.cluster)
     delete_status(etcd)
     etcd.cluster.delete("configmaps", etcd.namespace, "a-config")
@@ -264,9 +264,9 @@ FAULTS: dict[str, Callable[[Etcd], None]] = {
     "StatefulSet scaled to 1": scale_stateful_set(1),
     "StatefulSet scaled to 0": scale_stateful_set(0),
     "StatefulSet scaled to 5": scale_stateful_set(5),
-    "record taken off": strip_proof,
+    "record taken off": remove_cluster_id,
     "operator killed": lambda etcd: kill_operator(etcd.cluster),
-    "everything at once": everything_at_once,
+    "everything at once": inject_all_faults,
 }
 
 

@@ -7,7 +7,7 @@ from pathlib import PurePosixPath
 import pytest
 
 from devtools.kube import Manifest
-from e2e.cluster.test_adoption import pinned, run
+from e2e.cluster.test_adoption import pinned_pod_template, run
 from e2e.framework.cluster import Etcd, fresh_namespace
 from localcluster.cluster import Cluster as LocalCluster
 
@@ -20,7 +20,7 @@ def test_foreign_claim_survives_creating_and_deleting_the_cluster(etcd: Etcd) ->
     etcd.cluster.apply({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata, "spec": spec})
     before = etcd.cluster.get("persistentvolumeclaims", etcd.namespace, "data-a-0")
     etcd.apply(storage={"deletionPolicy": "Delete"})
-    etcd.wait_told("NameTaken", "data-a-0")
+    etcd.wait_condition("NameTaken", "data-a-0")
     etcd.delete()
     assert etcd.cluster.get("persistentvolumeclaims", etcd.namespace, "data-a-0") == before
 
@@ -48,7 +48,7 @@ def exit_message(pod: Manifest) -> str:
 def test_copy_in_another_namespace_does_not_start(
     etcd: Etcd, local: LocalCluster, search_and_replace: bool, error: str
 ) -> None:
-    etcd.create(members=1, podTemplate=pinned(local))
+    etcd.create(members=1, podTemplate=pinned_pod_template(local))
     with fresh_namespace(etcd.cluster) as namespace:
         copy = replace(etcd, namespace=namespace)
         # The pod gets its volume now, and waits for the ConfigMap until the data is in place.
@@ -60,7 +60,7 @@ def test_copy_in_another_namespace_does_not_start(
         etcd.cluster.wait_for_one(lambda pod: error in exit_message(pod), "pods", namespace, "a-0")
 
         copy.apply(members=1)
-        copy.wait_told("CopiedData", "spec.newCluster")
+        copy.wait_condition("CopiedData", "spec.newCluster")
         etcd.cluster.wait_until_gone("statefulsets", namespace)
         assert set(copy.claims()) == {"data-a-0"}
         assert copy.condition("Available")["status"] == "False"

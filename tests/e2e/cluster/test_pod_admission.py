@@ -23,17 +23,17 @@ def test_rollout_respects_the_memory_quota(etcd: Etcd) -> None:
     original = etcd.pods()["a-0"]["metadata"]["uid"]
 
     request_memory(etcd, "200Mi")
-    etcd.wait_told("Pod a-0", "ResourceQuota memory leaves 100Mi")
+    etcd.wait_condition("Pod a-0", "ResourceQuota memory leaves 100Mi")
     assert etcd.pods()["a-0"]["metadata"]["uid"] == original
     assert etcd.read("kept") == "yes"
 
     request_memory(etcd, "100Mi")  # This fits only after the old pod is deleted.
     resized = etcd.wait_replaced("a-0", original)["metadata"]["uid"]
-    etcd.wait_settled()
+    etcd.wait_reconciled()
 
     etcd.patch({"metadata": {"annotations": {SKIP_ADMISSION_CHECK: "true"}}})
     request_memory(etcd, "200Mi")
-    etcd.wait_told("RolloutReverted", "exceeded quota", timeout=90)
+    etcd.wait_condition("RolloutReverted", "exceeded quota", timeout=90)
     reverted = etcd.wait_replaced("a-0", resized)
     assert reverted["spec"]["containers"][0]["resources"]["requests"]["memory"] == "100Mi"
     etcd.wait_available()

@@ -7,10 +7,10 @@ import pytest
 
 from devtools import environment
 from devtools.endpoints import Endpoints
-from devtools.timeouts import STARVED
-from e2e.framework.cluster import Cluster, Etcd, Manifest, identity, is_ready_pod, kill_operator, unhealthy
-from e2e.framework.faults import Scene, without_peers
-from e2e.framework.writers import writing
+from devtools.timeouts import OVERLOADED_TIMEOUT_FACTOR
+from e2e.framework.cluster import Cluster, Etcd, Manifest, identity, is_ready_pod, kill_operator, reports_unhealthy
+from e2e.framework.faults import FaultContext, block_peer_traffic
+from e2e.framework.writers import run_writers
 from localcluster.cluster import Cluster as LocalCluster
 
 pytestmark = pytest.mark.slow
@@ -30,13 +30,13 @@ class Restarts:
     #: Highest number of members that were not running at the same time. Readiness is ignored, because a running
     #: member can miss a probe on a slow machine.
     most_down: int = 0
-    _seen: set[str] = field(default_factory=set)
+    _known_uids: set[str] = field(default_factory=set)
     #: Resource versions of the MovingLeader events from before the block.
     _old_moves: set[str] = field(default_factory=set)
     _changed: threading.Condition = field(default_factory=threading.Condition)
 
     def __enter__(self) -> "Restarts":
-        self._seen |= {pod["metadata"]["uid"] for pod in self.etcd.pods().values()}
+        self._known_uids |= {pod["metadata"]["uid"] for pod in self.etcd.pods().values()}
         self._old_moves |= self._moves().keys()
         threading.Thread(target=self._watch, daemon=True, name="restarts").start()
         return self
@@ -44,18 +44,18 @@ class Restarts:
     def __exit__(self, *_: object) -> None:
         newest = {pod["metadata"]["uid"] for pod in self.etcd.pods().values()}
         with self._changed:
-            assert self._changed.wait_for(lambda: newest <= self._seen, timeout=30), "the watch is behind"
+            assert self._changed.wait_for(lambda: newest <= self._known_uids, timeout=30), "the watch is behind"
         print(f"restarted {self.order}; at most {self.most_down} down")
 
     def _watch(self) -> None:
-        cluster = self.etcd.cluster.apart()
+        cluster = self.etcd.cluster.clone()
         for pods in cluster.snapshots("pods", self.etcd.namespace, labels=self.etcd.labels, timeout=600):
             down = MEMBERS - {name for name, pod in pods.items() if is_running(pod)}
             with self._changed:
                 self.most_down = max(self.most_down, len(down))
                 for name, pod in pods.items():
-                    if pod["metadata"]["uid"] not in self._seen:
-                        self._seen.add(pod["metadata"]["uid"])
+                    if pod["metadata"]["uid"] not in self._known_uids:
+                        self._known_uids.add(pod["metadata"]["uid"])
                         self.order.append(name)
                 self._changed.notify_all()
 
@@ -74,7 +74,7 @@ class Restarts:
         assert self.most_down == 1
         moves = [reason for version, reason in self._moves().items() if version not in self._old_moves]
         assert all(f"{self.order[-1]} is to be restarted" in reason for reason in moves), (self.order, moves)
-        assert len(moves) == 1 or self.etcd.cluster.patience() >= STARVED, moves
+        assert len(moves) == 1 or self.etcd.cluster.timeout_factor() >= OVERLOADED_TIMEOUT_FACTOR, moves
 
 
 def is_running(pod: Manifest) -> bool:
@@ -101,9 +101,9 @@ def quotas(etcd: Etcd) -> set[float]:
 def test_option_change_triggers_rolling_restart(etcd: Etcd) -> None:
     create(etcd)
     before = identity(etcd)
-    with writing(etcd) as writers, Restarts(etcd=etcd) as restarts:
+    with run_writers(etcd) as writers, Restarts(etcd=etcd) as restarts:
         etcd.apply(options={"quotaBackendBytes": "1Gi"})
-        etcd.wait_settled()
+        etcd.wait_reconciled()
     restarts.check()
     writers.check()
     etcd.wait_event("Deleting", "it restarts: spec.options.quotaBackendBytes changed", timeout=10)
@@ -119,10 +119,10 @@ def test_rollout_of_missing_image_stops_at_first_member(etcd: Etcd) -> None:
     create(etcd)
     before, old = identity(etcd), images(etcd)
     etcd.apply(image={"repository": "registry.invalid/etcd"})
-    message = etcd.wait_told("ImageUnavailable", "registry.invalid/etcd", timeout=60)
+    message = etcd.wait_condition("ImageUnavailable", "registry.invalid/etcd", timeout=60)
     (stopped,) = (name for name, image in images(etcd).items() if image != old[name])
     assert stopped in message
-    etcd.wait(lambda observed: unhealthy(observed, stopped), what=f"only {stopped} down")
+    etcd.wait(lambda observed: reports_unhealthy(observed, stopped), what=f"only {stopped} down")
     assert etcd.condition("Available")["status"] == "True"
     assert etcd.condition("Progressing")["status"] == "False"
     etcd.put("meanwhile", "written")
@@ -136,15 +136,15 @@ def test_rollout_of_missing_image_stops_at_first_member(etcd: Etcd) -> None:
     other = min(MEMBERS - {stopped})
     back = etcd.wait_replaced(other, etcd.kill(other, grace=0))
     assert back["spec"]["containers"][0]["image"] == old[other]
-    etcd.wait(lambda observed: unhealthy(observed, stopped), what=f"only {stopped} down again")
+    etcd.wait(lambda observed: reports_unhealthy(observed, stopped), what=f"only {stopped} down again")
     etcd.apply()
-    etcd.wait_settled()
+    etcd.wait_reconciled()
     assert images(etcd) == old
     assert identity(etcd) == before
     assert etcd.read("meanwhile") == "written"
 
 
-def ask_for_restart(etcd: Etcd, value: str) -> None:
+def request_restart(etcd: Etcd, value: str) -> None:
     etcd.cluster.kubectl("-n", etcd.namespace, "annotate", "etcd/a", f"{RESTART}={value}", "--overwrite")
 
 
@@ -156,7 +156,7 @@ def wait_restarted(etcd: Etcd, before: set[str]) -> None:
         return set(pods) == MEMBERS and not uids & before and all(map(is_ready_pod, pods.values()))
 
     etcd.cluster.wait_for(are_replaced, "pods", etcd.namespace, labels=etcd.labels, timeout=90, what="other pods")
-    etcd.wait_settled()
+    etcd.wait_reconciled()
 
 
 def uids(etcd: Etcd) -> set[str]:
@@ -166,20 +166,20 @@ def uids(etcd: Etcd) -> set[str]:
 def test_the_annotation_restarts_all_members_once(cluster: Cluster, etcd: Etcd) -> None:
     create(etcd)
     before, old = identity(etcd), uids(etcd)
-    with writing(etcd) as writers, Restarts(etcd=etcd) as restarts:
-        ask_for_restart(etcd, "first")
+    with run_writers(etcd) as writers, Restarts(etcd=etcd) as restarts:
+        request_restart(etcd, "first")
         wait_restarted(etcd, old)
     restarts.check()
     writers.check()
     assert identity(etcd) == before
     old = uids(etcd)
-    ask_for_restart(etcd, "first")
+    request_restart(etcd, "first")
     kill_operator(cluster)
     environment.wait_for_operator(cluster)
     etcd.apply()
-    etcd.wait_settled()
+    etcd.wait_reconciled()
     assert uids(etcd) == old
-    ask_for_restart(etcd, "second")
+    request_restart(etcd, "second")
     wait_restarted(etcd, old)
 
 
@@ -190,7 +190,7 @@ def upgrade(etcd: Etcd, version: str, *, rounds: int = 1, killed: bool = False) 
         if killed:
             etcd.wait_event("Deleting", "it restarts")
             kill_operator(etcd.cluster)
-        observed = etcd.wait_settled()
+        observed = etcd.wait_reconciled()
     if rounds == 1:
         restarts.check()
     assert sorted(restarts.order) == sorted([*MEMBERS] * rounds), restarts.order
@@ -213,7 +213,7 @@ def test_consecutive_upgrades_lose_no_writes(
 ) -> None:
     create(etcd, version=old)
     before = identity(etcd)
-    with writing(etcd) as writers:
+    with run_writers(etcd) as writers:
         for version, times in rounds.items():
             upgrade(etcd, version, rounds=times, killed=True)
     writers.check()
@@ -228,7 +228,7 @@ def test_cluster_with_old_snapshots_is_upgraded(etcd: Etcd, old_etcd_images: Non
         etcd.put(f"k{number}", "x")
     before = identity(etcd)
     etcd.apply(version="3.5.35")  # The members restart and publish their attributes to the log again.
-    etcd.wait_settled()
+    etcd.wait_reconciled()
     upgrade(etcd, "3.6.16")
     upgrade(etcd, "3.7.3", rounds=2)
     assert identity(etcd) == before
@@ -238,14 +238,14 @@ def test_cluster_with_old_snapshots_is_upgraded(etcd: Etcd, old_etcd_images: Non
 def test_partial_upgrade_can_be_reverted(etcd: Etcd, old_etcd_images: None) -> None:
     create(etcd, version="3.6.16")
     before = identity(etcd)
-    with writing(etcd) as writers:
+    with run_writers(etcd) as writers:
         etcd.apply(version="3.7.3")
         etcd.wait_status(
             lambda current: any(member.get("version") == "3.7.3" for member in current["members"]),
             what="the first upgraded",
         )
         etcd.apply(version="3.6.16")
-        observed = etcd.wait_settled()
+        observed = etcd.wait_reconciled()
     writers.check()
     assert {member["version"] for member in observed["status"]["members"]} == {"3.6.16"}
     assert set(images(etcd).values()) == {IMAGE + "3.6.16"}
@@ -256,13 +256,13 @@ def test_partial_upgrade_can_be_reverted(etcd: Etcd, old_etcd_images: None) -> N
 def test_downgrade_requires_etcd_downgrade_enable(etcd: Etcd, old_etcd_images: None) -> None:
     create(etcd, version="3.7.3")
     before = identity(etcd)
-    with writing(etcd) as writers:
+    with run_writers(etcd) as writers:
         etcd.apply(version="3.6.16")
-        etcd.wait_told("spec.version 3.6.16 is below 3.7.3", "`etcdctl downgrade enable 3.6` first")
+        etcd.wait_condition("spec.version 3.6.16 is below 3.7.3", "`etcdctl downgrade enable 3.6` first")
         etcd.etcdctl("downgrade", "enable", "3.6")
         etcd.wait_event("Deleting", "it restarts")
         kill_operator(etcd.cluster)
-        observed = etcd.wait_settled()
+        observed = etcd.wait_reconciled()
     writers.check()
     assert {member["version"] for member in observed["status"]["members"]} == {"3.6.16"}
     assert identity(etcd) == before
@@ -274,7 +274,7 @@ def test_member_that_hangs_after_restart_is_restarted_again(etcd: Etcd, local: L
     fast_healing: dict[str, object] = {"healing": {"replaceAfter": "20s"}}
     create(etcd, **fast_healing)
     before, old = identity(etcd), {pod["metadata"]["uid"] for pod in etcd.pods().values()}
-    with writing(etcd) as writers:
+    with run_writers(etcd) as writers:
         etcd.apply(options={"quotaBackendBytes": "1Gi"}, **fast_healing)
         pods = etcd.cluster.wait_for(
             lambda pods: any(pod["metadata"]["uid"] not in old and is_running(pod) for pod in pods.values()),
@@ -285,9 +285,9 @@ def test_member_that_hangs_after_restart_is_restarted_again(etcd: Etcd, local: L
         )
         (first,) = (pod for pod in pods.values() if pod["metadata"]["uid"] not in old and is_running(pod))
         endpoints = Endpoints(cluster=etcd.cluster, namespace=etcd.namespace, name=etcd.name)
-        with without_peers(Scene(etcd=etcd, local=local, endpoints=endpoints), first):
+        with block_peer_traffic(FaultContext(etcd=etcd, local=local, endpoints=endpoints), first):
             etcd.wait_event("Deleting", "it hangs since its restart", timeout=180)
-            etcd.wait_settled()
+            etcd.wait_reconciled()
     writers.check()
     assert identity(etcd) == before
     assert quotas(etcd) == {1024**3}
@@ -296,11 +296,11 @@ def test_member_that_hangs_after_restart_is_restarted_again(etcd: Etcd, local: L
 def test_rolling_restart_survives_operator_crash(cluster: Cluster, etcd: Etcd) -> None:
     create(etcd)
     before = identity(etcd)
-    with writing(etcd) as writers, Restarts(etcd=etcd) as restarts:
+    with run_writers(etcd) as writers, Restarts(etcd=etcd) as restarts:
         etcd.apply(options={"quotaBackendBytes": "1Gi"})
         etcd.wait_event("Deleting", "it restarts")
         kill_operator(cluster)
-        etcd.wait_settled()
+        etcd.wait_reconciled()
     writers.check()
     restarts.check()
     assert quotas(etcd) == {1024**3}

@@ -26,12 +26,12 @@ def told(installed: Cluster) -> Iterator[Etcd]:
             {**priority, "metadata": {"name": namespace}},
             {"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": "runner", "namespace": namespace}},
         )
-        etcd.create(**everything(namespace))
+        etcd.create(**customized_spec(namespace))
         yield etcd
         installed.kubectl("delete", "priorityclass", namespace)
 
 
-def everything(namespace: str) -> dict[str, Any]:
+def customized_spec(namespace: str) -> dict[str, Any]:
     """Return a spec that sets each field to a non-default value."""
     sidecar = {
         "name": "sidecar",
@@ -190,11 +190,11 @@ def test_an_edit_of_many_fields_reaches_every_member(etcd: Etcd) -> None:
         "podTemplate": {"metadata": {"labels": {"team": "shop"}}},
     }
     etcd.apply(**edited)
-    observed = etcd.wait_settled(timeout=180)
+    observed = etcd.wait_reconciled(timeout=180)
     assert not observed["status"].get("pending")
     uid = etcd.kill("a-1", grace=0)
     etcd.wait_replaced("a-1", uid)
-    etcd.wait_settled()
+    etcd.wait_reconciled()
     pods = etcd.pods()
     assert set(pods) == etcd.voters() == {f"a-{number}" for number in range(5)}
     for name, pod in pods.items():
@@ -227,7 +227,7 @@ def test_unsupported_version_change_is_not_applied(
     if (running, wanted) == ("3.5.35", "3.7.3"):  # the API server sees one edit at a time
         etcd.apply(members=1, version="3.6.16", paused=True)
     etcd.apply(members=1, version=wanted)
-    etcd.wait_told("UpgradeRefused", why)
+    etcd.wait_condition("UpgradeRefused", why)
     assert etcd.condition("Progressing")["status"] == "False"
     assert any("spec.version" in line for line in etcd.status()["pending"])
     uid = etcd.kill("a-0", grace=0)
@@ -235,7 +235,7 @@ def test_unsupported_version_change_is_not_applied(
     etcd.wait(environment.is_available)
     assert settings(etcd) == before
     etcd.apply(members=1, version=running)
-    observed = etcd.wait_settled()
+    observed = etcd.wait_reconciled()
     assert not observed["status"].get("pending")
     assert settings(etcd) == before
     assert etcd.read("kept") == "yes"

@@ -6,13 +6,21 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from devtools import environment, kube
-from e2e.framework.cluster import OPERATOR, OPERATOR_PODS, Cluster, Etcd, condition_of, fresh_namespace, unhealthy
+from e2e.framework.cluster import (
+    OPERATOR,
+    OPERATOR_PODS,
+    Cluster,
+    Etcd,
+    condition_of,
+    fresh_namespace,
+    reports_unhealthy,
+)
 from localcluster.cluster import Cluster as LocalCluster
 
 pytestmark = pytest.mark.slow
 
 #: Time for the status to reflect a failure that Kubernetes or etcd reports, and to reflect a silent hang.
-PROMPT, HUNG = 5.0, 10.0
+STATUS_TIMEOUT_SECONDS, HANG_TIMEOUT_SECONDS = 5.0, 10.0
 
 
 @pytest.fixture(scope="module")
@@ -33,14 +41,16 @@ def watched(shared: Etcd, cluster: Cluster) -> Etcd:
 
 def test_killed_pod_and_its_recovery_are_reported(watched: Etcd) -> None:
     uid = watched.kill("a-1", grace=0)
-    observed = watched.wait(lambda current: unhealthy(current, "a-1"), what="a-1 told as down", timeout=PROMPT)
+    observed = watched.wait(
+        lambda current: reports_unhealthy(current, "a-1"), what="a-1 told as down", timeout=STATUS_TIMEOUT_SECONDS
+    )
     assert observed["status"]["quorum"] == "2/3"
     assert (observed["status"]["readyMembers"], observed["status"]["toleratedFailures"]) == (2, 0)
     assert kube.is_true(observed, "Available")
     assert condition_of(observed, "Degraded")["status"] == "True"
     assert observed["status"]["summary"] == "Available; a-1 down"
     watched.wait_replaced("a-1", uid)
-    watched.wait(environment.is_available, what="told as healthy again", timeout=PROMPT)
+    watched.wait(environment.is_available, what="told as healthy again", timeout=STATUS_TIMEOUT_SECONDS)
     assert "MembersUnhealthy" in watched.event_reasons()
 
 
@@ -48,7 +58,7 @@ def test_new_leader_is_reported_after_leader_is_killed(watched: Etcd) -> None:
     leader = watched.status()["leader"]
     watched.kill(leader, grace=0)
     watched.wait_status(
-        lambda current: current.get("leader") not in (None, leader), what="another leader", timeout=HUNG
+        lambda current: current.get("leader") not in (None, leader), what="another leader", timeout=HANG_TIMEOUT_SECONDS
     )
     watched.wait_available()
 
@@ -58,7 +68,9 @@ def test_killing_all_pods_is_reported_as_unavailable(watched: Etcd) -> None:
     with ThreadPoolExecutor() as executor:
         list(executor.map(lambda pod: watched.kill(pod, grace=0), watched.pods()))
     observed = watched.wait(
-        lambda current: condition_of(current, "Available").get("status") != "True", what="not available", timeout=PROMPT
+        lambda current: condition_of(current, "Available").get("status") != "True",
+        what="not available",
+        timeout=STATUS_TIMEOUT_SECONDS,
     )
     assert observed["status"]["toleratedFailures"] == 0
     watched.wait_available(timeout=60)
@@ -75,7 +87,9 @@ def signal(local: LocalCluster, etcd: Etcd, pods: list[str], name: str) -> None:
 
 def test_hung_member_is_reported(watched: Etcd, local: LocalCluster) -> None:
     signal(local, watched, ["a-2"], "SIGSTOP")
-    watched.wait(lambda current: unhealthy(current, "a-2"), what="a-2 told as silent", timeout=HUNG)
+    watched.wait(
+        lambda current: reports_unhealthy(current, "a-2"), what="a-2 told as silent", timeout=HANG_TIMEOUT_SECONDS
+    )
     signal(local, watched, ["a-2"], "SIGCONT")
     watched.wait_available()
 
@@ -86,10 +100,12 @@ def test_cluster_with_all_members_hung_is_not_available(watched: Etcd, local: Lo
     observed = watched.wait(
         lambda current: condition_of(current, "Available").get("status") in ("Unknown", "False"),
         what="told as not answering",
-        timeout=HUNG,
+        timeout=HANG_TIMEOUT_SECONDS,
     )
     assert condition_of(observed, "Available")["reason"] in ("NoAnswer", "QuorumUnknown", "QuorumLost")
-    watched.wait_status(lambda current: current["readyMembers"] == 0, what="no member told as ready", timeout=HUNG)
+    watched.wait_status(
+        lambda current: current["readyMembers"] == 0, what="no member told as ready", timeout=HANG_TIMEOUT_SECONDS
+    )
     signal(local, watched, pods, "SIGCONT")
     watched.wait_available()
 
@@ -116,7 +132,9 @@ def member_on(etcd: Etcd, node: str) -> str:
 def test_stopped_node_and_its_recovery_are_reported(watched: Etcd, local: LocalCluster, victim: str) -> None:
     name = member_on(watched, victim)
     local.stop_node(victim)
-    observed = watched.wait(lambda current: unhealthy(current, name), what=f"{name} told as silent", timeout=HUNG)
+    observed = watched.wait(
+        lambda current: reports_unhealthy(current, name), what=f"{name} told as silent", timeout=HANG_TIMEOUT_SECONDS
+    )
     assert (observed["status"]["quorum"], observed["status"]["toleratedFailures"]) == ("2/3", 0)
     assert kube.is_true(observed, "Available")
     local.start_node(victim)
@@ -126,7 +144,9 @@ def test_stopped_node_and_its_recovery_are_reported(watched: Etcd, local: LocalC
 def test_partitioned_node_and_its_recovery_are_reported(watched: Etcd, local: LocalCluster, victim: str) -> None:
     name = member_on(watched, victim)
     local.partition(victim)
-    observed = watched.wait(lambda current: unhealthy(current, name), what=f"{name} told as silent", timeout=HUNG)
+    observed = watched.wait(
+        lambda current: reports_unhealthy(current, name), what=f"{name} told as silent", timeout=HANG_TIMEOUT_SECONDS
+    )
     assert observed["status"]["quorum"] == "2/3"
     assert kube.is_true(observed, "Available")
     member = next(member for member in observed["status"]["members"] if member["name"] == name)

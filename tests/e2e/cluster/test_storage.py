@@ -10,7 +10,7 @@ import pytest
 
 from devtools import kube
 from e2e.framework.cluster import Cluster, Etcd, Manifest, identity, is_ready_pod, kill_operator
-from e2e.framework.writers import writing
+from e2e.framework.writers import run_writers
 from localcluster.cluster import Cluster as LocalCluster
 
 pytestmark = pytest.mark.slow
@@ -39,11 +39,11 @@ def create(etcd: Etcd, members: int = 3, **storage: str) -> None:
     etcd.put("kept", "yes")
 
 
-def grow(etcd: Etcd) -> None:
+def request_expansion(etcd: Etcd) -> None:
     etcd.patch({"spec": {"storage": {"size": "2Gi"}}})
 
 
-def asked(etcd: Etcd) -> dict[str, str]:
+def requested_sizes(etcd: Etcd) -> dict[str, str]:
     """Return the requested size of each claim, by member name."""
     return {
         name.removeprefix("data-"): claim["spec"]["resources"]["requests"]["storage"]
@@ -51,7 +51,7 @@ def asked(etcd: Etcd) -> dict[str, str]:
     }
 
 
-def template(etcd: Etcd) -> str:
+def template_size(etcd: Etcd) -> str:
     """Return the size in the StatefulSet's claim template."""
     (claim,) = etcd.stateful_set()["spec"]["volumeClaimTemplates"]
     return str(claim["spec"]["resources"]["requests"]["storage"])
@@ -72,7 +72,7 @@ def set_status(etcd: Etcd, member: str, status: Manifest) -> None:
     etcd.cluster.request("PATCH", path, data=json.dumps({"status": status}), headers=headers).raise_for_status()
 
 
-def wait_grown(etcd: Etcd) -> None:
+def wait_expanded(etcd: Etcd) -> None:
     """Wait until every volume has 2Gi and the cluster matches its spec."""
     expected_sizes = {f"data-{member}": "2Gi" for member in MEMBERS}
     etcd.cluster.wait_for(
@@ -85,21 +85,21 @@ def wait_grown(etcd: Etcd) -> None:
         timeout=300,
         what="volumes of 2Gi",
     )
-    observed = etcd.wait_settled()
+    observed = etcd.wait_reconciled()
     assert not observed["status"].get("pending")
     assert observed["status"]["quorum"] == "3/3"
     assert etcd.voters() == set(MEMBERS)
-    assert template(etcd) == "2Gi"
+    assert template_size(etcd) == "2Gi"
     assert etcd.read("kept") == "yes"
 
 
 def test_volumes_expand_without_restarting_members(etcd: Etcd, expandable: str) -> None:
     create(etcd, storageClassName=expandable)
     before, original_pods, original_uid = identity(etcd), pods(etcd), etcd.stateful_set()["metadata"]["uid"]
-    with writing(etcd) as writers:
-        grow(etcd)
-        etcd.wait_told("GrowingVolumes", "0 of 3 done", "data-a-0: waiting for its StorageClass's driver")
-        assert set(asked(etcd).values()) == {"2Gi"}
+    with run_writers(etcd) as writers:
+        request_expansion(etcd)
+        etcd.wait_condition("GrowingVolumes", "0 of 3 done", "data-a-0: waiting for its StorageClass's driver")
+        assert set(requested_sizes(etcd).values()) == {"2Gi"}
         etcd.cluster.wait_for_one(
             lambda observed: observed["metadata"]["uid"] != original_uid,
             "statefulsets",
@@ -108,14 +108,14 @@ def test_volumes_expand_without_restarting_members(etcd: Etcd, expandable: str) 
             what="another one",
         )
         set_status(etcd, "a-0", {"capacity": {"storage": "2Gi"}})
-        etcd.wait_told("GrowingVolumes", "1 of 3 done")
+        etcd.wait_condition("GrowingVolumes", "1 of 3 done")
         failed = {"type": "ControllerResizeError", "status": "True", "message": "the array is full"}
         set_status(etcd, "a-1", {"conditions": [failed]})
-        etcd.wait_told("VolumesNotGrown", "data-a-1", "the array is full")
+        etcd.wait_condition("VolumesNotGrown", "data-a-1", "the array is full")
         assert any("spec.storage.size" in line for line in etcd.status()["pending"])
         for member in ("a-1", "a-2"):
             set_status(etcd, member, {"capacity": {"storage": "2Gi"}, "conditions": []})
-        wait_grown(etcd)
+        wait_expanded(etcd)
     writers.check()
     assert (identity(etcd), pods(etcd)) == (before, original_pods)
     controllers = {pod["metadata"]["ownerReferences"][0]["uid"] for pod in etcd.pods().values()}
@@ -125,13 +125,13 @@ def test_volumes_expand_without_restarting_members(etcd: Etcd, expandable: str) 
 def test_expansion_survives_operator_crash_while_stateful_set_is_deleted(etcd: Etcd, expandable: str) -> None:
     create(etcd, storageClassName=expandable)
     before, original_pods = identity(etcd), pods(etcd)
-    grow(etcd)
+    request_expansion(etcd)
     etcd.wait_event("Deleting", "StatefulSet a")
     kill_operator(etcd.cluster)
     etcd.kill("a-1", grace=0)
     for member in MEMBERS:
         set_status(etcd, member, {"capacity": {"storage": "2Gi"}})
-    wait_grown(etcd)
+    wait_expanded(etcd)
     assert identity(etcd) == before
     assert {name: pod for name, pod in pods(etcd).items() if name != "a-1"} == {
         name: pod for name, pod in original_pods.items() if name != "a-1"
@@ -142,13 +142,13 @@ def test_members_are_replaced_if_volumes_cannot_expand(etcd: Etcd) -> None:
     create(etcd)
     status, before = etcd.status(), etcd.member_ids()
     old = {claim["spec"]["volumeName"] for claim in etcd.claims().values()}
-    with writing(etcd) as writers:
-        grow(etcd)
+    with run_writers(etcd) as writers:
+        request_expansion(etcd)
         for reason in ("RemovingMember", "AddingMember"):
             etcd.wait_event(reason)
             kill_operator(etcd.cluster)
-        etcd.wait_told("GrowingVolumes", "1 of 3 done", timeout=120)
-        wait_grown(etcd)
+        etcd.wait_condition("GrowingVolumes", "1 of 3 done", timeout=120)
+        wait_expanded(etcd)
     writers.check()
     assert etcd.status()["clusterID"] == status["clusterID"]
     assert not set(before.values()) & set(etcd.member_ids().values()), "every member is a new one"
@@ -161,13 +161,13 @@ def test_members_are_replaced_if_volumes_cannot_expand(etcd: Etcd) -> None:
 def test_single_member_volume_is_replaced_only_after_scale_up(etcd: Etcd) -> None:
     create(etcd, 1)
     original_pods = pods(etcd)
-    grow(etcd)
-    etcd.wait_told("VolumesNotGrown", "set spec.members to 3")
+    request_expansion(etcd)
+    etcd.wait_condition("VolumesNotGrown", "set spec.members to 3")
     assert any("spec.storage.size" in line for line in etcd.status()["pending"])
-    assert asked(etcd) == {"a-0": "1Gi"}
+    assert requested_sizes(etcd) == {"a-0": "1Gi"}
     assert pods(etcd) == original_pods
     etcd.scale(3)
-    wait_grown(etcd)
+    wait_expanded(etcd)
 
 
 # --- in memory --------------------------------------------------------------------------------------------------------
@@ -189,7 +189,7 @@ def wait_replaced(etcd: Etcd, before: dict[str, str], *members: str) -> None:
         return now.keys() == before.keys() and {name for name in now if now[name] != before[name]} == set(members)
 
     etcd.wait_status(replaced, what=f"{members} replaced", timeout=120)
-    etcd.wait_settled()
+    etcd.wait_reconciled()
     assert etcd.voters() == set(MEMBERS)
     for member in MEMBERS:
         assert etcd.read_from(member, "kept") == "yes"
@@ -199,7 +199,7 @@ def wait_replaced(etcd: Etcd, before: dict[str, str], *members: str) -> None:
 def test_in_memory_member_is_replaced_when_pod_is_deleted(etcd: Etcd, killed: bool) -> None:
     before = create_in_memory(etcd)
     leader = str(etcd.status()["leader"])
-    with writing(etcd) as writers:
+    with run_writers(etcd) as writers:
         etcd.kill(leader, grace=0)
         if killed:
             etcd.wait_event("RemovingMember", leader)
@@ -210,7 +210,7 @@ def test_in_memory_member_is_replaced_when_pod_is_deleted(etcd: Etcd, killed: bo
 
 def test_rolling_restart_replaces_in_memory_members(etcd: Etcd) -> None:
     before = create_in_memory(etcd)
-    with writing(etcd) as writers:
+    with run_writers(etcd) as writers:
         etcd.patch({"spec": {"options": {"snapshotCount": 5000}}})
         etcd.wait_event("RemovingMember", "it restarts: spec.options.snapshotCount changed")
         kill_operator(etcd.cluster)
@@ -230,7 +230,7 @@ def test_in_memory_data_survives_container_restart(etcd: Etcd, local: LocalClust
         "a-1",
         what="a-1 started again",
     )
-    etcd.wait_settled()
+    etcd.wait_reconciled()
     assert etcd.member_ids() == before
     assert etcd.read_from("a-1", "kept") == "yes"
 
@@ -240,7 +240,7 @@ def test_losing_all_in_memory_data_is_reported_without_new_bootstrap(etcd: Etcd)
     before = etcd.status()
     for member in MEMBERS:
         etcd.kill(member, grace=0)
-    etcd.wait_told("DataLost", "all of it is lost", timeout=60)
+    etcd.wait_condition("DataLost", "all of it is lost", timeout=60)
     kill_operator(etcd.cluster)
     etcd.cluster.wait_for(
         lambda observed: (
@@ -256,7 +256,7 @@ def test_losing_all_in_memory_data_is_reported_without_new_bootstrap(etcd: Etcd)
     assert (status["clusterID"], status["bootstrap"]) == (before["clusterID"], before["bootstrap"])
     assert not etcd.ready_addresses()
     etcd.delete()
-    etcd.forget_client()
+    etcd.delete_client_pod()
     etcd.create(storage={"medium": "Memory", "size": "256Mi"})
     assert etcd.status()["clusterID"] != before["clusterID"]
     assert etcd.read("kept") == ""

@@ -9,12 +9,12 @@ import pytest
 from devtools.s3_server import BUCKET, S3Server
 from e2e.framework.cluster import Etcd, Manifest, kill_operator
 from etcd_operator.controllers.backup.resources import CONTAINER
-from etcd_operator.controllers.backup.state import stage
+from etcd_operator.controllers.backup.state import last_started_container
 
 pytestmark = pytest.mark.slow
 
 
-def backup(etcd: Etcd, name: str, store: Manifest, **spec: Any) -> None:
+def apply_backup(etcd: Etcd, name: str, store: Manifest, **spec: Any) -> None:
     """Apply an EtcdBackup."""
     manifest = {
         "apiVersion": "externaletcd.io/v1alpha1",
@@ -25,19 +25,19 @@ def backup(etcd: Etcd, name: str, store: Manifest, **spec: Any) -> None:
     etcd.cluster.apply(manifest)
 
 
-def secrets(etcd: Etcd, s3: S3Server) -> None:
+def apply_s3_secrets(etcd: Etcd, s3: S3Server) -> None:
     """Apply the Secrets with the S3 server's credentials and CA."""
-    for name, content in (("s3", s3.keys), ("s3-ca", {"ca.crt": s3.authority.cert_pem.decode()})):
+    for name, content in (("s3", s3.keys), ("s3-ca", {"ca.crt": s3.ca.cert_pem.decode()})):
         metadata = {"name": name, "namespace": etcd.namespace}
         etcd.cluster.apply({"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "stringData": content})
 
 
-def in_bucket(s3: S3Server, **overrides: Any) -> Manifest:
+def s3_store(s3: S3Server, **overrides: Any) -> Manifest:
     refs = {"credentialsRef": {"name": "s3"}, "caRef": {"name": "s3-ca"}}
     return {"s3": {"bucket": BUCKET, "prefix": "tenant-a/", "endpoint": s3.url, **refs, **overrides}}
 
 
-def wait_state(etcd: Etcd, name: str, state: str, *, timeout: float = 60.0) -> Manifest:
+def wait_backup_state(etcd: Etcd, name: str, state: str, *, timeout: float = 60.0) -> Manifest:
     """The EtcdBackup's status once it is in that state."""
     manifest = etcd.cluster.wait_for_one(
         lambda observed: observed.get("status", {}).get("state") == state,
@@ -51,44 +51,46 @@ def wait_state(etcd: Etcd, name: str, state: str, *, timeout: float = 60.0) -> M
     return status
 
 
-def wait_trial(etcd: Etcd) -> None:
+def wait_test_restore(etcd: Etcd) -> None:
     """Wait until a backup is saved and its test restore is running."""
 
     def under_way(pods: dict[str, Manifest]) -> bool:
-        return any(stage(pod) not in ("", CONTAINER) for pod in pods.values())
+        return any(last_started_container(pod) not in ("", CONTAINER) for pod in pods.values())
 
     labels = "app.kubernetes.io/name=etcd-backup-save"
     etcd.cluster.wait_for(under_way, "pods", etcd.namespace, labels=labels, what="a trial restore", timeout=90)
 
 
-def stored(s3: S3Server) -> dict[str, Path]:
+def stored_files(s3: S3Server) -> dict[str, Path]:
     return {path.name: path for path in (s3.data / BUCKET).rglob("*") if path.is_file()}
 
 
 def test_backup_is_stored_in_bucket_and_deleted_by_policy(etcd: Etcd, s3: S3Server) -> None:
-    backup(etcd, "early", in_bucket(s3), verify="Restore", deletionPolicy="Delete")  # No cluster or credentials yet.
-    assert "EtcdCluster a" in wait_state(etcd, "early", "Waiting")["summary"]
+    apply_backup(
+        etcd, "early", s3_store(s3), verify="Restore", deletionPolicy="Delete"
+    )  # No cluster or credentials yet.
+    assert "EtcdCluster a" in wait_backup_state(etcd, "early", "Waiting")["summary"]
     etcd.create(members=1)
     etcd.put("greeting", "hello")
-    secrets(etcd, s3)
-    wait_trial(etcd)
+    apply_s3_secrets(etcd, s3)
+    wait_test_restore(etcd)
     kill_operator(etcd.cluster)
 
-    status = wait_state(etcd, "early", "Complete", timeout=90)
+    status = wait_backup_state(etcd, "early", "Complete", timeout=90)
     assert (status["verified"], status["member"], status["clusterID"]) == ("Restore", "a-0", etcd.status()["clusterID"])
-    assert json.loads(stored(s3)["early.json"].read_text())["stored_sha256"] == status["storedSHA256"]
+    assert json.loads(stored_files(s3)["early.json"].read_text())["stored_sha256"] == status["storedSHA256"]
     output = etcd.cluster.kubectl("-n", etcd.namespace, "get", "etcdbak", "early")
     assert "Complete" in output
 
     etcd.cluster.delete("etcdbackups", etcd.namespace, "early")
     etcd.cluster.wait_until_gone("etcdbackups", etcd.namespace, name="early", timeout=60)
-    assert not stored(s3)
+    assert not stored_files(s3)
 
 
 def test_missing_bucket_is_reported_and_backup_is_retried(etcd: Etcd, s3: S3Server) -> None:
     etcd.create(members=1)
-    secrets(etcd, s3)
-    backup(etcd, "late", in_bucket(s3, bucket="not-yet"))
+    apply_s3_secrets(etcd, s3)
+    apply_backup(etcd, "late", s3_store(s3, bucket="not-yet"))
     etcd.cluster.wait_for_one(
         lambda observed: "bucket does not exist" in observed.get("status", {}).get("summary", ""),
         "etcdbackups",
@@ -97,4 +99,4 @@ def test_missing_bucket_is_reported_and_backup_is_retried(etcd: Etcd, s3: S3Serv
         timeout=60,
     )
     s3.bucket("not-yet")
-    assert wait_state(etcd, "late", "Complete", timeout=90)["verified"] == "Checksum"
+    assert wait_backup_state(etcd, "late", "Complete", timeout=90)["verified"] == "Checksum"

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator
 import pytest
 
 from devtools.s3_server import S3Server
-from e2e.data.test_backup import backup, in_bucket, secrets, stored, wait_state
+from e2e.data.test_backup import apply_backup, apply_s3_secrets, s3_store, stored_files, wait_backup_state
 from e2e.framework.cluster import Cluster, Etcd, Manifest, kill_operator
 from etcd_operator.clients.etcd.client import EtcdClient
 from etcd_operator.core.etcd.model import Endpoint
@@ -49,16 +49,16 @@ def kill_members(etcd: Etcd) -> None:
 def test_backup_completes_after_store_hangs(etcd: Etcd, s3: S3Server, meanwhile: Callable[[Etcd], None]) -> None:
     etcd.create()
     etcd.put("greeting", "hello")
-    secrets(etcd, s3)
-    with s3.hangs():
-        backup(etcd, etcd.namespace, in_bucket(s3))  # The name must be unique in the bucket.
+    apply_s3_secrets(etcd, s3)
+    with s3.suspend():
+        apply_backup(etcd, etcd.namespace, s3_store(s3))  # The name must be unique in the bucket.
         pod_of_backup(etcd)
         meanwhile(etcd)
-    assert wait_state(etcd, etcd.namespace, "Complete", timeout=120)["verified"] == "Checksum"
+    assert wait_backup_state(etcd, etcd.namespace, "Complete", timeout=120)["verified"] == "Checksum"
     etcd.wait_available()
 
 
-async def write_much(client: EtcdClient, endpoint: Endpoint) -> None:
+async def write_large_values(client: EtcdClient, endpoint: Endpoint) -> None:
     """Write enough data that the upload has far more parts than it sends concurrently."""
     for number in range(120):
         await client.put(endpoint, f"big-{number}".encode(), random.token_bytes(2**20))
@@ -74,27 +74,27 @@ def wait_for_part(s3: S3Server) -> None:
 
 def test_backup_completes_if_members_are_killed_during_upload(etcd: Etcd, s3: S3Server) -> None:
     etcd.create()
-    secrets(etcd, s3)
-    etcd.ask("a-0", write_much)
-    backup(etcd, etcd.namespace, in_bucket(s3))
+    apply_s3_secrets(etcd, s3)
+    etcd.call_member("a-0", write_large_values)
+    apply_backup(etcd, etcd.namespace, s3_store(s3))
     wait_for_part(s3)
-    with s3.hangs():
+    with s3.suspend():
         kill_members(etcd)
         etcd.wait_available()
-        assert not any(name.startswith(etcd.namespace) for name in stored(s3))
-    assert wait_state(etcd, etcd.namespace, "Complete", timeout=180)["verified"] == "Checksum"
+        assert not any(name.startswith(etcd.namespace) for name in stored_files(s3))
+    assert wait_backup_state(etcd, etcd.namespace, "Complete", timeout=180)["verified"] == "Checksum"
 
 
 def test_invalid_credentials_are_reported_and_backup_is_retried(etcd: Etcd, s3: S3Server) -> None:
     etcd.create(members=1)
-    secrets(etcd, s3)
+    apply_s3_secrets(etcd, s3)
     etcd.cluster.kubectl(
         "-n", etcd.namespace, "patch", "secret", "s3", "-p", '{"stringData":{"AWS_SECRET_ACCESS_KEY":"old"}}'
     )
-    backup(etcd, "renewed", in_bucket(s3))
+    apply_backup(etcd, "renewed", s3_store(s3))
     wait_summary(etcd, "renewed", "the secret key is wrong")
-    secrets(etcd, s3)
-    assert wait_state(etcd, "renewed", "Complete", timeout=120)["verified"] == "Checksum"
+    apply_s3_secrets(etcd, s3)
+    assert wait_backup_state(etcd, "renewed", "Complete", timeout=120)["verified"] == "Checksum"
 
 
 def wait_summary(etcd: Etcd, name: str, words: str) -> None:
@@ -143,8 +143,8 @@ def test_full_volume_is_reported_and_backup_is_retried(
     etcd.create(members=1)
     for number in range(6):  # Random hexadecimal digits compress only by half.
         etcd.etcdctl("put", f"big-{number}", stdin=random.token_hex(500_000))
-    backup(etcd, "big", {"volume": {"claimName": "small"}})
+    apply_backup(etcd, "big", {"volume": {"claimName": "small"}})
     wait_summary(etcd, "big", "the volume is full")
     node, folder = small_volume
     local.exec(node, ["mount", "-o", "remount,size=64m", folder])
-    assert wait_state(etcd, "big", "Complete", timeout=180)["verified"] == "Checksum"
+    assert wait_backup_state(etcd, "big", "Complete", timeout=180)["verified"] == "Checksum"

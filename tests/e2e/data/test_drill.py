@@ -12,10 +12,10 @@ import pytest
 import requests
 
 from devtools.s3_server import S3Server
-from e2e.data.test_backup import backup, in_bucket, secrets, wait_state
-from e2e.faults.test_recovery import REBUILT, lose
+from e2e.data.test_backup import apply_backup, apply_s3_secrets, s3_store, wait_backup_state
+from e2e.faults.test_recovery import RECOVERY_TIMEOUT_SECONDS, destroy_volumes
 from e2e.framework.cluster import Etcd, Manifest
-from e2e.framework.hosted import CONTROLLERS, NAME, Binding, Hosted
+from e2e.framework.hosted import CONTROLLERS, NAME, Binding, HostedApiServer
 
 pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore:Unverified HTTPS request")]
 
@@ -28,7 +28,7 @@ DEPLOYMENTS = "/apis/apps/v1/namespaces/shop/deployments"
 class Informer:
     """Caches a namespace's ConfigMap names like a controller. It relists only when its watch ends or expires."""
 
-    hosted: Hosted
+    hosted: HostedApiServer
     names: set[str] = field(default_factory=set)
     lists: int = 0
     changed: threading.Condition = field(default_factory=threading.Condition)
@@ -43,7 +43,7 @@ class Informer:
 
     def _follow(self, address: str) -> None:
         listed = self.hosted.request(address, "GET", CONFIG_MAPS).json()
-        self._know({item["metadata"]["name"] for item in listed["items"]})
+        self._set_names({item["metadata"]["name"] for item in listed["items"]})
         self.lists += 1
         query = {"watch": "1", "resourceVersion": listed["metadata"]["resourceVersion"], "allowWatchBookmarks": "true"}
         with self.hosted.stream(address, CONFIG_MAPS, query) as lines:
@@ -53,9 +53,9 @@ class Informer:
                     return
                 name = {event["object"]["metadata"].get("name", "")}
                 if event["type"] != "BOOKMARK":
-                    self._know(self.names - name if event["type"] == "DELETED" else self.names | name)
+                    self._set_names(self.names - name if event["type"] == "DELETED" else self.names | name)
 
-    def _know(self, names: set[str]) -> None:
+    def _set_names(self, names: set[str]) -> None:
         with self.changed:
             self.names = names
             self.changed.notify_all()
@@ -69,8 +69,10 @@ class Informer:
 
 
 @contextmanager
-def informed(hosted: Hosted) -> Iterator[Informer]:
-    informer = Informer(hosted=Hosted(cluster=hosted.cluster.apart(), namespace=hosted.namespace, token=hosted.token))
+def run_informer(hosted: HostedApiServer) -> Iterator[Informer]:
+    informer = Informer(
+        hosted=HostedApiServer(cluster=hosted.cluster.clone(), namespace=hosted.namespace, token=hosted.token)
+    )
     thread = threading.Thread(target=informer.run, daemon=True, name="informer")
     thread.start()
     yield informer
@@ -79,10 +81,10 @@ def informed(hosted: Hosted) -> Iterator[Informer]:
 
 
 @pytest.fixture
-def hosted(etcd: Etcd, endpoints: str) -> Hosted:
+def hosted(etcd: Etcd, endpoints: str) -> HostedApiServer:
     """A control plane of two API servers on EtcdCluster `a`, with a namespace in use."""
     etcd.apply(proxy={"resources": {"requests": {"cpu": "20m", "memory": "32Mi"}}})
-    server = Hosted(cluster=etcd.cluster, namespace=etcd.namespace)
+    server = HostedApiServer(cluster=etcd.cluster, namespace=etcd.namespace)
     etcd.cluster.apply(*server.manifests())
     binding = Binding(cluster=etcd.cluster, namespace=etcd.namespace)
     binding.apply(endpoints=endpoints)
@@ -99,7 +101,7 @@ def hosted(etcd: Etcd, endpoints: str) -> Hosted:
     return server
 
 
-def ask(hosted: Hosted, method: str, path: str, **body: object) -> Manifest:
+def ask(hosted: HostedApiServer, method: str, path: str, **body: object) -> Manifest:
     """Send a request to any ready API server. Raises requests.RequestException."""
     response = hosted.request(next(iter(hosted.pods().values())), method, path, json=body or None)
     response.raise_for_status()
@@ -107,7 +109,7 @@ def ask(hosted: Hosted, method: str, path: str, **body: object) -> Manifest:
     return manifest
 
 
-def starts(hosted: Hosted) -> dict[str, int]:
+def restart_counts(hosted: HostedApiServer) -> dict[str, int]:
     """Return the restart count of each API server, by pod UID."""
     return {
         pod["metadata"]["uid"]: sum(item["restartCount"] for item in pod["status"]["containerStatuses"])
@@ -115,9 +117,9 @@ def starts(hosted: Hosted) -> dict[str, int]:
     }
 
 
-def wait_for_controllers(hosted: Hosted, name: str) -> None:
+def wait_for_controllers(hosted: HostedApiServer, name: str) -> None:
     """Wait until the controller manager has observed a Deployment. It may have to regain leadership first."""
-    deadline = time.monotonic() + 60 * hosted.cluster.patience()
+    deadline = time.monotonic() + 60 * hosted.cluster.timeout_factor()
     query = {"watch": "1", "fieldSelector": f"metadata.name={name}"}
     while time.monotonic() < deadline:
         with (
@@ -136,14 +138,14 @@ def deployment(name: str) -> Manifest:
 
 
 @pytest.mark.parametrize("endpoints", ["Proxy", "Members"])
-def test_restore_recovers_deleted_namespace(hosted: Hosted, etcd: Etcd, s3: S3Server, endpoints: str) -> None:
-    secrets(etcd, s3)
+def test_restore_recovers_deleted_namespace(hosted: HostedApiServer, etcd: Etcd, s3: S3Server, endpoints: str) -> None:
+    apply_s3_secrets(etcd, s3)
     last = f"under-{endpoints.lower()}"
-    backup(etcd, last, in_bucket(s3))
-    wait_state(etcd, last, "Complete", timeout=90)
-    with informed(hosted) as informer:
+    apply_backup(etcd, last, s3_store(s3))
+    wait_backup_state(etcd, last, "Complete", timeout=90)
+    with run_informer(hosted) as informer:
         informer.wait(lambda names: len(names) >= 20, timeout=30)
-        everything, before = set(informer.names), starts(hosted)
+        everything, before = set(informer.names), restart_counts(hosted)
         ask(hosted, "DELETE", SHOP)
         informer.wait(lambda names: not names, timeout=60)
 
@@ -160,18 +162,20 @@ def test_restore_recovers_deleted_namespace(hosted: Hosted, etcd: Etcd, s3: S3Se
         # The controllers must also have picked up the restored state, so they react to new objects.
         ask(hosted, "POST", DEPLOYMENTS, **deployment("after"))
         wait_for_controllers(hosted, "after")
-        assert starts(hosted) == before, "an API server had to be restarted"
+        assert restart_counts(hosted) == before, "an API server had to be restarted"
 
 
 @pytest.mark.parametrize("endpoints", ["Proxy"])
-def test_api_servers_reload_their_caches_after_a_quorum_recovery(hosted: Hosted, etcd: Etcd, endpoints: str) -> None:
-    with informed(hosted) as informer:
+def test_api_servers_reload_their_caches_after_a_quorum_recovery(
+    hosted: HostedApiServer, etcd: Etcd, endpoints: str
+) -> None:
+    with run_informer(hosted) as informer:
         informer.wait(lambda names: len(names) >= 20, timeout=30)
-        lose(etcd, "a-0", "a-1")
-        etcd.wait_told("QuorumLost", "spec.recovery.forceFrom: a-2", timeout=60)
+        destroy_volumes(etcd, "a-0", "a-1")
+        etcd.wait_condition("QuorumLost", "spec.recovery.forceFrom: a-2", timeout=60)
         lists = informer.lists
         etcd.patch({"spec": {"recovery": {"forceFrom": "a-2", "acceptDataLoss": True}}})
-        etcd.wait_settled(timeout=REBUILT)
+        etcd.wait_reconciled(timeout=RECOVERY_TIMEOUT_SECONDS)
         Binding(cluster=etcd.cluster, namespace=etcd.namespace).wait_reason("Bound", "all 2 instances", timeout=120)
         created = ask(hosted, "POST", CONFIG_MAPS, metadata={"name": "after"})
         assert 10**9 < int(created["metadata"]["resourceVersion"]) < 10**14

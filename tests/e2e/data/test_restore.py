@@ -7,28 +7,28 @@ from typing import Any
 import pytest
 
 from devtools.s3_server import S3Server
-from e2e.data.test_backup import backup, in_bucket, secrets, wait_state
+from e2e.data.test_backup import apply_backup, apply_s3_secrets, s3_store, wait_backup_state
 from e2e.framework.cluster import Etcd, Manifest, fresh_namespace, kill_operator
 from etcd_operator.api import RESTORE_ANNOTATION
 
 pytestmark = pytest.mark.slow
 
 #: Time for staging, a restart of all members, and an operator crash in between.
-RESTORED = 120.0
+RESTORE_TIMEOUT_SECONDS = 120.0
 
 
 def store_of(etcd: Etcd, s3: S3Server) -> Manifest:
     """Return a store with a separate prefix for this test, because backup names must be unique within a prefix."""
-    return in_bucket(s3, prefix=f"{etcd.namespace}/")
+    return s3_store(s3, prefix=f"{etcd.namespace}/")
 
 
 def saved(etcd: Etcd, s3: S3Server, **spec: Any) -> None:
     """Create the cluster, take the backup `old`, and then overwrite the key."""
     etcd.create(members=3, **spec)
-    secrets(etcd, s3)
+    apply_s3_secrets(etcd, s3)
     etcd.put("greeting", "old")
-    backup(etcd, "old", store_of(etcd, s3))
-    wait_state(etcd, "old", "Complete", timeout=90)
+    apply_backup(etcd, "old", store_of(etcd, s3))
+    wait_backup_state(etcd, "old", "Complete", timeout=90)
     etcd.put("greeting", "new")
 
 
@@ -40,7 +40,9 @@ def ask(etcd: Etcd, request: str, **more: Any) -> None:
 
 def wait_restore(etcd: Etcd, state: str) -> Manifest:
     current = etcd.wait_status(
-        lambda status: status.get("restore", {}).get("state") == state, what=f"restore {state}", timeout=RESTORED
+        lambda status: status.get("restore", {}).get("state") == state,
+        what=f"restore {state}",
+        timeout=RESTORE_TIMEOUT_SECONDS,
     )
     restore_status: Manifest = current["restore"]
     return restore_status
@@ -48,7 +50,7 @@ def wait_restore(etcd: Etcd, state: str) -> Manifest:
 
 def test_in_place_restore_survives_operator_crash(etcd: Etcd, s3: S3Server) -> None:
     saved(etcd, s3)
-    before, client_view = etcd.status()["clusterID"], what_clients_know(etcd)
+    before, client_view = etcd.status()["clusterID"], client_settings(etcd)
     ask(etcd, "one", location={"store": store_of(etcd, s3), "name": "old"})
     wait_restore(etcd, "Stopping")
     kill_operator(etcd.cluster)
@@ -56,11 +58,11 @@ def test_in_place_restore_survives_operator_crash(etcd: Etcd, s3: S3Server) -> N
     assert etcd.read("greeting") == "old"
     assert 10**9 < result["revision"] < 10**14
     assert etcd.status()["clusterID"] == result["clusterID"] != before
-    assert what_clients_know(etcd) == client_view
+    assert client_settings(etcd) == client_view
     etcd.put("greeting", "after")
 
 
-def what_clients_know(etcd: Etcd) -> dict[str, str]:
+def client_settings(etcd: Etcd) -> dict[str, str]:
     """Return the Service IPs and the client Secret's data, by name."""
     addresses = {
         item["metadata"]["name"]: item["spec"]["clusterIP"]
@@ -75,7 +77,7 @@ def restore(etcd: Etcd, name: str, **spec: Any) -> None:
     etcd.cluster.apply({**head, "metadata": {"name": name, "namespace": etcd.namespace}, "spec": spec})
 
 
-def wait_told(etcd: Etcd, name: str, state: str) -> Manifest:
+def wait_restore_state(etcd: Etcd, name: str, state: str) -> Manifest:
     """The EtcdRestore's status once it is in that state."""
     manifest = etcd.cluster.wait_for_one(
         lambda observed: observed.get("status", {}).get("state") == state,
@@ -83,7 +85,7 @@ def wait_told(etcd: Etcd, name: str, state: str) -> Manifest:
         etcd.namespace,
         name,
         what=f"EtcdRestore {name} {state}",
-        timeout=RESTORED,
+        timeout=RESTORE_TIMEOUT_SECONDS,
     )
     status: Manifest = manifest["status"]
     return status
@@ -102,30 +104,32 @@ def test_restore_rolls_back_and_backup_seeds_new_cluster(
     source = {"location": {"store": store_of(etcd, s3), "name": "old"}}
     back = {"clusterRef": {"name": "a"}, "from": source}
     restore(etcd, "back", **back)
-    wait_told(etcd, "back", "Snapshotting")
+    wait_restore_state(etcd, "back", "Snapshotting")
     kill_operator(etcd.cluster)
-    result = wait_told(etcd, "back", "Done")
-    before, of_old = (wait_state(etcd, name, "Complete")["revision"] for name in (result["safetySnapshot"], "old"))
+    result = wait_restore_state(etcd, "back", "Done")
+    before, of_old = (
+        wait_backup_state(etcd, name, "Complete")["revision"] for name in (result["safetySnapshot"], "old")
+    )
     assert before > of_old
     assert etcd.read("greeting") == "old"
 
     restore(etcd, "back", **back, rollback=True)
-    wait_told(etcd, "back", "RollingBack")
+    wait_restore_state(etcd, "back", "RollingBack")
     kill_operator(etcd.cluster)
-    wait_told(etcd, "back", "RolledBack")
+    wait_restore_state(etcd, "back", "RolledBack")
     assert etcd.read("greeting") == "new"
-    etcd.wait_settled()
+    etcd.wait_reconciled()
 
     with fresh_namespace(
         etcd.cluster
     ) as other_namespace:  # Restore to the next minor version, using only the location.
         other = Etcd(cluster=etcd.cluster, namespace=other_namespace, name="b")
-        secrets(other, s3)
+        apply_s3_secrets(other, s3)
         new = {"version": "3.7.3", "members": 1, "storage": {"size": "1Gi"}, "proxy": {"enabled": False}}
         restore(other, "copy", newCluster={"name": "b", "spec": new}, **{"from": source})
-        wait_told(other, "copy", "Filling")
+        wait_restore_state(other, "copy", "Filling")
         kill_operator(etcd.cluster)
-        wait_told(other, "copy", "Done")
+        wait_restore_state(other, "copy", "Done")
         assert other.read("greeting") == "old"
 
 
@@ -140,16 +144,16 @@ def test_node_local_backup_is_restored_to_members_on_other_nodes(etcd: Etcd) -> 
     }
     metadata = {"name": "backups", "namespace": etcd.namespace}
     etcd.cluster.apply({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata, "spec": claim})
-    backup(etcd, "old", {"volume": {"claimName": "backups", "path": "tenant-a"}})
-    result = wait_state(etcd, "old", "Complete", timeout=90)
+    apply_backup(etcd, "old", {"volume": {"claimName": "backups", "path": "tenant-a"}})
+    result = wait_backup_state(etcd, "old", "Complete", timeout=90)
     assert re.fullmatch(r"volume://backups/tenant-a/old\.[0-9a-f]{8}\.db\.zst", result["url"])
     etcd.put("greeting", "new")
 
     restore(etcd, "back", clusterRef={"name": "a"}, **{"from": {"backupRef": {"name": "old"}}})
-    etcd.cluster.wait_for_one(bool, "pods", etcd.namespace, "a-restore-relay", timeout=RESTORED)
+    etcd.cluster.wait_for_one(bool, "pods", etcd.namespace, "a-restore-relay", timeout=RESTORE_TIMEOUT_SECONDS)
     kill_operator(etcd.cluster)
     etcd.cluster.delete("pods", etcd.namespace, "a-restore-relay")
-    wait_told(etcd, "back", "Done")
+    wait_restore_state(etcd, "back", "Done")
     assert etcd.read("greeting") == "old"
     for plural in ("pods", "networkpolicies"):
         etcd.cluster.wait_until_gone(plural, etcd.namespace, name="a-restore-relay", timeout=30)
@@ -160,17 +164,17 @@ def test_recreated_objects_do_not_repeat_a_restore(etcd: Etcd, s3: S3Server) -> 
         return etcd.cluster.kubectl("-n", etcd.namespace, *arguments)
 
     def check_skipped() -> None:
-        wait_told(etcd, "back", "Skipped")
-        assert wait_state(etcd, "old", "Complete", timeout=90)["url"] == url
-        etcd.wait_settled()
+        wait_restore_state(etcd, "back", "Skipped")
+        assert wait_backup_state(etcd, "old", "Complete", timeout=90)["url"] == url
+        etcd.wait_reconciled()
         assert etcd.read_from("a-0", "greeting") == "newest"
 
     kinds = "etcdrestores,etcdbackups,etcdclusters"
     saved(etcd, s3)
-    url = wait_state(etcd, "old", "Complete")["url"]
+    url = wait_backup_state(etcd, "old", "Complete")["url"]
     back = {"clusterRef": {"name": "a"}, "from": {"location": {"store": store_of(etcd, s3), "name": "old"}}}
     restore(etcd, "back", **back)
-    snapshot = wait_told(etcd, "back", "Done")["safetySnapshot"]
+    snapshot = wait_restore_state(etcd, "back", "Done")["safetySnapshot"]
     etcd.put("greeting", "newest")
 
     exported = json.loads(kubectl("get", kinds, "-o", "json"))["items"]
@@ -180,15 +184,15 @@ def test_recreated_objects_do_not_repeat_a_restore(etcd: Etcd, s3: S3Server) -> 
     etcd.cluster.wait_until_gone("pods", etcd.namespace, labels=etcd.labels)
     etcd.cluster.apply(*exported)
     check_skipped()
-    wait_state(etcd, snapshot, "Complete", timeout=90)
+    wait_backup_state(etcd, snapshot, "Complete", timeout=90)
 
     kubectl("delete", kinds, "--all")
     etcd.cluster.wait_until_gone("pods", etcd.namespace, labels=etcd.labels)
     restore(etcd, "back", **back)
-    backup(etcd, "old", store_of(etcd, s3))
+    apply_backup(etcd, "old", store_of(etcd, s3))
     etcd.apply(members=3)
     check_skipped()
 
     restore(etcd, "again", clusterRef={"name": "a"}, safetySnapshot=False, **{"from": {"backupRef": {"name": "old"}}})
-    wait_told(etcd, "again", "Done")
+    wait_restore_state(etcd, "again", "Done")
     assert etcd.read_from("a-0", "greeting") == "old"

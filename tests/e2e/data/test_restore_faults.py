@@ -6,15 +6,15 @@ from contextlib import contextmanager
 import pytest
 
 from devtools.s3_server import BUCKET, S3Server
-from e2e.data.test_backup import backup, wait_state
-from e2e.data.test_restore import RESTORED, restore, saved, store_of, wait_told
-from e2e.framework.cluster import Etcd, Manifest, sentence
+from e2e.data.test_backup import apply_backup, wait_backup_state
+from e2e.data.test_restore import RESTORE_TIMEOUT_SECONDS, restore, saved, store_of, wait_restore_state
+from e2e.framework.cluster import Etcd, Manifest, find_condition_text
 from localcluster.cluster import Cluster as LocalCluster
 
 pytestmark = pytest.mark.slow
 
 #: These tests do not need the pre-restore data, so they skip the safety snapshot.
-AT_ONCE = {"clusterRef": {"name": "a"}, "safetySnapshot": False}
+WITHOUT_SAFETY_SNAPSHOT = {"clusterRef": {"name": "a"}, "safetySnapshot": False}
 
 
 def source_of(etcd: Etcd, s3: S3Server, name: str = "old") -> Manifest:
@@ -22,38 +22,42 @@ def source_of(etcd: Etcd, s3: S3Server, name: str = "old") -> Manifest:
     return {"location": {"store": store_of(etcd, s3), "name": name}}
 
 
-def wait_says(etcd: Etcd, name: str, *words: str) -> str:
+def wait_restore_condition(etcd: Etcd, name: str, *words: str) -> str:
     """Wait for an EtcdRestore condition that contains all `words`, and return its text. Raises Timeout."""
     observed = etcd.cluster.wait_for_one(
-        lambda observed: bool(sentence(observed, *words)), "etcdrestores", etcd.namespace, name, what=f"{name}: {words}"
+        lambda observed: bool(find_condition_text(observed, *words)),
+        "etcdrestores",
+        etcd.namespace,
+        name,
+        what=f"{name}: {words}",
     )
-    return sentence(observed, *words)
+    return find_condition_text(observed, *words)
 
 
 def test_concurrent_restores_run_sequentially(etcd: Etcd, s3: S3Server) -> None:
     saved(etcd, s3)
-    backup(etcd, "newer", store_of(etcd, s3))
-    wait_state(etcd, "newer", "Complete", timeout=90)
-    restore(etcd, "one", **AT_ONCE, **{"from": {"backupRef": {"name": "old"}}})
-    restore(etcd, "two", **AT_ONCE, **{"from": {"backupRef": {"name": "newer"}}})
+    apply_backup(etcd, "newer", store_of(etcd, s3))
+    wait_backup_state(etcd, "newer", "Complete", timeout=90)
+    restore(etcd, "one", **WITHOUT_SAFETY_SNAPSHOT, **{"from": {"backupRef": {"name": "old"}}})
+    restore(etcd, "two", **WITHOUT_SAFETY_SNAPSHOT, **{"from": {"backupRef": {"name": "newer"}}})
     ended = etcd.cluster.wait_for(
         lambda observed: {item.get("status", {}).get("state") for item in observed.values()} == {"Done"},
         "etcdrestores",
         etcd.namespace,
         what="both are done",
-        timeout=2 * RESTORED,
+        timeout=2 * RESTORE_TIMEOUT_SECONDS,
     )
     last = max(ended, key=lambda name: ended[name]["status"]["completedAt"])
     assert etcd.read("greeting") == {"one": "old", "two": "new"}[last]
-    etcd.wait_settled()
+    etcd.wait_reconciled()
 
 
 def test_scale_up_completes_after_restore(etcd: Etcd, s3: S3Server) -> None:
     saved(etcd, s3)
     etcd.scale(5)
-    restore(etcd, "back", **AT_ONCE, **{"from": source_of(etcd, s3)})
-    wait_told(etcd, "back", "Done")
-    etcd.wait_settled()
+    restore(etcd, "back", **WITHOUT_SAFETY_SNAPSHOT, **{"from": source_of(etcd, s3)})
+    wait_restore_state(etcd, "back", "Done")
+    etcd.wait_reconciled()
     assert len(etcd.voters()) == 5
     assert etcd.read("greeting") == "old"
 
@@ -63,9 +67,9 @@ def test_backup_from_newer_etcd_is_rejected_without_outage(etcd: Etcd, s3: S3Ser
     older = Etcd(cluster=etcd.cluster, namespace=etcd.namespace, name="older")
     older.create(members=1, version="3.6.16")
     older.put("greeting", "of 3.6")
-    restore(older, "back", **{**AT_ONCE, "clusterRef": {"name": "older"}, "from": source_of(etcd, s3)})
-    wait_told(older, "back", "Failed")
-    assert "3.7" in wait_says(older, "back", "spec.version")
+    restore(older, "back", **{**WITHOUT_SAFETY_SNAPSHOT, "clusterRef": {"name": "older"}, "from": source_of(etcd, s3)})
+    wait_restore_state(older, "back", "Failed")
+    assert "3.7" in wait_restore_condition(older, "back", "spec.version")
     assert older.read("greeting") == "of 3.6"
 
 
@@ -76,28 +80,28 @@ def test_corrupt_backup_is_rejected_before_cutover(etcd: Etcd, s3: S3Server) -> 
     content[len(content) // 2] ^= 1
     path.write_bytes(content)
     before = etcd.status()["clusterID"]
-    restore(etcd, "back", **AT_ONCE, **{"from": {"backupRef": {"name": "old"}}})
-    wait_told(etcd, "back", "Failed")
-    wait_says(etcd, "back", "backup old is damaged", "restore another one")
+    restore(etcd, "back", **WITHOUT_SAFETY_SNAPSHOT, **{"from": {"backupRef": {"name": "old"}}})
+    wait_restore_state(etcd, "back", "Failed")
+    wait_restore_condition(etcd, "back", "backup old is damaged", "restore another one")
     assert (etcd.read("greeting"), etcd.status()["clusterID"]) == ("new", before)
-    wait_state(etcd, "old", "Failed")  # Schedules no longer count it as a valid backup.
+    wait_backup_state(etcd, "old", "Failed")  # Schedules no longer count it as a valid backup.
 
 
 def test_restore_waits_for_unreachable_store_while_etcd_serves(etcd: Etcd, s3: S3Server) -> None:
     saved(etcd, s3)
     s3.stop()
     try:
-        restore(etcd, "back", **AT_ONCE, **{"from": source_of(etcd, s3)})
-        wait_says(etcd, "back", "connection refused")
+        restore(etcd, "back", **WITHOUT_SAFETY_SNAPSHOT, **{"from": source_of(etcd, s3)})
+        wait_restore_condition(etcd, "back", "connection refused")
         etcd.put("greeting", "newer")
     finally:
         s3.start()
-    wait_told(etcd, "back", "Done")
+    wait_restore_state(etcd, "back", "Done")
     assert etcd.read("greeting") == "old"
 
 
 @contextmanager
-def little_room(etcd: Etcd, local: LocalCluster, member: str) -> Iterator[None]:
+def limit_volume_space(etcd: Etcd, local: LocalCluster, member: str) -> Iterator[None]:
     """Mount a 64 MiB tmpfs over a member's data. New pods see the tmpfs, but the running member does not."""
     node, folder = etcd.pods()[member]["spec"]["nodeName"], etcd.volume_folder(member)
     assert local.exec(node, ["mount", "-t", "tmpfs", "-o", "size=64m,mode=0777", "tmpfs", folder]).returncode == 0
@@ -109,9 +113,9 @@ def little_room(etcd: Etcd, local: LocalCluster, member: str) -> Iterator[None]:
 
 def test_insufficient_space_is_reported_and_staging_is_retried(etcd: Etcd, s3: S3Server, local: LocalCluster) -> None:
     saved(etcd, s3)
-    with little_room(etcd, local, "a-1"):
-        restore(etcd, "back", **AT_ONCE, **{"from": source_of(etcd, s3)})
-        wait_says(etcd, "back", "a-1: the volume has 6", "set a larger spec.storage.size")
+    with limit_volume_space(etcd, local, "a-1"):
+        restore(etcd, "back", **WITHOUT_SAFETY_SNAPSHOT, **{"from": source_of(etcd, s3)})
+        wait_restore_condition(etcd, "back", "a-1: the volume has 6", "set a larger spec.storage.size")
         assert etcd.read("greeting") == "new"
-    wait_told(etcd, "back", "Done")
+    wait_restore_state(etcd, "back", "Done")
     assert etcd.read("greeting") == "old"

@@ -3,7 +3,7 @@
 import pytest
 
 from devtools.s3_server import S3Server
-from e2e.data.test_backup import backup, in_bucket, secrets, stored, wait_state
+from e2e.data.test_backup import apply_backup, apply_s3_secrets, s3_store, stored_files, wait_backup_state
 from e2e.framework.cluster import Etcd, Manifest, kill_operator
 
 pytestmark = pytest.mark.slow
@@ -23,11 +23,11 @@ def schedule(etcd: Etcd, store: Manifest, **spec: object) -> Manifest:
 
 def test_schedule_creates_backup_and_prunes_old_one(etcd: Etcd, s3: S3Server) -> None:
     etcd.create(members=1)
-    secrets(etcd, s3)
-    backup(etcd, OLD, in_bucket(s3))
+    apply_s3_secrets(etcd, s3)
+    apply_backup(etcd, OLD, s3_store(s3))
     etcd.cluster.kubectl("-n", etcd.namespace, "label", "etcdbak", OLD, f"externaletcd.io/schedule={etcd.name}")
-    wait_state(etcd, OLD, "Complete")
-    etcd.cluster.apply(schedule(etcd, in_bucket(s3), retention={"keepLast": 1}))
+    wait_backup_state(etcd, OLD, "Complete")
+    etcd.cluster.apply(schedule(etcd, s3_store(s3), retention={"keepLast": 1}))
 
     def runs(backups: dict[str, Manifest]) -> bool:
         return any(item.get("status", {}).get("state") == "Running" for item in backups.values())
@@ -40,9 +40,9 @@ def test_schedule_creates_backup_and_prunes_old_one(etcd: Etcd, s3: S3Server) ->
 
     target = ("etcdbackupschedules", etcd.namespace, etcd.name)
     status = etcd.cluster.wait_for_one(has_new_backup, *target, what="a backup of its own", timeout=150)["status"]
-    etcd.cluster.apply(schedule(etcd, in_bucket(s3), retention={"keepLast": 1}, suspend=True))
+    etcd.cluster.apply(schedule(etcd, s3_store(s3), retention={"keepLast": 1}, suspend=True))
     assert {item["type"]: item["status"] for item in status["conditions"]} == {"UpToDate": "True", "Degraded": "False"}
     etcd.cluster.wait_until_gone("etcdbackups", etcd.namespace, name=OLD, timeout=60)
-    left = stored(s3)
+    left = stored_files(s3)
     assert f"{status['lastBackup']['name']}.json" in left
     assert not [name for name in left if name.startswith(OLD)]

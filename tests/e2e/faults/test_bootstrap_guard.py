@@ -6,9 +6,9 @@ import pytest
 
 from devtools import environment
 from e2e.cluster.test_restart import uids
-from e2e.faults.test_recovery import listed
+from e2e.faults.test_recovery import list_directories
 from e2e.framework.cluster import OPERATOR, OPERATOR_PODS, Etcd, KubectlError, kill_operator
-from e2e.framework.faults import empty
+from e2e.framework.faults import wipe_data
 from localcluster.cluster import Cluster as LocalCluster
 
 pytestmark = pytest.mark.slow
@@ -25,7 +25,9 @@ def corrupt(etcd: Etcd, local: LocalCluster, member: str) -> None:
 
 @pytest.mark.parametrize("operator", ["lives", "is killed"])
 @pytest.mark.parametrize(
-    ("damage", "why"), [(empty, "the data directory is empty"), (corrupt, "its database")], ids=["emptied", "corrupt"]
+    ("damage", "why"),
+    [(wipe_data, "the data directory is empty"), (corrupt, "its database")],
+    ids=["emptied", "corrupt"],
 )
 def test_one_damaged_member_of_three_is_replaced(
     etcd: Etcd, local: LocalCluster, damage: Callable[[Etcd, LocalCluster, str], None], why: str, operator: str
@@ -37,7 +39,7 @@ def test_one_damaged_member_of_three_is_replaced(
     etcd.wait_event("RemovingMember", "a-1", why)
     if operator == "is killed":
         kill_operator(etcd.cluster)
-    observed = etcd.wait_settled()
+    observed = etcd.wait_reconciled()
     assert observed["status"]["quorum"] == "3/3"
     assert etcd.voters() == set(ids)
     now = etcd.member_ids()
@@ -52,7 +54,7 @@ def test_one_damaged_member_of_three_is_replaced(
 def directories(etcd: Etcd, local: LocalCluster, member: str) -> set[str]:
     """List the data directories on a member's volume."""
     node, _ = etcd.container(member)
-    return listed(local, node, etcd.volume_folder(member))
+    return list_directories(local, node, etcd.volume_folder(member))
 
 
 def test_old_data_is_kept_until_retention_expires(etcd: Etcd, local: LocalCluster) -> None:
@@ -61,7 +63,7 @@ def test_old_data_is_kept_until_retention_expires(etcd: Etcd, local: LocalCluste
     (initial_directory,) = directories(etcd, local, "a-1")
     corrupt(etcd, local, "a-1")
     etcd.wait_event("RemovingMember", "a-1", f"its old directory {initial_directory} stays on data-a-1")
-    etcd.wait_settled()
+    etcd.wait_reconciled()
     all_directories, pods = directories(etcd, local, "a-1"), uids(etcd)
     assert len(all_directories) == 2
     etcd.patch({"spec": {"healing": {"keepOldData": "0s"}}})
@@ -90,7 +92,7 @@ def test_wiped_member_does_not_start_while_operator_is_down(etcd: Etcd, local: L
     etcd.cluster.kubectl("scale", "-n", OPERATOR, deployment, "--replicas=0")
     try:
         etcd.cluster.wait_until_gone("pods", OPERATOR, labels=OPERATOR_PODS)
-        empty(etcd, local, "a-0")
+        wipe_data(etcd, local, "a-0")
         etcd.cluster.wait_for_one(
             lambda pod: any(status["restartCount"] > 1 for status in pod["status"]["containerStatuses"]),
             "pods",
@@ -101,7 +103,7 @@ def test_wiped_member_does_not_start_while_operator_is_down(etcd: Etcd, local: L
     finally:
         etcd.cluster.kubectl("scale", "-n", OPERATOR, deployment, "--replicas=2")
         environment.wait_for_operator(etcd.cluster)
-    etcd.wait_told("a-0", "the data directory is empty", timeout=30)
+    etcd.wait_condition("a-0", "the data directory is empty", timeout=30)
     assert etcd.condition("Available")["status"] == "False"
     assert etcd.status()["clusterID"] == before
     assert etcd.status()["summary"] == "Quorum lost: a-0 down"

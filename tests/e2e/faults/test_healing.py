@@ -14,15 +14,15 @@ from e2e.framework.cluster import (
     Manifest,
     condition_of,
     kill_operator,
-    unhealthy,
+    reports_unhealthy,
 )
-from e2e.framework.writers import writing
+from e2e.framework.writers import run_writers
 from etcd_operator.core.etcd.model import KeyHash
 from localcluster.cluster import Cluster as LocalCluster
 
 REPLACE_AFTER = timedelta(seconds=20)
 #: Covers 16 s until the node is reported as not ready, then replaceAfter, then the new member's startup.
-REPLACED = 150.0
+REPLACEMENT_TIMEOUT_SECONDS = 150.0
 
 
 @pytest.fixture
@@ -55,8 +55,8 @@ def wait_replaced(etcd: Etcd, member: str, before: dict[str, str]) -> None:
         ids = {item["name"]: item.get("id") for item in current.get("members", [])}
         return ids.get(member) not in (None, before[member]) and current.get("quorum") == "3/3"
 
-    etcd.wait_status(replaced, what=f"{member} replaced", timeout=REPLACED)
-    etcd.wait_settled()
+    etcd.wait_status(replaced, what=f"{member} replaced", timeout=REPLACEMENT_TIMEOUT_SECONDS)
+    etcd.wait_reconciled()
     now = etcd.member_ids()
     assert {name for name in now if now[name] != before[name]} == {member}
     assert etcd.voters() == set(before)
@@ -64,7 +64,7 @@ def wait_replaced(etcd: Etcd, member: str, before: dict[str, str]) -> None:
     etcd.wait_event("RemovingMember", member, timeout=10)
 
 
-def check_kept(etcd: Etcd, volume: str) -> None:
+def check_volume_retained(etcd: Etcd, volume: str) -> None:
     """Assert that the old volume is released, retained and named in an event. Then delete it."""
     cluster = etcd.cluster
     retained_volume = cluster.wait_for_one(
@@ -75,7 +75,7 @@ def check_kept(etcd: Etcd, volume: str) -> None:
     cluster.delete("persistentvolumes", None, volume)
 
 
-Harm = Callable[[LocalCluster, str], None]
+NodeFault = Callable[[LocalCluster, str], None]
 
 
 @pytest.mark.parametrize(
@@ -84,14 +84,14 @@ Harm = Callable[[LocalCluster, str], None]
     ids=["stopped", "cut off"],
 )
 def test_member_on_unreachable_node_is_replaced_on_another_node(
-    etcd: Etcd, local: LocalCluster, victim: str, harm: Harm
+    etcd: Etcd, local: LocalCluster, victim: str, harm: NodeFault
 ) -> None:
     create(etcd)
     member, before, cluster_id = member_on(etcd, victim), etcd.member_ids(), etcd.status()["clusterID"]
     volume = etcd.claims()[f"data-{member}"]["spec"]["volumeName"]
-    with writing(etcd) as writers:
+    with run_writers(etcd) as writers:
         harm(local, victim)
-        etcd.wait(lambda current: unhealthy(current, member), what=f"{member} told as unwell")
+        etcd.wait(lambda current: reports_unhealthy(current, member), what=f"{member} told as unwell")
         observed = etcd.wait(lambda current: "unwellSince" in entry(current, member), what="counted")
         since = datetime.fromisoformat(entry(observed, member)["unwellSince"])
         wait_replaced(etcd, member, before)
@@ -100,13 +100,13 @@ def test_member_on_unreachable_node_is_replaced_on_another_node(
     assert datetime.fromisoformat(removed[0]["firstTimestamp"]) - since >= REPLACE_AFTER
     assert etcd.pods()[member]["spec"]["nodeName"] != victim
     assert etcd.status()["clusterID"] == cluster_id
-    check_kept(etcd, volume)
+    check_volume_retained(etcd, volume)
     # When the node returns, the old member's process and pod terminate. Nothing else changes.
     now = etcd.member_ids()
     local.start_node(victim)
     local.heal(victim)
     etcd.cluster.wait_for_one(lambda node: kube.is_true(node, "Ready"), "nodes", None, victim, timeout=90)
-    etcd.wait_settled()
+    etcd.wait_reconciled()
     assert etcd.member_ids() == now
     assert etcd.read("kept") == "yes"
 
@@ -125,7 +125,7 @@ def test_member_is_kept_if_node_returns_within_grace_period(etcd: Etcd, local: L
     observed = etcd.wait(lambda current: "unwellSince" in entry(current, member), what="counted")
     assert "a new member takes its place unless it is back by" in condition_of(observed, "Degraded")["message"]
     local.start_node(victim)
-    observed = etcd.wait_settled()
+    observed = etcd.wait_reconciled()
     assert "unwellSince" not in entry(observed, member)
     assert etcd.member_ids() == before
 
@@ -139,14 +139,14 @@ def test_member_on_deleted_node_is_replaced_immediately(
     member, before = member_on(etcd, victim), etcd.member_ids()
     volume = etcd.claims()[f"data-{member}"]["spec"]["volumeName"]
     local.stop_node(victim)
-    etcd.wait(lambda current: unhealthy(current, member), what=f"{member} told as unwell")
+    etcd.wait(lambda current: reports_unhealthy(current, member), what=f"{member} told as unwell")
     etcd.cluster.wait_for_one(lambda node: not kube.is_true(node, "Ready"), "nodes", None, victim, timeout=60)
     etcd.cluster.delete("nodes", None, victim)
     etcd.wait_event("RemovingMember", member, "no node of this Kubernetes any more", timeout=10)
     if operator == "is killed":
         kill_operator(etcd.cluster)
     wait_replaced(etcd, member, before)
-    check_kept(etcd, volume)
+    check_volume_retained(etcd, volume)
 
 
 @pytest.mark.slow
@@ -157,10 +157,10 @@ def test_replacement_on_another_node_survives_operator_crashes(etcd: Etcd, local
     local.stop_node(victim)
     etcd.wait(lambda current: "unwellSince" in entry(current, member), what="counted")
     kill_operator(etcd.cluster)
-    etcd.wait_event("KeepingVolume", volume, timeout=REPLACED)
+    etcd.wait_event("KeepingVolume", volume, timeout=REPLACEMENT_TIMEOUT_SECONDS)
     kill_operator(etcd.cluster)
     wait_replaced(etcd, member, before)
-    check_kept(etcd, volume)
+    check_volume_retained(etcd, volume)
 
 
 # --- Inconsistent data
@@ -168,7 +168,7 @@ def test_replacement_on_another_node_survives_operator_crashes(etcd: Etcd, local
 RIGHT, WRONG = "differs-RIGHT-RIGHT", "differs-WRONG-WRONG"
 
 
-def falsify(etcd: Etcd, local: LocalCluster, member: str) -> None:
+def corrupt_value(etcd: Etcd, local: LocalCluster, member: str) -> None:
     """Change a value directly in a member's database file. Its pages have no checksums."""
     node, _ = etcd.container(member)
     script = f"sed -i 's/{RIGHT}/{WRONG}/g' $db.new && cat $db.new 1<>$db >$db && rm $db.new"
@@ -195,9 +195,9 @@ def test_inconsistent_member_is_replaced_and_alarm_disarmed(
     victim = next(name for name in sorted(before) if name != etcd.status()["leader"])
 
     def hash_of(member: str) -> KeyHash:
-        return etcd.ask(member, lambda client, endpoint: client.hash_kv(endpoint))
+        return etcd.call_member(member, lambda client, endpoint: client.hash_kv(endpoint))
 
-    falsify(etcd, local, victim)
+    corrupt_value(etcd, local, victim)
     assert len({hash_of(member).hash for member in before}) == 2, "its keys differ"
     etcd.put("more", "1")
     etcd.etcdctl("compaction", "3")

@@ -3,8 +3,8 @@
 import pytest
 
 from devtools import environment
-from e2e.framework.cluster import Cluster, Etcd, Manifest, identity, kill_operator, move_lead
-from e2e.framework.writers import writing
+from e2e.framework.cluster import Cluster, Etcd, Manifest, identity, kill_operator, transfer_leadership
+from e2e.framework.writers import run_writers
 
 pytestmark = pytest.mark.slow
 
@@ -15,9 +15,9 @@ def names(count: int) -> set[str]:
     return {f"a-{number}" for number in range(count)}
 
 
-def check(etcd: Etcd, size: int) -> None:
+def check_cluster_size(etcd: Etcd, size: int) -> None:
     """Assert that etcd, Kubernetes and the status all show `size` members, and that the data is intact."""
-    observed = etcd.wait_settled()
+    observed = etcd.wait_reconciled()
     assert etcd.voters() == names(size)
     assert etcd.stateful_set()["spec"]["replicas"] == size
     without_proxies = f"{etcd.labels},app.kubernetes.io/name!=etcd-proxy"
@@ -55,11 +55,11 @@ def wait_for_removed_volumes(etcd: Etcd, policy: str, *ordinals: int) -> None:
 def test_scaling_to_five_and_back_loses_no_writes(etcd: Etcd) -> None:
     create(etcd)
     before = identity(etcd)
-    with writing(etcd) as writers:
+    with run_writers(etcd) as writers:
         etcd.scale(5)
-        check(etcd, 5)
+        check_cluster_size(etcd, 5)
         etcd.scale(3)
-        check(etcd, 3)
+        check_cluster_size(etcd, 3)
     writers.check()
     wait_for_removed_volumes(etcd, "Retain", 3, 4)
     assert identity(etcd) == before
@@ -74,9 +74,9 @@ def test_rapid_size_changes_converge(etcd: Etcd, policy: str) -> None:
     before = identity(etcd)
     for size in (5, 3, 5):
         etcd.scale(size)
-    check(etcd, 5)
+    check_cluster_size(etcd, 5)
     etcd.scale(3)
-    check(etcd, 3)
+    check_cluster_size(etcd, 3)
     wait_for_removed_volumes(etcd, policy, 3, 4)
     assert identity(etcd) == before
 
@@ -85,14 +85,14 @@ def test_rapid_size_changes_converge(etcd: Etcd, policy: str) -> None:
 def test_readded_members_get_new_ids(etcd: Etcd, policy: str) -> None:
     create(etcd, policy=policy)
     etcd.scale(5)
-    check(etcd, 5)
+    check_cluster_size(etcd, 5)
     ids, claims = etcd.member_ids(), etcd.claims()
     etcd.scale(3)
     wait_for_removed_volumes(etcd, policy, 3, 4)
     etcd.put("kept", "not yet")
     etcd.put("kept", "yes")
     etcd.scale(5)
-    check(etcd, 5)
+    check_cluster_size(etcd, 5)
     again = etcd.member_ids()
     assert {name for name in ids if again[name] == ids[name]} == names(3)
     for name, claim in etcd.claims().items():
@@ -104,10 +104,10 @@ def test_readded_members_get_new_ids(etcd: Etcd, policy: str) -> None:
 def test_scaling_from_one_to_seven_and_back_loses_no_writes(etcd: Etcd) -> None:
     create(etcd, 1)
     before = identity(etcd)
-    with writing(etcd) as writers:
+    with run_writers(etcd) as writers:
         for size in (3, 7, 1):
             etcd.scale(size)
-            check(etcd, size)
+            check_cluster_size(etcd, size)
     writers.check()
     assert identity(etcd) == before
 
@@ -120,23 +120,23 @@ def test_scale_up_can_be_reverted_while_learners_join(etcd: Etcd) -> None:
         lambda current: any(member.get("role") == "Learner" for member in current.get("members", [])), what="a learner"
     )
     etcd.scale(3)
-    check(etcd, 3)
+    check_cluster_size(etcd, 3)
     assert identity(etcd) == before
 
 
 def test_leadership_is_transferred_before_leader_is_removed(etcd: Etcd) -> None:
     create(etcd)
     etcd.scale(5)
-    check(etcd, 5)
-    move_lead(etcd, "a-4")
-    with writing(etcd) as writers:
+    check_cluster_size(etcd, 5)
+    transfer_leadership(etcd, "a-4")
+    with run_writers(etcd) as writers:
         etcd.scale(3)
-        check(etcd, 3)
+        check_cluster_size(etcd, 3)
     writers.check()
     etcd.wait_event("MovingLeader", "a-4 is to be removed", timeout=10)
 
 
-def lose(etcd: Etcd, member: str) -> None:
+def delete_claim_and_pod(etcd: Etcd, member: str) -> None:
     """Delete a member's volume and its pod."""
     etcd.cluster.delete("persistentvolumeclaims", etcd.namespace, f"data-{member}")
     etcd.kill(member, grace=0)
@@ -150,7 +150,7 @@ def check_replaced(etcd: Etcd, member: str, before: dict[str, str], cluster_id: 
         return ids.get(member) not in (None, before[member]) and current.get("quorum") == f"{len(before)}/{len(before)}"
 
     etcd.wait_status(replaced, what=f"{member} replaced", timeout=90)
-    check(etcd, len(before))
+    check_cluster_size(etcd, len(before))
     now = etcd.member_ids()
     assert {name for name in now if now[name] != before[name]} == {member}
     assert etcd.status()["clusterID"] == cluster_id
@@ -164,8 +164,8 @@ def test_member_with_lost_volume_is_replaced(etcd: Etcd, who: str) -> None:
     status, before = etcd.status(), etcd.member_ids()
     leader = status["leader"]
     victim = leader if who == "leader" else min(name for name in before if name != leader)
-    with writing(etcd) as writers:
-        lose(etcd, victim)
+    with run_writers(etcd) as writers:
+        delete_claim_and_pod(etcd, victim)
         check_replaced(etcd, victim, before, status["clusterID"])
     writers.check()
 
@@ -174,7 +174,7 @@ def test_running_member_with_deleted_claim_is_replaced(etcd: Etcd) -> None:
     """Kubernetes keeps a deleted claim until its pod is gone, so no data is lost yet."""
     create(etcd)
     status, before = etcd.status(), etcd.member_ids()
-    with writing(etcd) as writers:
+    with run_writers(etcd) as writers:
         etcd.cluster.delete("persistentvolumeclaims", etcd.namespace, "data-a-1")
         check_replaced(etcd, "a-1", before, status["clusterID"])
     writers.check()
@@ -183,9 +183,9 @@ def test_running_member_with_deleted_claim_is_replaced(etcd: Etcd) -> None:
 def test_losing_only_volume_is_reported_without_new_bootstrap(etcd: Etcd) -> None:
     create(etcd, 1)
     before = etcd.status()
-    lose(etcd, "a-0")
-    etcd.wait_told("QuorumLost", "a-0", timeout=60)
-    etcd.wait_told("the data directory is empty", timeout=60)
+    delete_claim_and_pod(etcd, "a-0")
+    etcd.wait_condition("QuorumLost", "a-0", timeout=60)
+    etcd.wait_condition("the data directory is empty", timeout=60)
     etcd.cluster.wait_for_one(
         lambda pod: any(status["restartCount"] > 1 for status in pod["status"].get("containerStatuses", [])),
         "pods",
@@ -200,7 +200,7 @@ def test_losing_only_volume_is_reported_without_new_bootstrap(etcd: Etcd) -> Non
     assert not {"AddingMember", "RemovingMember"} & etcd.event_reasons()
 
 
-def kill_at(reason: str, etcd: Etcd) -> None:
+def kill_operator_on_event(reason: str, etcd: Etcd) -> None:
     etcd.wait_event(reason)
     kill_operator(etcd.cluster)
 
@@ -209,11 +209,11 @@ def test_scale_up_survives_operator_crashes(etcd: Etcd) -> None:
     create(etcd)
     before = identity(etcd)
     etcd.scale(5)
-    kill_at("AddingMember", etcd)
-    kill_at("PromotingMember", etcd)
-    check(etcd, 5)
+    kill_operator_on_event("AddingMember", etcd)
+    kill_operator_on_event("PromotingMember", etcd)
+    check_cluster_size(etcd, 5)
     etcd.scale(3)
-    check(etcd, 3)
+    check_cluster_size(etcd, 3)
     assert identity(etcd) == before
 
 
@@ -221,8 +221,8 @@ def test_scale_up_survives_operator_crashes(etcd: Etcd) -> None:
 def test_scale_down_survives_operator_crash(cluster: Cluster, etcd: Etcd, policy: str) -> None:
     create(etcd, 5, policy=policy)
     etcd.scale(3)
-    kill_at("RemovingMember", etcd)
-    check(etcd, 3)
+    kill_operator_on_event("RemovingMember", etcd)
+    check_cluster_size(etcd, 3)
     wait_for_removed_volumes(etcd, policy, 3, 4)
     environment.wait_for_operator(cluster)
 
@@ -230,6 +230,6 @@ def test_scale_down_survives_operator_crash(cluster: Cluster, etcd: Etcd, policy
 def test_member_replacement_survives_operator_crash(etcd: Etcd) -> None:
     create(etcd)
     status, before = etcd.status(), etcd.member_ids()
-    lose(etcd, "a-1")
-    kill_at("RemovingMember", etcd)
+    delete_claim_and_pod(etcd, "a-1")
+    kill_operator_on_event("RemovingMember", etcd)
     check_replaced(etcd, "a-1", before, status["clusterID"])

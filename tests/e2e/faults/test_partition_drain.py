@@ -20,20 +20,20 @@ from e2e.framework.cluster import (
     condition_of,
     identity,
     kill_operator,
-    move_lead,
-    unhealthy,
+    reports_unhealthy,
+    transfer_leadership,
 )
-from e2e.framework.writers import writing
+from e2e.framework.writers import run_writers
 from localcluster.cluster import Cluster as LocalCluster
 
 pytestmark = pytest.mark.slow
 
 #: Time for the status to reflect a failure, even if the leading operator is partitioned.
-TOLD = 15.0
+STATUS_TIMEOUT_SECONDS = 15.0
 #: Time for Kubernetes to detect that a node is unreachable or has returned, on a busy machine.
-NOTICE = 60.0
+NODE_TIMEOUT_SECONDS = 60.0
 #: Time to drain one node, including blocked evictions.
-DRAIN = 180.0
+DRAIN_TIMEOUT_SECONDS = 180.0
 
 
 @pytest.fixture
@@ -72,7 +72,7 @@ def cordoned(cluster: Cluster, nodes: Sequence[str]) -> Iterator[None]:
             cluster.kubectl("uncordon", *nodes)
 
 
-def lead_operator_from(cluster: Cluster, local: LocalCluster, node: str, *, standby_on: str = "") -> None:
+def move_operator_leader(cluster: Cluster, local: LocalCluster, node: str, *, standby_on: str = "") -> None:
     """Move the leading operator to `node`, and the standby to `standby_on` or any other node."""
     others = [item.name for item in local.nodes if item.name != node]
     leader = environment.leader_pod(cluster)
@@ -111,12 +111,14 @@ def member_on(etcd: Etcd, node: str) -> str:
 
 def wait_not_ready(cluster: Cluster, node: str) -> None:
     """Wait until Kubernetes reports the node as not ready."""
-    cluster.wait_for_one(lambda observed: not kube.is_true(observed, "Ready"), "nodes", None, node, timeout=NOTICE)
+    cluster.wait_for_one(
+        lambda observed: not kube.is_true(observed, "Ready"), "nodes", None, node, timeout=NODE_TIMEOUT_SECONDS
+    )
 
 
-def check_same(etcd: Etcd, before: object) -> None:
+def check_recovered(etcd: Etcd, before: object) -> None:
     """Assert that all members recover with their original IDs and data."""
-    etcd.wait(environment.is_available, what="all healthy again", timeout=NOTICE)
+    etcd.wait(environment.is_available, what="all healthy again", timeout=NODE_TIMEOUT_SECONDS)
     assert identity(etcd) == before
     assert not {"AddingMember", "RemovingMember"} & etcd.event_reasons()
     assert etcd.read("kept") == "yes"
@@ -128,7 +130,7 @@ def create(etcd: Etcd) -> tuple[str, dict[str, str], dict[str, str]]:
     return identity(etcd)
 
 
-def is_judged(observed: Manifest) -> bool:
+def is_status_current(observed: Manifest) -> bool:
     """Whether the status describes the current generation."""
     return bool(observed["metadata"]["generation"] == observed["status"].get("observedGeneration"))
 
@@ -138,26 +140,28 @@ def test_cluster_stays_available_when_leader_is_partitioned(
 ) -> None:
     before = create(etcd)
     control_plane, node, _ = (item.name for item in reachable.nodes)
-    lead_operator_from(cluster, reachable, control_plane)
+    move_operator_leader(cluster, reachable, control_plane)
     victim = member_on(etcd, node)
-    move_lead(etcd, victim)
-    with writing(etcd) as writers:
+    transfer_leadership(etcd, victim)
+    with run_writers(etcd) as writers:
         reachable.partition(node)
         observed = etcd.wait(
-            lambda current: unhealthy(current, victim) and current["status"].get("leader") not in (None, victim),
+            lambda current: (
+                reports_unhealthy(current, victim) and current["status"].get("leader") not in (None, victim)
+            ),
             what=f"{victim} silent, and who leads instead",
-            timeout=TOLD,
+            timeout=STATUS_TIMEOUT_SECONDS,
         )
         assert (observed["status"]["quorum"], observed["status"]["toleratedFailures"]) == ("2/3", 0)
         assert kube.is_true(observed, "Available")
         wait_not_ready(cluster, node)
         kill_operator(cluster)
         etcd.patch({"spec": {"healing": {"keepOldData": "1h"}}})
-        observed = etcd.wait(is_judged, what="judged by an operator that never saw it whole")
-        assert unhealthy(observed, victim)
+        observed = etcd.wait(is_status_current, what="judged by an operator that never saw it whole")
+        assert reports_unhealthy(observed, victim)
         assert observed["status"]["quorum"] == "2/3"
         reachable.heal(node)
-        check_same(etcd, before)
+        check_recovered(etcd, before)
     writers.check()
 
 
@@ -165,17 +169,21 @@ def test_standby_takes_over_when_operator_is_partitioned(etcd: Etcd, cluster: Cl
     """The standby takes over when the Lease expires. The old leader changes nothing after it reconnects."""
     before = create(etcd)
     _, node, _ = (item.name for item in reachable.nodes)
-    lead_operator_from(cluster, reachable, node)
+    move_operator_leader(cluster, reachable, node)
     victim, old_leader = member_on(etcd, node), environment.leader_pod(cluster)
-    with writing(etcd) as writers:
+    with run_writers(etcd) as writers:
         reachable.partition(node)
-        observed = etcd.wait(lambda current: unhealthy(current, victim), what=f"{victim} told as silent", timeout=TOLD)
+        observed = etcd.wait(
+            lambda current: reports_unhealthy(current, victim),
+            what=f"{victim} told as silent",
+            timeout=STATUS_TIMEOUT_SECONDS,
+        )
         assert observed["status"]["quorum"] == "2/3"
         assert kube.is_true(observed, "Available")
         assert environment.leader_pod(cluster) != old_leader
         wait_not_ready(cluster, node)
         reachable.heal(node)
-        check_same(etcd, before)
+        check_recovered(etcd, before)
     writers.check()
 
 
@@ -185,61 +193,70 @@ def test_majority_partition_reports_quorum_loss_and_recovers(
     """The leading operator is on a partitioned node, and the standby is on the remaining one."""
     before = create(etcd)
     control_plane, *others = (item.name for item in reachable.nodes)
-    lead_operator_from(cluster, reachable, others[0], standby_on=control_plane)
+    move_operator_leader(cluster, reachable, others[0], standby_on=control_plane)
     victims = [member_on(etcd, node) for node in others]
-    with writing(etcd) as writers:
+    with run_writers(etcd) as writers:
         for node in others:
             reachable.partition(node)
         etcd.wait(
             lambda current: condition_of(current, "Available").get("status") in ("Unknown", "False"),
             what="told as not available",
-            timeout=TOLD,
+            timeout=STATUS_TIMEOUT_SECONDS,
         )
         for node in others:
             wait_not_ready(cluster, node)
-        current = etcd.wait_told("QuorumLost", *victims, timeout=TOLD)
+        current = etcd.wait_condition("QuorumLost", *victims, timeout=STATUS_TIMEOUT_SECONDS)
         assert "2 of 3 voters are needed" in current
         assert etcd.status()["quorum"] == "0/3"
         for node in others:
             reachable.heal(node)
-        check_same(etcd, before)
+        check_recovered(etcd, before)
     assert len(writers.acknowledged) > 100
-    assert not writers.lost()
+    assert not writers.find_lost_keys()
 
 
-def wait_away(etcd: Etcd, member: str) -> None:
+def wait_unhealthy(etcd: Etcd, member: str) -> None:
     """Wait until the status reports only this member as unhealthy."""
-    etcd.wait(lambda current: unhealthy(current, member), what=f"only {member} is away", timeout=NOTICE)
+    etcd.wait(
+        lambda current: reports_unhealthy(current, member), what=f"only {member} is away", timeout=NODE_TIMEOUT_SECONDS
+    )
 
 
 class Drain:
     """Runs `kubectl drain` for one node in the background, with a timeout."""
 
     def __init__(self, cluster: Cluster, node: str) -> None:
-        command = ["kubectl", "--kubeconfig", str(cluster.kubeconfig), "drain", node, f"--timeout={DRAIN:g}s"]
+        command = [
+            "kubectl",
+            "--kubeconfig",
+            str(cluster.kubeconfig),
+            "drain",
+            node,
+            f"--timeout={DRAIN_TIMEOUT_SECONDS:g}s",
+        ]
         command += ["--ignore-daemonsets", "--delete-emptydir-data", "--force"]
-        self._said: list[str] = []
+        self._output: list[str] = []
         self._process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
 
     def wait_for(self, words: str) -> None:
         """Read the output until a line contains `words`. Raises AssertionError if the process exits first."""
         assert self._process.stdout is not None
         for line in self._process.stdout:
-            self._said.append(line)
+            self._output.append(line)
             if words in line:
                 return
-        raise AssertionError(f"drain did not say {words!r}: {''.join(self._said)}")
+        raise AssertionError(f"drain did not say {words!r}: {''.join(self._output)}")
 
     def finish(self) -> None:
         """Wait for the process to exit, and assert that it succeeded."""
-        output, _ = self._process.communicate(timeout=DRAIN + 10)
-        assert self._process.returncode == 0, "".join([*self._said, output])
+        output, _ = self._process.communicate(timeout=DRAIN_TIMEOUT_SECONDS + 10)
+        assert self._process.returncode == 0, "".join([*self._output, output])
 
 
 def test_draining_each_node_keeps_quorum(etcd: Etcd, cluster: Cluster, reachable: LocalCluster) -> None:
     """Volumes are node-local, so an evicted member waits for its node. The next drain waits for that member."""
     before = create(etcd)
-    with writing(etcd) as writers:
+    with run_writers(etcd) as writers:
         drained = ""
         for node in (item.name for item in reachable.nodes):
             member = member_on(etcd, node)
@@ -252,10 +269,10 @@ def test_draining_each_node_keeps_quorum(etcd: Etcd, cluster: Cluster, reachable
             drain.finish()
             if not drained:
                 kill_operator(cluster)
-            wait_away(etcd, member)
+            wait_unhealthy(etcd, member)
             drained = node
         cluster.kubectl("uncordon", drained)
-        check_same(etcd, before)
+        check_recovered(etcd, before)
     writers.check()
     assert "QuorumLost" not in etcd.event_reasons()
 
@@ -271,10 +288,10 @@ def test_draining_two_of_five_members_keeps_quorum(etcd: Etcd, cluster: Cluster,
     cluster.wait_for_one(
         lambda budget: budget["spec"]["maxUnavailable"] == 2, "poddisruptionbudgets", etcd.namespace, "a"
     )
-    with writing(etcd) as writers:
+    with run_writers(etcd) as writers:
         Drain(cluster, node).finish()
-        etcd.wait_status(lambda current: current["quorum"] == "3/5", what="two are away", timeout=NOTICE)
+        etcd.wait_status(lambda current: current["quorum"] == "3/5", what="two are away", timeout=NODE_TIMEOUT_SECONDS)
         cluster.kubectl("uncordon", node)
-        check_same(etcd, before)
+        check_recovered(etcd, before)
     writers.check()
     assert "QuorumLost" not in etcd.event_reasons()

@@ -4,25 +4,25 @@ import time
 
 import pytest
 
-from e2e.framework.cluster import Etcd, sentence
+from e2e.framework.cluster import Etcd, find_condition_text
 from etcd_operator.clients.etcd.client import EtcdClient
 from etcd_operator.core.etcd.errors import EtcdError
 from etcd_operator.core.etcd.model import Endpoint
 
 pytestmark = pytest.mark.slow
 
-IN_USE = ("NoSpaceAlarm", "raise spec.options.quotaBackendBytes")
+QUOTA_EXHAUSTED_WORDS = ("NoSpaceAlarm", "raise spec.options.quotaBackendBytes")
 
 
-def fill(etcd: Etcd, *, keys: int) -> int:
+def exhaust_quota(etcd: Etcd, *, keys: int) -> int:
     """Write to `keys` keys in turn until the quota is exhausted, and return the last revision.
 
     The members release unused space in the meantime, so this can take several attempts.
     """
     deadline, last = time.monotonic() + 60, 0
-    while not sentence(etcd.get(), *IN_USE):
+    while not find_condition_text(etcd.get(), *QUOTA_EXHAUSTED_WORDS):
         assert time.monotonic() < deadline, etcd.status()
-        last = max(last, etcd.ask("a-1", lambda client, endpoint: write(client, endpoint, keys)))
+        last = max(last, etcd.call_member("a-1", lambda client, endpoint: write(client, endpoint, keys)))
     return last
 
 
@@ -41,14 +41,14 @@ async def write(client: EtcdClient, endpoint: Endpoint, keys: int) -> int:
 
 def test_writes_resume_after_compaction_or_quota_increase(etcd: Etcd) -> None:
     etcd.create(options={"quotaBackendBytes": "16Mi"})
-    last = fill(etcd, keys=1)
+    last = exhaust_quota(etcd, keys=1)
     assert etcd.status()["summary"] == "No writes: the quota of 16Mi is used up"
     etcd.etcdctl("compact", str(last))
     etcd.wait_available()
     etcd.put("small", "after compacting")
 
-    fill(etcd, keys=1024)
+    exhaust_quota(etcd, keys=1024)
     etcd.patch({"spec": {"options": {"quotaBackendBytes": "64Mi"}}})
-    etcd.wait_settled()
+    etcd.wait_reconciled()
     etcd.put("small", "with a larger quota")
     assert etcd.read("small") == "with a larger quota"

@@ -17,11 +17,11 @@ from localcluster.cluster import Cluster as LocalCluster
 pytestmark = pytest.mark.slow
 
 #: Time for a complete quorum recovery, including operator crashes.
-REBUILT = 240.0
+RECOVERY_TIMEOUT_SECONDS = 240.0
 
 
 @contextmanager
-def operator_away(cluster: Cluster) -> Iterator[None]:
+def suspend_operator(cluster: Cluster) -> Iterator[None]:
     """Scale the operator to zero for the duration of the block."""
     cluster.kubectl("scale", "-n", OPERATOR, f"deployment/{OPERATOR}", "--replicas=0")
     try:
@@ -32,9 +32,9 @@ def operator_away(cluster: Cluster) -> Iterator[None]:
         environment.wait_for_operator(cluster)
 
 
-def lose(etcd: Etcd, *members: str) -> None:
+def destroy_volumes(etcd: Etcd, *members: str) -> None:
     """Delete the members' claims and pods while the operator is stopped."""
-    with operator_away(etcd.cluster):
+    with suspend_operator(etcd.cluster):
         old = {name: claim["metadata"]["uid"] for name, claim in etcd.claims().items()}
         for member in members:
             etcd.cluster.delete("persistentvolumeclaims", etcd.namespace, f"data-{member}")
@@ -50,7 +50,7 @@ def lose(etcd: Etcd, *members: str) -> None:
         )
 
 
-def ask(etcd: Etcd, **recovery: Any) -> None:
+def request_recovery(etcd: Etcd, **recovery: Any) -> None:
     """`kubectl patch` of spec.recovery."""
     etcd.patch({"spec": {"recovery": recovery}})
 
@@ -63,19 +63,19 @@ async def put(key: str, client: EtcdClient, endpoint: Endpoint) -> None:
 def create(etcd: Etcd, **spec: Any) -> dict[str, str]:
     etcd.create(**spec)
     for number in range(20):
-        etcd.ask("a-2", partial(put, f"key-{number}"))
+        etcd.call_member("a-2", partial(put, f"key-{number}"))
     etcd.put("kept", "yes")
     return etcd.member_ids()
 
 
-def check_rebuilt(etcd: Etcd, survivor: str, before: dict[str, str], cluster_id: str) -> None:
+def check_recovered(etcd: Etcd, survivor: str, before: dict[str, str], cluster_id: str) -> None:
     """Check that a new etcd cluster serves the survivor's data at a bumped revision."""
-    observed = etcd.wait_settled(timeout=REBUILT)
+    observed = etcd.wait_reconciled(timeout=RECOVERY_TIMEOUT_SECONDS)
     status = observed["status"]
     assert (status["recovery"]["forceFrom"], status["recovery"]["state"]) == (survivor, "Rebuilt")
     assert status["quorum"] == f"{len(before)}/{len(before)}"
     assert f"{cluster_id}/replaced" in status["restoreHistory"]
-    report = etcd.ask(survivor, lambda client, endpoint: client.status(endpoint))
+    report = etcd.call_member(survivor, lambda client, endpoint: client.status(endpoint))
     assert status["recovery"]["revision"] + 10**6 <= report.revision < 10**14
     assert "quorumLost" not in status
     assert etcd.voters() == set(before)
@@ -91,7 +91,7 @@ def check_rebuilt(etcd: Etcd, survivor: str, before: dict[str, str], cluster_id:
     assert not any("force-new-cluster" in text for text in files["data"].values())
 
 
-def wait_refused_again(etcd: Etcd, member: str) -> None:
+def wait_crash_loop(etcd: Etcd, member: str) -> None:
     """Wait until a member without data has failed to start repeatedly, which shows that nothing intervened."""
     etcd.cluster.wait_for_one(
         lambda pod: any(status["restartCount"] > 1 for status in pod["status"].get("containerStatuses", [])),
@@ -105,38 +105,40 @@ def wait_refused_again(etcd: Etcd, member: str) -> None:
 def test_each_quorum_loss_needs_a_new_recovery_request(etcd: Etcd) -> None:
     before = create(etcd)
     cluster_id = etcd.status()["clusterID"]
-    lose(etcd, "a-0", "a-1")
-    etcd.wait_told("QuorumLost", "a-0", "a-1", "only if they are lost for good: spec.recovery.forceFrom: a-2")
+    destroy_volumes(etcd, "a-0", "a-1")
+    etcd.wait_condition("QuorumLost", "a-0", "a-1", "only if they are lost for good: spec.recovery.forceFrom: a-2")
     first = etcd.wait_status(lambda current: "quorumLost" in current, what="the loss named")["quorumLost"]
-    wait_refused_again(etcd, "a-0")
+    wait_crash_loop(etcd, "a-0")
     assert not {"Rebuilding", "AddingMember", "RemovingMember"} & etcd.event_reasons()
 
-    ask(etcd, forceFrom="a-0")
-    etcd.wait_told("RecoveryRefused", "a-0 has no data to rebuild from")
-    ask(etcd, forceFrom="a-2")
-    check_rebuilt(etcd, "a-2", before, cluster_id)
+    request_recovery(etcd, forceFrom="a-0")
+    etcd.wait_condition("RecoveryRefused", "a-0 has no data to rebuild from")
+    request_recovery(etcd, forceFrom="a-2")
+    check_recovered(etcd, "a-2", before, cluster_id)
     etcd.wait_event("Rebuilding", "as spec.recovery.forceFrom asks: what was acknowledged after revision", timeout=20)
     assert etcd.status()["recovery"]["loss"] == first["since"]
 
     again = etcd.member_ids()
-    lose(etcd, "a-0", "a-1")
-    etcd.wait_told("RecoveryRefused", "was a-2 before this loss was named", "take it out and set it again", timeout=30)
-    wait_refused_again(etcd, "a-0")
+    destroy_volumes(etcd, "a-0", "a-1")
+    etcd.wait_condition(
+        "RecoveryRefused", "was a-2 before this loss was named", "take it out and set it again", timeout=30
+    )
+    wait_crash_loop(etcd, "a-0")
     assert etcd.status()["recovery"]["loss"] == first["since"]
     assert etcd.stateful_set()["spec"]["replicas"] == 3
-    ask(etcd, forceFrom=None)
+    request_recovery(etcd, forceFrom=None)
     etcd.wait_status(lambda current: "ignoredForceFrom" not in current["quorumLost"], what="the old request forgotten")
-    ask(etcd, forceFrom="a-2")
+    request_recovery(etcd, forceFrom="a-2")
     etcd.wait_status(lambda current: current["recovery"]["loss"] != first["since"], what="rebuilding once more")
-    check_rebuilt(etcd, "a-2", again, cluster_id)
+    check_recovered(etcd, "a-2", again, cluster_id)
 
 
 def test_quorum_recovery_survives_operator_crash_at_every_stage(etcd: Etcd) -> None:
     before = create(etcd)
     cluster_id = etcd.status()["clusterID"]
-    lose(etcd, "a-1", "a-2")
-    etcd.wait_told("QuorumLost", "spec.recovery.forceFrom: a-0", timeout=30)
-    ask(etcd, forceFrom="a-0")
+    destroy_volumes(etcd, "a-1", "a-2")
+    etcd.wait_condition("QuorumLost", "spec.recovery.forceFrom: a-0", timeout=30)
+    request_recovery(etcd, forceFrom="a-0")
     for stage in (
         "all members are stopped first",
         "becomes the only one",
@@ -144,22 +146,22 @@ def test_quorum_recovery_survives_operator_crash_at_every_stage(etcd: Etcd) -> N
         "bumping",
         "added as new members",
     ):
-        etcd.wait_event("Rebuilding", stage, timeout=REBUILT)
+        etcd.wait_event("Rebuilding", stage, timeout=RECOVERY_TIMEOUT_SECONDS)
         kill_operator(etcd.cluster)
-    check_rebuilt(etcd, "a-0", before, cluster_id)
+    check_recovered(etcd, "a-0", before, cluster_id)
     environment.wait_for_operator(etcd.cluster)
 
 
 def test_quorum_recovery_compares_logs_of_two_survivors(etcd: Etcd) -> None:
     before = create(etcd, members=5)
     cluster_id = etcd.status()["clusterID"]
-    lose(etcd, "a-0", "a-1", "a-2")
-    etcd.wait_told("QuorumLost", "3 of 5 voters are needed", "never reached a-3 or a-4 is lost", timeout=30)
-    ask(etcd, forceFrom="a-3")
-    etcd.wait_event("Rebuilding", "the log of a-", timeout=REBUILT)
+    destroy_volumes(etcd, "a-0", "a-1", "a-2")
+    etcd.wait_condition("QuorumLost", "3 of 5 voters are needed", "never reached a-3 or a-4 is lost", timeout=30)
+    request_recovery(etcd, forceFrom="a-3")
+    etcd.wait_event("Rebuilding", "the log of a-", timeout=RECOVERY_TIMEOUT_SECONDS)
     source = etcd.status()["recovery"]["forceFrom"]
     assert source in ("a-3", "a-4")
-    check_rebuilt(etcd, source, before, cluster_id)
+    check_recovered(etcd, source, before, cluster_id)
 
 
 @pytest.fixture
@@ -181,28 +183,28 @@ def test_recovery_with_unreachable_members_requires_accept_data_loss(
     unreachable = ["a-0", "a-2"]
     folders = {member: etcd.volume_folder(member) for member in unreachable}
     nodes = {member: pods[member]["spec"]["nodeName"] for member in unreachable}
-    directories = {member: listed(local, nodes[member], folders[member]) for member in unreachable}
-    with operator_away(etcd.cluster):
+    directories = {member: list_directories(local, nodes[member], folders[member]) for member in unreachable}
+    with suspend_operator(etcd.cluster):
         etcd.cluster.kubectl("cordon", *set(nodes.values()))
         for member in unreachable:
             etcd.kill(member, grace=0)
         etcd.cluster.kubectl("uncordon", next(node for node in uncordoned if node not in nodes.values()))
-    etcd.wait_told("QuorumLost", "a-0", "a-2", timeout=30)
-    ask(etcd, forceFrom="a-1")
-    etcd.wait_told("RecoveryRefused", "a-0 may have newer data and cannot be asked", "acceptDataLoss")
+    etcd.wait_condition("QuorumLost", "a-0", "a-2", timeout=30)
+    request_recovery(etcd, forceFrom="a-1")
+    etcd.wait_condition("RecoveryRefused", "a-0 may have newer data and cannot be asked", "acceptDataLoss")
     with pytest.raises(KubectlError):
         etcd.etcdctl("get", "kept", "--command-timeout=2s")
-    ask(etcd, forceFrom="a-1", acceptDataLoss=True)
-    etcd.wait_event("Rebuilding", "a-1 is the only member now", timeout=REBUILT)
+    request_recovery(etcd, forceFrom="a-1", acceptDataLoss=True)
+    etcd.wait_event("Rebuilding", "a-1 is the only member now", timeout=RECOVERY_TIMEOUT_SECONDS)
     etcd.cluster.kubectl("uncordon", *set(nodes.values()))
-    check_rebuilt(etcd, "a-1", before, cluster_id)
+    check_recovered(etcd, "a-1", before, cluster_id)
     for member in unreachable:
-        old_directories, now = directories[member], listed(local, nodes[member], folders[member])
+        old_directories, now = directories[member], list_directories(local, nodes[member], folders[member])
         assert old_directories < now, "the old directory is beside the new one"
         assert etcd.member_ids()[member] in now - old_directories
 
 
-def listed(local: LocalCluster, node: str, folder: str) -> set[str]:
+def list_directories(local: LocalCluster, node: str, folder: str) -> set[str]:
     """The data directories on a volume."""
     result = local.exec(node, ["ls", folder])
     assert result.returncode == 0, result

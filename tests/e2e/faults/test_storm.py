@@ -13,8 +13,8 @@ import pytest
 from devtools import environment
 from devtools.endpoints import Endpoints
 from e2e.framework.cluster import Cluster, Etcd, Manifest, is_true
-from e2e.framework.diagnostics import evidence
-from e2e.framework.faults import CHANGES, FAILURES, SOON, Fault, Scene
+from e2e.framework.diagnostics import collect_diagnostics
+from e2e.framework.faults import CHANGES, FAILURE_TIMEOUT_SECONDS, FAILURES, Fault, FaultContext
 from e2e.framework.storm import Storm
 from linearizability import checker
 from linearizability.clients import Clients
@@ -26,9 +26,9 @@ from localcluster.progress import Progress
 MINUTES = float(os.environ.get("STORM_MINUTES", "3"))
 SEED = os.environ.get("STORM_SEED") or uuid.uuid4().hex[:8]
 #: Acknowledged operations that a valid run needs per minute: in total, and of each kind.
-LEAST, LEAST_OF_A_KIND = 1000, 100
+MIN_OPS_PER_MINUTE, MIN_OPS_PER_KIND_PER_MINUTE = 1000, 100
 #: Time for the cluster to match its spec after the last fault.
-RECOVERY = 180.0
+RECOVERY_TIMEOUT_SECONDS = 180.0
 
 
 @pytest.fixture
@@ -57,40 +57,40 @@ def check_storm(
     """Inject each fault at least once while clients run, then check their history and the members' data."""
     program = checker.program(Progress())
     created = etcd.create(options={"snapshotCount": 1000})  # so that members that join late get a snapshot
-    with evidence(etcd, f"storm-{SEED}-{minutes:g}min", keep=bool(os.environ.get("E2E_KEEP"))) as folder:
+    with collect_diagnostics(etcd, f"storm-{SEED}-{minutes:g}min", keep=bool(os.environ.get("E2E_KEEP"))) as folder:
         print(f"A storm of {minutes:g} minutes; again with STORM_SEED={SEED}; record in {folder}", flush=True)
         history = folder / "history.jsonl"
         endpoints = Endpoints(cluster=etcd.cluster, namespace=etcd.namespace, name=etcd.name)
-        endpoints.follow()
-        context = Scene(etcd=etcd, local=whole, endpoints=endpoints)
-        context.until(lambda reports: len(reports) == 3, "three members answering", SOON)
+        endpoints.start()
+        context = FaultContext(etcd=etcd, local=whole, endpoints=endpoints)
+        context.wait_until(lambda reports: len(reports) == 3, "three members answering", FAILURE_TIMEOUT_SECONDS)
         storm = Storm(scene=context, seed=SEED, log=folder / "faults.log", failures=failures, changes=changes)
         with Recorder(path=history) as recorder:
-            clients = Clients(endpoints=lambda: endpoints.now, recorder=recorder, seed=SEED)
+            clients = Clients(endpoints=lambda: endpoints.current, recorder=recorder, seed=SEED)
             with clients:
-                storm.rage(minutes * 60)
+                storm.run(minutes * 60)
                 etcd.scale(3)
-                recovered(etcd, whole)
+                wait_recovered(etcd, whole)
             unread_keys = clients.read_all()
         endpoints.stop()
         print(f"Operations: {recorder}\nFaults: {storm}", flush=True)
-        verdict = checker.judge(program, history, pictures=folder)
+        verdict = checker.check_history(program, history, html_dir=folder)
         print(verdict, flush=True)
         assert verdict.linearizable, verdict
         assert not unread_keys, f"no member told these keys: {unread_keys}"
-        check_members(etcd, created, set(context.bereft.values()))
+        check_members(etcd, created, set(context.wiped_members.values()))
         check_hashes(etcd)
-        check_worth(recorder, storm, minutes)
+        check_coverage(recorder, storm, minutes)
 
 
-def recovered(etcd: Etcd, local: LocalCluster) -> None:
+def wait_recovered(etcd: Etcd, local: LocalCluster) -> None:
     """Wait until the nodes, the operator and the EtcdCluster are healthy again."""
     for node in local.nodes:
         etcd.cluster.wait_for_one(
-            lambda observed: is_true(observed, "Ready"), "nodes", None, node.name, timeout=RECOVERY
+            lambda observed: is_true(observed, "Ready"), "nodes", None, node.name, timeout=RECOVERY_TIMEOUT_SECONDS
         )
-    environment.wait_for_operator(etcd.cluster, timeout=RECOVERY)
-    etcd.wait_settled(timeout=RECOVERY)
+    environment.wait_for_operator(etcd.cluster, timeout=RECOVERY_TIMEOUT_SECONDS)
+    etcd.wait_reconciled(timeout=RECOVERY_TIMEOUT_SECONDS)
 
 
 def check_members(etcd: Etcd, created: Manifest, wiped_members: set[str]) -> None:
@@ -106,18 +106,21 @@ def check_members(etcd: Etcd, created: Manifest, wiped_members: set[str]) -> Non
 def check_hashes(etcd: Etcd) -> None:
     """All members have the same keys, values and revisions: the hashes at one revision agree."""
     members = sorted(etcd.pods())
-    revision = max(etcd.ask(member, lambda client, endpoint: client.status(endpoint)).revision for member in members)
+    revision = max(
+        etcd.call_member(member, lambda client, endpoint: client.status(endpoint)).revision for member in members
+    )
     hashes = {
-        member: etcd.ask(member, lambda client, endpoint: client.hash_kv(endpoint, revision)) for member in members
+        member: etcd.call_member(member, lambda client, endpoint: client.hash_kv(endpoint, revision))
+        for member in members
     }
     print(f"HashKV at revision {revision}: {hashes}", flush=True)
     assert len(hashes) == 3
     assert len({(one.hash, one.compact_revision, one.hash_revision) for one in hashes.values()}) == 1, hashes
 
 
-def check_worth(recorder: Recorder, storm: Storm, minutes: float) -> None:
+def check_coverage(recorder: Recorder, storm: Storm, minutes: float) -> None:
     """Assert that the run is meaningful: enough operations completed, and every kind of fault took effect."""
-    assert recorder.acknowledged >= LEAST * minutes, str(recorder)
+    assert recorder.acknowledged >= MIN_OPS_PER_MINUTE * minutes, str(recorder)
     for kind in ("put", "get", "cas"):
-        assert recorder.counts[kind, "done"] >= LEAST_OF_A_KIND * minutes, str(recorder)
-    assert not storm.lacking, f"never took effect: {storm.lacking}; {storm}"
+        assert recorder.counts[kind, "done"] >= MIN_OPS_PER_KIND_PER_MINUTE * minutes, str(recorder)
+    assert not storm.missing_kinds, f"never took effect: {storm.missing_kinds}; {storm}"

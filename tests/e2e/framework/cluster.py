@@ -39,8 +39,8 @@ __all__ = [
     "is_ready_pod",
     "is_true",
     "kill_operator",
-    "move_lead",
-    "unhealthy",
+    "reports_unhealthy",
+    "transfer_leadership",
 ]
 
 T = TypeVar("T")
@@ -48,9 +48,9 @@ T = TypeVar("T")
 OPERATOR_PODS = f"app.kubernetes.io/name={OPERATOR}"
 
 #: Time for a three-member cluster to become available on a slow, busy machine.
-AVAILABLE_TIMEOUT = 120.0
+AVAILABLE_TIMEOUT_SECONDS = 120.0
 #: Small enough for many clusters on one machine.
-SMALL = {"requests": {"cpu": "20m", "memory": "48Mi"}}
+SMALL_RESOURCES = {"requests": {"cpu": "20m", "memory": "48Mi"}}
 
 
 @contextmanager
@@ -86,7 +86,7 @@ class Etcd:
 
     def apply(self, **spec: Any) -> None:
         """Apply the EtcdCluster. The defaults are three members, small requests, 1Gi volumes and no proxy."""
-        small = {"members": 3, "storage": {"size": "1Gi"}, "resources": SMALL, "proxy": {"enabled": False}}
+        small = {"members": 3, "storage": {"size": "1Gi"}, "resources": SMALL_RESOURCES, "proxy": {"enabled": False}}
         self.cluster.apply(self.manifest(**{**small, **spec}))
 
     def create(self, **spec: Any) -> Manifest:
@@ -140,13 +140,13 @@ class Etcd:
         status: Manifest = manifest["status"]
         return status
 
-    def wait_available(self, *, timeout: float = AVAILABLE_TIMEOUT) -> Manifest:
+    def wait_available(self, *, timeout: float = AVAILABLE_TIMEOUT_SECONDS) -> Manifest:
         """Return the EtcdCluster once all members are healthy and the client Secret is published."""
         manifest = self.wait(environment.is_available, what=f"{self.name} available", timeout=timeout)
         self.cluster.wait_for_one(bool, "secrets", self.namespace, f"{self.name}-client", timeout=30)
         return manifest
 
-    def wait_whole(self, *, timeout: float = AVAILABLE_TIMEOUT) -> Manifest:
+    def wait_three_ready(self, *, timeout: float = AVAILABLE_TIMEOUT_SECONDS) -> Manifest:
         """Return the EtcdCluster once three members are healthy and none of their pods is terminating.
 
         A terminating member still responds briefly, and the StatefulSet counts it as ready.
@@ -167,10 +167,12 @@ class Etcd:
         """Return the condition of this type, or {} if it is not set."""
         return condition_of(self.get(), type_)
 
-    def wait_told(self, *words: str, timeout: float = 15.0) -> str:
+    def wait_condition(self, *words: str, timeout: float = 15.0) -> str:
         """Wait for a condition whose "reason: message" contains all `words`, and return that text. Raises Timeout."""
-        manifest = self.wait(lambda observed: bool(sentence(observed, *words)), what=f"told: {words}", timeout=timeout)
-        return sentence(manifest, *words)
+        manifest = self.wait(
+            lambda observed: bool(find_condition_text(observed, *words)), what=f"told: {words}", timeout=timeout
+        )
+        return find_condition_text(manifest, *words)
 
     def event_reasons(self) -> set[str]:
         """Return the reasons of all events recorded for the EtcdCluster."""
@@ -191,10 +193,10 @@ class Etcd:
             timeout=timeout,
         )
 
-    def wait_settled(self, *, timeout: float = AVAILABLE_TIMEOUT) -> Manifest:
+    def wait_reconciled(self, *, timeout: float = AVAILABLE_TIMEOUT_SECONDS) -> Manifest:
         """Return the EtcdCluster once it matches its spec and all members are healthy. Raises Timeout."""
         return self.wait(
-            lambda observed: environment.is_available(observed) and bool(sentence(observed, "AsSpecified")),
+            lambda observed: environment.is_available(observed) and bool(find_condition_text(observed, "AsSpecified")),
             what=f"{self.name} as specified",
             timeout=timeout,
         )
@@ -272,7 +274,7 @@ class Etcd:
         """Run etcdctl in a pod that mounts the client Secret. The first call creates the pod."""
         pod = f"{self.name}-etcdctl"
         if self.cluster.get("pods", self.namespace, pod) is None:
-            self.cluster.apply(lasting_pod(self.name), namespace=self.namespace)
+            self.cluster.apply(pinned_etcdctl_pod(self.name), namespace=self.namespace)
         self.cluster.wait_for_one(is_ready_pod, "pods", self.namespace, pod, timeout=60, what=f"{pod} ready")
         exec_ = ["-n", self.namespace, "exec", *([] if stdin is None else ["-i"]), pod, "--", "etcdctl"]
         try:
@@ -283,7 +285,7 @@ class Etcd:
             # kubectl lost its connection, which is not an etcd failure. The tests' commands are safe to repeat.
             return self.cluster.kubectl(*exec_, *arguments, timeout=timeout, stdin=stdin).strip()
 
-    def forget_client(self) -> None:
+    def delete_client_pod(self) -> None:
         """Delete the etcdctl pod. Its mounted client Secret is stale after the EtcdCluster is recreated."""
         pod = f"{self.name}-etcdctl"
         self.cluster.delete("pods", self.namespace, pod, gracePeriodSeconds=0)
@@ -295,13 +297,13 @@ class Etcd:
         tls = TLSIdentity(ca=access["ca.crt"], cert=access["tls.crt"], key=access["tls.key"])
         return Endpoint(address=f"{address}:2379", server_name=f"{self.name}.{self.namespace}.svc", tls=tls)
 
-    def ask(self, member: str, question: Callable[[EtcdClient, Endpoint], Awaitable[T]]) -> T:
+    def call_member(self, member: str, request: Callable[[EtcdClient, Endpoint], Awaitable[T]]) -> T:
         """Send a request directly to one member, bypassing the Service. Raises EtcdError."""
         endpoint = self.endpoint(self.pods()[member]["status"]["podIP"])
 
         async def send() -> T:
             async with EtcdClient() as client:
-                return await question(client, endpoint)
+                return await request(client, endpoint)
 
         return asyncio.run(send())
 
@@ -315,7 +317,7 @@ class Etcd:
 
     def read_from(self, member: str, key: str) -> str:
         """Read a key from one member's local data. Return "" if it does not exist."""
-        value = self.ask(member, lambda client, endpoint: client.get(endpoint, key.encode(), serializable=True))
+        value = self.call_member(member, lambda client, endpoint: client.get(endpoint, key.encode(), serializable=True))
         return (value or b"").decode()
 
     def member_ids(self) -> dict[str, str]:
@@ -330,7 +332,7 @@ class Etcd:
         return {line.split(", ")[2] for line in lines}
 
 
-def lasting_pod(etcd: str) -> Manifest:
+def pinned_etcdctl_pod(etcd: str) -> Manifest:
     """Build the pod from docs/etcdctl.yaml, pinned to the control plane node, which stays up in node failure tests."""
     pod: Manifest = yaml.safe_load(environment.etcdctl_pod(etcd))
     container = pod["spec"]["containers"][0]
@@ -350,7 +352,7 @@ def _is_complete(stateful_set: Manifest) -> bool:
     )
 
 
-def sentence(observed: Manifest, *words: str) -> str:
+def find_condition_text(observed: Manifest, *words: str) -> str:
     """Return "reason: message" of the first current-generation condition that contains all `words`, or ""."""
     for condition in observed.get("status", {}).get("conditions", []):
         text = f"{condition.get('reason')}: {condition.get('message')}"
@@ -360,7 +362,7 @@ def sentence(observed: Manifest, *words: str) -> str:
     return ""
 
 
-def unhealthy(observed: Manifest, *names: str) -> bool:
+def reports_unhealthy(observed: Manifest, *names: str) -> bool:
     """Whether the status reports exactly these members as unhealthy."""
     members = observed.get("status", {}).get("members", [])
     return {member["name"] for member in members if not member.get("healthy")} == set(names)
@@ -390,11 +392,11 @@ def kill_operator(cluster: Cluster) -> None:
         cluster.delete("pods", OPERATOR, pod["metadata"]["name"], gracePeriodSeconds=0)
 
 
-def move_lead(etcd: Etcd, member: str) -> None:
+def transfer_leadership(etcd: Etcd, member: str) -> None:
     """Transfer leadership to a member, and wait until the status reports it."""
     leader, target = etcd.status()["leader"], int(etcd.member_ids()[member], 16)
     if leader != member:
-        etcd.ask(leader, lambda client, endpoint: client.move_leader(endpoint, target))
+        etcd.call_member(leader, lambda client, endpoint: client.move_leader(endpoint, target))
     etcd.wait_status(lambda status: status.get("leader") == member, what=f"{member} leads")
 
 

@@ -20,27 +20,27 @@ from e2e.framework.cluster import OPERATOR, OPERATOR_PODS, Etcd, is_ready_pod
 from localcluster.build.cache import cache_dir
 
 #: Number of operator log lines in a failure report.
-STORY = 100
+OPERATOR_LOG_LINES = 100
 #: Number of lines in each excerpt of a member's log.
-COMPLAINTS = 20
+MEMBER_LOG_LINES = 20
 #: Log fields that reports omit.
-ENVELOPE = ("kind", "level", "logger", "timestamp")
+LOG_METADATA_FIELDS = ("kind", "level", "logger", "timestamp")
 
 
 @contextmanager
-def evidence(etcd: Etcd, name: str, *, keep: bool) -> Iterator[Path]:
+def collect_diagnostics(etcd: Etcd, name: str, *, keep: bool) -> Iterator[Path]:
     """Yield a directory that collects operator and member logs. Delete it on success unless `keep` is set."""
     folder = cache_dir() / "evidence" / f"{time.strftime('%Y%m%d-%H%M%S')}-{name}"
     (folder / "log").mkdir(parents=True)
     stop = threading.Event()
     for namespace, labels in ((OPERATOR, OPERATOR_PODS), (etcd.namespace, etcd.labels)):
         threading.Thread(
-            target=_follow, args=(etcd.cluster.apart(), namespace, labels, folder / "log", stop), daemon=True
+            target=_follow, args=(etcd.cluster.clone(), namespace, labels, folder / "log", stop), daemon=True
         ).start()
     try:
         yield folder
     except BaseException:
-        _last_state(etcd, folder)
+        _save_final_state(etcd, folder)
         print(f"Everything about this run is in {folder}", flush=True)
         raise
     finally:
@@ -55,39 +55,43 @@ class OperatorLogs:
     """Streams the logs of all operator pods to files until `close` is called."""
 
     def __init__(self, cluster: Cluster, folder: Path) -> None:
-        self._cluster, self._folder, self._over = cluster, folder, threading.Event()
+        self._cluster, self._folder, self._stop = cluster, folder, threading.Event()
         threading.Thread(
-            target=_follow, args=(cluster.apart(), OPERATOR, OPERATOR_PODS, folder, self._over), daemon=True
+            target=_follow, args=(cluster.clone(), OPERATOR, OPERATOR_PODS, folder, self._stop), daemon=True
         ).start()
 
     def close(self) -> None:
         """Stop following new containers."""
-        self._over.set()
+        self._stop.set()
 
     def report(self, namespace: str) -> str:
         """Summarize a namespace's objects, events and logs, including operator log lines that name no cluster."""
         get_command = ("-n", namespace, "get")
         columns = "AT:.lastTimestamp,ABOUT:.involvedObject.name,REASON:.reason,MESSAGE:.message"
         parts = [
-            _ask(self._cluster, *get_command, "etcd,pods,persistentvolumeclaims", "-o", "wide"),
-            _ask(self._cluster, *get_command, "etcd", "-o", "jsonpath={range .items[*]}{.status}{'\\n'}{end}"),
-            _ask(self._cluster, *get_command, "events", "--sort-by=.lastTimestamp", "-o", f"custom-columns={columns}"),
-            self._story(namespace),
-            *_complaints(self._cluster, namespace),
+            _kubectl_output(self._cluster, *get_command, "etcd,pods,persistentvolumeclaims", "-o", "wide"),
+            _kubectl_output(
+                self._cluster, *get_command, "etcd", "-o", "jsonpath={range .items[*]}{.status}{'\\n'}{end}"
+            ),
+            _kubectl_output(
+                self._cluster, *get_command, "events", "--sort-by=.lastTimestamp", "-o", f"custom-columns={columns}"
+            ),
+            self._log_tail(namespace),
+            *_member_log_excerpts(self._cluster, namespace),
         ]
         return "\n\n".join(parts)
 
-    def _story(self, namespace: str) -> str:
+    def _log_tail(self, namespace: str) -> str:
         lines = []
         for path in self._folder.glob("*.log"):
             for line in path.read_text(errors="replace").splitlines():
                 time_, _, text = line.partition(" ")
                 if f'"{namespace}/' in text or '"cluster":' not in text:
-                    lines.append(f"{time_[11:23]} {path.stem[-18:-13]} {_shortened(text)}")
-        return "\n".join(sorted(lines)[-STORY:])
+                    lines.append(f"{time_[11:23]} {path.stem[-18:-13]} {_shorten_log_line(text)}")
+        return "\n".join(sorted(lines)[-OPERATOR_LOG_LINES:])
 
 
-def _complaints(cluster: Cluster, namespace: str) -> Iterator[str]:
+def _member_log_excerpts(cluster: Cluster, namespace: str) -> Iterator[str]:
     """If any member is not ready, yield each member's warnings and errors, and the log tail of unready members."""
     try:
         pods = cluster.list("pods", namespace, labels="app.kubernetes.io/name=etcd")
@@ -98,13 +102,13 @@ def _complaints(cluster: Cluster, namespace: str) -> Iterator[str]:
         return
     for pod in pods:
         name = pod["metadata"]["name"]
-        lines = _ask(cluster, "-n", namespace, "logs", name, "--tail=1000").splitlines()
+        lines = _kubectl_output(cluster, "-n", namespace, "logs", name, "--tail=1000").splitlines()
         warnings = [line for line in lines if '"level":"info"' not in line]
-        end = [] if is_ready_pod(pod) else ["...", *lines[-COMPLAINTS:]]
-        yield "\n".join([f"{name}:", *warnings[-COMPLAINTS:], *end])
+        end = [] if is_ready_pod(pod) else ["...", *lines[-MEMBER_LOG_LINES:]]
+        yield "\n".join([f"{name}:", *warnings[-MEMBER_LOG_LINES:], *end])
 
 
-def _ask(cluster: Cluster, *arguments: str) -> str:
+def _kubectl_output(cluster: Cluster, *arguments: str) -> str:
     """Return kubectl's output, or the error text if it fails."""
     try:
         return cluster.kubectl(*arguments)
@@ -112,13 +116,15 @@ def _ask(cluster: Cluster, *arguments: str) -> str:
         return str(error)
 
 
-def _shortened(line: str) -> str:
+def _shorten_log_line(line: str) -> str:
     """Strip the metadata fields from a JSON log line. Return other lines unchanged."""
     try:
         entry = json.loads(line)
     except ValueError:
         return line
-    return f"{entry.pop('event', '')} " + json.dumps({key: entry[key] for key in entry if key not in ENVELOPE})
+    return f"{entry.pop('event', '')} " + json.dumps(
+        {key: entry[key] for key in entry if key not in LOG_METADATA_FIELDS}
+    )
 
 
 def _follow(cluster: Cluster, namespace: str, labels: str, folder: Path, stop: threading.Event) -> None:
@@ -133,7 +139,7 @@ def _follow(cluster: Cluster, namespace: str, labels: str, folder: Path, stop: t
                         followed_ids.add(container)
                         path = folder / f"{name}-{container[-12:]}.log"
                         threading.Thread(
-                            target=_copy, args=(cluster.apart(), namespace, name, path), daemon=True
+                            target=_copy, args=(cluster.clone(), namespace, name, path), daemon=True
                         ).start()
             if stop.is_set():
                 return
@@ -152,7 +158,7 @@ def _copy(cluster: Cluster, namespace: str, pod: str, path: Path) -> None:
             file.flush()
 
 
-def _last_state(etcd: Etcd, folder: Path) -> None:
+def _save_final_state(etcd: Etcd, folder: Path) -> None:
     """Save the EtcdCluster and its related objects to files, on a best-effort basis."""
     commands = {
         "etcdcluster.yaml": ("get", f"etcd/{etcd.name}", "-o", "yaml"),
@@ -161,4 +167,4 @@ def _last_state(etcd: Etcd, folder: Path) -> None:
         "events.txt": ("get", "events", "--sort-by=.lastTimestamp"),
     }
     for file, arguments in commands.items():
-        (folder / file).write_text(_ask(etcd.cluster, "-n", etcd.namespace, *arguments))
+        (folder / file).write_text(_kubectl_output(etcd.cluster, "-n", etcd.namespace, *arguments))

@@ -7,13 +7,13 @@ from datetime import UTC, datetime
 
 import requests
 
-from devtools.timeouts import STARVED
+from devtools.timeouts import OVERLOADED_TIMEOUT_FACTOR
 from e2e.framework.cluster import Manifest
 from e2e.framework.hosted import CONTROLLERS
 
 LEASES = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases"
 #: Duration of a controller's Lease.
-LEASE = 15
+LEASE_DURATION_SECONDS = 15
 
 
 @dataclass(kw_only=True, slots=True)
@@ -24,7 +24,7 @@ class Elections:
     gaps: dict[str, float] = field(default_factory=dict)
     holders: dict[str, set[str]] = field(default_factory=dict)
     #: Highest timeout factor of the cluster at the time of a late renewal.
-    patience: float = 1.0
+    timeout_factor: float = 1.0
 
     def watch(
         self, leases: Callable[[], list[Manifest]], timeout_factor: Callable[[], float], stop: threading.Event
@@ -46,27 +46,29 @@ class Elections:
                 renew_time = datetime.fromisoformat(spec["renewTime"])
                 gap = (renew_time - renewed.get(name, renew_time)).total_seconds()
                 renewed[name] = renew_time
-                if gap > LEASE / 2:
-                    self.patience = max(self.patience, timeout_factor())
+                if gap > LEASE_DURATION_SECONDS / 2:
+                    self.timeout_factor = max(self.timeout_factor, timeout_factor())
                 self.gaps[name] = max(self.gaps.get(name, 0.0), gap)
                 self.holders.setdefault(name, set()).add(spec["holderIdentity"])
         for name, renew_time in renewed.items():  # Include holders that stopped renewing.
             self.gaps[name] = max(self.gaps[name], (datetime.now(UTC) - renew_time).total_seconds())
 
-    def check_kept(self) -> None:
+    def check_leaders_unchanged(self) -> None:
         """Assert that every leader kept its Lease.
 
         A CPU-starved machine delays renewals regardless of etcd, so leadership may change there.
         """
         assert set(self.holders) == set(CONTROLLERS)
-        assert max(self.gaps.values()) < LEASE * self.patience, self.gaps
-        assert self.patience >= STARVED or max(map(len, self.holders.values())) == 1, self.holders
+        assert max(self.gaps.values()) < LEASE_DURATION_SECONDS * self.timeout_factor, self.gaps
+        assert self.timeout_factor >= OVERLOADED_TIMEOUT_FACTOR or max(map(len, self.holders.values())) == 1, (
+            self.holders
+        )
 
-    def check_led(self) -> None:
+    def check_timely_failover(self) -> None:
         """Assert that every expired Lease was acquired again within one more Lease duration.
 
         kubeadm configures controllers to use only the API server on their own node. While that server restarts,
         they can lose leadership to controllers on other nodes.
         """
         assert set(self.holders) == set(CONTROLLERS)
-        assert max(self.gaps.values()) < 2 * LEASE * self.patience, self.gaps
+        assert max(self.gaps.values()) < 2 * LEASE_DURATION_SECONDS * self.timeout_factor, self.gaps

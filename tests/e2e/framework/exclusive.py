@@ -10,7 +10,7 @@ from pathlib import Path
 
 
 @contextmanager
-def turn(folder: Path, *, alone: bool) -> Iterator[None]:
+def hold_run_lock(folder: Path, *, alone: bool) -> Iterator[None]:
     """Hold the lock, exclusively if `alone` is set. All workers must use the same `folder`."""
     with (folder / "running").open("w") as running:
         # A waiting test blocks later arrivals. Otherwise they could starve a test that needs the exclusive lock.

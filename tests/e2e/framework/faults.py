@@ -26,13 +26,13 @@ from localcluster.cluster import Cluster as LocalCluster
 from localcluster.errors import ClusterError
 
 #: Timeout of a status request to one member.
-GLANCE = 0.8
+STATUS_TIMEOUT_SECONDS = 0.8
 #: Interval for polling member status, which cannot be watched.
-LOOK = 0.3
+POLL_SECONDS = 0.3
 #: Time for a failure to take effect, and for the operator to complete a change during failures.
-SOON, PATIENCE = 60.0, 90.0
+FAILURE_TIMEOUT_SECONDS, CHANGE_TIMEOUT_SECONDS = 60.0, 90.0
 #: nftables rules that drop all peer traffic in a member's pod.
-CUT = """
+DROP_PEER_TRAFFIC_RULES = """
 table inet storm {
   chain incoming { type filter hook input priority 0; tcp dport 2380 drop; tcp sport 2380 drop; }
   chain outgoing { type filter hook output priority 0; tcp dport 2380 drop; tcp sport 2380 drop; }
@@ -46,7 +46,7 @@ class NoEffect(Exception):  # noqa: N818 - an expected outcome, not an error
 
 #: Exceptions that mean a fault had no effect. The cluster helpers raise AssertionError for missing objects
 #: and timeouts.
-MISSES = (
+NO_EFFECT_ERRORS = (
     NoEffect,
     AssertionError,
     KubectlError,
@@ -59,17 +59,17 @@ MISSES = (
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Scene:
+class FaultContext:
     """The target of the faults. `wiped_members` maps the old ID of each member whose data was deleted to its name."""
 
     etcd: Etcd
     local: LocalCluster
     endpoints: Endpoints
-    bereft: dict[int, str] = field(default_factory=dict)
+    wiped_members: dict[int, str] = field(default_factory=dict)
 
     def reports(self) -> dict[str, MemberReport]:
         """Return the status of each member that responds, by name."""
-        return asyncio.run(_reports(dict(self.endpoints.now)))
+        return asyncio.run(_reports(dict(self.endpoints.current)))
 
     def run(self, node: str, script: str) -> str:
         """Run a shell script in a node. Raises NoEffect when it fails."""
@@ -78,13 +78,13 @@ class Scene:
             raise NoEffect(f"on {node}: {(result.stderr or result.stdout).strip()}")
         return result.stdout.strip()
 
-    def until(self, predicate: Callable[[dict[str, MemberReport]], bool], what: str, seconds: float) -> None:
+    def wait_until(self, predicate: Callable[[dict[str, MemberReport]], bool], what: str, seconds: float) -> None:
         """Poll the members until their reports satisfy `predicate`. Raises NoEffect on timeout."""
         deadline = time.monotonic() + seconds
         while not predicate(self.reports()):
             if time.monotonic() > deadline:
                 raise NoEffect(f"after {seconds:.0f} s: not {what}")
-            time.sleep(LOOK)
+            time.sleep(POLL_SECONDS)
 
 
 async def _reports(endpoints: dict[str, Endpoint]) -> dict[str, MemberReport]:
@@ -92,7 +92,7 @@ async def _reports(endpoints: dict[str, Endpoint]) -> dict[str, MemberReport]:
 
         async def report(endpoint: Endpoint) -> MemberReport | None:
             try:
-                return await client.status(endpoint, timeout=GLANCE)
+                return await client.status(endpoint, timeout=STATUS_TIMEOUT_SECONDS)
             except EtcdError:
                 return None
 
@@ -105,7 +105,7 @@ class Fault:
     """One kind of fault."""
 
     name: str
-    strike: Callable[[Scene, Random], str]
+    inject: Callable[[FaultContext, Random], str]
 
 
 def leader_of(reports: dict[str, MemberReport]) -> tuple[str, int]:
@@ -117,7 +117,7 @@ def leader_of(reports: dict[str, MemberReport]) -> tuple[str, int]:
     return name, leader_terms[name]
 
 
-def leader_or_any(context: Scene, rng: Random) -> str:
+def leader_or_any(context: FaultContext, rng: Random) -> str:
     """Pick the leader half of the time, and a random member otherwise."""
     if rng.random() < 0.5:
         return leader_of(context.reports())[0]
@@ -127,7 +127,7 @@ def leader_or_any(context: Scene, rng: Random) -> str:
 # --- Failures: crashes, hangs and partitions
 
 
-def kill_pod(context: Scene, rng: Random) -> str:
+def kill_pod(context: FaultContext, rng: Random) -> str:
     """Delete a member's pod without a grace period."""
     member = rng.choice(sorted(context.etcd.pods()))
     uid = context.etcd.kill(member, grace=0)
@@ -140,13 +140,13 @@ def kill_pod(context: Scene, rng: Random) -> str:
         "pods",
         context.etcd.namespace,
         labels=context.etcd.labels,
-        timeout=SOON,
+        timeout=FAILURE_TIMEOUT_SECONDS,
         what=f"{member}'s old pod gone",
     )
     return f"{member}'s pod"
 
 
-def kill_process(context: Scene, rng: Random) -> str:
+def kill_process(context: FaultContext, rng: Random) -> str:
     """Kill the etcd process of a member with the fewest restarts, to limit the kubelet's restart backoff."""
     restart_counts = {name: _restarts(pod) for name, pod in context.etcd.pods().items() if is_ready_pod(pod)}
     member = rng.choice(sorted(name for name, count in restart_counts.items() if count == min(restart_counts.values())))
@@ -154,11 +154,11 @@ def kill_process(context: Scene, rng: Random) -> str:
     return f"{member}'s etcd"
 
 
-def kill_leader(context: Scene, rng: Random) -> str:
+def kill_leader(context: FaultContext, rng: Random) -> str:
     """Kill the leader's etcd process, and wait for a leader in a later term."""
     member, term = leader_of(context.reports())
     _kill_etcd(context, member)
-    context.until(lambda reports: _elected_since(reports, term), "another election", SOON)
+    context.wait_until(lambda reports: _elected_since(reports, term), "another election", FAILURE_TIMEOUT_SECONDS)
     return f"{member}, which led in term {term}"
 
 
@@ -170,7 +170,7 @@ def _restarts(pod: Manifest) -> int:
     return sum(status["restartCount"] for status in pod["status"].get("containerStatuses", []))
 
 
-def _kill_etcd(context: Scene, member: str) -> None:
+def _kill_etcd(context: FaultContext, member: str) -> None:
     """Send SIGKILL, and wait until a new container runs or the pod is gone."""
     node, container = context.etcd.container(member)
     context.run(node, f"ctr -n k8s.io tasks kill -s SIGKILL {container}")
@@ -185,37 +185,37 @@ def _kill_etcd(context: Scene, member: str) -> None:
         "pods",
         context.etcd.namespace,
         labels=context.etcd.labels,
-        timeout=SOON,
+        timeout=FAILURE_TIMEOUT_SECONDS,
         what=f"{member} started again",
     )
 
 
-def hang(context: Scene, rng: Random) -> str:
+def hang(context: FaultContext, rng: Random) -> str:
     """Suspend a member's etcd process for a few seconds."""
     member = leader_or_any(context, rng)
     node, container = context.etcd.container(member)
-    with _after_all(lambda: context.run(node, f"ctr -n k8s.io tasks kill -s SIGCONT {container}")):
+    with _repair_on_exit(lambda: context.run(node, f"ctr -n k8s.io tasks kill -s SIGCONT {container}")):
         context.run(node, f"ctr -n k8s.io tasks kill -s SIGSTOP {container}")
         seconds = _hold(context, rng, 4, 9, lambda reports: member not in reports, f"{member} silent")
     return f"{member} for {seconds:.0f} s"
 
 
-def cut_off_node(context: Scene, rng: Random) -> str:
+def partition_node(context: FaultContext, rng: Random) -> str:
     """Disconnect a member's node from the network for a few seconds."""
     member = leader_or_any(context, rng)
     node = context.etcd.pods()[member]["spec"]["nodeName"]
-    with _after_all(lambda: context.local.heal(node)):
+    with _repair_on_exit(lambda: context.local.heal(node)):
         context.local.partition(node)
         seconds = _hold(context, rng, 6, 14, lambda reports: member not in reports, f"{member} silent")
     # The API server may run on that node, so wait until it responds again.
-    context.etcd.cluster.wait_for_one(bool, "nodes", None, node, timeout=SOON)
+    context.etcd.cluster.wait_for_one(bool, "nodes", None, node, timeout=FAILURE_TIMEOUT_SECONDS)
     return f"{node} with {member} for {seconds:.0f} s"
 
 
-def cut_off_peers(context: Scene, rng: Random) -> str:
+def partition_from_peers(context: FaultContext, rng: Random) -> str:
     """Partition a member from its peers. Clients still reach it, so it must avoid serving stale data."""
     member = leader_or_any(context, rng)
-    with without_peers(context, context.etcd.pods()[member]):
+    with block_peer_traffic(context, context.etcd.pods()[member]):
         seconds = _hold(
             context,
             rng,
@@ -228,15 +228,15 @@ def cut_off_peers(context: Scene, rng: Random) -> str:
 
 
 @contextmanager
-def without_peers(context: Scene, pod: Manifest) -> Iterator[None]:
+def block_peer_traffic(context: FaultContext, pod: Manifest) -> Iterator[None]:
     """Drop all traffic between a member's pod and its peers."""
     node, sandbox = pod["spec"]["nodeName"], _sandbox(context, pod)
-    with _after_all(lambda: context.run(node, f"{sandbox}nsenter -t $pid -n nft delete table inet storm")):
-        context.run(node, f"{sandbox}nsenter -t $pid -n nft -f - <<'RULES'\n{CUT}RULES\n")
+    with _repair_on_exit(lambda: context.run(node, f"{sandbox}nsenter -t $pid -n nft delete table inet storm")):
+        context.run(node, f"{sandbox}nsenter -t $pid -n nft -f - <<'RULES'\n{DROP_PEER_TRAFFIC_RULES}RULES\n")
         yield
 
 
-def _sandbox(context: Scene, pod: Manifest) -> str:
+def _sandbox(context: FaultContext, pod: Manifest) -> str:
     """Return a script prefix that sets $pid to the process that holds the pod's network namespace."""
     node, uid = pod["spec"]["nodeName"], pod["metadata"]["uid"]
     selector = f'labels."io.kubernetes.pod.uid"=={uid},labels."io.cri-containerd.kind"==sandbox'
@@ -245,7 +245,7 @@ def _sandbox(context: Scene, pod: Manifest) -> str:
 
 
 @contextmanager
-def _after_all(repair: Callable[[], object]) -> Iterator[None]:
+def _repair_on_exit(repair: Callable[[], object]) -> Iterator[None]:
     """Always call `repair` on exit. Tolerate NoEffect, because the target may no longer exist."""
     try:
         yield
@@ -257,7 +257,7 @@ def _after_all(repair: Callable[[], object]) -> Iterator[None]:
 
 
 def _hold(
-    context: Scene,
+    context: FaultContext,
     rng: Random,
     min_seconds: float,
     max_seconds: float,
@@ -266,12 +266,12 @@ def _hold(
 ) -> float:
     """Wait for a random time, at least until the fault is visible. Return the elapsed seconds, or raise NoEffect."""
     start, seconds = time.monotonic(), rng.uniform(min_seconds, max_seconds)
-    context.until(is_visible, what, max_seconds)
+    context.wait_until(is_visible, what, max_seconds)
     time.sleep(max(0.0, start + seconds - time.monotonic()))
     return time.monotonic() - start
 
 
-def kill_operators(context: Scene, rng: Random) -> str:
+def kill_operators(context: FaultContext, rng: Random) -> str:
     """Kill the leading operator process or delete all operator pods, then wait for a new leader."""
     cluster = context.etcd.cluster
     old = _holder(cluster.get("leases", OPERATOR, OPERATOR) or {})
@@ -285,7 +285,12 @@ def kill_operators(context: Scene, rng: Random) -> str:
         kill = f"ctr -n k8s.io tasks kill --all -s SIGKILL {container.removeprefix('containerd://')}"
         context.run(leader["spec"]["nodeName"], kill)
     cluster.wait_for_one(
-        lambda lease: _holder(lease) not in ("", old), "leases", OPERATOR, OPERATOR, timeout=SOON, what="another leader"
+        lambda lease: _holder(lease) not in ("", old),
+        "leases",
+        OPERATOR,
+        OPERATOR,
+        timeout=FAILURE_TIMEOUT_SECONDS,
+        what="another leader",
     )
     return "all of them" if all_ else str(leader["metadata"]["name"])
 
@@ -297,7 +302,7 @@ def _holder(lease: Manifest) -> str:
 # --- Changes: scaling, rolling restarts and data loss
 
 
-def scale(context: Scene, size: int) -> str:
+def scale(context: FaultContext, size: int) -> str:
     """Scale the cluster, and wait until it has exactly `size` members, all of them voters."""
     if context.etcd.get()["spec"]["members"] == size:
         raise NoEffect(f"it has {size} already")
@@ -310,11 +315,11 @@ def scale(context: Scene, size: int) -> str:
             members
         ) == size
 
-    context.etcd.wait_status(is_scaled, what=f"{size} voters", timeout=PATIENCE)
+    context.etcd.wait_status(is_scaled, what=f"{size} voters", timeout=CHANGE_TIMEOUT_SECONDS)
     return f"{size} voters"
 
 
-def restart(context: Scene, rng: Random) -> str:
+def restart(context: FaultContext, rng: Random) -> str:
     """Request a rolling restart, and wait until every pod has the new revision."""
     etcd = context.etcd
     old = {pod["metadata"]["annotations"].get(REVISION) for pod in etcd.pods().values()}
@@ -328,12 +333,17 @@ def restart(context: Scene, rng: Random) -> str:
         return len(pods) >= 3 and len(revisions) == 1 and not revisions & old
 
     pods = etcd.cluster.wait_for(
-        is_rolled_out, "pods", etcd.namespace, labels=etcd.labels, timeout=PATIENCE, what="all pods of another revision"
+        is_rolled_out,
+        "pods",
+        etcd.namespace,
+        labels=etcd.labels,
+        timeout=CHANGE_TIMEOUT_SECONDS,
+        what="all pods of another revision",
     )
     return f"{len(pods)} pods"
 
 
-def lose_volume(context: Scene, rng: Random) -> str:
+def lose_volume(context: FaultContext, rng: Random) -> str:
     """Delete a member's volume and its pod."""
 
     def destroy_data(member: str) -> None:
@@ -343,12 +353,12 @@ def lose_volume(context: Scene, rng: Random) -> str:
     return _lose_data(context, rng, destroy_data)
 
 
-def lose_directory(context: Scene, rng: Random) -> str:
+def lose_directory(context: FaultContext, rng: Random) -> str:
     """Delete a running member's data directory, and kill its etcd process."""
-    return _lose_data(context, rng, lambda member: empty(context.etcd, context.local, member))
+    return _lose_data(context, rng, lambda member: wipe_data(context.etcd, context.local, member))
 
 
-def empty(etcd: Etcd, local: LocalCluster, member: str) -> None:
+def wipe_data(etcd: Etcd, local: LocalCluster, member: str) -> None:
     """Delete a running member's data, and kill its etcd process before it can notice."""
     node, container = etcd.container(member)
     folder = etcd.volume_folder(member)
@@ -357,15 +367,15 @@ def empty(etcd: Etcd, local: LocalCluster, member: str) -> None:
     assert result.returncode == 0, result
 
 
-def _lose_data(context: Scene, rng: Random, destroy_data: Callable[[str], None]) -> str:
+def _lose_data(context: FaultContext, rng: Random, destroy_data: Callable[[str], None]) -> str:
     """Wait until all members have their data, destroy the data of one, and wait until its replacement is a voter."""
-    etcd, deadline = context.etcd, time.monotonic() + SOON
-    while not (ids := _intact(context)):
+    etcd, deadline = context.etcd, time.monotonic() + FAILURE_TIMEOUT_SECONDS
+    while not (ids := _intact_member_ids(context)):
         if time.monotonic() > deadline:
             raise NoEffect("not every member has its data: two losses at once would be more than three can bear")
-        time.sleep(LOOK)
+        time.sleep(POLL_SECONDS)
     member = rng.choice(sorted(ids))
-    context.bereft[ids[member]] = member
+    context.wiped_members[ids[member]] = member
     destroy_data(member)
 
     def is_replaced(status: Manifest) -> bool:
@@ -374,30 +384,30 @@ def _lose_data(context: Scene, rng: Random, destroy_data: Callable[[str], None])
             for entry in status.get("members", [])
         )
 
-    etcd.wait_status(is_replaced, what=f"{member} replaced", timeout=PATIENCE)
+    etcd.wait_status(is_replaced, what=f"{member} replaced", timeout=CHANGE_TIMEOUT_SECONDS)
     return f"{member}, which was {hex_id(ids[member])}"
 
 
-def _intact(context: Scene) -> dict[str, int]:
+def _intact_member_ids(context: FaultContext) -> dict[str, int]:
     """Return member IDs by name if all desired members are voters with intact data, or {} otherwise."""
     size, reports = context.etcd.get()["spec"]["members"], context.reports()
     voters = {name: report.member_id for name, report in reports.items() if report.leader_id and not report.is_learner}
-    return voters if len(voters) == size and not context.bereft.keys() & set(voters.values()) else {}
+    return voters if len(voters) == size and not context.wiped_members.keys() & set(voters.values()) else {}
 
 
 FAILURES = (
-    Fault(name="pod killed", strike=kill_pod),
-    Fault(name="etcd killed", strike=kill_process),
-    Fault(name="leader killed", strike=kill_leader),
-    Fault(name="etcd hangs", strike=hang),
-    Fault(name="node cut off", strike=cut_off_node),
-    Fault(name="peers cut off", strike=cut_off_peers),
-    Fault(name="operator killed", strike=kill_operators),
+    Fault(name="pod killed", inject=kill_pod),
+    Fault(name="etcd killed", inject=kill_process),
+    Fault(name="leader killed", inject=kill_leader),
+    Fault(name="etcd hangs", inject=hang),
+    Fault(name="node cut off", inject=partition_node),
+    Fault(name="peers cut off", inject=partition_from_peers),
+    Fault(name="operator killed", inject=kill_operators),
 )
 CHANGES = (
-    Fault(name="scaled up", strike=lambda scene, _: scale(scene, 5)),
-    Fault(name="scaled down", strike=lambda scene, _: scale(scene, 3)),
-    Fault(name="restarted", strike=restart),
-    Fault(name="volume lost", strike=lose_volume),
-    Fault(name="directory emptied", strike=lose_directory),
+    Fault(name="scaled up", inject=lambda scene, _: scale(scene, 5)),
+    Fault(name="scaled down", inject=lambda scene, _: scale(scene, 3)),
+    Fault(name="restarted", inject=restart),
+    Fault(name="volume lost", inject=lose_volume),
+    Fault(name="directory emptied", inject=lose_directory),
 )

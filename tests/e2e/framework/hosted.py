@@ -23,7 +23,7 @@ NAME = "kube-apiserver"
 LABELS = f"app={NAME}"
 #: Controllers that use the API server. Each elects its leader through a Lease of the same name.
 CONTROLLERS = ("kube-controller-manager", "kube-scheduler")
-_OWN = {
+_BASE_FLAGS = {
     "service-account-issuer": "https://hosted.test",
     "service-account-key-file": "/keys/sa.pub",
     "service-account-signing-key-file": "/keys/sa.key",
@@ -37,7 +37,7 @@ _OWN = {
 
 
 @dataclass(kw_only=True, slots=True)
-class Hosted:
+class HostedApiServer:
     """The kube-apiserver in one namespace."""
 
     cluster: Cluster
@@ -115,7 +115,7 @@ class Hosted:
         headers = {"Authorization": f"Bearer {self.token}", "Connection": "close"}
         with requests.Session() as session:
             session.trust_env = False
-            timeout = 5 * self.cluster.patience()
+            timeout = 5 * self.cluster.timeout_factor()
             return session.request(
                 method, f"https://{address}:6443{path}", headers=headers, verify=False, timeout=timeout, **options
             )
@@ -155,7 +155,7 @@ class Hosted:
 
 
 def _pod(image: str, arguments: tuple[str, ...]) -> Manifest:
-    base_flags = tuple(f"--{name}={value}" for name, value in _OWN.items())
+    base_flags = tuple(f"--{name}={value}" for name, value in _BASE_FLAGS.items())
     probe = {"path": "/readyz", "port": 6443, "scheme": "HTTPS"}
     return {
         "securityContext": {"runAsNonRoot": True, "runAsUser": 65532, "seccompProfile": {"type": "RuntimeDefault"}},
@@ -255,9 +255,9 @@ class Binding:
         )
 
 
-def running(seen: Snapshot, servers: str) -> bool:
+def all_use_servers(pods: Snapshot, servers: str) -> bool:
     """Whether all pods are ready and run with that --etcd-servers."""
-    return bool(seen) and all(
+    return bool(pods) and all(
         is_ready_pod(pod) and f"--etcd-servers={servers}" in pod["spec"]["containers"][0]["args"]
-        for pod in seen.values()
+        for pod in pods.values()
     )

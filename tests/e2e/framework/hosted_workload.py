@@ -18,13 +18,13 @@ import requests
 
 from e2e.framework.cluster import Manifest
 from e2e.framework.elections import LEASES, Elections
-from e2e.framework.hosted import Hosted
+from e2e.framework.hosted import HostedApiServer
 
 CONFIG_MAPS = "/api/v1/namespaces/default/configmaps"
 #: Longest allowed interval between writes. It covers a leader change: two etcd election timeouts plus one second.
-GAP = 3.0
+MAX_WRITE_GAP_SECONDS = 3.0
 #: Time for the watch to catch up after the last write. It covers the startup of an API server.
-TOLD_WITHIN = 60.0
+WATCH_CATCH_UP_SECONDS = 60.0
 
 
 class _ExpiredError(Exception):
@@ -32,44 +32,44 @@ class _ExpiredError(Exception):
 
 
 @dataclass(kw_only=True, slots=True)
-class Use:
+class Workload:
     """The workload's clients and their results."""
 
-    hosted: Hosted
+    hosted: HostedApiServer
     #: The watch has delivered all events between the resource versions `since` and `version`.
     since: int
     version: str
     created: set[str] = field(default_factory=set)
     #: Number of times that each ConfigMap's creation was delivered.
-    told: Counter[str] = field(default_factory=Counter)
+    deliveries: Counter[str] = field(default_factory=Counter)
     #: ConfigMaps that the watch skipped although it delivered later events.
     missed: list[str] = field(default_factory=list)
     #: Number of relists caused by an expired resource version.
-    listed_anew: int = 0
+    relists: int = 0
     #: Time and error of each failed write.
     refused: list[str] = field(default_factory=list)
     #: Longest interval between two acknowledged writes, in seconds.
     longest_gap: float = 0.0
     elections: Elections = field(default_factory=Elections)
     #: Highest timeout factor of the cluster at the time of a slow write.
-    patience: float = 1.0
+    timeout_factor: float = 1.0
     #: Exceptions that terminated a client.
-    broken: list[str] = field(default_factory=list)
+    client_errors: list[str] = field(default_factory=list)
     _stop: threading.Event = field(default_factory=threading.Event)
     _written: threading.Event = field(default_factory=threading.Event)
 
     def check(self) -> None:
         """Assert that no acknowledged write is lost, and that the watch delivered every object exactly once."""
-        assert not self.broken
+        assert not self.client_errors
         assert len(self.created) > 20
         assert self.created <= self.hosted.names()
-        assert {name for name, times in self.told.items() if times != 1} == set()
-        assert self.created <= set(self.told)
+        assert {name for name, times in self.deliveries.items() if times != 1} == set()
+        assert self.created <= set(self.deliveries)
         assert not self.missed
 
     def check_gap(self) -> None:
         """Assert that writes never stalled. Use this only if no API server restarted, because restarts delay writes."""
-        assert self.longest_gap < GAP * self.patience, self.refused
+        assert self.longest_gap < MAX_WRITE_GAP_SECONDS * self.timeout_factor, self.refused
 
     def write(self) -> None:
         """Create ConfigMaps, one after the other."""
@@ -84,8 +84,8 @@ class Use:
                 continue
             self.created.add(name)
             now = time.monotonic()
-            if now - last > GAP / 2:
-                self.patience = max(self.patience, self.hosted.cluster.patience())
+            if now - last > MAX_WRITE_GAP_SECONDS / 2:
+                self.timeout_factor = max(self.timeout_factor, self.hosted.cluster.timeout_factor())
             self.longest_gap, last = max(self.longest_gap, now - last), now
         self.longest_gap = max(self.longest_gap, time.monotonic() - last)  # Include failures that lasted to the end.
         self._written.set()
@@ -99,19 +99,19 @@ class Use:
         deadline: float | None = None
         while not self._has_all():
             if self._written.is_set():
-                deadline = deadline or time.monotonic() + TOLD_WITHIN * self.hosted.cluster.patience()
+                deadline = deadline or time.monotonic() + WATCH_CATCH_UP_SECONDS * self.hosted.cluster.timeout_factor()
                 if time.monotonic() > deadline:
                     return
             with suppress(requests.RequestException, IndexError):
                 try:
                     self._follow()
                 except _ExpiredError:
-                    self._list_anew()
+                    self._relist()
             time.sleep(0.05)
 
     def _has_all(self) -> bool:
         """Whether the writer has finished and all its writes were delivered."""
-        return self._written.is_set() and self.created <= set(self.told)
+        return self._written.is_set() and self.created <= set(self.deliveries)
 
     def _address(self) -> str:
         """Return the IP of a random ready pod. Raises IndexError if there is none."""
@@ -128,27 +128,27 @@ class Use:
                     return
                 self.version = event["object"]["metadata"]["resourceVersion"]
                 if event["type"] == "ADDED":
-                    self.told[event["object"]["metadata"]["name"]] += 1
+                    self.deliveries[event["object"]["metadata"]["name"]] += 1
                 if self._has_all():
                     return
 
-    def _list_anew(self) -> None:
+    def _relist(self) -> None:
         response = self.hosted.request(self._address(), "GET", CONFIG_MAPS)
         response.raise_for_status()
         body = response.json()
         undelivered = {
             item["metadata"]["name"]: int(item["metadata"]["resourceVersion"])
             for item in body["items"]
-            if item["metadata"]["name"] not in self.told
+            if item["metadata"]["name"] not in self.deliveries
         }
         self.missed += [name for name, version in undelivered.items() if self.since < version <= int(self.version)]
-        self.told.update(undelivered.keys())
+        self.deliveries.update(undelivered.keys())
         self.version = body["metadata"]["resourceVersion"]
-        self.listed_anew += 1
+        self.relists += 1
 
     def watch_leases(self) -> None:
         """Monitor the controllers' leader elections."""
-        self.elections.watch(self._leases, self.hosted.cluster.patience, self._stop)
+        self.elections.watch(self._leases, self.hosted.cluster.timeout_factor, self._stop)
 
     def _leases(self) -> list[Manifest]:
         items: list[Manifest] = self.hosted.request(self._address(), "GET", LEASES).json()["items"]
@@ -159,7 +159,7 @@ class Use:
         try:
             work()
         except Exception as error:
-            self.broken.append(f"{work.__name__}: {error!r}")
+            self.client_errors.append(f"{work.__name__}: {error!r}")
             self._written.set()
             raise
 
@@ -169,12 +169,12 @@ class Use:
 
 
 @contextmanager
-def using(hosted: Hosted) -> Iterator[Use]:
+def run_workload(hosted: HostedApiServer) -> Iterator[Workload]:
     """Run the workload for the duration of the `with` block."""
-    server = Hosted(cluster=hosted.cluster.apart(), namespace=hosted.namespace, token=hosted.token)
+    server = HostedApiServer(cluster=hosted.cluster.clone(), namespace=hosted.namespace, token=hosted.token)
     first = server.request(next(iter(server.pods().values())), "GET", CONFIG_MAPS).json()
     version = first["metadata"]["resourceVersion"]
-    workload = Use(hosted=server, since=int(version), version=version)
+    workload = Workload(hosted=server, since=int(version), version=version)
     threads = [
         threading.Thread(target=workload.run, args=(work,), daemon=True, name="hosted API server's client")
         for work in (workload.write, workload.watch, workload.watch_leases)
@@ -188,12 +188,12 @@ def using(hosted: Hosted) -> Iterator[Use]:
         for thread in threads:
             thread.join()
         print(
-            f"{len(workload.created)} objects, {len(workload.created - set(workload.told))} "
+            f"{len(workload.created)} objects, {len(workload.created - set(workload.deliveries))} "
             f"not told by the watch, which began anew "
-            f"{workload.listed_anew} times; {len(workload.refused)} requests refused, "
+            f"{workload.relists} times; {len(workload.refused)} requests refused, "
             f"longest gap {workload.longest_gap:.2f} s; "
             f"Leases renewed at least every {workload.elections.gaps} s; "
-            f"patience {workload.patience:.1f}",
+            f"patience {workload.timeout_factor:.1f}",
             *workload.refused,
             sep="\n",
         )

@@ -13,7 +13,7 @@ from pathlib import Path
 from random import Random
 
 from e2e.framework.cluster import Etcd
-from e2e.framework.faults import CHANGES, FAILURES, MISSES, Fault, Scene
+from e2e.framework.faults import CHANGES, FAILURES, NO_EFFECT_ERRORS, Fault, FaultContext
 
 #: Minimum and maximum seconds between two faults of one thread.
 PAUSE = (3.0, 8.0)
@@ -30,22 +30,22 @@ class Storm:
         missed: Number of injections without effect, by fault name.
     """
 
-    scene: Scene
+    scene: FaultContext
     seed: str
     log: Path
     failures: Sequence[Fault] = FAILURES
     changes: Sequence[Fault] = CHANGES
     counts: Counter[str] = field(default_factory=Counter)
     missed: Counter[str] = field(default_factory=Counter)
-    _began: float = 0.0
+    _start_time: float = 0.0
     _lock: threading.Lock = field(default_factory=threading.Lock)
     _failure: BaseException | None = None
 
-    def rage(self, seconds: float) -> None:
+    def run(self, seconds: float) -> None:
         """Inject faults for `seconds`, or longer if some kinds have not occurred. Return when all faults have ended."""
-        self._began = time.monotonic()
+        self._start_time = time.monotonic()
         threads = [
-            threading.Thread(target=self._strike_all, args=(faults, seconds), name=faults[0].name, daemon=True)
+            threading.Thread(target=self._inject_all, args=(faults, seconds), name=faults[0].name, daemon=True)
             for faults in (self.failures, self.changes)
         ]
         for thread in threads:
@@ -56,7 +56,7 @@ class Storm:
             raise self._failure
 
     @property
-    def lacking(self) -> list[str]:
+    def missing_kinds(self) -> list[str]:
         """The kinds of faults that have not occurred."""
         return [fault.name for fault in (*self.failures, *self.changes) if not self.counts[fault.name]]
 
@@ -64,52 +64,54 @@ class Storm:
         summary = ", ".join(f"{fault.name} {self.counts[fault.name]}" for fault in (*self.failures, *self.changes))
         return f"{summary}; without effect: {dict(self.missed)}"
 
-    def _strike_all(self, faults: Sequence[Fault], seconds: float) -> None:
+    def _inject_all(self, faults: Sequence[Fault], seconds: float) -> None:
         try:
             context = self._own_scene()
             rng = Random(f"{self.seed} {faults[0].name}")
-            for fault in endless(faults, rng):
-                overtime = time.monotonic() - self._began - seconds
+            for fault in shuffle_forever(faults, rng):
+                overtime = time.monotonic() - self._start_time - seconds
                 if (
                     self._failure
                     or overtime > OVERTIME
-                    or (overtime > 0 and not {candidate.name for candidate in faults} & {*self.lacking})
+                    or (overtime > 0 and not {candidate.name for candidate in faults} & {*self.missing_kinds})
                 ):
                     return
-                if overtime <= 0 or fault.name in self.lacking:
-                    self._strike(fault, context, rng)
+                if overtime <= 0 or fault.name in self.missing_kinds:
+                    self._inject(fault, context, rng)
                     time.sleep(rng.uniform(*PAUSE))
         except BaseException as error:  # noqa: BLE001 - `run` raises it in the test's thread
             self._failure = error
 
-    def _own_scene(self) -> Scene:
+    def _own_scene(self) -> FaultContext:
         """Copy the fault context with a separate Kubernetes connection for this thread."""
         original = self.scene
-        cluster = original.etcd.cluster.apart()
+        cluster = original.etcd.cluster.clone()
         etcd = Etcd(cluster=cluster, namespace=original.etcd.namespace, name=original.etcd.name)
-        return Scene(etcd=etcd, local=original.local, endpoints=original.endpoints, bereft=original.bereft)
+        return FaultContext(
+            etcd=etcd, local=original.local, endpoints=original.endpoints, wiped_members=original.wiped_members
+        )
 
-    def _strike(self, fault: Fault, context: Scene, rng: Random) -> None:
+    def _inject(self, fault: Fault, context: FaultContext, rng: Random) -> None:
         start = time.monotonic()
-        self._note(f"{fault.name} ...")
+        self._write_log(f"{fault.name} ...")
         try:
-            summary = fault.strike(context, rng)
-        except MISSES as error:
+            summary = fault.inject(context, rng)
+        except NO_EFFECT_ERRORS as error:
             self.missed[fault.name] += 1
             reason = f"{type(error).__name__}: {error}".splitlines()[0][:300]
-            self._note(f"{fault.name}: NOT SEEN TO TAKE EFFECT: {reason}")
+            self._write_log(f"{fault.name}: NOT SEEN TO TAKE EFFECT: {reason}")
         else:
             self.counts[fault.name] += 1
-            self._note(f"{fault.name}: {summary} ({time.monotonic() - start:.1f} s)")
+            self._write_log(f"{fault.name}: {summary} ({time.monotonic() - start:.1f} s)")
 
-    def _note(self, text: str) -> None:
-        line = f"{time.strftime('%H:%M:%S')} {time.monotonic() - self._began:6.1f} s  {text}"
+    def _write_log(self, text: str) -> None:
+        line = f"{time.strftime('%H:%M:%S')} {time.monotonic() - self._start_time:6.1f} s  {text}"
         with self._lock, self.log.open("a") as file:
             print(line, flush=True)
             file.write(line + "\n")
 
 
-def endless(faults: Sequence[Fault], rng: Random) -> Iterator[Fault]:
+def shuffle_forever(faults: Sequence[Fault], rng: Random) -> Iterator[Fault]:
     """Yield the faults forever, reshuffled on each pass. Within a pass, scaling up precedes scaling down."""
     while True:
         order = rng.sample(faults, len(faults))

@@ -14,7 +14,7 @@ from typing import Any
 import requests
 import yaml
 
-from devtools.timeouts import Patience
+from devtools.timeouts import TimeoutFactor
 from e2e.framework.cluster import Cluster, Etcd, Manifest
 from e2e.framework.elections import LEASES, Elections
 from localcluster import external_etcd
@@ -24,7 +24,7 @@ from localcluster.progress import Progress
 
 CONFIG_MAPS = "/api/v1/namespaces/default/configmaps"
 #: Time for twenty writes to succeed on a busy machine after an etcd disruption.
-WRITES_AGAIN = 120.0
+WRITE_RECOVERY_SECONDS = 120.0
 FLAGS = ("--etcd-servers", "--etcd-cafile", "--etcd-certfile", "--etcd-keyfile", "--etcd-prefix")
 
 
@@ -74,7 +74,7 @@ class Tenant:
 
     def cluster(self) -> Cluster:
         """Return a Kubernetes client for the tenant cluster."""
-        return Cluster(self.local.kubeconfig, patience=Patience())
+        return Cluster(self.local.kubeconfig, timeout_factor=TimeoutFactor())
 
     def put(self, name: str) -> None:
         """Create a ConfigMap; raises `requests.RequestException` unless it was acknowledged."""
@@ -116,7 +116,7 @@ class Tenant:
             self.longest_gap, last = max(self.longest_gap, now - last), now
 
     @contextmanager
-    def in_use(self) -> Iterator[None]:
+    def under_write_load(self) -> Iterator[None]:
         """Write before, during and after the block, then assert that no acknowledged write is lost."""
         self._stop.clear()
         writer = threading.Thread(target=self._write)
@@ -132,7 +132,7 @@ class Tenant:
         assert self.created - self.names() == set()
 
     @contextmanager
-    def two_always_serve(self) -> Iterator[None]:
+    def expect_two_ready_servers(self) -> Iterator[None]:
         """Probe the three API servers during the block, and assert that the lowest ready count is exactly two."""
         nodes = self.cluster().list("nodes", None, labels="node-role.kubernetes.io/control-plane")
         servers = [f"https://{node['status']['addresses'][0]['address']}:6443" for node in nodes]
@@ -153,7 +153,7 @@ class Tenant:
         assert min(counts) == len(servers) - 1 == 2, counts
 
     @contextmanager
-    def always_led(self) -> Iterator[None]:
+    def expect_timely_failover(self) -> Iterator[None]:
         """Assert that the controllers have a leader during the block, except for the duration of a failover."""
         elections, stop, other = Elections(), threading.Event(), self.cluster()
 
@@ -163,14 +163,14 @@ class Tenant:
             return items
 
         with ThreadPoolExecutor(1) as pool:
-            future = pool.submit(elections.watch, leases, other.patience, stop)
+            future = pool.submit(elections.watch, leases, other.timeout_factor, stop)
             try:
                 yield
             finally:
                 stop.set()
             future.result()
         print(f"Leases renewed at least every {elections.gaps} s by {elections.holders}")
-        elections.check_led()
+        elections.check_timely_failover()
 
     def _is_ready(self, server: str) -> bool:
         with requests.Session() as session, suppress(requests.RequestException):
@@ -180,7 +180,7 @@ class Tenant:
 
     def _await_writes(self) -> None:
         """Wait for twenty more acknowledged writes."""
-        before, deadline = len(self.created), time.monotonic() + WRITES_AGAIN
+        before, deadline = len(self.created), time.monotonic() + WRITE_RECOVERY_SECONDS
         while len(self.created) < before + 20:
             assert time.monotonic() < deadline, f"nobody can write: {self.last_error}"
             time.sleep(0.1)

@@ -25,24 +25,27 @@ SELECTED_NODE = "volume.kubernetes.io/selected-node"
 PROVISIONED_BY = "pv.kubernetes.io/provisioned-by"
 DEFAULT = "storageclass.kubernetes.io/is-default-class"
 #: Parent directory of the volumes on a node. local-path uses the same one.
-PLACE = "/var/lib/local-pv"
+VOLUME_ROOT = "/var/lib/local-pv"
 #: Maximum duration of a watch before it is restarted.
-ROUND = 600.0
+WATCH_TIMEOUT_SECONDS = 600.0
 
 
-class Volumes:
+class VolumeProvisioner:
     """Provisions volumes for one local cluster. Its StorageClass is the default until `close` is called."""
 
     def __init__(self, cluster: Cluster, local: LocalCluster) -> None:
-        self._cluster, self._local, self._over = cluster, local, threading.Event()
+        self._cluster, self._local, self._stop = cluster, local, threading.Event()
         cluster.apply(storage_class())
         self._make_default(CLASS, instead_of="local-path")
-        for plural, handler in (("persistentvolumeclaims", self._see_claims), ("persistentvolumes", self._see_volumes)):
+        for plural, handler in (
+            ("persistentvolumeclaims", self._provision_claims),
+            ("persistentvolumes", self._reclaim_volumes),
+        ):
             threading.Thread(target=self._follow, args=(plural, handler), daemon=True, name=plural).start()
 
     def close(self) -> None:
         """Stop provisioning, and make local-path the default again."""
-        self._over.set()
+        self._stop.set()
         self._make_default("local-path", instead_of=CLASS)
 
     def _make_default(self, name: str, *, instead_of: str) -> None:
@@ -50,15 +53,15 @@ class Volumes:
             self._cluster.kubectl("annotate", "storageclass", class_name, f"{DEFAULT}={value}", "--overwrite")
 
     def _follow(self, plural: str, handler: Callable[[Cluster, Snapshot], None]) -> None:
-        cluster = self._cluster.apart()
-        while not self._over.is_set():
-            for snapshot in cluster.snapshots(plural, timeout=ROUND):
-                if self._over.is_set():
+        cluster = self._cluster.clone()
+        while not self._stop.is_set():
+            for snapshot in cluster.snapshots(plural, timeout=WATCH_TIMEOUT_SECONDS):
+                if self._stop.is_set():
                     return
                 with suppress(requests.RequestException):  # The next event or watch restart retries.
                     handler(cluster, snapshot)
 
-    def _see_claims(self, cluster: Cluster, snapshot: Snapshot) -> None:
+    def _provision_claims(self, cluster: Cluster, snapshot: Snapshot) -> None:
         for claim in snapshot.values():
             node = claim["metadata"].get("annotations", {}).get(SELECTED_NODE)
             pending = claim["status"].get("phase") == "Pending" and "volumeName" not in claim["spec"]
@@ -70,7 +73,7 @@ class Volumes:
                 if response.status_code != requests.codes.conflict:
                     response.raise_for_status()
 
-    def _see_volumes(self, cluster: Cluster, snapshot: Snapshot) -> None:
+    def _reclaim_volumes(self, cluster: Cluster, snapshot: Snapshot) -> None:
         for volume in snapshot.values():
             spec = volume["spec"]
             reclaimable = (
@@ -119,7 +122,7 @@ def volume_for(claim: Manifest, node: str) -> Manifest:
                 "name": metadata["name"],
                 "uid": metadata["uid"],
             },
-            "hostPath": {"path": f"{PLACE}/{name}", "type": "Directory"},
+            "hostPath": {"path": f"{VOLUME_ROOT}/{name}", "type": "Directory"},
             "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": [hostname]}]}},
         },
     }

@@ -12,7 +12,7 @@ import aiohttp
 from e2e.framework.cluster import Etcd
 
 #: Limits concurrent connection attempts, because each needs a TLS handshake.
-AT_ONCE = 50
+MAX_CONCURRENT_CONNECTS = 50
 
 
 class Watches:
@@ -29,20 +29,20 @@ class Watches:
         #: How many watches were opened, and how many tries failed.
         self.opened = self.failed = 0
         #: How many watches have seen an event.
-        self.told = 0
-        self._places = asyncio.Semaphore(AT_ONCE)
+        self.events_received = 0
+        self._connect_slots = asyncio.Semaphore(MAX_CONCURRENT_CONNECTS)
 
     async def watch(self, session: aiohttp.ClientSession, *addresses: str) -> None:
         """Watch until an event arrives, moving to the next address whenever the connection closes."""
         for address in addresses:
             with suppress(aiohttp.ClientError, ConnectionError):
                 if await self._watch(session, address):
-                    self.told += 1
+                    self.events_received += 1
                     return
 
     async def _watch(self, session: aiohttp.ClientSession, address: str) -> bool:
         """Whether the watch saw an event before its connection ended."""
-        async with self._places:
+        async with self._connect_slots:
             try:
                 response = await session.post(
                     f"https://{address}:2382/v3/watch",

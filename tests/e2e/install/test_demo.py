@@ -12,7 +12,7 @@ def test_demo_runs_with_existing_cluster_and_custom_image(cluster: kube.Cluster,
     command = [str(ROOT / "hack" / "demo"), "--kubeconfig", str(cluster.kubeconfig), "--image", operator_image]
     try:
         result = subprocess.run(
-            command, capture_output=True, text=True, timeout=300 * cluster.patience(), check=False, cwd=ROOT
+            command, capture_output=True, text=True, timeout=300 * cluster.timeout_factor(), check=False, cwd=ROOT
         )
         assert result.returncode == 0, result.stdout + result.stderr
         # Expected order: the cluster is healthy, a key is read, size 4 is rejected, and the key survives leader loss.

@@ -14,7 +14,7 @@ pytestmark = pytest.mark.slow
 ACCOUNT = f"system:serviceaccount:{OPERATOR}:{OPERATOR}"
 
 
-def refusals(cluster: kube.Cluster, namespace: str = OPERATOR) -> list[str]:
+def rbac_denials(cluster: kube.Cluster, namespace: str = OPERATOR) -> list[str]:
     """Return the operator log lines that report a missing RBAC permission.
 
     This matches RBAC's wording, because a write to a terminating namespace is also Forbidden but is harmless.
@@ -28,7 +28,7 @@ def test_create_and_delete_cause_no_rbac_denials(etcd: Etcd) -> None:
     etcd.put("greeting", "hello")
     assert etcd.read("greeting") == "hello"
     etcd.delete()
-    assert not refusals(etcd.cluster)
+    assert not rbac_denials(etcd.cluster)
 
 
 @pytest.mark.parametrize(
@@ -74,7 +74,7 @@ def operator_in_namespace(installed: kube.Cluster, operator_image: str, namespac
     scale(0)
     installed.wait_until_gone("pods", OPERATOR, labels=OPERATOR_PODS)
     try:
-        environment.install(installed, operator_image, flavour="install-namespaced.yaml", namespace=namespace)
+        environment.install(installed, operator_image, manifest_name="install-namespaced.yaml", namespace=namespace)
         yield namespace
     finally:
         installed.kubectl("delete", "deployment", "-n", namespace, OPERATOR, "--wait=false")
@@ -90,7 +90,7 @@ def test_namespaced_install_needs_only_namespace_permissions(
     etcd.create(members=1)
     etcd.put("greeting", "hello")
     assert etcd.read("greeting") == "hello"
-    assert not refusals(installed, operator_in_namespace)
+    assert not rbac_denials(installed, operator_in_namespace)
     account = f"system:serviceaccount:{operator_in_namespace}:{OPERATOR}"
     result = installed.try_kubectl("auth", "can-i", "list", "secrets", "--as", account, "-n", "default")
     assert result.stdout.strip() == "no"
@@ -102,7 +102,7 @@ def test_operator_serves_each_namespace_that_grants_access(installed: kube.Clust
     with fresh_namespace(installed) as open_, fresh_namespace(installed) as closed:
         idle_cluster = Etcd(cluster=installed, namespace=operator_namespace, name="resting")
         idle_cluster.create(members=1)
-        let_in(installed, operator_namespace, open_)
+        grant_access(installed, operator_namespace, open_)
         installed.kubectl("scale", "-n", operator_namespace, f"deployment/{OPERATOR}", "--replicas=0")
         installed.wait_until_gone("pods", operator_namespace, labels=OPERATOR_PODS)
         installed.kubectl("delete", "service", "-n", operator_namespace, "resting")
@@ -114,14 +114,14 @@ def test_operator_serves_each_namespace_that_grants_access(installed: kube.Clust
             bool, "services", operator_namespace, "resting", timeout=60, what="the lost Service made anew"
         )
         Etcd(cluster=installed, namespace=open_, name="further").create(members=1)
-        assert all(f'in the namespace \\"{closed}\\"' in line for line in refusals(installed, operator_namespace))
+        assert all(f'in the namespace \\"{closed}\\"' in line for line in rbac_denials(installed, operator_namespace))
         late = Etcd(cluster=installed, namespace=closed, name="late")
         late.apply(members=1)
-        let_in(installed, operator_namespace, closed)
+        grant_access(installed, operator_namespace, closed)
         late.wait_available()
 
 
-def let_in(cluster: kube.Cluster, operators: str, namespace: str) -> None:
+def grant_access(cluster: kube.Cluster, operators: str, namespace: str) -> None:
     """Grant the operator in namespace `operators` access to another namespace, as in docs/operations.md."""
     roles = cluster.kubectl("kustomize", "deploy/watched-namespace")
     cluster.apply(roles.replace(f"namespace: {OPERATOR}\n", f"namespace: {operators}\n"), namespace=namespace)

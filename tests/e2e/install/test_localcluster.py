@@ -26,10 +26,10 @@ pytestmark = pytest.mark.slow
 
 ROOT = Path(__file__).parents[3]
 #: Time for Kubernetes to detect a lost node: the grace period plus a margin for a busy machine.
-NOTICE = 60
+NODE_TIMEOUT_SECONDS = 60
 
 #: Prefix and suffix around a cluster's name in directory paths, network namespace names and cgroup paths.
-PLACES = (("clusters/", "/"), ("external-etcd-", "-"), ("external-etcd/", "-"))
+NAME_AFFIXES = (("clusters/", "/"), ("external-etcd-", "-"), ("external-etcd/", "-"))
 
 WEB = """
 apiVersion: v1
@@ -80,7 +80,7 @@ class Machine:
     def now(cls) -> "Machine":
         # The machine may be shared, so count only resources with our clusters' names. Processes in a node's
         # containers lack these names, but the cgroup check covers them: only empty cgroups can be removed.
-        ours = tuple(f"{prefix}{name}{end}" for name in ("lab", "other") for prefix, end in PLACES)
+        ours = tuple(f"{prefix}{name}{end}" for name in ("lab", "other") for prefix, end in NAME_AFFIXES)
         lines = subprocess.run(["ps", "-eo", "args"], capture_output=True, text=True, check=True).stdout.splitlines()
         mounts = Path("/proc/self/mountinfo").read_text().splitlines()
         names = ("kernel/panic", "kernel/panic_on_oops", "vm/overcommit_memory", "fs/inotify/max_user_instances")
@@ -91,8 +91,8 @@ class Machine:
             mounts={line for line in mounts if any(word in line for word in ours)},
             cgroups={
                 str(path)
-                for root, _ in cgroups.this_machine()
-                for path in root.glob(f"{cgroups.TOP}/*/")
+                for root, _ in cgroups.host_hierarchies()
+                for path in root.glob(f"{cgroups.PARENT_CGROUP}/*/")
                 if any(word in str(path) for word in ours)
             },
             processes={line for line in lines if any(word in line for word in ours)},
@@ -109,8 +109,8 @@ def kubectl(on: Cluster, *words: str, text: str | None = None) -> str:
     return result.stdout
 
 
-def nodes_are(on: Cluster, name: str, ready: str) -> None:
-    kubectl(on, "wait", f"node/{name}", f"--for=condition=Ready={ready}", f"--timeout={NOTICE}s")
+def wait_node_readiness(on: Cluster, name: str, ready: str) -> None:
+    kubectl(on, "wait", f"node/{name}", f"--for=condition=Ready={ready}", f"--timeout={NODE_TIMEOUT_SECONDS}s")
 
 
 def reaches(on: Cluster, node: str, address: str, *, again: bool = False) -> bool:
@@ -125,7 +125,7 @@ def reaches(on: Cluster, node: str, address: str, *, again: bool = False) -> boo
     return on.exec(node, ["timeout", "5", "bash", "-c", script]).returncode == 0
 
 
-def the_file(on: Cluster, url: str) -> str:
+def fetch_test_file(on: Cluster, url: str) -> str:
     """Fetch the test file from the web server, from inside the control plane node."""
     host = url.removeprefix("http://").split("/")[0]
     address, _, port = host.partition(":")
@@ -137,7 +137,7 @@ def the_file(on: Cluster, url: str) -> str:
 def serves_again(on: Cluster, url: str) -> bool:
     """Whether the web server responds within 60 s. The nodes need time to learn its new address."""
     deadline = time.monotonic() + 60
-    while the_file(on, url) != "web-0":
+    while fetch_test_file(on, url) != "web-0":
         if time.monotonic() > deadline:
             return False
         time.sleep(0.5)
@@ -161,11 +161,11 @@ def lab(before: Machine) -> Iterator[Cluster]:
 def web(lab: Cluster) -> str:
     """Start a web server with a volume on lab-2, and return its Service IP."""
     kubectl(lab, "apply", "-f", "-", text=WEB.replace("@IMAGE@", versions.BUSYBOX_IMAGE))
-    served(lab)
+    wait_web_ready(lab)
     return kubectl(lab, "get", "service", "web", "-o", "jsonpath={.spec.clusterIP}")
 
 
-def served(on: Cluster) -> None:
+def wait_web_ready(on: Cluster) -> None:
     """Wait until the current web server pod is ready."""
     kubectl(on, "rollout", "status", "statefulset/web", "--timeout=120s")
     kubectl(on, "wait", "pod/web-0", "--for=condition=Ready", "--timeout=120s")
@@ -177,7 +177,7 @@ def test_up_on_healthy_cluster_is_a_fast_no_op(lab: Cluster) -> None:
     again = Cluster.up("lab", None, Progress())
     # This takes a second on an idle machine. Measure CPU time, because other tests may keep the machine busy.
     assert sum(os.times()[:4]) - sum(started[:4]) < 1.5
-    assert again.ailments() == []
+    assert again.find_problems() == []
     assert [running_pid(node) for node in again.nodes] == pids
 
 
@@ -197,9 +197,9 @@ def test_commands_run_inside_the_node(lab: Cluster) -> None:
 
 
 def test_pods_services_dns_and_volumes_work_across_nodes(lab: Cluster, web: str) -> None:
-    assert the_file(lab, f"http://{web}") == "web-0"
+    assert fetch_test_file(lab, f"http://{web}") == "web-0"
     pod = kubectl(lab, "get", "pod", "web-0", "-o", "jsonpath={.status.podIP}")
-    assert the_file(lab, f"http://{pod}:8080") == "web-0"
+    assert fetch_test_file(lab, f"http://{pod}:8080") == "web-0"
     inside = ["exec", "web-0", "--", "wget", "-qO-", "http://web.default.svc.cluster.local/first"]
     assert kubectl(lab, *inside) == "web-0\n"
 
@@ -210,7 +210,7 @@ def test_services_work_after_kube_proxy_resync(lab: Cluster, web: str) -> None:
     kubectl(lab, "expose", "service/web", "--name=newer", "--port=80", "--target-port=8080")
     newer = kubectl(lab, "get", "service", "newer", "-o", "jsonpath={.spec.clusterIP}")
     assert serves_again(lab, f"http://{newer}")  # This proves that the rules were rewritten.
-    assert the_file(lab, f"http://{web}") == "web-0"
+    assert fetch_test_file(lab, f"http://{web}") == "web-0"
 
 
 def test_cluster_has_no_external_dns_or_route(lab: Cluster, web: str) -> None:
@@ -233,30 +233,30 @@ def test_partitioned_node_is_isolated_until_healed(lab: Cluster) -> None:
     assert reaches(lab, "lab-2", api)
     lab.partition("lab-2")
     assert not reaches(lab, "lab-2", api)
-    assert lab.ailments() == ["node lab-2 is cut off"]
-    nodes_are(lab, "lab-2", "Unknown")
+    assert lab.find_problems() == ["node lab-2 is cut off"]
+    wait_node_readiness(lab, "lab-2", "Unknown")
     lab.heal("lab-2")
     assert reaches(lab, "lab-2", api, again=True)
-    nodes_are(lab, "lab-2", "True")
+    wait_node_readiness(lab, "lab-2", "True")
 
 
 def test_stopped_node_keeps_its_volumes(lab: Cluster, web: str) -> None:
     lab.stop_node("lab-2")
     assert not cgroups.exists("lab-2")
-    assert lab.ailments() == ["node lab-2 is stopped"]
-    nodes_are(lab, "lab-2", "Unknown")
+    assert lab.find_problems() == ["node lab-2 is stopped"]
+    wait_node_readiness(lab, "lab-2", "Unknown")
     lab.start_node("lab-2")
-    served(lab)
+    wait_web_ready(lab)
     assert serves_again(lab, f"http://{web}")
-    assert Cluster.up("lab", None, Progress()).ailments() == []
+    assert Cluster.up("lab", None, Progress()).find_problems() == []
 
 
 def test_control_plane_node_can_be_restarted(lab: Cluster) -> None:
     lab.stop_node("lab-1")
-    assert "node lab-1 is stopped" in lab.ailments()
+    assert "node lab-1 is stopped" in lab.find_problems()
     lab.start_node("lab-1")
-    nodes_are(lab, "lab-1", "True")
-    served(lab)
+    wait_node_readiness(lab, "lab-1", "True")
+    wait_web_ready(lab)
 
 
 def test_up_repairs_crashed_cluster_and_keeps_data(lab: Cluster, web: str) -> None:
@@ -267,10 +267,10 @@ def test_up_repairs_crashed_cluster_and_keeps_data(lab: Cluster, web: str) -> No
         os.kill(pid, signal.SIGKILL)
         network.remove_namespace(node.netns)
     lab.kubeconfig.unlink()
-    assert Cluster.up("lab", None, Progress()).ailments() == []
+    assert Cluster.up("lab", None, Progress()).find_problems() == []
     assert kubectl(lab, "get", "configmap", "kept", "-o", "jsonpath={.data.key}") == "value"
-    served(lab)
-    assert the_file(lab, f"http://{web}") == "web-0"
+    wait_web_ready(lab)
+    assert fetch_test_file(lab, f"http://{web}") == "web-0"
 
 
 def test_interrupted_up_resumes_and_clusters_reach_each_other(lab: Cluster) -> None:
@@ -286,7 +286,7 @@ def test_interrupted_up_resumes_and_clusters_reach_each_other(lab: Cluster) -> N
     assert "interrupted" in rest
     assert "Traceback" not in rest
     other = Cluster.up("other", None, Progress())
-    assert other.ailments() == []
+    assert other.find_problems() == []
     assert reaches(lab, "lab-2", f"{other.nodes[0].address}:6443")
     assert reaches(other, "other-1", f"{lab.nodes[0].address}:6443")
 

@@ -24,7 +24,7 @@ pytestmark = pytest.mark.slow
 NAME = "ha"
 #: Time until kubectl works again after a control plane node fails. It covers detection by the load balancer (just
 #: over 2 s), an etcd election, and a margin for a busy machine.
-TAKEN_OVER = 20.0
+FAILOVER_TIMEOUT_SECONDS = 20.0
 
 POD = """
 apiVersion: v1
@@ -51,7 +51,7 @@ def kubectl(on: Cluster, *words: str, text: str | None = None) -> str:
 
 
 def balancer_of(on: Cluster) -> Balancer:
-    load_balancer = balancer.of(on.state)
+    load_balancer = balancer.for_cluster(on.state)
     assert load_balancer is not None
     return load_balancer
 
@@ -80,7 +80,7 @@ def ha() -> Iterator[Cluster]:
 
 
 def test_three_control_planes_and_a_worker_are_ready_behind_the_balancer(ha: Cluster) -> None:
-    assert ha.ailments() == []
+    assert ha.find_problems() == []
     planes = kubectl(ha, "get", "nodes", "-l", "node-role.kubernetes.io/control-plane", "-o", "name").split()
     assert planes == ["node/ha-1", "node/ha-2", "node/ha-3"]
     assert etcd_members(ha, "ha-3") == ["ha-1", "ha-2", "ha-3"]
@@ -100,22 +100,22 @@ def test_up_on_healthy_control_planes_changes_nothing(ha: Cluster) -> None:
 
 def test_cluster_tolerates_loss_of_first_control_plane(ha: Cluster) -> None:
     ha.stop_node("ha-1")
-    assert ha.ailments() == ["node ha-1 is stopped"]
-    assert ha.kubectl.answers(TAKEN_OVER)
+    assert ha.find_problems() == ["node ha-1 is stopped"]
+    assert ha.kubectl.wait_until_ready(FAILOVER_TIMEOUT_SECONDS)
     kubectl(ha, "apply", "-f", "-", text=POD.replace("@IMAGE@", versions.BUSYBOX_IMAGE))
     kubectl(ha, "wait", "pod/later", "--for=condition=Ready", "--timeout=120s")  # Requires the scheduler and DNS.
     ha.start_node("ha-1")
-    assert Cluster.up(NAME, None, Progress()).ailments() == []
+    assert Cluster.up(NAME, None, Progress()).find_problems() == []
     assert etcd_members(ha, "ha-1") == ["ha-1", "ha-2", "ha-3"]
 
 
 def test_up_restarts_killed_balancer(ha: Cluster) -> None:
-    pid = processes.running(balancer_of(ha).record, "the balancer")
+    pid = processes.read_running_pid(balancer_of(ha).record, "the balancer")
     assert pid is not None
     os.kill(pid, signal.SIGKILL)
-    assert ha.ailments() == ["ha-balancer does not run"]
+    assert ha.find_problems() == ["ha-balancer does not run"]
     network.remove_namespace(balancer_of(ha).netns)
-    assert Cluster.up(NAME, None, Progress()).ailments() == []
+    assert Cluster.up(NAME, None, Progress()).find_problems() == []
 
 
 def test_down_leaves_no_balancer_behind(ha: Cluster) -> None:

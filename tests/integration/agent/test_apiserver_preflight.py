@@ -7,17 +7,17 @@ from pathlib import Path
 import pytest
 
 from etcd_operator.agent.apiserver.switch import Switch
-from etcd_operator.clients.etcd.keyspace import PAGE
-from etcd_operator.core.apiserver.task import MANIFEST, Result
-from integration.etcd_processes import Lab, lab
+from etcd_operator.clients.etcd.keyspace import KEYS_PER_PAGE
+from etcd_operator.core.apiserver.task import STATIC_POD_PATH, Result
+from integration.etcd_processes import LocalEtcd, local_etcd
 from support.node import NEW_FLAGS, OLD_FLAGS, Node, plan, pod
 
 
 @pytest.fixture
-async def present(tmp_path: Path) -> AsyncIterator[Lab]:
+async def present(tmp_path: Path) -> AsyncIterator[LocalEtcd]:
     folder = tmp_path / "present"
     folder.mkdir()
-    async with lab(folder) as etcd:
+    async with local_etcd(folder) as etcd:
         await etcd.bootstrap(1)
         for number in range(3):
             await etcd.client.put(etcd.endpoint("m0"), f"/registry/pods/{number}".encode(), b"x")
@@ -25,16 +25,16 @@ async def present(tmp_path: Path) -> AsyncIterator[Lab]:
 
 
 @pytest.fixture
-async def wanted(tmp_path: Path) -> AsyncIterator[Lab]:
+async def wanted(tmp_path: Path) -> AsyncIterator[LocalEtcd]:
     folder = tmp_path / "wanted"
     folder.mkdir()
-    async with lab(folder) as etcd:
+    async with local_etcd(folder) as etcd:
         await etcd.bootstrap(1)
         yield etcd
 
 
 @pytest.fixture
-def node(tmp_path: Path, present: Lab) -> Node:
+def node(tmp_path: Path, present: LocalEtcd) -> Node:
     fake_node = Node(folder=tmp_path / "node")
     tls_files = certificate(present)
     for flag, file in (("etcd-cafile", "ca.crt"), ("etcd-certfile", "tls.crt"), ("etcd-keyfile", "tls.key")):
@@ -43,7 +43,7 @@ def node(tmp_path: Path, present: Lab) -> Node:
     return fake_node
 
 
-def certificate(etcd: Lab) -> dict[str, bytes]:
+def certificate(etcd: LocalEtcd) -> dict[str, bytes]:
     identity = etcd.identity
     assert identity
     assert identity.cert
@@ -51,79 +51,83 @@ def certificate(etcd: Lab) -> dict[str, bytes]:
     return {"ca.crt": identity.ca, "tls.crt": identity.cert, "tls.key": identity.key}
 
 
-def old_flags(present: Lab) -> dict[str, str]:
+def old_flags(present: LocalEtcd) -> dict[str, str]:
     return OLD_FLAGS | {"etcd-servers": present.members["m0"].client_url}
 
 
-async def switched(node: Node, present: Lab, servers: str, tls_files: dict[str, bytes]) -> Result:
+async def run_switch(node: Node, present: LocalEtcd, servers: str, tls_files: dict[str, bytes]) -> Result:
     task = plan(flags=NEW_FLAGS | {"etcd-servers": servers}, before=old_flags(present))
     run = Switch(plan=task, certificate=tls_files, files=node.files, watch=node.watch).run
     return await asyncio.to_thread(run)
 
 
-async def test_different_data_is_refused_with_key_counts(node: Node, present: Lab, wanted: Lab) -> None:
+async def test_different_data_is_refused_with_key_counts(node: Node, present: LocalEtcd, wanted: LocalEtcd) -> None:
     former = node.manifest
     await wanted.client.put(wanted.endpoint("m0"), b"/registry/pods/0", b"x")
-    result = await switched(node, present, wanted.members["m0"].client_url, certificate(wanted))
+    result = await run_switch(node, present, wanted.members["m0"].client_url, certificate(wanted))
     assert (result.result, result.reason) == ("Refused", "DifferentData")
     assert result.before
     assert result.wanted
     assert (result.before.keys, result.wanted.keys) == (3, 1)
-    assert node.files.read(MANIFEST) == former
+    assert node.files.read(STATIC_POD_PATH) == former
 
 
 async def test_identical_data_in_another_cluster_is_refused_unless_writes_are_stopped(
-    node: Node, present: Lab, wanted: Lab
+    node: Node, present: LocalEtcd, wanted: LocalEtcd
 ) -> None:
     for number in range(3):
         await wanted.client.put(wanted.endpoint("m0"), f"/registry/pods/{number}".encode(), b"x")
-    result = await switched(node, present, wanted.members["m0"].client_url, certificate(wanted))
+    result = await run_switch(node, present, wanted.members["m0"].client_url, certificate(wanted))
     assert (result.result, result.reason) == ("Refused", "WritesNotStopped")
 
 
-async def test_same_keys_with_a_stale_value_count_as_different_data(node: Node, present: Lab, wanted: Lab) -> None:
+async def test_same_keys_with_a_stale_value_count_as_different_data(
+    node: Node, present: LocalEtcd, wanted: LocalEtcd
+) -> None:
     for number, value in enumerate((b"x", b"older", b"x")):
         await wanted.client.put(wanted.endpoint("m0"), f"/registry/pods/{number}".encode(), value)
-    result = await switched(node, present, wanted.members["m0"].client_url, certificate(wanted))
+    result = await run_switch(node, present, wanted.members["m0"].client_url, certificate(wanted))
     assert result.reason == "DifferentData"
     assert result.before
     assert result.wanted
     assert result.before.keys == result.wanted.keys == 3
 
 
-async def test_comparison_covers_all_pages(node: Node, present: Lab, wanted: Lab) -> None:
-    keys = [f"/registry/pods/{number:04}".encode() for number in range(PAGE + 1)]
+async def test_comparison_covers_all_pages(node: Node, present: LocalEtcd, wanted: LocalEtcd) -> None:
+    keys = [f"/registry/pods/{number:04}".encode() for number in range(KEYS_PER_PAGE + 1)]
     for etcd in (present, wanted):
         for number in range(3):
             await etcd.client.put(etcd.endpoint("m0"), f"/registry/pods/{number}".encode(), b"x")
         await asyncio.gather(*(etcd.client.put(etcd.endpoint("m0"), key, b"x") for key in keys))
     server = wanted.members["m0"].client_url
-    assert (await switched(node, present, server, certificate(wanted))).reason == "WritesNotStopped"
+    assert (await run_switch(node, present, server, certificate(wanted))).reason == "WritesNotStopped"
     await wanted.client.put(wanted.endpoint("m0"), b"/registry/pods/2", b"older")  # This key sorts last.
-    result = await switched(node, present, server, certificate(wanted))
+    result = await run_switch(node, present, server, certificate(wanted))
     assert result.reason == "DifferentData"
     assert result.wanted
     assert result.wanted.keys == len(keys) + 3
 
 
-async def test_same_cluster_at_another_address_is_accepted(node: Node, present: Lab) -> None:
+async def test_same_cluster_at_another_address_is_accepted(node: Node, present: LocalEtcd) -> None:
     servers = present.members["m0"].client_url.replace("127.0.0.1", "localhost")
-    assert await switched(node, present, servers, certificate(present)) == Result(
+    assert await run_switch(node, present, servers, certificate(present)) == Result(
         result="Applied", message=f"kube-apiserver is ready with --etcd-servers={servers}"
     )
     assert node.flags["etcd-servers"] == servers
 
 
-async def test_rejected_client_certificate_is_reported(node: Node, present: Lab, wanted: Lab) -> None:
+async def test_rejected_client_certificate_is_reported(node: Node, present: LocalEtcd, wanted: LocalEtcd) -> None:
     server = wanted.members["m0"].client_url
     untrusted = certificate(present) | {"ca.crt": certificate(wanted)["ca.crt"]}
-    result = await switched(node, present, server, untrusted)
+    result = await run_switch(node, present, server, untrusted)
     assert result.reason == "EndpointUnreachable"
     assert f"{server}: the member refused the certificate" in result.message
 
 
-async def test_unreachable_current_cluster_is_reported_as_data_unknown(node: Node, present: Lab, wanted: Lab) -> None:
+async def test_unreachable_current_cluster_is_reported_as_data_unknown(
+    node: Node, present: LocalEtcd, wanted: LocalEtcd
+) -> None:
     await present.members["m0"].stop()
-    result = await switched(node, present, wanted.members["m0"].client_url, certificate(wanted))
+    result = await run_switch(node, present, wanted.members["m0"].client_url, certificate(wanted))
     assert result.reason == "DataUnknown"
     assert "connection refused" in result.message

@@ -23,8 +23,8 @@ from etcd_operator.clients.etcd.snapshot import snapshot
 from etcd_operator.core.backup.store_access import store_access
 from etcd_operator.core.etcd.errors import EtcdError
 from etcd_operator.core.etcd.model import hex_id
-from etcd_operator.core.helper.protocol import AGAIN, FINAL, NAME_VARIABLE, TASK_VARIABLE
-from integration.etcd_processes import NEWEST, VERSIONS, Lab, etcd_program, lab
+from etcd_operator.core.helper.protocol import EXIT_PERMANENT, EXIT_RETRYABLE, NAME_VARIABLE, TASK_VARIABLE
+from integration.etcd_processes import NEWEST_ETCD_VERSION, VERSIONS, LocalEtcd, etcd_program, local_etcd
 
 BUCKET = "etcd"
 MIB = 1 << 20
@@ -40,17 +40,17 @@ def s3(tmp_path_factory: pytest.TempPathFactory) -> Iterator[S3Server]:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Program:
+class ProgramResult:
     """Exit code, result file content, and peak memory of a finished program."""
 
     code: int
-    said: dict[str, Any]
+    output: dict[str, Any]
     peak_mib: int
 
     @property
     def done(self) -> dict[str, Any]:
-        assert self.code == 0, self.said
-        result: dict[str, Any] = self.said["done"]
+        assert self.code == 0, self.output
+        result: dict[str, Any] = self.output["done"]
         return result
 
 
@@ -68,12 +68,12 @@ def environment(
     return {**os.environ, **variables, **keys}
 
 
-async def run(program: str, environ: Mapping[str, str], result: Path, *arguments: str) -> Program:
+async def run(program: str, environ: Mapping[str, str], result: Path, *arguments: str) -> ProgramResult:
     """Run an agent program in a subprocess, as its container does."""
     return await asyncio.to_thread(_run, program, environ, result, arguments)
 
 
-def _run(program: str, environ: Mapping[str, str], result: Path, arguments: Sequence[str]) -> Program:
+def _run(program: str, environ: Mapping[str, str], result: Path, arguments: Sequence[str]) -> ProgramResult:
     package = "restore" if program == "fetch" else "backup"
     command = [sys.executable, "-m", f"etcd_operator.agent.{package}.{program}", *arguments, f"--result={result}"]
     done = subprocess.run(
@@ -82,14 +82,14 @@ def _run(program: str, environ: Mapping[str, str], result: Path, arguments: Sequ
     print(done.stdout, done.stderr)
     peak = re.search(r"peak memory (\d+) MiB", done.stdout)
     assert peak, done.stderr
-    return Program(code=done.returncode, said=json.loads(result.read_text()), peak_mib=int(peak[1]))
+    return ProgramResult(code=done.returncode, output=json.loads(result.read_text()), peak_mib=int(peak[1]))
 
 
 @dataclass(slots=True)
-class Bench:
+class BackupHarness:
     """Runs the backup programs between one etcd cluster and one bucket."""
 
-    etcd: Lab
+    etcd: LocalEtcd
     s3: S3Server
     folder: Path
     verify: str = "Checksum"
@@ -111,7 +111,7 @@ class Bench:
             "verify": self.verify,
         }
         s3_spec = {"bucket": BUCKET, "prefix": "tenant-a/", "endpoint": self.s3.url, "caRef": {"name": "ca"}, **differs}
-        environ = environment({"s3": s3_spec}, name, self.folder, self.s3.keys, self.s3.authority.cert_pem)
+        environ = environment({"s3": s3_spec}, name, self.folder, self.s3.keys, self.s3.ca.cert_pem)
         return {**environ, TASK_VARIABLE: json.dumps(task)}
 
     async def cluster_id(self) -> str:
@@ -120,17 +120,17 @@ class Bench:
                 return hex_id((await self.etcd.client.status(endpoint)).cluster_id)
         raise AssertionError("no member runs")
 
-    async def save(self, name: str, **given: Any) -> Program:
+    async def save(self, name: str, **given: Any) -> ProgramResult:
         return await run("save", await self.environ(name, **given), self.folder / "save.json")
 
-    async def fetch(self, name: str, path: Path) -> Program:
+    async def fetch(self, name: str, path: Path) -> ProgramResult:
         environ = await self.environ(name)
         return await run("fetch", {**environ, NAME_VARIABLE: name}, self.folder / "fetch.json", str(path))
 
-    def stored(self, name: str) -> Path:
+    def object_path(self, name: str) -> Path:
         return self.s3.data / BUCKET / "tenant-a" / name
 
-    async def fill(self, count: int, size: int = 1000) -> None:
+    async def write_keys(self, count: int, size: int = 1000) -> None:
         """Write `count` keys, each with a value of `size` random bytes."""
         leader = self.etcd.endpoint(await self.etcd.leader())
         for number in range(count):
@@ -138,13 +138,13 @@ class Bench:
 
 
 @pytest.fixture
-async def bench(tmp_path: Path, s3: S3Server) -> AsyncIterator[Bench]:
-    async with lab(tmp_path) as etcd:
+async def bench(tmp_path: Path, s3: S3Server) -> AsyncIterator[BackupHarness]:
+    async with local_etcd(tmp_path) as etcd:
         await etcd.bootstrap(3)
-        yield Bench(etcd, s3, tmp_path)
+        yield BackupHarness(etcd, s3, tmp_path)
 
 
-def status_of(snapshot: Path, version: str = NEWEST) -> dict[str, Any]:
+def status_of(snapshot: Path, version: str = NEWEST_ETCD_VERSION) -> dict[str, Any]:
     """Return the output of `etcdutl snapshot status`."""
     program = etcd_program(version, "etcdutl")
     result = subprocess.run([program, "snapshot", "status", snapshot, "-w", "json"], capture_output=True, check=True)
@@ -152,28 +152,28 @@ def status_of(snapshot: Path, version: str = NEWEST) -> dict[str, Any]:
     return status
 
 
-async def test_saved_backup_is_fetched_as_a_valid_snapshot(bench: Bench) -> None:
-    await bench.fill(30)
+async def test_saved_backup_is_fetched_as_a_valid_snapshot(bench: BackupHarness) -> None:
+    await bench.write_keys(30)
     done = (await bench.save("whole")).done
     assert (done["keys"], done["revision"], done["confirmed"], done["verified"]) == (30, 31, True, "Checksum")
     assert done["member"] != await bench.etcd.leader()
-    assert bench.stored("whole.uid.db.zst").stat().st_size == done["stored_bytes"]
+    assert bench.object_path("whole.uid.db.zst").stat().st_size == done["stored_bytes"]
 
     fetched = await bench.fetch("whole", bench.folder / "snapshot.db")
     assert fetched.done["snapshot_sha256"] == hashlib.sha256((bench.folder / "snapshot.db").read_bytes()).hexdigest()
     assert status_of(bench.folder / "snapshot.db")["revision"] == 31
 
 
-async def test_save_is_idempotent_and_does_not_overwrite_another_backup(bench: Bench) -> None:
+async def test_save_is_idempotent_and_does_not_overwrite_another_backup(bench: BackupHarness) -> None:
     first = (await bench.save("again")).done
-    await bench.fill(1)
+    await bench.write_keys(1)
     assert (await bench.save("again")).done == first
     assert (await bench.save("again", uid="recreated")).done == first
     environ = await bench.environ("again", uid="another")
     environ[TASK_VARIABLE] = json.dumps({**json.loads(environ[TASK_VARIABLE]), "namespace": "another"})
     other = await run("save", environ, bench.folder / "save.json")
-    assert other.code == FINAL
-    assert "choose another name" in other.said["error"]
+    assert other.code == EXIT_PERMANENT
+    assert "choose another name" in other.output["error"]
     assert (await bench.fetch("again", bench.folder / "s.db")).done == first
 
 
@@ -183,13 +183,13 @@ async def test_create_does_not_overwrite_an_existing_object(
     for key, value in s3.keys.items():
         monkeypatch.setenv(key, value)
     s3_spec = {"bucket": BUCKET, "endpoint": s3.url, "caRef": {"name": "ca"}}
-    store = open_store(environment({"s3": s3_spec}, "taken", tmp_path, s3.keys, s3.authority.cert_pem))
+    store = open_store(environment({"s3": s3_spec}, "taken", tmp_path, s3.keys, s3.ca.cert_pem))
     assert [await store.create("taken.json", content) for content in (b"first", b"second")] == [True, False]
     assert await store.get("taken.json") == b"first"
 
 
-async def test_backup_without_quorum_is_saved_as_unconfirmed(bench: Bench) -> None:
-    await bench.fill(5)
+async def test_backup_without_quorum_is_saved_as_unconfirmed(bench: BackupHarness) -> None:
+    await bench.write_keys(5)
     environ = await bench.environ("rescue")
     for name in ("m0", "m1"):
         await bench.etcd.members[name].stop()
@@ -206,21 +206,21 @@ async def test_backup_without_quorum_is_saved_as_unconfirmed(bench: Bench) -> No
     ],
 )
 async def test_store_errors_have_short_messages(
-    bench: Bench, differs: dict[str, str], keys: dict[str, str], words: str
+    bench: BackupHarness, differs: dict[str, str], keys: dict[str, str], words: str
 ) -> None:
     environ = await bench.environ("refused", **differs)
     result = await run("save", {**environ, **keys}, bench.folder / "save.json")
-    assert result.code == AGAIN
-    assert words in result.said["error"]
-    assert len(result.said["error"]) < 200
+    assert result.code == EXIT_RETRYABLE
+    assert words in result.output["error"]
+    assert len(result.output["error"]) < 200
 
 
-async def test_untrusted_s3_certificate_is_rejected(bench: Bench) -> None:
+async def test_untrusted_s3_certificate_is_rejected(bench: BackupHarness) -> None:
     environ = await bench.environ("refused")
     environ["BACKUP_STORE"] = re.sub(r'"ca": "[^"]*", ', "", environ["BACKUP_STORE"])
     result = await run("save", environ, bench.folder / "save.json")
-    assert result.code == AGAIN
-    assert "signed by nobody who is trusted" in result.said["error"]
+    assert result.code == EXIT_RETRYABLE
+    assert "signed by nobody who is trusted" in result.output["error"]
 
 
 @pytest.mark.parametrize(
@@ -231,10 +231,10 @@ async def test_untrusted_s3_certificate_is_rejected(bench: Bench) -> None:
         ("gone", "there is no tenant-a/gone.uid.db.zst"),
     ],
 )
-async def test_fetch_rejects_a_damaged_object(bench: Bench, damage: str, words: str) -> None:
-    await bench.fill(50)
+async def test_fetch_rejects_a_damaged_object(bench: BackupHarness, damage: str, words: str) -> None:
+    await bench.write_keys(50)
     await bench.save(damage)
-    data = bench.stored(f"{damage}.uid.db.zst")
+    data = bench.object_path(f"{damage}.uid.db.zst")
     content = bytearray(data.read_bytes())
     if damage == "gone":
         data.unlink()
@@ -242,26 +242,26 @@ async def test_fetch_rejects_a_damaged_object(bench: Bench, damage: str, words: 
         content[len(content) // 2] ^= 1
         data.write_bytes(content if damage == "flipped" else content[:-100])
     result = await bench.fetch(damage, bench.folder / "s.db")
-    assert result.code in (AGAIN, FINAL)
-    assert words in result.said["error"]
+    assert result.code in (EXIT_RETRYABLE, EXIT_PERMANENT)
+    assert words in result.output["error"]
     assert not (bench.folder / "s.db").exists()
 
 
-async def test_member_killed_during_snapshot_leaves_no_partial_backup(bench: Bench) -> None:
-    await bench.fill(60, MIB)
+async def test_member_killed_during_snapshot_leaves_no_partial_backup(bench: BackupHarness) -> None:
+    await bench.write_keys(60, MIB)
     saving = asyncio.create_task(bench.save("torn"))
-    follower = await _who_sends(bench)
+    follower = await _wait_for_snapshot_sender(bench)
     await bench.etcd.members[follower].stop()
     result = await saving
-    assert result.code == AGAIN
-    assert result.said["error"].startswith(follower)
-    assert not bench.stored("torn.json").exists()
-    assert not bench.stored("torn.uid.db.zst").exists()
+    assert result.code == EXIT_RETRYABLE
+    assert result.output["error"].startswith(follower)
+    assert not bench.object_path("torn.json").exists()
+    assert not bench.object_path("torn.uid.db.zst").exists()
     assert (await bench.save("torn")).done["member"] != follower
 
 
-async def test_snapshot_from_a_hung_member_can_be_canceled(bench: Bench) -> None:
-    await bench.fill(60, MIB)
+async def test_snapshot_from_a_hung_member_can_be_canceled(bench: BackupHarness) -> None:
+    await bench.write_keys(60, MIB)
 
     async def read() -> None:
         async with asyncio.timeout(2), contextlib.aclosing(snapshot(bench.etcd.endpoint("m0"))) as pieces:
@@ -275,7 +275,7 @@ async def test_snapshot_from_a_hung_member_can_be_canceled(bench: Bench) -> None
             await asyncio.to_thread(asyncio.run, read())
 
 
-async def _who_sends(bench: Bench) -> str:
+async def _wait_for_snapshot_sender(bench: BackupHarness) -> str:
     """Wait until a member logs that it is sending a snapshot, and return its name."""
     async with asyncio.timeout(30):
         while True:
@@ -286,8 +286,8 @@ async def _who_sends(bench: Bench) -> str:
 
 
 @pytest.mark.slow
-async def test_memory_does_not_grow_with_the_data(bench: Bench) -> None:
-    await bench.fill(150, MIB)
+async def test_memory_does_not_grow_with_the_data(bench: BackupHarness) -> None:
+    await bench.write_keys(150, MIB)
     saved = await bench.save("large")
     assert saved.done["snapshot_bytes"] > 150 * MIB
     fetched = await bench.fetch("large", bench.folder / "s.db")
@@ -298,7 +298,7 @@ async def test_memory_does_not_grow_with_the_data(bench: Bench) -> None:
 
 @pytest.mark.parametrize("version", VERSIONS)
 async def test_the_compacted_revision_is_found(tmp_path: Path, version: str) -> None:
-    async with lab(tmp_path, version) as etcd:
+    async with local_etcd(tmp_path, version) as etcd:
         await etcd.bootstrap(1)
         endpoint = etcd.endpoint("m0")
         for _ in range(40):
@@ -309,7 +309,7 @@ async def test_the_compacted_revision_is_found(tmp_path: Path, version: str) -> 
             assert await compacted_revision(etcd.client, endpoint, newest) == revision
 
 
-def compact(etcd: Lab, revision: int) -> None:
+def compact(etcd: LocalEtcd, revision: int) -> None:
     tls = [f"--{option}={etcd.tls / 'server' / file}" for option, file in _TLS]
     command = [str(etcd_program(etcd.version, "etcdctl")), *tls, f"--endpoints={etcd.members['m0'].client_url}"]
     subprocess.run([*command, "compact", "--physical", str(revision)], check=True, capture_output=True)

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from etcd_operator.agent.backup.compare import compare
-from etcd_operator.agent.backup.save import Task, identity, save
+from etcd_operator.agent.backup.save import Task, read_tls_identity, save
 from etcd_operator.agent.common.loopback import write_identity
 from etcd_operator.agent.common.outcome import FailedError
 from etcd_operator.agent.common.progress import Progress
@@ -20,10 +20,10 @@ from etcd_operator.agent.store.backends import Folder
 from etcd_operator.core.backup.metadata import BackupManifest, manifest_name
 from etcd_operator.core.etcd.model import Endpoint, hex_id
 from etcd_operator.core.helper.pod import loopback_tls
-from integration.etcd_processes import VERSIONS, Lab, etcd_program, free_ports, lab
+from integration.etcd_processes import VERSIONS, LocalEtcd, etcd_program, free_ports, local_etcd
 
 
-async def saved(etcd: Lab, store: Folder) -> BackupManifest:
+async def save_backup(etcd: LocalEtcd, store: Folder) -> BackupManifest:
     """Back up the only member, including the hash of its keys."""
     endpoint = etcd.endpoint("m0")
     certificate = etcd.folder / "client"
@@ -44,13 +44,13 @@ async def saved(etcd: Lab, store: Folder) -> BackupManifest:
     return BackupManifest.parse(json.dumps(result))
 
 
-def _pem(etcd: Lab) -> tuple[bytes, bytes, bytes]:
+def _pem(etcd: LocalEtcd) -> tuple[bytes, bytes, bytes]:
     assert etcd.identity
     return etcd.identity.ca, etcd.identity.cert or b"", etcd.identity.key or b""
 
 
 @asynccontextmanager
-async def restored(folder: Path, version: str) -> AsyncIterator[Endpoint]:
+async def run_restored_etcd(folder: Path, version: str) -> AsyncIterator[Endpoint]:
     """Restore `snapshot.db` and run a standalone etcd on it, as the backup pod does."""
     client, peer = free_ports(2)
     data, url = folder / "restored", f"http://localhost:{peer}"
@@ -63,7 +63,7 @@ async def restored(folder: Path, version: str) -> AsyncIterator[Endpoint]:
     serve += [f"--listen-peer-urls=http://127.0.0.1:{peer}", "--log-level=error", *loopback_tls(str(folder / "tls"))]
     process = await asyncio.create_subprocess_exec(etcd_program(version), *member_flags, *serve)
     try:
-        yield Endpoint(address=f"127.0.0.1:{client}", tls=identity(folder / "tls"))
+        yield Endpoint(address=f"127.0.0.1:{client}", tls=read_tls_identity(folder / "tls"))
     finally:
         process.kill()
         await process.wait()
@@ -75,19 +75,19 @@ async def test_verification_accepts_matching_data_and_rejects_a_mismatch(
     tmp_path: Path, version: str, compacted: int
 ) -> None:
     store = Folder(tmp_path / "store")
-    async with lab(tmp_path, version) as etcd:
+    async with local_etcd(tmp_path, version) as etcd:
         await etcd.bootstrap(1)
         for number in range(19):
             await etcd.client.put(etcd.endpoint("m0"), f"k{number % 5}".encode(), b"v")
         if compacted:
             await etcd.etcdctl("compact", "--physical", str(compacted))
         await etcd.enable_auth()
-        manifest = await saved(etcd, store)
+        manifest = await save_backup(etcd, store)
         assert (manifest.keys, manifest.revision, manifest.compacted_revision) == (5, 20, compacted)
         assert (manifest.hash is None) == (compacted == 20)
 
         await fetch(store, "a", tmp_path / "snapshot.db")
-        async with restored(tmp_path, version) as endpoint:
+        async with run_restored_etcd(tmp_path, version) as endpoint:
             assert (await compare(store, "a", etcd.client, endpoint))["verified"] == "Restore"
             await store.put(manifest_name("a"), replace(manifest, keys=6).to_json().encode())
             with pytest.raises(FailedError, match="has 5 keys at revision 20, and etcd had 6"):

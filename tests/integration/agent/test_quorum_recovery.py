@@ -16,24 +16,24 @@ from pathlib import Path
 
 import pytest
 
-from etcd_operator.agent.datadir.protobuf import message
+from etcd_operator.agent.datadir.protobuf import encode_fields
 from etcd_operator.agent.datadir.wal import Kind, Log, frame
 from etcd_operator.controllers.cluster.resources.desired import Recovery
 from etcd_operator.controllers.cluster.resources.helpers.recovery_pod import recovery_pod
 from etcd_operator.core.etcd.config import recovery_file
 from etcd_operator.core.etcd.errors import EtcdError
 from etcd_operator.core.etcd.model import Endpoint
-from integration.etcd_processes import FAST, VERSIONS, Lab, MemberProcess, lab
-from support.builders import NAMES, blueprint
+from integration.etcd_processes import FAST_ELECTION_OPTIONS, VERSIONS, LocalEtcd, MemberProcess, local_etcd
+from support.builders import NAMES, make_desired
 
 #: Number of acknowledged writes before the first member is killed, and before the others are killed.
-SOME, ENOUGH = 100, 300
+INITIAL_WRITES, TOTAL_WRITES = 100, 300
 
 
 class Writers:
     """Concurrent clients that write keys and record which writes etcd acknowledged."""
 
-    def __init__(self, opened: Lab) -> None:
+    def __init__(self, opened: LocalEtcd) -> None:
         self._lab = opened
         self._numbers = itertools.count()
         self.acknowledged: set[bytes] = set()
@@ -56,7 +56,7 @@ class Writers:
 
 async def commit(directory: Path) -> None:
     """Run the recovery pod's init container program on a data directory."""
-    pod = recovery_pod(blueprint(), Recovery(loss="", member="a-0", state="Forcing", revision=0), "operator:1")
+    pod = recovery_pod(make_desired(), Recovery(loss="", member="a-0", state="Forcing", revision=0), "operator:1")
     (container,) = pod["spec"]["initContainers"]
     python, *words, data_dir = container["command"]
     assert (python, data_dir) == ("python3", NAMES.data_directory("first"))
@@ -66,7 +66,7 @@ async def commit(directory: Path) -> None:
     assert await process.wait() == 0
 
 
-async def forced(etcd: Lab, member: MemberProcess, name: str) -> MemberProcess:
+async def start_recovered_member(etcd: LocalEtcd, member: MemberProcess, name: str) -> MemberProcess:
     """Start a single-member cluster on a copy of the member's data."""
     folder = etcd.folder / name
     shutil.copytree(member.folder / "i1", folder / "i1")
@@ -79,7 +79,7 @@ async def forced(etcd: Lab, member: MemberProcess, name: str) -> MemberProcess:
         peer_url=member.peer_url,
         client_url=member.client_url,
         token="lab-i1",
-        options=FAST,
+        options=FAST_ELECTION_OPTIONS,
     )
     for port, real in zip((2379, 2380, 2381), member.ports, strict=False):
         text = text.replace(f".0.1:{port}", f".0.1:{real}").replace(f"0.0.0.0:{port}", f"127.0.0.1:{real}")
@@ -88,13 +88,13 @@ async def forced(etcd: Lab, member: MemberProcess, name: str) -> MemberProcess:
     return copy
 
 
-async def keys(etcd: Lab, member: MemberProcess) -> set[bytes]:
+async def read_keys(etcd: LocalEtcd, member: MemberProcess) -> set[bytes]:
     """Wait until the member serves reads, and return all keys that the test wrote to it."""
     endpoint = Endpoint(address=member.client_address)
     async with asyncio.timeout(30):
         while True:
             try:
-                page = await etcd.client.range(endpoint, b"key-", b"key.", limit=10 * ENOUGH)
+                page = await etcd.client.range(endpoint, b"key-", b"key.", limit=10 * TOTAL_WRITES)
                 return {pair.key for pair in page.pairs}
             except EtcdError:
                 assert member.process is not None
@@ -105,38 +105,38 @@ async def keys(etcd: Lab, member: MemberProcess) -> set[bytes]:
 @pytest.mark.parametrize("version", VERSIONS)
 async def test_recovery_preserves_acknowledged_writes_in_the_source_log(tmp_path: Path, version: str) -> None:
     """With two of three members left, a write is acknowledged only after both have it."""
-    async with lab(tmp_path, version) as etcd:
+    async with local_etcd(tmp_path, version) as etcd:
         await etcd.bootstrap(3)
         leader, writers = await etcd.leader(), Writers(etcd)
         lost, *left = sorted(etcd.members, key=lambda name: name == leader)
-        await writers.write([lost, *left], until=SOME, then_kill=[lost])
-        await writers.write(left, until=ENOUGH, then_kill=left)
+        await writers.write([lost, *left], until=INITIAL_WRITES, then_kill=[lost])
+        await writers.write(left, until=TOTAL_WRITES, then_kill=left)
         for name in (lost, *left):
             member = etcd.members[name]
             await member.exit_code()
             (log,) = (member.folder / "i1/member/wal").glob("*.wal")
             logged_keys = writers.acknowledged & set(re.findall(rb"key-\d{5}", log.read_bytes()))
             assert name == lost or logged_keys == writers.acknowledged
-            copy = await forced(etcd, member, f"{name}-alone")
-            assert logged_keys - await keys(etcd, copy) == set()
+            copy = await start_recovered_member(etcd, member, f"{name}-alone")
+            assert logged_keys - await read_keys(etcd, copy) == set()
             await copy.stop()
 
 
 @pytest.mark.parametrize("version", VERSIONS)
 async def test_recovery_tolerates_uncommitted_self_removal_and_a_torn_write(tmp_path: Path, version: str) -> None:
     """Committing the removal would stop the member permanently, and the removal was never acknowledged."""
-    async with lab(tmp_path, version) as etcd:
+    async with local_etcd(tmp_path, version) as etcd:
         await etcd.bootstrap(1)
         member = etcd.members["m0"]
-        await Writers(etcd).write(["m0"], until=SOME, then_kill=["m0"])
+        await Writers(etcd).write(["m0"], until=INITIAL_WRITES, then_kill=["m0"])
         await member.exit_code()
         (path,) = (member.folder / "i1/member/wal").glob("*.wal")
         with path.open("r+b") as segment:
             log = Log()
             log.read(segment, path.stat().st_size, last=True)
             segment.seek(log.offset)
-            change = message({1: 7, 2: 1, 3: log.member})
-            removal = frame(Kind.ENTRY, message({1: 1, 2: log.term, 3: log.index + 1, 4: change}), log.crc)
+            change = encode_fields({1: 7, 2: 1, 3: log.member})
+            removal = frame(Kind.ENTRY, encode_fields({1: 1, 2: log.term, 3: log.index + 1, 4: change}), log.crc)
             segment.write(removal + frame(Kind.ENTRY, b"torn" * 1000, 0)[:1000])
-        copy = await forced(etcd, member, "alone")
-        assert len(await keys(etcd, copy)) >= SOME
+        copy = await start_recovered_member(etcd, member, "alone")
+        assert len(await read_keys(etcd, copy)) >= INITIAL_WRITES

@@ -12,20 +12,20 @@ from pathlib import Path
 import pytest
 from aetcd import rpc
 
-from etcd_operator.controllers.cluster.plan.restore.rollback import reading_trouble
+from etcd_operator.controllers.cluster.plan.restore.rollback import diagnose_rollback_pod
 from etcd_operator.controllers.cluster.resources.desired import DesiredCluster, MemberRecord, Recovery
 from etcd_operator.controllers.cluster.resources.helpers.recovery_pod import bump_pod
-from etcd_operator.controllers.cluster.resources.helpers.staging_pod import Place, rollback_pod
+from etcd_operator.controllers.cluster.resources.helpers.staging_pod import StagingTarget, rollback_pod
 from etcd_operator.controllers.cluster.resources.restore_records import Restore
-from etcd_operator.controllers.cluster.resources.stateful_set import READABLE
+from etcd_operator.controllers.cluster.resources.stateful_set import STANDALONE_READINESS_PATH
 from etcd_operator.core.etcd.errors import EtcdError
 from etcd_operator.core.etcd.model import hex_id
 from etcd_operator.core.kube.names import Manifest
-from integration.etcd_processes import VERSIONS, Lab, etcd_program, free_ports, lab
-from support.builders import NAMES, blueprint
+from integration.etcd_processes import VERSIONS, LocalEtcd, etcd_program, free_ports, local_etcd
+from support.builders import NAMES, make_desired
 
-RAISE = 3_000_000_000_000
-MINE = "a-0"
+REVISION_BUMP = 3_000_000_000_000
+MEMBER_NAME = "a-0"
 VALUE = b"a value to be found"
 
 
@@ -38,14 +38,21 @@ def commands(desired: DesiredCluster, volume: Path, operation: str = "rollback")
         since="",
         rollback=True,
         incarnation="restored",
-        members=(MINE,),
-        raised=RAISE,
+        members=(MEMBER_NAME,),
+        raised=REVISION_BUMP,
         source="i1",
     )
-    pod = rollback_pod(desired, restore, desired.spec.version, Place(member=MINE, node="", image="operator:1", mark=""))
+    pod = rollback_pod(
+        desired,
+        restore,
+        desired.spec.version,
+        StagingTarget(member=MEMBER_NAME, node="", image="operator:1", marker=""),
+    )
     if operation == "recovery":
-        recovery = Recovery(loss="", member=MINE, state="Bumping", directory="restored", bump=RAISE)
-        pod = bump_pod(replace(desired, member_records={MINE: MemberRecord(directory_id="i1")}), recovery, "operator:1")
+        recovery = Recovery(loss="", member=MEMBER_NAME, state="Bumping", directory="restored", bump=REVISION_BUMP)
+        pod = bump_pod(
+            replace(desired, member_records={MEMBER_NAME: MemberRecord(directory_id="i1")}), recovery, "operator:1"
+        )
     ports = dict(zip(("2379", "2380", "2381"), map(str, free_ports(3)), strict=True))
 
     def local_command(container: Manifest) -> list[str]:
@@ -67,17 +74,17 @@ async def run(command: list[str], log: Path) -> None:
         assert await process.wait() == 0, f"see {log}"
 
 
-def garbled(folder: Path) -> None:
+def corrupt_database(folder: Path) -> None:
     database = folder / "i1/member/snap/db"
     database.write_bytes(b"\xff" * database.stat().st_size)
 
 
-def overwritten(folder: Path) -> None:
+def corrupt_wal_entry(folder: Path) -> None:
     (log,) = (folder / "i1/member/wal").glob("*.wal")
     log.write_bytes(log.read_bytes().replace(VALUE, VALUE[::-1]))
 
 
-async def ready(command: list[str], path: str) -> None:
+async def wait_for_startup_probe(command: list[str], path: str) -> None:
     """Poll `path` on the command's metrics URL until it succeeds, like the sidecar's startup probe."""
     (url,) = (word.partition("=")[2] for word in command if word.startswith("--listen-metrics-urls="))
     async with asyncio.timeout(30):
@@ -89,20 +96,20 @@ async def ready(command: list[str], path: str) -> None:
                 await asyncio.sleep(0.05)
 
 
-async def closed(etcd: Lab, name: str) -> None:
+async def enable_auth_and_raise_alarm(etcd: LocalEtcd, name: str) -> None:
     """Enable authentication and raise a CORRUPT alarm."""
     await etcd.enable_auth()
     alarm = rpc.AlarmRequest(action=rpc.AlarmRequest.ACTIVATE, memberID=0, alarm=rpc.CORRUPT)
     await etcd.client._call(etcd.endpoint(name), "Maintenance", "Alarm", alarm, rpc.AlarmResponse, 5.0)
 
 
-async def killed_after_writes(etcd: Lab) -> None:
+async def write_then_kill_members(etcd: LocalEtcd) -> None:
     """Write to a new cluster, then kill all members before the leader records the last write as committed."""
     await etcd.bootstrap(3)
     leader = await etcd.leader()
     for number in range(50):
         await etcd.client.put(etcd.endpoint(leader), f"key-{number}".encode(), b"value")
-    await closed(etcd, leader)
+    await enable_auth_and_raise_alarm(etcd, leader)
     await asyncio.gather(*(member.stop() for member in etcd.members.values()))
     etcd.members = {leader: etcd.members[leader]}
 
@@ -112,16 +119,16 @@ async def killed_after_writes(etcd: Lab) -> None:
 async def test_retained_data_is_staged_as_a_new_cluster_with_a_bumped_revision(
     tmp_path: Path, version: str, operation: str
 ) -> None:
-    desired = blueprint(cluster_id=None, members=1, version=version, incarnation="restored")
-    async with lab(tmp_path, version) as etcd:
-        await killed_after_writes(etcd)
+    desired = make_desired(cluster_id=None, members=1, version=version, bootstrap_id="restored")
+    async with local_etcd(tmp_path, version) as etcd:
+        await write_then_kill_members(etcd)
         ((name, member),) = etcd.members.items()
         steps, log = commands(desired, member.folder, operation), member.log
         await run(steps["prepare"], log)
         with log.open("ab") as file:
             before = await asyncio.create_subprocess_exec(*steps["before"], stdout=file, stderr=file)
         try:
-            await ready(steps["before"], READABLE)
+            await wait_for_startup_probe(steps["before"], STANDALONE_READINESS_PATH)
             await run(steps["save"], log)
         finally:
             before.terminate()
@@ -133,15 +140,15 @@ async def test_retained_data_is_staged_as_a_new_cluster_with_a_bumped_revision(
         bootstrap_guard = {"initial_cluster": {name: member.peer_url}, "state": "existing"}
         member.write(etcd.tls, data_dir="/var/lib/etcd/restored", **bootstrap_guard)
         await member.start()
-        await etcd.all_well()
+        await etcd.wait_until_healthy()
         client, endpoint = etcd.client, etcd.endpoint(name)
         status = await client.status(endpoint)
         assert (hex_id(status.cluster_id), hex_id(status.member_id)) == (
-            desired.founding_id,
-            desired.founding_member_id(MINE),
+            desired.initial_cluster_id,
+            desired.initial_member_id(MEMBER_NAME),
         )
         hashed = await client.hash_kv(endpoint, status.revision)
-        assert status.revision == hashed.compact_revision == RAISE + 51
+        assert status.revision == hashed.compact_revision == REVISION_BUMP + 51
         assert (await client.count(endpoint, revision=hashed.compact_revision))[0] == 50
         with pytest.raises(EtcdError, match="compacted"):
             await client.count(endpoint, revision=40)
@@ -150,12 +157,12 @@ async def test_retained_data_is_staged_as_a_new_cluster_with_a_bumped_revision(
 
 
 @pytest.mark.parametrize("version", VERSIONS)
-@pytest.mark.parametrize("damage", [garbled, overwritten])
+@pytest.mark.parametrize("damage", [corrupt_database, corrupt_wal_entry])
 async def test_damaged_pre_restore_data_is_detected_from_the_termination_message(
     tmp_path: Path, version: str, damage: Callable[[Path], None]
 ) -> None:
-    desired = blueprint(cluster_id=None, members=1, version=version, incarnation="restored")
-    async with lab(tmp_path, version) as etcd:
+    desired = make_desired(cluster_id=None, members=1, version=version, bootstrap_id="restored")
+    async with local_etcd(tmp_path, version) as etcd:
         await etcd.bootstrap(1)
         ((name, member),) = etcd.members.items()
         await etcd.client.put(etcd.endpoint(name), b"key", VALUE)
@@ -174,6 +181,6 @@ async def test_damaged_pre_restore_data_is_detected_from_the_termination_message
                 before.kill()
         ended = {"terminated": {"exitCode": code, "message": member.last_log()}}
         status = {"name": "before", "lastState": ended, "restartCount": 1}
-        problem = reading_trouble({"status": {"initContainerStatuses": [status]}})
+        problem = diagnose_rollback_pod({"status": {"initContainerStatuses": [status]}})
         assert problem is not None
         assert problem[1], (problem, member.last_log())

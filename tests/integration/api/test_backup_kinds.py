@@ -8,12 +8,12 @@ from uuid import uuid4
 
 import pytest
 
-from integration.kubectl import Kubectl, refused
+from integration.kubectl import Kubectl, assert_rejected
 
 Manifest = dict[str, Any]
 STORE = {"s3": {"bucket": "etcd", "prefix": "a/"}}
 LOCATION = {"location": {"store": STORE, "name": "a-20261121-0900"}}
-HERE = {"clusterRef": {"name": "a"}}
+CLUSTER_REF = {"clusterRef": {"name": "a"}}
 
 
 @pytest.fixture(scope="module")
@@ -31,11 +31,11 @@ def nothing_left(kubectl: Kubectl) -> Iterator[None]:
 
 
 def schedule(name: str = "a", /, **spec: Any) -> Manifest:
-    return _object("EtcdBackupSchedule", name, {**HERE, "schedule": "@hourly", "store": STORE, **spec})
+    return _object("EtcdBackupSchedule", name, {**CLUSTER_REF, "schedule": "@hourly", "store": STORE, **spec})
 
 
 def restore(name: str = "a", /, **spec: Any) -> Manifest:
-    target = {} if "newCluster" in spec else HERE
+    target = {} if "newCluster" in spec else CLUSTER_REF
     return _object("EtcdRestore", name, {**target, "from": LOCATION, **spec})
 
 
@@ -44,17 +44,17 @@ def _object(kind: str, name: str, spec: Manifest) -> Manifest:
     return {"apiVersion": "externaletcd.io/v1alpha1", "kind": kind, "metadata": metadata, "spec": spec}
 
 
-CRON = "must be a cron expression of five fields"
+CRON_MESSAGE = "must be a cron expression of five fields"
 
 
 @pytest.mark.parametrize(
     ("manifest", "field", "message"),
     [
-        (schedule(schedule="61 * * * *"), "spec.schedule", CRON),
-        (schedule(schedule="0 24 * * *"), "spec.schedule", CRON),
-        (schedule(schedule="* * * *"), "spec.schedule", CRON),
-        (schedule(schedule="0 0 0 1 1 *"), "spec.schedule", CRON),
-        (schedule(schedule="@reboot"), "spec.schedule", CRON),
+        (schedule(schedule="61 * * * *"), "spec.schedule", CRON_MESSAGE),
+        (schedule(schedule="0 24 * * *"), "spec.schedule", CRON_MESSAGE),
+        (schedule(schedule="* * * *"), "spec.schedule", CRON_MESSAGE),
+        (schedule(schedule="0 0 0 1 1 *"), "spec.schedule", CRON_MESSAGE),
+        (schedule(schedule="@reboot"), "spec.schedule", CRON_MESSAGE),
         (schedule(timeZone="../etc/passwd"), "spec.timeZone", "should match"),
         (schedule(store={}), "spec.store", "must name exactly one of s3, gcs, azure and volume"),
         (schedule(verify="None"), "spec.verify", 'supported values: "Checksum", "Restore"'),
@@ -81,7 +81,7 @@ CRON = "must be a cron expression of five fields"
 def test_invalid_spec_is_rejected_with_a_clear_message(
     kubectl: Kubectl, manifest: Manifest, field: str, message: str
 ) -> None:
-    refused(kubectl.apply(manifest), field, message)
+    assert_rejected(kubectl.apply(manifest), field, message)
 
 
 @pytest.mark.parametrize("text", ["*/30 * * * *", "0 3 * * mon-fri", "5,35 1-23/2 1 jan,jul *", "@daily"])
@@ -111,7 +111,7 @@ def test_source_and_target_are_immutable(
 ) -> None:
     kubectl.ok("apply", "-f", "-", stdin=before)
     patch = ["patch", before["kind"], "a", "--type=merge", "--patch", json.dumps({"spec": after})]
-    refused(kubectl(*patch), field, message)
+    assert_rejected(kubectl(*patch), field, message)
 
 
 def test_rollback_and_safety_snapshot_are_mutable(kubectl: Kubectl) -> None:

@@ -19,8 +19,8 @@ from etcd_operator.api import (
     Quantity,
 )
 from integration.api_crd_cases import BAD_FIELDS, GOOD_FIELDS, IMMUTABLE
-from integration.kubectl import Done, refused
 from integration.kubectl import Kubectl as AnyKubectl
+from integration.kubectl import KubectlResult, assert_rejected
 
 ROOT = Path(__file__).parents[3]
 CRDS = ROOT / "crds"
@@ -28,15 +28,15 @@ SAMPLES = ROOT / "deploy" / "samples"
 NAMESPACE = f"crd-{uuid4().hex[:8]}"
 NOW = datetime(2026, 11, 21, 9, tzinfo=UTC)
 
-EVEN = "must be 1, 3, 5 or 7: an even number of members tolerates no more failures than one fewer"
-MANY = "must be 1, 3, 5 or 7: with more members every write waits"
-NONE = "must be 1, 3, 5 or 7: to stop an etcd and keep its data"
+EVEN_MEMBERS_MESSAGE = "must be 1, 3, 5 or 7: an even number of members tolerates no more failures than one fewer"
+TOO_MANY_MEMBERS_MESSAGE = "must be 1, 3, 5 or 7: with more members every write waits"
+NO_MEMBERS_MESSAGE = "must be 1, 3, 5 or 7: to stop an etcd and keep its data"
 
 
 class Kubectl(AnyKubectl):
     """Adds shortcuts to read and patch EtcdClusters."""
 
-    def patch(self, name: str, patch: dict[str, Any]) -> Done:
+    def patch(self, name: str, patch: dict[str, Any]) -> KubectlResult:
         return self("patch", "etcd", name, "--type=merge", "--patch", json.dumps(patch))
 
     def read(self, name: str) -> dict[str, Any]:
@@ -57,11 +57,11 @@ def manifest(name: str, **spec: Any) -> dict[str, Any]:
     return {"apiVersion": "externaletcd.io/v1alpha1", "kind": "EtcdCluster", "metadata": {"name": name}, "spec": spec}
 
 
-Created = Callable[..., str]
+ClusterFactory = Callable[..., str]
 
 
 @pytest.fixture
-def created(kubectl: Kubectl) -> Created:
+def created(kubectl: Kubectl) -> ClusterFactory:
     """Return a function that creates an EtcdCluster and returns its name."""
 
     def create(**spec: Any) -> str:
@@ -80,7 +80,7 @@ def test_crd_is_established_without_warnings(kubectl: Kubectl) -> None:
     assert conditions == {"NamesAccepted": "True", "Established": "True"}, "NonStructuralSchema or a clash of names"
 
 
-def test_an_empty_spec_becomes_a_three_member_cluster(kubectl: Kubectl, created: Created) -> None:
+def test_an_empty_spec_becomes_a_three_member_cluster(kubectl: Kubectl, created: ClusterFactory) -> None:
     spec = kubectl.read(created())["spec"]
     assert (spec["members"], spec["version"], spec["paused"]) == (3, "3.7.3", False)
     assert spec["storage"] == {"size": "8Gi", "medium": "Disk", "deletionPolicy": "Retain"}
@@ -90,7 +90,7 @@ def test_an_empty_spec_becomes_a_three_member_cluster(kubectl: Kubectl, created:
     assert "autoCompaction" not in spec["options"]
 
 
-def test_missing_spec_is_defaulted(kubectl: Kubectl, created: Created) -> None:
+def test_missing_spec_is_defaulted(kubectl: Kubectl, created: ClusterFactory) -> None:
     name = created()
     assert (
         kubectl("patch", "etcd", name, "--type=json", "--patch", '[{"op": "remove", "path": "/spec"}]').returncode == 0
@@ -104,38 +104,47 @@ def test_the_samples_are_accepted(kubectl: Kubectl, sample: Path) -> None:
 
 
 @pytest.mark.parametrize("members", [1, 3, 5, 7])
-def test_odd_sizes_are_accepted(kubectl: Kubectl, created: Created, members: int) -> None:
+def test_odd_sizes_are_accepted(kubectl: Kubectl, created: ClusterFactory, members: int) -> None:
     name = created(members=members)
     kubectl.ok("scale", f"etcd/{name}", f"--replicas={8 - members}")
     assert kubectl.read(name)["spec"]["members"] == 8 - members
 
 
 @pytest.mark.parametrize(
-    ("members", "message"), [(0, NONE), (2, EVEN), (4, EVEN), (6, EVEN), (8, MANY), (9, MANY), (-1, NONE)]
+    ("members", "message"),
+    [
+        (0, NO_MEMBERS_MESSAGE),
+        (2, EVEN_MEMBERS_MESSAGE),
+        (4, EVEN_MEMBERS_MESSAGE),
+        (6, EVEN_MEMBERS_MESSAGE),
+        (8, TOO_MANY_MEMBERS_MESSAGE),
+        (9, TOO_MANY_MEMBERS_MESSAGE),
+        (-1, NO_MEMBERS_MESSAGE),
+    ],
 )
 def test_invalid_sizes_are_rejected_by_apply_patch_and_scale(
-    kubectl: Kubectl, created: Created, members: int, message: str
+    kubectl: Kubectl, created: ClusterFactory, members: int, message: str
 ) -> None:
     name = created(members=3)
-    refused(kubectl.apply(manifest(f"{name}-new", members=members)), "spec.members", message)
-    refused(kubectl.apply(manifest(name, members=members)), "spec.members", message)
-    refused(kubectl.patch(name, {"spec": {"members": members}}), "spec.members", message)
+    assert_rejected(kubectl.apply(manifest(f"{name}-new", members=members)), "spec.members", message)
+    assert_rejected(kubectl.apply(manifest(name, members=members)), "spec.members", message)
+    assert_rejected(kubectl.patch(name, {"spec": {"members": members}}), "spec.members", message)
     if members >= 0:  # kubectl rejects negative replicas on the client side.
-        refused(kubectl("scale", f"etcd/{name}", f"--replicas={members}"), "spec.members", message)
+        assert_rejected(kubectl("scale", f"etcd/{name}", f"--replicas={members}"), "spec.members", message)
     assert kubectl.read(name)["spec"]["members"] == 3
 
 
 @pytest.mark.parametrize(("spec", "field", "message"), BAD_FIELDS.values(), ids=BAD_FIELDS)
 def test_invalid_spec_is_rejected_by_apply_and_patch(
-    kubectl: Kubectl, created: Created, spec: dict[str, Any], field: str, message: str
+    kubectl: Kubectl, created: ClusterFactory, spec: dict[str, Any], field: str, message: str
 ) -> None:
     name = created()
-    refused(kubectl.apply(manifest(f"{name}-new", **spec)), field, message)
-    refused(kubectl.patch(name, {"spec": spec}), field, message)
+    assert_rejected(kubectl.apply(manifest(f"{name}-new", **spec)), field, message)
+    assert_rejected(kubectl.patch(name, {"spec": spec}), field, message)
 
 
 @pytest.mark.parametrize("spec", GOOD_FIELDS.values(), ids=GOOD_FIELDS)
-def test_valid_spec_is_stored_unchanged(kubectl: Kubectl, created: Created, spec: dict[str, Any]) -> None:
+def test_valid_spec_is_stored_unchanged(kubectl: Kubectl, created: ClusterFactory, spec: dict[str, Any]) -> None:
     def contained(part: Any, whole: Any) -> bool:
         if isinstance(part, dict):
             return all(name in whole and contained(value, whole[name]) for name, value in part.items())
@@ -146,7 +155,7 @@ def test_valid_spec_is_stored_unchanged(kubectl: Kubectl, created: Created, spec
     assert EtcdCluster.model_validate(stored).metadata.uid, "the operator reads what the API server takes"
 
 
-def found(kubectl: Kubectl, name: str) -> None:
+def mark_bootstrapped(kubectl: Kubectl, name: str) -> None:
     """Record a completed bootstrap in the status."""
     status = {"status": {"bootstrap": {"clusterID": "5eca1e5034949cd5", "incarnation": "299e9fb660"}}}
     kubectl.ok("patch", "etcd", name, "--subresource=status", "--type=merge", "-p", json.dumps(status))
@@ -154,32 +163,32 @@ def found(kubectl: Kubectl, name: str) -> None:
 
 @pytest.mark.parametrize(("before", "after", "field", "message"), IMMUTABLE.values(), ids=IMMUTABLE)
 def test_changes_to_immutable_fields_are_rejected(
-    kubectl: Kubectl, created: Created, before: dict[str, Any], after: dict[str, Any], field: str, message: str
+    kubectl: Kubectl, created: ClusterFactory, before: dict[str, Any], after: dict[str, Any], field: str, message: str
 ) -> None:
     name = created(**before)
-    found(kubectl, name)
-    refused(kubectl.patch(name, {"spec": after}), field, message)
+    mark_bootstrapped(kubectl, name)
+    assert_rejected(kubectl.patch(name, {"spec": after}), field, message)
 
 
-def test_storage_class_is_mutable_before_bootstrap(kubectl: Kubectl, created: Created) -> None:
+def test_storage_class_is_mutable_before_bootstrap(kubectl: Kubectl, created: ClusterFactory) -> None:
     name = created(storage={"storageClassName": "typo"})
     assert kubectl.patch(name, {"spec": {"storage": {"storageClassName": "fast"}}}).returncode == 0
     assert kubectl.read(name)["spec"]["storage"]["storageClassName"] == "fast"
 
 
-def test_storage_can_shrink_before_bootstrap_or_with_memory_medium(kubectl: Kubectl, created: Created) -> None:
+def test_storage_can_shrink_before_bootstrap_or_with_memory_medium(kubectl: Kubectl, created: ClusterFactory) -> None:
     smaller = {"spec": {"storage": {"size": "8Gi"}}}
     assert kubectl.patch(created(storage={"size": "800Gi"}), smaller).returncode == 0
     name = created(storage={"size": "800Gi", "medium": "Memory"})
-    found(kubectl, name)
+    mark_bootstrapped(kubectl, name)
     assert kubectl.patch(name, smaller).returncode == 0
 
 
-def test_minor_version_cannot_be_skipped_after_bootstrap(kubectl: Kubectl, created: Created) -> None:
+def test_minor_version_cannot_be_skipped_after_bootstrap(kubectl: Kubectl, created: ClusterFactory) -> None:
     name = created(version="3.5.35")
     assert kubectl.patch(name, {"spec": {"version": "3.7.3"}}).returncode == 0, "nothing runs yet"
     assert kubectl.patch(name, {"spec": {"version": "3.5.35"}}).returncode == 0
-    found(kubectl, name)
+    mark_bootstrapped(kubectl, name)
     done = kubectl.patch(name, {"spec": {"version": "3.7.3"}})
     assert done.returncode
     assert "spec.version: Invalid value" in done.stderr
@@ -191,9 +200,9 @@ def test_minor_version_cannot_be_skipped_after_bootstrap(kubectl: Kubectl, creat
     assert "cannot skip a minor version" in done.stderr
 
 
-def test_minor_upgrade_requires_a_recent_patch_version(kubectl: Kubectl, created: Created) -> None:
+def test_minor_upgrade_requires_a_recent_patch_version(kubectl: Kubectl, created: ClusterFactory) -> None:
     name = created(version="3.5.20")
-    found(kubectl, name)
+    mark_bootstrapped(kubectl, name)
     for runs, asked, through in (("3.5.20", "3.6.16", "3.5.35"), ("3.6.9", "3.7.3", "3.6.16")):
         status = json.dumps({"status": {"version": runs}})
         kubectl.ok("patch", "etcd", name, "--subresource=status", "--type=merge", "-p", status)
@@ -205,9 +214,9 @@ def test_minor_upgrade_requires_a_recent_patch_version(kubectl: Kubectl, created
         assert kubectl.patch(name, {"spec": {"version": asked}}).returncode == 0
 
 
-def test_version_can_return_to_the_running_version_in_one_step(kubectl: Kubectl, created: Created) -> None:
+def test_version_can_return_to_the_running_version_in_one_step(kubectl: Kubectl, created: ClusterFactory) -> None:
     name = created(version="3.7.3")
-    found(kubectl, name)
+    mark_bootstrapped(kubectl, name)
     status = json.dumps({"status": {"version": "3.7.3"}})
     kubectl.ok("patch", "etcd", name, "--subresource=status", "--type=merge", "-p", status)
     for version in ("3.6.16", "3.5.35", "3.7.3"):
@@ -226,7 +235,7 @@ def test_version_can_return_to_the_running_version_in_one_step(kubectl: Kubectl,
     ],
 )
 def test_changes_to_mutable_fields_are_accepted(
-    kubectl: Kubectl, created: Created, before: dict[str, Any], after: dict[str, Any]
+    kubectl: Kubectl, created: ClusterFactory, before: dict[str, Any], after: dict[str, Any]
 ) -> None:
     done = kubectl.patch(created(**before), {"spec": after})
     assert (done.returncode, done.stderr) == (0, "")
@@ -243,7 +252,9 @@ def test_the_longest_name_is_accepted(kubectl: Kubectl) -> None:
     kubectl.ok("apply", "--dry-run=server", "-f", "-", stdin=manifest("a" * 47 + "9"))
 
 
-def test_unknown_fields_are_refused_by_kubectl_and_pruned_by_the_api_server(kubectl: Kubectl, created: Created) -> None:
+def test_unknown_fields_are_refused_by_kubectl_and_pruned_by_the_api_server(
+    kubectl: Kubectl, created: ClusterFactory
+) -> None:
     done = kubectl.apply(manifest("typo", storage={"sizze": "8Gi"}))
     assert done.returncode != 0
     assert 'unknown field "spec.storage.sizze"' in done.stderr
@@ -292,13 +303,13 @@ STATUS = EtcdClusterStatus(
 ).model_dump(by_alias=True, exclude_none=True, mode="json")
 
 
-def test_status_fields_are_not_pruned(kubectl: Kubectl, created: Created) -> None:
+def test_status_fields_are_not_pruned(kubectl: Kubectl, created: ClusterFactory) -> None:
     name = created()
     kubectl.ok("patch", "etcd", name, "--subresource=status", "--type=merge", "--patch", json.dumps({"status": STATUS}))
     assert kubectl.read(name)["status"] == STATUS
 
 
-def test_printer_columns_and_scale_subresource_show_the_status(kubectl: Kubectl, created: Created) -> None:
+def test_printer_columns_and_scale_subresource_show_the_status(kubectl: Kubectl, created: ClusterFactory) -> None:
     name = created()
     kubectl.ok("patch", "etcd", name, "--subresource=status", "--type=merge", "--patch", json.dumps({"status": STATUS}))
     header, row = kubectl.ok("get", "etcd", name).splitlines()
@@ -310,14 +321,14 @@ def test_printer_columns_and_scale_subresource_show_the_status(kubectl: Kubectl,
     assert scale["status"] == {"replicas": 3, "selector": "externaletcd.io/cluster=tenant-a"}
 
 
-def test_patch_of_the_main_resource_ignores_status(kubectl: Kubectl, created: Created) -> None:
+def test_patch_of_the_main_resource_ignores_status(kubectl: Kubectl, created: ClusterFactory) -> None:
     name = created()
     assert kubectl.patch(name, {"status": STATUS}).returncode == 0
     assert "status" not in kubectl.read(name)
 
 
 @pytest.mark.parametrize("name", ["etcd", "etcdcluster", "etcdclusters", "externaletcd"])
-def test_kubectl_get_accepts_all_resource_names(kubectl: Kubectl, created: Created, name: str) -> None:
+def test_kubectl_get_accepts_all_resource_names(kubectl: Kubectl, created: ClusterFactory, name: str) -> None:
     created()
     assert "MEMBERS" in kubectl.ok("get", name)
 

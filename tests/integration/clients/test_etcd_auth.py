@@ -12,14 +12,14 @@ from typing import TypeVar
 
 import pytest
 
-from etcd_operator.clients.etcd.probe import ask, compare
-from etcd_operator.controllers.cluster.observe.identity import Identities
-from etcd_operator.controllers.cluster.resources.stateful_set import READABLE
+from etcd_operator.clients.etcd.probe import fetch_key_hashes, probe_members
+from etcd_operator.controllers.cluster.observe.identity import IdentityCache
+from etcd_operator.controllers.cluster.resources.stateful_set import STANDALONE_READINESS_PATH
 from etcd_operator.core.etcd.errors import EtcdError, Kind
 from etcd_operator.core.etcd.model import Endpoint, TLSIdentity
-from integration.agent.test_quorum_recovery import forced
-from integration.agent.test_restore_staging import ready
-from integration.etcd_processes import VERSIONS, Lab, MemberProcess, lab, leaf_of
+from integration.agent.test_quorum_recovery import start_recovered_member
+from integration.agent.test_restore_staging import wait_for_startup_probe
+from integration.etcd_processes import VERSIONS, LocalEtcd, MemberProcess, issue_test_certificate, local_etcd
 
 T = TypeVar("T")
 
@@ -27,10 +27,10 @@ pytestmark = pytest.mark.parametrize("version", VERSIONS)
 
 
 @pytest.fixture
-async def etcd(tmp_path: Path, version: str) -> AsyncIterator[Lab]:
+async def etcd(tmp_path: Path, version: str) -> AsyncIterator[LocalEtcd]:
     """One member with authentication enabled. The client presents the operator's own certificate."""
-    async with lab(tmp_path, version) as opened:
-        opened.identity = Identities().signed(opened.authority, opened.authority.cert_pem, datetime.now(UTC))
+    async with local_etcd(tmp_path, version) as opened:
+        opened.identity = IdentityCache().signed_by(opened.client_ca, opened.client_ca.cert_pem, datetime.now(UTC))
         await opened.bootstrap(1)
         await opened.enable_auth()
         yield opened
@@ -48,11 +48,11 @@ async def retry(request: Callable[[], Awaitable[T]], *transient: Kind) -> T:
 
 
 async def wait_for_probe(member: MemberProcess, path: str) -> None:
-    await ready([f"--listen-metrics-urls=http://127.0.0.1:{member.ports[2]}"], path)
+    await wait_for_startup_probe([f"--listen-metrics-urls=http://127.0.0.1:{member.ports[2]}"], path)
 
 
 @pytest.mark.slow
-async def test_operator_can_change_membership(etcd: Lab) -> None:
+async def test_operator_can_change_membership(etcd: LocalEtcd) -> None:
     client = etcd.client
     first = etcd.endpoint("m0")
     joiner = etcd.add("m1")
@@ -72,7 +72,7 @@ async def test_operator_can_change_membership(etcd: Lab) -> None:
     assert [member.id for member in remaining.members] == [added.id]
 
 
-async def test_operator_can_run_maintenance(etcd: Lab) -> None:
+async def test_operator_can_run_maintenance(etcd: LocalEtcd) -> None:
     endpoint = etcd.endpoint("m0")
     await etcd.etcdctl("put", "key", "value")
     await etcd.client.commit(endpoint)  # Raises and disarms an alarm.
@@ -80,10 +80,10 @@ async def test_operator_can_run_maintenance(etcd: Lab) -> None:
     await etcd.client.defragment(endpoint)
     assert await etcd.client.alarms(endpoint) == ()
     assert await etcd.client.count(endpoint) == (1, 2)
-    assert (await compare(etcd.client, etcd.endpoints(), 2)).keys() == {"m0"}
+    assert (await fetch_key_hashes(etcd.client, etcd.endpoints(), 2)).keys() == {"m0"}
 
 
-async def test_root_cannot_lose_its_permissions_while_auth_is_enabled(etcd: Lab) -> None:
+async def test_root_cannot_lose_its_permissions_while_auth_is_enabled(etcd: LocalEtcd) -> None:
     await etcd.etcdctl("role", "add", "root")
     for command in ("user delete root", "role delete root", "user revoke-role root root"):
         with pytest.raises(RuntimeError, match="invalid auth management"):
@@ -96,12 +96,12 @@ async def test_root_cannot_lose_its_permissions_while_auth_is_enabled(etcd: Lab)
     assert await etcd.client.hash_kv(etcd.endpoint("m0"))
 
 
-async def test_requests_of_other_users_are_definitely_denied(etcd: Lab) -> None:
+async def test_requests_of_other_users_are_definitely_denied(etcd: LocalEtcd) -> None:
     await etcd.etcdctl("user", "add", "unprivileged", "--no-password")
     client = etcd.client
     for user in ("unknown", "unprivileged"):
-        leaf = leaf_of(etcd.authority, user, server=False)
-        identity = TLSIdentity(ca=etcd.authority.cert_pem, cert=leaf.cert_pem, key=leaf.key_pem)
+        leaf = issue_test_certificate(etcd.client_ca, user, server=False)
+        identity = TLSIdentity(ca=etcd.client_ca.cert_pem, cert=leaf.cert_pem, key=leaf.key_pem)
         endpoint = replace(etcd.endpoint("m0"), tls=identity)
         results = await asyncio.gather(
             client.member_add(endpoint, ("https://127.0.0.1:1",)),
@@ -110,7 +110,7 @@ async def test_requests_of_other_users_are_definitely_denied(etcd: Lab) -> None:
             client.move_leader(endpoint, 1),
             client.write_nothing(endpoint),
             client.defragment(endpoint),
-            compare(client, {"m0": endpoint}, 0),
+            fetch_key_hashes(client, {"m0": endpoint}, 0),
             return_exceptions=True,
         )
         for result in results:
@@ -118,12 +118,12 @@ async def test_requests_of_other_users_are_definitely_denied(etcd: Lab) -> None:
             assert (result.kind, result.uncertain) == ("auth", False), results
 
 
-async def test_recovery_pod_becomes_ready_although_clients_without_tls_are_denied(etcd: Lab) -> None:
+async def test_recovery_pod_becomes_ready_although_clients_without_tls_are_denied(etcd: LocalEtcd) -> None:
     await etcd.members["m0"].stop()
-    recovered = await forced(etcd, etcd.members["m0"], "recovered")
-    await wait_for_probe(recovered, READABLE)
+    recovered = await start_recovered_member(etcd, etcd.members["m0"], "recovered")
+    await wait_for_probe(recovered, STANDALONE_READINESS_PATH)
 
-    answers = await ask(etcd.client, {"m0": Endpoint(address=recovered.client_address)})
+    answers = await probe_members(etcd.client, {"m0": Endpoint(address=recovered.client_address)})
     error = answers["m0"].error
     assert error is not None
     assert error.kind == "auth"

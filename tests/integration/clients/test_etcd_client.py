@@ -13,24 +13,31 @@ from typing import TypeVar
 import pytest
 
 from etcd_operator.clients.etcd.client import EtcdClient
-from etcd_operator.clients.etcd.probe import ask
+from etcd_operator.clients.etcd.probe import probe_members
 from etcd_operator.core.etcd.errors import EtcdError, Kind
-from etcd_operator.core.etcd.model import AlarmKind, Answer, Endpoint
+from etcd_operator.core.etcd.model import AlarmKind, Endpoint, MemberProbe
 from etcd_operator.core.etcd.options import minor
-from etcd_operator.core.pki import issue, new_authority
-from integration.etcd_processes import FAST, NEWEST, VERSIONS, Lab, lab, until
+from etcd_operator.core.pki import generate_ca, issue
+from integration.etcd_processes import (
+    FAST_ELECTION_OPTIONS,
+    NEWEST_ETCD_VERSION,
+    VERSIONS,
+    LocalEtcd,
+    local_etcd,
+    until,
+)
 
 T = TypeVar("T")
 
 
 @pytest.fixture
-async def three(tmp_path: Path) -> AsyncIterator[Lab]:
-    async with lab(tmp_path) as etcd:
+async def three(tmp_path: Path) -> AsyncIterator[LocalEtcd]:
+    async with local_etcd(tmp_path) as etcd:
         await etcd.bootstrap(3)
         yield etcd
 
 
-async def refused_with(kind: Kind, endpoint: Endpoint, client: EtcdClient) -> str:
+async def expect_status_error(kind: Kind, endpoint: Endpoint, client: EtcdClient) -> str:
     with pytest.raises(EtcdError) as raised:
         await client.status(endpoint)
     assert raised.value.kind == kind, raised.value.detail
@@ -39,9 +46,9 @@ async def refused_with(kind: Kind, endpoint: Endpoint, client: EtcdClient) -> st
 
 @pytest.mark.parametrize("version", VERSIONS)
 async def test_probe_reports_the_full_status_of_a_healthy_cluster(tmp_path: Path, version: str) -> None:
-    async with lab(tmp_path, version) as etcd:
+    async with local_etcd(tmp_path, version) as etcd:
         await etcd.bootstrap(3)
-        answers = await ask(etcd.client, etcd.endpoints())
+        answers = await probe_members(etcd.client, etcd.endpoints())
         reports = [answer.status for answer in answers.values() if answer.status]
         lists = [answer.members for answer in answers.values() if answer.members]
         assert len(reports) == len(lists) == 3
@@ -65,43 +72,43 @@ async def test_probe_reports_the_full_status_of_a_healthy_cluster(tmp_path: Path
         assert len(hashes) == 1
 
 
-async def hash_of(etcd: Lab, name: str) -> int:
+async def hash_of(etcd: LocalEtcd, name: str) -> int:
     return (await etcd.client.hash_kv(etcd.endpoint(name))).hash
 
 
-def why_silent(answer: Answer) -> Kind:
+def error_kind(answer: MemberProbe) -> Kind:
     """Assert that the member returned no status, and return the kind of its error."""
     assert answer.status is None
     assert answer.error is not None
     return answer.error.kind
 
 
-async def test_hung_member_times_out_and_stopped_member_refuses_connections(three: Lab) -> None:
+async def test_hung_member_times_out_and_stopped_member_refuses_connections(three: LocalEtcd) -> None:
     leader = await three.leader()
     hung, gone = (name for name in three.members if name != leader)
     three.members[hung].freeze()
     began = time.monotonic()
-    answers = await ask(three.client, three.endpoints())
+    answers = await probe_members(three.client, three.endpoints())
     assert time.monotonic() - began < 5.5
-    assert why_silent(answers[hung]) == "timeout"
+    assert error_kind(answers[hung]) == "timeout"
     assert answers[leader].linearizable, "two of three are a quorum"
 
     three.members[hung].thaw()
-    await three.all_well()
+    await three.wait_until_healthy()
     await three.members[gone].stop()
     began = time.monotonic()
-    answers = await ask(three.client, three.endpoints())
+    answers = await probe_members(three.client, three.endpoints())
     assert time.monotonic() - began < 1.5, "a refused connection needs no waiting"
-    assert why_silent(answers[gone]) == "refused"
+    assert error_kind(answers[gone]) == "refused"
     assert answers[leader].linearizable
     assert answers[hung].linearizable
 
 
-async def test_member_without_quorum_reports_no_leader_and_its_local_member_list(three: Lab) -> None:
+async def test_member_without_quorum_reports_no_leader_and_its_local_member_list(three: LocalEtcd) -> None:
     leader = await three.leader()
     others = [name for name in three.members if name != leader]
     await asyncio.gather(*(three.members[name].stop() for name in others))
-    answers = await ask(three.client, three.endpoints())
+    answers = await probe_members(three.client, three.endpoints())
     survivor = answers[leader]
     assert survivor.status is not None
     assert not survivor.linearizable
@@ -114,29 +121,31 @@ async def test_member_without_quorum_reports_no_leader_and_its_local_member_list
     assert raised.value.uncertain, "the write may yet be committed when the others come back"
 
     await asyncio.gather(*(three.members[name].start() for name in others))
-    await three.all_well()
+    await three.wait_until_healthy()
 
 
-async def test_member_restarted_without_quorum_times_out(three: Lab) -> None:
+async def test_member_restarted_without_quorum_times_out(three: LocalEtcd) -> None:
     """etcd accepts no clients until it has found a leader, so requests to this member hang."""
     for member in three.members.values():
         await member.stop()
     await three.members["m0"].start()
-    await until(lambda: listens(three.members["m0"].ports[0]), within=10)
-    answers = await ask(three.client, {"m0": three.endpoint("m0")})
-    assert why_silent(answers["m0"]) == "timeout"
+    await until(lambda: is_listening(three.members["m0"].ports[0]), within=10)
+    answers = await probe_members(three.client, {"m0": three.endpoint("m0")})
+    assert error_kind(answers["m0"]) == "timeout"
 
 
-def listens(port: int) -> bool:
+def is_listening(port: int) -> bool:
     with socket.socket() as probe:
         return probe.connect_ex(("127.0.0.1", port)) == 0
 
 
-async def test_a_learner_is_added_caught_up_and_promoted(three: Lab) -> None:
+async def test_a_learner_is_added_caught_up_and_promoted(three: LocalEtcd) -> None:
     joiner = three.add("m3")
     urls = three.urls()
     peer_urls = (joiner.peer_url,)
-    member, members = await past("unhealthy_cluster", lambda: three.client.member_add(three.endpoint("m0"), peer_urls))
+    member, members = await retry_while(
+        "unhealthy_cluster", lambda: three.client.member_add(three.endpoint("m0"), peer_urls)
+    )
     assert member.is_learner
     assert not member.started
     assert members.by_peer_url(joiner.peer_url) == member
@@ -149,22 +158,24 @@ async def test_a_learner_is_added_caught_up_and_promoted(three: Lab) -> None:
 
     joiner.write(three.tls, initial_cluster=urls, state="existing")
     await joiner.start()
-    assert (await past("refused", lambda: three.client.status(three.endpoint("m3"), timeout=10))).is_learner
-    answer = (await ask(three.client, {"m3": three.endpoint("m3")}))["m3"]
+    assert (await retry_while("refused", lambda: three.client.status(three.endpoint("m3"), timeout=10))).is_learner
+    answer = (await probe_members(three.client, {"m3": three.endpoint("m3")}))["m3"]
     assert answer.members is None, "learners do not tell the list"
     assert answer.error is None
     with pytest.raises(EtcdError) as raised:
         await three.client.members(three.endpoint("m3"), linearizable=False)
     assert raised.value.kind == "is_learner"
 
-    promoted = await past("learner_not_ready", lambda: three.client.member_promote(three.endpoint("m0"), member.id))
+    promoted = await retry_while(
+        "learner_not_ready", lambda: three.client.member_promote(three.endpoint("m0"), member.id)
+    )
     assert len(promoted.voters) == 4
     with pytest.raises(EtcdError) as raised:
         await three.client.member_promote(three.endpoint("m0"), member.id)
     assert raised.value.kind == "not_a_learner"
-    await three.all_well()
+    await three.wait_until_healthy()
 
-    left = await past("unhealthy_cluster", lambda: three.client.member_remove(three.endpoint("m0"), member.id))
+    left = await retry_while("unhealthy_cluster", lambda: three.client.member_remove(three.endpoint("m0"), member.id))
     assert left.by_id(member.id) is None
     with pytest.raises(EtcdError) as raised:
         await three.client.member_remove(three.endpoint("m0"), member.id)
@@ -172,7 +183,7 @@ async def test_a_learner_is_added_caught_up_and_promoted(three: Lab) -> None:
     await joiner.exit_code()
 
 
-async def past(kind: Kind, change: Callable[[], Awaitable[T]]) -> T:
+async def retry_while(kind: Kind, change: Callable[[], Awaitable[T]]) -> T:
     """Retry while etcd fails with `kind`. etcd returns `unhealthy_cluster` for 5 seconds after voters connect."""
     async with asyncio.timeout(20):
         while True:
@@ -184,7 +195,7 @@ async def past(kind: Kind, change: Callable[[], Awaitable[T]]) -> T:
             await asyncio.sleep(0.05)
 
 
-async def test_move_leader_transfers_leadership_to_the_target(three: Lab) -> None:
+async def test_move_leader_transfers_leadership_to_the_target(three: LocalEtcd) -> None:
     leader = await three.leader()
     follower = next(name for name in three.members if name != leader)
     target = await three.client.status(three.endpoint(follower))
@@ -199,11 +210,11 @@ async def test_move_leader_transfers_leadership_to_the_target(three: Lab) -> Non
 
 
 async def test_exceeded_quota_raises_an_alarm_that_can_be_disarmed(tmp_path: Path) -> None:
-    async with lab(tmp_path) as etcd:
-        await etcd.bootstrap(1, options=dataclasses.replace(FAST, quota_bytes=2 * 1024 * 1024))
+    async with local_etcd(tmp_path) as etcd:
+        await etcd.bootstrap(1, options=dataclasses.replace(FAST_ELECTION_OPTIONS, quota_bytes=2 * 1024 * 1024))
         endpoint = etcd.endpoint("m0")
         with pytest.raises(EtcdError) as raised:
-            await fill(etcd, endpoint)
+            await exhaust_quota(etcd, endpoint)
         assert raised.value.kind == "no_space"
         report = await etcd.client.status(endpoint)
         assert report.db_quota == 2 * 1024 * 1024
@@ -215,16 +226,16 @@ async def test_exceeded_quota_raises_an_alarm_that_can_be_disarmed(tmp_path: Pat
         assert await etcd.client.alarms(endpoint) == ()
 
 
-async def fill(etcd: Lab, endpoint: Endpoint) -> None:
+async def exhaust_quota(etcd: LocalEtcd, endpoint: Endpoint) -> None:
     """Write until etcd refuses. It updates its size only on commit, every 100 ms, so a dozen extra writes may pass."""
     for number in range(200):
         await etcd.client.put(endpoint, b"k%d" % number, b"v" * 1024 * 1024)
 
 
-async def test_certificates_are_checked_on_both_sides(three: Lab) -> None:
+async def test_certificates_are_checked_on_both_sides(three: LocalEtcd) -> None:
     good = three.endpoint("m0")
     assert good.tls is not None
-    other_ca = new_authority("stranger", datetime.now(UTC))
+    other_ca = generate_ca("stranger", datetime.now(UTC))
     other = issue(
         other_ca,
         common_name="root",
@@ -237,13 +248,13 @@ async def test_certificates_are_checked_on_both_sides(three: Lab) -> None:
     foreign = dataclasses.replace(good, tls=dataclasses.replace(good.tls, cert=other.cert_pem, key=other.key_pem))
     nameless = dataclasses.replace(good, server_name="m0.elsewhere.test")
     plain_port = dataclasses.replace(good, address=f"127.0.0.1:{three.members['m0'].ports[2]}")
-    assert "expected authority" in await refused_with("tls", untrusted, three.client)
-    assert "refused the certificate" in await refused_with("tls", foreign, three.client)
-    assert "does not carry its name" in await refused_with("tls", nameless, three.client)
-    assert "does not speak TLS" in await refused_with("tls", plain_port, three.client)
-    await refused_with("unavailable", dataclasses.replace(good, tls=None), three.client)
+    assert "expected authority" in await expect_status_error("tls", untrusted, three.client)
+    assert "refused the certificate" in await expect_status_error("tls", foreign, three.client)
+    assert "does not carry its name" in await expect_status_error("tls", nameless, three.client)
+    assert "does not speak TLS" in await expect_status_error("tls", plain_port, three.client)
+    await expect_status_error("unavailable", dataclasses.replace(good, tls=None), three.client)
     by_name = dataclasses.replace(good, address=good.address.replace("127.0.0.1", "localhost"), server_name=None)
-    assert (await three.client.status(by_name)).version == NEWEST
+    assert (await three.client.status(by_name)).version == NEWEST_ETCD_VERSION
 
 
 async def test_idle_connections_are_closed(tmp_path: Path) -> None:
@@ -252,13 +263,13 @@ async def test_idle_connections_are_closed(tmp_path: Path) -> None:
     def count(method: str, outcome: str) -> None:
         counted[method, outcome] += 1
 
-    async with lab(tmp_path, count=count, idle=0.3) as etcd:
+    async with local_etcd(tmp_path, count=count, idle=0.3) as etcd:
         await etcd.bootstrap(1)
         port = etcd.members["m0"].ports[0]
         await etcd.client.status(etcd.endpoint("m0"))
         assert etcd.client.open_connections == 1
-        assert established(port) > 0
-        await until(lambda: not etcd.client.open_connections and not established(port), within=5)
+        assert count_connections(port) > 0
+        await until(lambda: not etcd.client.open_connections and not count_connections(port), within=5)
         await etcd.client.status(etcd.endpoint("m0"))
         assert counted["Status", "ok"] >= 3
         assert counted["MemberList", "ok"] >= 1
@@ -276,25 +287,25 @@ async def test_failed_connection_is_not_retried_in_the_background(tmp_path: Path
     server = await asyncio.start_server(close_connection, "127.0.0.1", 0)
     endpoint = Endpoint(address=f"127.0.0.1:{server.sockets[0].getsockname()[1]}")
     async with server, EtcdClient() as client:
-        await refused_with("unavailable", endpoint, client)
+        await expect_status_error("unavailable", endpoint, client)
         assert client.open_connections == 0
         once = attempts
         await asyncio.sleep(1)  # Covers three gRPC backoff intervals.
         assert attempts == once
 
 
-def established(port: int) -> int:
+def count_connections(port: int) -> int:
     """Count the established connections to a local port (state 01 in /proc/net/tcp and tcp6)."""
     lines = [line for name in ("tcp", "tcp6") for line in Path("/proc/net", name).read_text().splitlines()[1:]]
     fields = [line.split() for line in lines]
     return sum(1 for field in fields if field[2].endswith(f":{port:04X}") and field[3] == "01")
 
 
-async def test_probe_keeps_its_time_budget_when_all_members_hang(three: Lab) -> None:
+async def test_probe_keeps_its_time_budget_when_all_members_hang(three: LocalEtcd) -> None:
     for member in three.members.values():
         member.freeze()
     began = time.monotonic()
-    answers = await ask(three.client, three.endpoints(), timeout=2, budget=1)
+    answers = await probe_members(three.client, three.endpoints(), timeout=2, budget=1)
     assert time.monotonic() - began < 2.5, "two tries of 2 s would take 4"
     assert {answer.error.kind for answer in answers.values() if answer.error} == {"timeout"}
     for member in three.members.values():

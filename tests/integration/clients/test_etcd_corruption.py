@@ -8,21 +8,21 @@ from pathlib import Path
 
 import pytest
 
-from etcd_operator.clients.etcd.probe import compare
+from etcd_operator.clients.etcd.probe import fetch_key_hashes
 from etcd_operator.core.etcd.errors import EtcdError
 from etcd_operator.core.etcd.model import Alarm, AlarmKind
 from etcd_operator.core.etcd.options import minor
-from integration.etcd_processes import FAST, VERSIONS, Lab, etcd_program, lab
+from integration.etcd_processes import FAST_ELECTION_OPTIONS, VERSIONS, LocalEtcd, etcd_program, local_etcd
 
 RIGHT, WRONG = b"the-RIGHT-value", b"the-WRONG-value"
 
 
-def check_often(version: str) -> dict[str, str]:
+def frequent_hash_check_options(version: str) -> dict[str, str]:
     prefix = "experimental-" if minor(version) == "3.5" else ""
     return {f"{prefix}compact-hash-check-time": "1s"}
 
 
-async def compact(etcd: Lab, revision: int) -> None:
+async def compact(etcd: LocalEtcd, revision: int) -> None:
     tls = etcd.tls / "server"
     process = await asyncio.create_subprocess_exec(
         etcd_program(etcd.version, "etcdctl"),
@@ -43,9 +43,9 @@ async def wait_for(condition: Callable[[], Awaitable[bool]], within: float = 30)
 async def test_writes_resume_after_removing_the_corrupt_member_and_disarming_the_alarm(
     tmp_path: Path, version: str
 ) -> None:
-    async with lab(tmp_path, version) as etcd:
+    async with local_etcd(tmp_path, version) as etcd:
         client = etcd.client
-        await etcd.bootstrap(3, options=replace(FAST, extra=check_often(version)))
+        await etcd.bootstrap(3, options=replace(FAST_ELECTION_OPTIONS, extra=frequent_hash_check_options(version)))
         leader = await etcd.leader()
         victim = next(name for name in etcd.members if name != leader)
         right = [name for name in etcd.members if name != victim]
@@ -59,15 +59,15 @@ async def test_writes_resume_after_removing_the_corrupt_member_and_disarming_the
         assert RIGHT in content
         database.write_bytes(content.replace(RIGHT, WRONG))
         await member.start()
-        await etcd.all_well()
+        await etcd.wait_until_healthy()
 
         revision = await client.put(etcd.endpoint(leader), b"more", b"2")
 
         async def all_have_it() -> bool:
-            return len(await compare(client, etcd.endpoints(), revision)) == 3
+            return len(await fetch_key_hashes(client, etcd.endpoints(), revision)) == 3
 
         await wait_for(all_have_it)
-        hashes = await compare(client, etcd.endpoints(), revision)
+        hashes = await fetch_key_hashes(client, etcd.endpoints(), revision)
         assert hashes[right[0]].hash == hashes[right[1]].hash
         assert hashes[right[0]].compact_revision == hashes[victim].compact_revision
         assert hashes[right[0]].hash != hashes[victim].hash
@@ -81,7 +81,7 @@ async def test_writes_resume_after_removing_the_corrupt_member_and_disarming_the
         alarm = Alarm(member_id=named, kind=AlarmKind.CORRUPT)
         assert (await client.status(etcd.endpoint(leader))).alarms == (alarm,)
         assert await client.alarms(etcd.endpoint(leader)) == (alarm,)
-        again = await compare(client, etcd.endpoints(), revision)
+        again = await fetch_key_hashes(client, etcd.endpoints(), revision)
         assert {name for name in again if again[name].hash != again[right[0]].hash} == {victim}, "told all the same"
         with pytest.raises(EtcdError) as refused:
             await client.put(etcd.endpoint(leader), b"more", b"3")

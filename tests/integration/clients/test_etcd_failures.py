@@ -13,116 +13,116 @@ from pathlib import Path
 import pytest
 
 from etcd_operator.core.etcd.config import Options
-from etcd_operator.core.etcd.failures import Kind, judge
+from etcd_operator.core.etcd.failures import Kind, diagnose_exit
 from etcd_operator.core.etcd.options import minor
-from integration.etcd_processes import FAST, VERSIONS, Lab, MemberProcess, lab
+from integration.etcd_processes import FAST_ELECTION_OPTIONS, VERSIONS, LocalEtcd, MemberProcess, local_etcd
 
 
 @pytest.fixture(params=VERSIONS)
-async def one(tmp_path: Path, request: pytest.FixtureRequest) -> AsyncIterator[Lab]:
+async def one(tmp_path: Path, request: pytest.FixtureRequest) -> AsyncIterator[LocalEtcd]:
     """Yield a stopped single-member cluster whose configuration file has the bootstrap guard."""
-    async with lab(tmp_path, request.param) as etcd:
+    async with local_etcd(tmp_path, request.param) as etcd:
         await etcd.bootstrap(1)
         await etcd.client.put(etcd.endpoint("m0"), b"k", b"v")
         await etcd.members["m0"].stop(signal.SIGTERM)
-        fuse(etcd, etcd.members["m0"])
+        write_bootstrap_guard(etcd, etcd.members["m0"])
         yield etcd
 
 
-def fuse(etcd: Lab, member: MemberProcess, options: Options = FAST) -> None:
+def write_bootstrap_guard(etcd: LocalEtcd, member: MemberProcess, options: Options = FAST_ELECTION_OPTIONS) -> None:
     member.write(etcd.tls, initial_cluster={member.name: member.peer_url}, state="existing", options=options)
 
 
-async def last_words(member: MemberProcess) -> tuple[Kind, str]:
+async def start_and_classify_failure(member: MemberProcess) -> tuple[Kind, str]:
     member.log.write_bytes(b"")
     await member.start()
     code = await member.exit_code()
-    failure = judge(member.last_log(), code)
-    return failure.kind, failure.sentence
+    failure = diagnose_exit(member.last_log(), code)
+    return failure.kind, failure.message
 
 
-async def test_bootstrap_guard_allows_a_restart_only_with_data(one: Lab) -> None:
+async def test_bootstrap_guard_allows_a_restart_only_with_data(one: LocalEtcd) -> None:
     member = one.members["m0"]
     await member.start()
-    await one.all_well()
+    await one.wait_until_healthy()
     assert await one.client.get(one.endpoint("m0"), b"k") == b"v", "on its data a restart ignores the list"
     await member.stop()
     shutil.rmtree(member.folder / "i1")
     for _ in range(2):  # The second start must not mistake files left by the first for member data.
-        kind, message = await last_words(member)
+        kind, message = await start_and_classify_failure(member)
         assert kind == "fuse", message
 
 
 @pytest.mark.parametrize("version", VERSIONS)
 async def test_bootstrap_guard_stops_an_emptied_member_of_a_three_member_cluster(tmp_path: Path, version: str) -> None:
-    async with lab(tmp_path, version) as etcd:
+    async with local_etcd(tmp_path, version) as etcd:
         await etcd.bootstrap(3)
         emptied = etcd.members["m2"]
         await emptied.stop()
         shutil.rmtree(emptied.folder / "i1")
-        fuse(etcd, emptied)
-        assert (await last_words(emptied))[0] == "fuse"
+        write_bootstrap_guard(etcd, emptied)
+        assert (await start_and_classify_failure(emptied))[0] == "fuse"
         emptied.write(etcd.tls, initial_cluster=etcd.urls(), state="new")
-        assert (await last_words(emptied))[0] == "already_bootstrapped"
+        assert (await start_and_classify_failure(emptied))[0] == "already_bootstrapped"
         some = {name: url for name, url in etcd.urls().items() if name != "m1"}
         emptied.write(etcd.tls, initial_cluster=some, state="existing")
-        kind, message = await last_words(emptied)
+        kind, message = await start_and_classify_failure(emptied)
         assert (kind, message.rpartition(": ")[2]) == ("member_list", "member count is unequal")
 
 
-async def test_invalid_options_are_classified_as_bad_option(one: Lab) -> None:
+async def test_invalid_options_are_classified_as_bad_option(one: LocalEtcd) -> None:
     member = one.members["m0"]
-    fuse(one, member, Options(heartbeat_ms=500, election_ms=600))
-    kind, message = await last_words(member)
+    write_bootstrap_guard(one, member, Options(heartbeat_ms=500, election_ms=600))
+    kind, message = await start_and_classify_failure(member)
     assert kind == "bad_option"
     assert "--election-timeout[600ms] should be at least as 5 times as --heartbeat-interval[500ms]" in message
-    fuse(one, member, Options(extra={"max-txn-ops": "many"}))
-    assert (await last_words(member))[0] == "bad_option"
-    fuse(one, member, Options(extra={"log-level": "loud"}))
-    kind, message = await last_words(member)
+    write_bootstrap_guard(one, member, Options(extra={"max-txn-ops": "many"}))
+    assert (await start_and_classify_failure(member))[0] == "bad_option"
+    write_bootstrap_guard(one, member, Options(extra={"log-level": "loud"}))
+    kind, message = await start_and_classify_failure(member)
     assert (kind, 'unrecognized level: "loud"' in message) == ("bad_option", True)
 
 
-async def test_unusable_certificates_are_classified_as_tls(one: Lab) -> None:
+async def test_unusable_certificates_are_classified_as_tls(one: LocalEtcd) -> None:
     member, certificate = one.members["m0"], one.tls / "peer/tls.crt"
     certificate.write_bytes((one.tls / "server/tls.crt").read_bytes())
-    assert await last_words(member) == ("tls", "its certificate and key do not belong together")
+    assert await start_and_classify_failure(member) == ("tls", "its certificate and key do not belong together")
     certificate.write_bytes(b"garbage")
-    assert (await last_words(member))[0] == "tls"
+    assert (await start_and_classify_failure(member))[0] == "tls"
 
 
-async def test_port_conflict_is_classified_as_address_in_use(one: Lab) -> None:
+async def test_port_conflict_is_classified_as_address_in_use(one: LocalEtcd) -> None:
     member = one.members["m0"]
     with socket.socket() as other:
         other.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         other.bind(("127.0.0.1", member.ports[0]))
         other.listen()
-        kind, message = await last_words(member)
+        kind, message = await start_and_classify_failure(member)
     assert kind == "address_in_use"
     assert str(member.ports[0]) in message
 
 
-def garbage(database: Path) -> None:
+def overwrite_database(database: Path) -> None:
     database.write_bytes(b"\xff" * database.stat().st_size)
 
 
-def cut_short(database: Path) -> None:
+def truncate_database(database: Path) -> None:
     database.write_bytes(database.read_bytes()[:5000])
 
 
-@pytest.mark.parametrize("damage", [garbage, cut_short])
-async def test_unreadable_database_is_classified_as_corrupt(one: Lab, damage: Callable[[Path], None]) -> None:
+@pytest.mark.parametrize("damage", [overwrite_database, truncate_database])
+async def test_unreadable_database_is_classified_as_corrupt(one: LocalEtcd, damage: Callable[[Path], None]) -> None:
     member = one.members["m0"]
     damage(member.folder / "i1/member/snap/db")
-    kind, message = await last_words(member)
+    kind, message = await start_and_classify_failure(member)
     assert kind == "corrupt", message
 
 
-async def test_empty_wal_is_classified_as_corrupt(one: Lab) -> None:
+async def test_empty_wal_is_classified_as_corrupt(one: LocalEtcd) -> None:
     member = one.members["m0"]
     (log,) = (member.folder / "i1/member/wal").glob("*.wal")
     log.write_bytes(b"")
-    assert await last_words(member) == ("corrupt", "its log is empty")
+    assert await start_and_classify_failure(member) == ("corrupt", "its log is empty")
 
 
 @contextlib.contextmanager
@@ -137,11 +137,11 @@ def small_volume(folder: Path) -> Iterator[None]:
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="mounting a small file system needs root")
-async def test_full_volume_is_classified_as_a_storage_failure(one: Lab) -> None:
+async def test_full_volume_is_classified_as_a_storage_failure(one: LocalEtcd) -> None:
     member = one.add("m1")
     with small_volume(member.folder / "i1"):
         member.write(one.tls, initial_cluster={"m1": member.peer_url}, state="new")
-        kind, message = await last_words(member)
+        kind, message = await start_and_classify_failure(member)
     assert kind in ("storage", "no_space")
     assert "full" in message
 
@@ -149,23 +149,23 @@ async def test_full_volume_is_classified_as_a_storage_failure(one: Lab) -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize(("newer", "older"), [("3.7.3", "3.6.16"), ("3.6.16", "3.5.35")])
 async def test_data_from_a_newer_version_is_classified_as_wrong_version(tmp_path: Path, newer: str, older: str) -> None:
-    async with lab(tmp_path, newer) as etcd:
+    async with local_etcd(tmp_path, newer) as etcd:
         await etcd.bootstrap(1)
         member = etcd.members["m0"]
-        await storage_of(etcd, f"{minor(newer)}.0")
+        await wait_for_storage_version(etcd, f"{minor(newer)}.0")
         joiner = etcd.add("m1", older)
         joiner.write(etcd.tls, initial_cluster=etcd.urls(), state="existing")
         await etcd.client.member_add(etcd.endpoint("m0"), (joiner.peer_url,))
-        kind, message = await last_words(joiner)
+        kind, message = await start_and_classify_failure(joiner)
         assert kind == "wrong_version", message
         await member.stop(signal.SIGTERM)
         member.version = older
-        fuse(etcd, member)
-        kind, message = await last_words(member)
+        write_bootstrap_guard(etcd, member)
+        kind, message = await start_and_classify_failure(member)
         assert kind == "wrong_version", (message, member.last_log())
 
 
-async def storage_of(etcd: Lab, version: str) -> None:
+async def wait_for_storage_version(etcd: LocalEtcd, version: str) -> None:
     """Wait for the given storage version. A new cluster takes up to 5 seconds to reach it."""
     async with asyncio.timeout(20):
         while (await etcd.client.status(etcd.endpoint("m0"))).storage_version != version:  # noqa: ASYNC110

@@ -8,37 +8,37 @@ from pathlib import Path
 
 import pytest
 
-from etcd_operator.clients.etcd.handshake import shake_hands
+from etcd_operator.clients.etcd.handshake import probe_tls
 from etcd_operator.core.etcd.model import TLSIdentity
-from etcd_operator.core.pki import inspect, new_authority
-from integration.etcd_processes import Lab, lab, leaf_of
+from etcd_operator.core.pki import generate_ca, inspect
+from integration.etcd_processes import LocalEtcd, issue_test_certificate, local_etcd
 
-CLIENT, PEER = 3, 1
+CLIENT_PORT_INDEX, PEER_PORT_INDEX = 3, 1
 
 
 @pytest.fixture
-async def one(tmp_path: Path) -> AsyncIterator[Lab]:
-    async with lab(tmp_path) as etcd:
+async def one(tmp_path: Path) -> AsyncIterator[LocalEtcd]:
+    async with local_etcd(tmp_path) as etcd:
         await etcd.bootstrap(1)
         yield etcd
 
 
-def stranger() -> TLSIdentity:
-    ca = new_authority("somebody else", datetime.now(UTC))
-    leaf = leaf_of(ca, "root", server=False)
+def untrusted_identity() -> TLSIdentity:
+    ca = generate_ca("somebody else", datetime.now(UTC))
+    leaf = issue_test_certificate(ca, "root", server=False)
     return TLSIdentity(ca=ca.cert_pem, cert=leaf.cert_pem, key=leaf.key_pem)
 
 
-async def test_handshake_reports_the_certificate_and_whether_the_client_is_trusted(one: Lab) -> None:
+async def test_handshake_reports_the_certificate_and_whether_the_client_is_trusted(one: LocalEtcd) -> None:
     assert one.identity is not None
     ports = one.members["m0"].ports
-    address = {side: f"127.0.0.1:{ports[side]}" for side in (CLIENT, PEER)}
-    known, unknown = one.identity, stranger()
-    handshakes = await shake_hands(
+    address = {side: f"127.0.0.1:{ports[side]}" for side in (CLIENT_PORT_INDEX, PEER_PORT_INDEX)}
+    known, unknown = one.identity, untrusted_identity()
+    handshakes = await probe_tls(
         {
-            "client": (address[CLIENT], known),
-            "stranger": (address[CLIENT], unknown),
-            "client among peers": (address[PEER], known),
+            "client": (address[CLIENT_PORT_INDEX], known),
+            "stranger": (address[CLIENT_PORT_INDEX], unknown),
+            "client among peers": (address[PEER_PORT_INDEX], known),
         },
         timeout=5,
     )
@@ -52,25 +52,27 @@ async def test_handshake_reports_the_certificate_and_whether_the_client_is_trust
     assert shown == {"client": server, "stranger": server, "client among peers": peer}
 
 
-async def test_stopped_member_yields_no_result(one: Lab) -> None:
+async def test_stopped_member_yields_no_result(one: LocalEtcd) -> None:
     await one.members["m0"].stop()
-    assert await shake_hands({"m0": (one.members["m0"].client_address, stranger())}, timeout=5) == {}
+    assert await probe_tls({"m0": (one.members["m0"].client_address, untrusted_identity())}, timeout=5) == {}
 
 
-async def test_rejected_handshake_does_not_break_other_connections_in_the_thread(one: Lab) -> None:
+async def test_rejected_handshake_does_not_break_other_connections_in_the_thread(one: LocalEtcd) -> None:
     """The timeout varies so that some handshakes are canceled just as they finish (8 of 400 in an experiment)."""
     assert one.identity is not None
-    member, untrusted = one.members["m0"], stranger()
-    reader, writer = await asyncio.open_connection("127.0.0.1", member.ports[CLIENT], ssl=context(one.identity, one))
+    member, untrusted = one.members["m0"], untrusted_identity()
+    reader, writer = await asyncio.open_connection(
+        "127.0.0.1", member.ports[CLIENT_PORT_INDEX], ssl=context(one.identity, one)
+    )
     for step in range(300):
-        peers = dict.fromkeys(range(3), (f"127.0.0.1:{member.ports[PEER]}", untrusted))
-        await shake_hands(peers, timeout=0.001 + 0.00005 * step)
+        peers = dict.fromkeys(range(3), (f"127.0.0.1:{member.ports[PEER_PORT_INDEX]}", untrusted))
+        await probe_tls(peers, timeout=0.001 + 0.00005 * step)
         writer.write(b"GET /version HTTP/1.1\r\nHost: m0\r\n\r\n")
         assert (await reader.readuntil(b"}")).startswith(b"HTTP/1.1 200")
     writer.close()
 
 
-def context(identity: TLSIdentity, etcd: Lab) -> ssl.SSLContext:
+def context(identity: TLSIdentity, etcd: LocalEtcd) -> ssl.SSLContext:
     tls_context = ssl.create_default_context(cadata=identity.ca.decode() if identity.ca else None)
     tls_context.check_hostname = False
     files = etcd.folder / "identity.pem"

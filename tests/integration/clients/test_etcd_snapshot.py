@@ -10,26 +10,26 @@ import pytest
 from etcd_operator.clients.etcd.snapshot import snapshot
 from etcd_operator.core.etcd.errors import EtcdError
 from etcd_operator.core.etcd.model import Endpoint, TLSIdentity
-from etcd_operator.core.pki import new_authority
-from integration.etcd_processes import free_ports, lab
+from etcd_operator.core.pki import generate_ca
+from integration.etcd_processes import free_ports, local_etcd
 
-CHECKSUM = 32
+CHECKSUM_BYTES = 32
 
 
-async def received(endpoint: Endpoint) -> bytes:
+async def read_snapshot(endpoint: Endpoint) -> bytes:
     """Read a whole snapshot, and check the count of remaining database bytes in each block."""
     blocks = [block async for block in snapshot(endpoint)]
     whole = b"".join(content for content, _ in blocks)
     passed = 0
     for content, remaining in blocks:
         passed += len(content)
-        assert remaining == max(len(whole) - CHECKSUM - passed, 0)
+        assert remaining == max(len(whole) - CHECKSUM_BYTES - passed, 0)
     return whole
 
 
 @pytest.mark.parametrize("tls", [True, False])
 async def test_snapshot_is_complete_with_and_without_tls(tmp_path: Path, tls: bool) -> None:
-    async with lab(tmp_path) as etcd:
+    async with local_etcd(tmp_path) as etcd:
         member = etcd.add("m0")
         url = member.client_url if tls else f"http://{member.client_address}"
         member.write(etcd.tls, initial_cluster=etcd.urls(), state="new", tls_client=tls, client_url=url)
@@ -43,18 +43,18 @@ async def test_snapshot_is_complete_with_and_without_tls(tmp_path: Path, tls: bo
             except EtcdError:
                 assert member.process is not None
                 assert member.process.returncode is None, member.last_log()
-        whole = await received(endpoint)
+        whole = await read_snapshot(endpoint)
     assert len(whole) > 4_000_000
-    assert hashlib.sha256(whole[:-CHECKSUM]).digest() == whole[-CHECKSUM:]
+    assert hashlib.sha256(whole[:-CHECKSUM_BYTES]).digest() == whole[-CHECKSUM_BYTES:]
 
 
 async def test_connection_errors_name_their_cause(tmp_path: Path) -> None:
-    async with lab(tmp_path) as etcd:
+    async with local_etcd(tmp_path) as etcd:
         await etcd.bootstrap(1)
         good = etcd.endpoint("m0")
         assert good.tls is not None
         [unused_port] = free_ports(1)
-        other_ca = new_authority("stranger", datetime.now(UTC)).cert_pem
+        other_ca = generate_ca("stranger", datetime.now(UTC)).cert_pem
         wrong = {
             "nothing listens there": dataclasses.replace(good, address=f"127.0.0.1:{unused_port}"),
             "not signed by the expected authority": dataclasses.replace(good, tls=TLSIdentity(ca=other_ca)),
@@ -63,5 +63,5 @@ async def test_connection_errors_name_their_cause(tmp_path: Path) -> None:
         }
         for words, endpoint in wrong.items():
             with pytest.raises(EtcdError, match=words) as raised:
-                await received(endpoint)
+                await read_snapshot(endpoint)
             assert raised.value.kind in ("refused", "tls")

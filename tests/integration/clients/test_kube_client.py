@@ -10,7 +10,7 @@ from etcd_operator.clients.kube.resources import CONFIGMAPS, ETCDCLUSTERS, EVENT
 from etcd_operator.controllers.cluster.resources.stateful_set import stateful_set
 from integration.api_server import ApiServer
 from integration.support import MakeUser, open_kube
-from support.builders import blueprint
+from support.builders import make_desired
 
 
 def config_map(namespace: str, name: str = "a", **data: str) -> dict[str, Any]:
@@ -64,7 +64,7 @@ async def test_schema_violation_raises_invalid(kube: Kube, namespace: str, misfi
 
 
 async def test_dry_run_validates_without_writing(kube: Kube, namespace: str) -> None:
-    manifest = stateful_set(blueprint())
+    manifest = stateful_set(make_desired())
     manifest["metadata"] |= {"namespace": namespace, "ownerReferences": []}
     await kube.apply(manifest, dry_run=True)
     assert await kube.get(STATEFULSETS, namespace, "a") is None

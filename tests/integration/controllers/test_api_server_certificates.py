@@ -5,24 +5,24 @@ import json
 from datetime import UTC, datetime
 from pathlib import Path
 
-from etcd_operator.core.pki import Leaf, new_authority
+from etcd_operator.core.pki import Leaf, generate_ca
 from integration.api_server import ApiServer
-from integration.etcd_processes import Lab, lab, leaf_of, until
+from integration.etcd_processes import LocalEtcd, issue_test_certificate, local_etcd, until
 
 CONFIG_MAPS = "/api/v1/namespaces/default/configmaps"
 
 
-def hold(folder: Path, leaf: Leaf) -> None:
+def write_client_certificate(folder: Path, leaf: Leaf) -> None:
     """Overwrite the certificate files, as the kubelet does when a mounted Secret changes."""
     (folder / "tls.crt").write_bytes(leaf.cert_pem)
     (folder / "tls.key").write_bytes(leaf.key_pem)
 
 
-def writes(server: ApiServer, name: str) -> bool:
-    return server.answers("POST", CONFIG_MAPS, json.dumps({"metadata": {"name": name}}))
+def can_write(server: ApiServer, name: str) -> bool:
+    return server.request_succeeds("POST", CONFIG_MAPS, json.dumps({"metadata": {"name": name}}))
 
 
-async def trust_only(etcd: Lab, ca_pem: bytes) -> None:
+async def trust_only(etcd: LocalEtcd, ca_pem: bytes) -> None:
     """Restart etcd with a different client CA. etcd reads the CA only at startup."""
     (etcd.tls / "server" / "ca.crt").write_bytes(ca_pem)
     (member,) = etcd.members.values()
@@ -34,10 +34,10 @@ async def test_a_renewed_client_certificate_is_used_without_a_restart(tmp_path: 
     cert_dir, server_dir = tmp_path / "held", tmp_path / "api-server"
     cert_dir.mkdir()
     server_dir.mkdir()
-    async with lab(tmp_path) as etcd:
+    async with local_etcd(tmp_path) as etcd:
         await etcd.bootstrap(1)
-        (cert_dir / "ca.crt").write_bytes(etcd.authority.cert_pem)
-        hold(cert_dir, leaf_of(etcd.authority, "root", server=False))
+        (cert_dir / "ca.crt").write_bytes(etcd.client_ca.cert_pem)
+        write_client_certificate(cert_dir, issue_test_certificate(etcd.client_ca, "root", server=False))
         flags = {"cafile": "ca.crt", "certfile": "tls.crt", "keyfile": "tls.key"}
         files = {f"etcd-{flag}": str(cert_dir / name) for flag, name in flags.items()}
         server = ApiServer(
@@ -45,15 +45,15 @@ async def test_a_renewed_client_certificate_is_used_without_a_restart(tmp_path: 
         )
         try:
             await asyncio.to_thread(server.start)
-            assert writes(server, "before")
-            assert server.answers("GET", "/readyz/etcd")
-            next_ca = new_authority("later", datetime.now(UTC))
+            assert can_write(server, "before")
+            assert server.request_succeeds("GET", "/readyz/etcd")
+            next_ca = generate_ca("later", datetime.now(UTC))
             await trust_only(etcd, next_ca.cert_pem)
             # The API server may briefly keep its old connection.
-            await until(lambda: not server.answers("GET", "/readyz/etcd"), within=60)
-            assert not writes(server, "refused")
+            await until(lambda: not server.request_succeeds("GET", "/readyz/etcd"), within=60)
+            assert not can_write(server, "refused")
 
-            hold(cert_dir, leaf_of(next_ca, "root", server=False))
-            await until(lambda: writes(server, "after"), within=60)
+            write_client_certificate(cert_dir, issue_test_certificate(next_ca, "root", server=False))
+            await until(lambda: can_write(server, "after"), within=60)
         finally:
             await asyncio.to_thread(server.close)

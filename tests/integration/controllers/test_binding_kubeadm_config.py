@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 import yaml
 
-from etcd_operator.controllers.binding.plan.kubeadm_config import configured, restored
-from etcd_operator.controllers.binding.state.client_config import Wiring
+from etcd_operator.controllers.binding.plan.kubeadm_config import kubeadm_config_patch, kubeadm_revert_patch
+from etcd_operator.controllers.binding.state.client_config import EtcdClientConfig
 from etcd_operator.core.apiserver import arguments
 from etcd_operator.core.apiserver.task import PKI_FOLDER
 from etcd_operator.core.kube.names import Manifest
@@ -63,13 +63,15 @@ def test_kubeadm_generates_api_server_flags_for_the_configured_etcd(tmp_path: Pa
     wanted = {"etcd-servers": ",".join(SERVERS), **files, "etcd-prefix": prefix}
     before = config_map(tmp_path)
     own = etcd_flags(api_server(before, tmp_path))
-    patch = configured(before, Wiring(servers=SERVERS, flags=wanted, secret=None, authority="a"), IDENTITY)
+    patch = kubeadm_config_patch(
+        before, EtcdClientConfig(servers=SERVERS, flags=wanted, secret=None, ca_digest="a"), IDENTITY
+    )
     assert patch
     known = merged(before, patch)
     container = api_server(known, tmp_path)
     assert {"etcd-prefix": "/registry", **etcd_flags(container)} == wanted  # the API server's own default
     mounted = [item["mountPath"] for item in container["volumeMounts"]]
     assert any(Path(PKI_FOLDER).is_relative_to(path) for path in mounted)
-    revert_patch = restored(known, IDENTITY)
+    revert_patch = kubeadm_revert_patch(known, IDENTITY)
     assert revert_patch
     assert etcd_flags(api_server(merged(known, revert_patch), tmp_path)) == own

@@ -198,7 +198,7 @@ async def test_startup_fails_when_a_crd_is_missing(
     monkeypatch: pytest.MonkeyPatch, admin_kubeconfig: Path, namespace: str, definition: Manifest
 ) -> None:
     monkeypatch.setenv("KUBECONFIG", str(admin_kubeconfig))
-    monkeypatch.setattr(main, "WAIT_FOR_KINDS", 0.1)
+    monkeypatch.setattr(main, "CRD_WAIT_SECONDS", 0.1)
     settings = Settings(lease_namespace=namespace, health_port=0, health_address="127.0.0.1")
     operator = Operator(settings, lambda kube, events, settings, metrics: [OtherKind(kube, events)])
     with pytest.raises(StartError, match=r"does not serve EtcdRestore in externaletcd\.io/v1alpha1: apply the Custom"):
@@ -215,13 +215,13 @@ async def test_operator_starts_once_the_missing_crd_is_installed(
     task = asyncio.create_task(operator.run(stop))
 
     async def reports_missing_crd() -> bool:
-        return "does not serve EtcdRestore in externaletcd.io/v1alpha1" in operator._obstacles()[0]
+        return "does not serve EtcdRestore in externaletcd.io/v1alpha1" in operator._readiness_problems()[0]
 
     await until(reports_missing_crd, seconds=10)
     await kube.create(definition)
 
     async def leads() -> bool:
-        return operator._leader is not None and operator._leader.leads
+        return operator._leader is not None and operator._leader.is_leader
 
     try:
         await until(leads, seconds=10)

@@ -14,7 +14,7 @@ def spec(members: int = 3, *, tls: bool = False, **fields: object) -> EtcdCluste
     return EtcdClusterSpec.model_validate({"members": members, "tls": {} if tls else TLS_OFF, **fields})
 
 
-def settled(**fields: object) -> World:
+def steady_cluster(**fields: object) -> World:
     """Return a world with a cluster in steady state. The arguments are those of `spec`."""
     world = World()
     world.apply(spec(**fields))  # type: ignore[arg-type] # as `spec` takes them
@@ -22,11 +22,11 @@ def settled(**fields: object) -> World:
     return world
 
 
-def go_on_until(world: World, predicate: Callable[[], bool]) -> None:
+def run_until(world: World, predicate: Callable[[], bool]) -> None:
     for _ in range(60):
         if predicate():
             return
-        world.round()
+        world.reconcile()
         if not predicate():
             world.tick()
     raise AssertionError("never got there")
@@ -38,16 +38,16 @@ def run(world: World, seconds: int, until: Callable[[], bool] = lambda: False) -
     for _ in range(seconds):
         if until():
             break
-        writes += world.round()
+        writes += world.reconcile()
         world.tick()
     return writes
 
 
-def die_at(world: World, nth: int, fault: Fault) -> bool:
+def inject_fault_at(world: World, nth: int, fault: Fault) -> bool:
     """Inject the fault at the nth write from now. Return False if the operator makes fewer writes."""
     left = nth
     for _ in range(40):
-        written = len(world.round({left: fault}))
+        written = len(world.reconcile({left: fault}))
         if written >= left:
             return True
         left -= written
@@ -55,7 +55,7 @@ def die_at(world: World, nth: int, fault: Fault) -> bool:
     return False
 
 
-def larger(world: World, *, expandable: bool) -> None:
+def request_larger_volumes(world: World, *, expandable: bool) -> None:
     """Request larger volumes, and set whether the StorageClass allows expansion."""
     world.store.expandable = expandable
     world.apply(spec(3, storage={"size": "9Gi"}))
@@ -65,7 +65,7 @@ def run_for(world: World, seconds: int) -> set[str]:
     """Reconcile once per second, and return the kinds of writes that the operator made."""
     writes: set[str] = set()
     for _ in range(seconds):
-        writes.update(world.round())
+        writes.update(world.reconcile())
         world.tick()
     return writes
 

@@ -12,7 +12,7 @@ def spec(**more: object) -> EtcdClusterSpec:
     return EtcdClusterSpec.model_validate({"members": 3, "tls": TLS_OFF, **more})
 
 
-def backed_up(**more: object) -> World:
+def cluster_with_backup(**more: object) -> World:
     """A cluster with a backup `old`, and writes that came after it."""
     world = World()
     world.apply(spec(**more))
@@ -23,22 +23,22 @@ def backed_up(**more: object) -> World:
     return world
 
 
-def go_on_until(world: World, *states: str) -> None:
+def run_until_restore_state(world: World, *states: str) -> None:
     for _ in range(80):
         if world.restore.get("state") in states:
             return
-        world.round()
+        world.reconcile()
         if world.restore.get("state") not in states:
             world.tick()
     raise AssertionError(f"never got there: {world.restore}")
 
 
-def stumble(world: World, fault: Fault, nth: int, *, rounds: int) -> None:
+def run_with_faults(world: World, fault: Fault, nth: int, *, rounds: int) -> None:
     """Inject the fault at the nth write of every other reconcile."""
     for _ in range(rounds):
-        world.round({nth: fault})
+        world.reconcile({nth: fault})
         world.tick()
-        world.round()
+        world.reconcile()
         world.tick()
 
 
@@ -47,12 +47,12 @@ def directories(world: World) -> list[int]:
     return sorted(len(volume.directories) for volume in world.kubernetes.nodes.volumes.values())
 
 
-def check_at(world: World, state: str, *, has: set[str], lacks: set[str] | None = None) -> None:
+def assert_restore_result(world: World, state: str, *, has: set[str], lacks: set[str] | None = None) -> None:
     """Assert the restore state, and which writes the cluster has and lacks."""
     assert world.restore["state"] == state, world.restore
     assert has <= world.acknowledged
     assert not (lacks or set()) & world.acknowledged
 
 
-def saved(world: World, name: str = "old") -> set[str]:
-    return {entry.removeprefix("put ") for entry in world.kubernetes.backups.kept[name].entries}
+def writes_in_backup(world: World, name: str = "old") -> set[str]:
+    return {entry.removeprefix("put ") for entry in world.kubernetes.backups.by_name[name].entries}

@@ -22,7 +22,7 @@ class Applied:
     version: tuple[int, int] = (0, 0)
     alarms: frozenset[Alarm] = frozenset()
     in_use: int = 0
-    told: int = 0
+    reported_in_use: int = 0
     auth_enabled: bool = False
 
     def after(self, entry: str) -> "Applied":
@@ -30,7 +30,7 @@ class Applied:
         operation, *words = entry.split(" ")
         if operation == "compact":
             return replace(self, in_use=0)
-        state = self if self.told == self.in_use else replace(self, told=self.in_use)
+        state = self if self.reported_in_use == self.in_use else replace(self, reported_in_use=self.in_use)
         match operation:
             case "version":
                 major, minor = words[0].split(".")
@@ -42,7 +42,7 @@ class Applied:
             case "auth":
                 return replace(state, auth_enabled=words == ["enable"])
             case "fill":
-                return replace(state, in_use=int(words[0]), told=int(words[0]))
+                return replace(state, in_use=int(words[0]), reported_in_use=int(words[0]))
         return state
 
 

@@ -16,16 +16,16 @@ from typing import Any
 import yaml
 
 from etcd_operator.core.etcd.errors import EtcdError
-from etcd_operator.core.etcd.model import Answer, Endpoint, MemberList, MemberReport
+from etcd_operator.core.etcd.model import Endpoint, MemberList, MemberProbe, MemberReport
 from etcd_operator.core.etcd.options import minor_number
 from model.simulator.applied import Applied
 from model.simulator.auth import require_certificate
-from model.simulator.membership import Change, History, Roster, cluster_id, member_id
+from model.simulator.membership import Change, History, RaftMembership, cluster_id, member_id
 from model.simulator.tls import is_trusted
-from model.simulator.versions import V2, refusal_to_join, refusal_to_start, speaks_v2
+from model.simulator.versions import V2, version_join_error, version_start_error, writes_v2_entries
 
 DISCOVERY = '{"level":"fatal","msg":"discovery failed","error":"%s"}'
-FUSE = DISCOVERY % "cannot fetch cluster info from peer urls: no answer"
+BOOTSTRAP_GUARD_ERROR = DISCOVERY % "cannot fetch cluster info from peer urls: no answer"
 BOOTSTRAPPED = DISCOVERY % "member %s has already been bootstrapped"
 MEMBER_LIST = DISCOVERY % "error validating peerURLs {ClusterID:%x Members:[%s] RemovedMemberIDs:[]}: %s"
 CORRUPT = '{"level":"fatal","msg":"failed to open database","error":"invalid database"}'
@@ -49,16 +49,16 @@ class Data:
 
     cluster_id: int
     member_id: int
-    roster: Roster
+    membership: RaftMembership
     joined: bool = False
-    hollow: bool = False
+    incomplete: bool = False
     unreadable: bool = False
-    differs: bool = False
+    diverged: bool = False
     term: int = 0
     log: list[tuple[int, str]] = field(default_factory=list)
     commit: int = 0
     #: The revision minus the commit index, as set by a restore.
-    raised: int = 0
+    revision_offset: int = 0
     applied: Applied = field(default_factory=Applied)
     #: The length of the log at the last snapshot: what is older is not replayed.
     snapshot: int = 0
@@ -69,19 +69,19 @@ class Data:
 
     @property
     def revision(self) -> int:
-        return self.commit + self.raised
+        return self.commit + self.revision_offset
 
     @property
     def entries(self) -> set[str]:
         return {entry for _, entry in self.log}
 
     @property
-    def waiting(self) -> list[str]:
+    def uncommitted(self) -> list[str]:
         """Entries that are not known to be committed."""
         return [entry for _, entry in self.log[self.commit :]]
 
     @property
-    def age(self) -> tuple[int, int]:
+    def log_position(self) -> tuple[int, int]:
         """The last entry's term and the log length, which Raft compares to find the more recent log."""
         return (self.log[-1][0] if self.log else 0, len(self.log))
 
@@ -94,20 +94,20 @@ class Data:
 
     def apply(self, entry: str) -> None:
         """Commit and apply the next log entry."""
-        self.roster, self.applied = self.roster.after(entry), self.applied.after(entry)
+        self.membership, self.applied = self.membership.after(entry), self.applied.after(entry)
         self.commit += 1
 
     @property
     def may_campaign(self) -> bool:
-        return not self.hollow and self.member_id in self.roster.voters and bool(self.log or not self.joined)
+        return not self.incomplete and self.member_id in self.membership.voters and bool(self.log or not self.joined)
 
     @property
     def is_learner(self) -> bool:
-        return self.member_id in self.roster.learners
+        return self.member_id in self.membership.learners
 
     @property
     def member_list(self) -> MemberList:
-        return (Roster() if self.hollow else self.roster).as_list(self.cluster_id)
+        return (RaftMembership() if self.incomplete else self.membership).as_list(self.cluster_id)
 
 
 @dataclass
@@ -138,7 +138,7 @@ class Process:
     #: Whether it has published itself since it started; only 3.5 and older do that at each start.
     published: bool = False
     #: Whether it listens only on the loopback interface, for quorum recovery.
-    alone: bool = False
+    loopback_only: bool = False
     frozen: bool = False
     #: Whether it passes the liveness probe while frozen, so that the kubelet does not kill it.
     passes_liveness: bool = False
@@ -156,13 +156,13 @@ class Etcd:
         #: Whether to kill the next process that creates a data directory, right after its first write.
         self.kill_at_first_write = False
         #: How many more membership requests to reject, as etcd does for 5 s after voters connect.
-        self.unsettled = 0
+        self.changes_to_reject = 0
         #: The commit history by cluster ID, and all safety violations.
         self.history: dict[int, History] = {}
         self.problems: list[str] = []
         #: The initial entries of restored clusters by cluster ID, and the IDs of all clusters that have run.
         self.restored: dict[int, tuple[str, ...]] = {}
-        self.ran: set[int] = set()
+        self.started_clusters: set[int] = set()
         #: Called for every accepted voter change.
         self.on_change: Callable[[Change], None] = lambda change: None
         #: Called after force-new-cluster with the member's data and its previous log entries.
@@ -184,10 +184,10 @@ class Etcd:
             raise EtcdExitedError('{"level":"fatal","msg":"failed to verify flags","error":"yaml"}') from None
         peer, server = mounts.get("peer", {}), mounts.get("server", {})
         if path not in volume.directories:
-            volume.directories[path] = self._make(pod, file, peer, version)
+            volume.directories[path] = self._create_directory(pod, file, peer, version)
             if self.kill_at_first_write:
                 self.kill_at_first_write = False
-                volume.directories[path].hollow = True
+                volume.directories[path].incomplete = True
                 raise EtcdExitedError("")
         data = volume.directories[path]
         if any(member.data is data for member in self.processes.values()):
@@ -195,11 +195,11 @@ class Etcd:
         if data.unreadable:
             raise EtcdExitedError(CORRUPT)
         replayed = (entry for _, entry in data.log[data.snapshot :])
-        if error_message := refusal_to_start(version, data.applied.version, data.storage, replayed):
+        if error_message := version_start_error(version, data.applied.version, data.storage, replayed):
             raise EtcdExitedError(error_message)
         if file.get("force-new-cluster"):
             self._force(data)
-        self.ran.add(data.cluster_id)
+        self.started_clusters.add(data.cluster_id)
         self.processes[pod] = Process(
             name=pod,
             address=address,
@@ -213,32 +213,32 @@ class Etcd:
             max_learners=file.get("max-learners", 1),
             quota=file.get("quota-backend-bytes", Process.quota),
             snapshot_count=file.get("snapshot-count", Process.snapshot_count),
-            alone="127.0.0.1" in file.get("listen-peer-urls", ""),
+            loopback_only="127.0.0.1" in file.get("listen-peer-urls", ""),
         )
 
     def _force(self, data: Data) -> None:
         """Apply force-new-cluster. Other running members are a violation: they could continue the old cluster."""
         others = [member.name for member in self.processes.values() if member.data.cluster_id == data.cluster_id]
-        if others and frozenset(data.roster.members) != {data.member_id}:
+        if others and frozenset(data.membership.members) != {data.member_id}:
             self.problems.append(f"{data.member_id:x} was made the only member while {', '.join(others)} ran")
         log_entries = data.entries
-        data.log, data.roster = data.log[: data.commit], data.roster.alone(data.member_id)
+        data.log, data.membership = data.log[: data.commit], data.membership.with_only(data.member_id)
         self.leaders.pop(data.cluster_id, None)
-        self.history[data.cluster_id].force(data.log, data.roster)
+        self.history[data.cluster_id].force(data.log, data.membership)
         self.on_force(data, log_entries)
 
-    def _make(self, pod: str, file: dict[str, Any], tls: dict[str, bytes], version: str) -> Data:
+    def _create_directory(self, pod: str, file: dict[str, Any], tls: dict[str, bytes], version: str) -> Data:
         pairs = [pair.split("=", 1) for pair in file["initial-cluster"].split(",")]
         names, urls = [name for name, _ in pairs], sorted(url for _, url in pairs)
         peers = self._peers(file["initial-advertise-peer-urls"], urls, tls)
         if file["initial-cluster-state"] == "existing":
             data = self._join(file, urls, peers, version)
         else:
-            data = self._found(file, dict(zip(names, (url for _, url in pairs), strict=True)), peers)
-        history = self.history.setdefault(data.cluster_id, History(data.roster))
-        if data.member_id in history.holders & history.roster.voters:
+            data = self._bootstrap(file, dict(zip(names, (url for _, url in pairs), strict=True)), peers)
+        history = self.history.setdefault(data.cluster_id, History(data.membership))
+        if data.member_id in history.holders & history.membership.voters:
             self.problems.append(f"{pod} lost its data and came back as the voter {data.member_id:x} that it was")
-        if data.member_id in history.roster.removed:
+        if data.member_id in history.membership.removed:
             self.problems.append(f"{pod} joined as the member {data.member_id:x} that was removed")
         return data
 
@@ -250,14 +250,14 @@ class Etcd:
             if not peer.frozen and peer.url in listed and peer.url != url and mutual_trust:
                 yield peer
 
-    def _found(self, file: dict[str, Any], listed: dict[str, str], peers: Iterator[Process]) -> Data:
+    def _bootstrap(self, file: dict[str, Any], listed: dict[str, str], peers: Iterator[Process]) -> Data:
         token, url = file["initial-cluster-token"], file["initial-advertise-peer-urls"]
-        membership, own = Roster.founded(listed, token), member_id(url, token)
+        membership, own = RaftMembership.from_initial_cluster(listed, token), member_id(url, token)
         for peer in peers:
-            known = peer.data.roster.members.get(own)
+            known = peer.data.membership.members.get(own)
             if known is not None and known.started:
                 raise EtcdExitedError(BOOTSTRAPPED % file["name"])
-        return Data(cluster_id=cluster_id(membership.members), member_id=own, roster=membership)
+        return Data(cluster_id=cluster_id(membership.members), member_id=own, membership=membership)
 
     def _join(self, file: dict[str, Any], listed: list[str], peers: Iterator[Process], version: str) -> Data:
         """Join using the member list of the first peer that returns one, even if it is stale.
@@ -266,9 +266,9 @@ class Etcd:
         data therefore rejoins under its old ID, without its votes and acknowledged entries.
         """
         for peer in peers:
-            if peer.data.hollow:
+            if peer.data.incomplete:
                 continue
-            membership, cluster = peer.data.roster, peer.data.cluster_id
+            membership, cluster = peer.data.membership, peer.data.cluster_id
             own = membership.by_url(file["initial-advertise-peer-urls"])
             member_urls = ", ".join(membership.urls)
             if len(membership.urls) != len(listed):
@@ -277,20 +277,20 @@ class Etcd:
                 raise EtcdExitedError(
                     MEMBER_LIST % (cluster, member_urls, "PeerURLs: no match found for existing member")
                 )
-            if error_message := refusal_to_join(version, peer.data.applied.version):
+            if error_message := version_join_error(version, peer.data.applied.version):
                 raise EtcdExitedError(error_message)
-            return Data(cluster_id=cluster, member_id=own.id, roster=membership, joined=True)
-        raise EtcdExitedError(FUSE)
+            return Data(cluster_id=cluster, member_id=own.id, membership=membership, joined=True)
+        raise EtcdExitedError(BOOTSTRAP_GUARD_ERROR)
 
     def stop(self, pod: str) -> None:
         self.processes.pop(pod, None)
 
-    def _end_removed(self) -> list[str]:
+    def _stop_removed_members(self) -> list[str]:
         """Stop the members that learn of their own removal, and return their names. They exit with code 0."""
         ended = [
             process.name
             for process in self.processes.values()
-            if any(process.data.member_id in member.data.roster.removed for member in self.heard(process))
+            if any(process.data.member_id in member.data.membership.removed for member in self.heard(process))
         ]
         for name in ended:
             self.stop(name)
@@ -317,18 +317,20 @@ class Etcd:
                     self._publish(leader, member)
                     member.data.storage = member.data.applied.version
                 self._agree_on_version(leader)
-        return self._end_removed()
+        return self._stop_removed_members()
 
     def _publish(self, leader: Process, member: Process) -> None:
         """Publish a member's name. Versions up to 3.5 do so at every start, in a format that 3.7 cannot read."""
-        known = leader.data.roster.members.get(member.data.member_id)
-        if known is None or (known.started and (member.published or not speaks_v2(member.version))):
+        known = leader.data.membership.members.get(member.data.member_id)
+        if known is None or (known.started and (member.published or not writes_v2_entries(member.version))):
             return
-        member.published = self.append(leader, f"publish {known.id} {member.name}{V2 * speaks_v2(member.version)}")
+        member.published = self.append(
+            leader, f"publish {known.id} {member.name}{V2 * writes_v2_entries(member.version)}"
+        )
 
     def _agree_on_version(self, leader: Process) -> None:
         """Raise the cluster version once all members run a newer one (decideClusterVersion)."""
-        running, members = self.followers(leader), leader.data.roster.members
+        running, members = self.followers(leader), leader.data.membership.members
         if len(running) == len(members):
             oldest = min(minor_number(member.version) for member in running)
             if oldest > leader.data.applied.version:
@@ -337,14 +339,20 @@ class Etcd:
     def _elect(self, cluster: int) -> None:
         members = [member for member in self.processes.values() if member.data.cluster_id == cluster]
         candidates = [member for member in members if member.data.may_campaign]
-        for candidate in sorted(candidates, key=lambda member: (member.data.age, member.data.member_id), reverse=True):
-            votes = [member for member in self.followers(candidate) if member.data.age <= candidate.data.age]
-            if candidate.data.roster.has_quorum(_ids(member for member in votes if not member.data.hollow)):
-                self._crown(candidate, votes)
+        for candidate in sorted(
+            candidates, key=lambda member: (member.data.log_position, member.data.member_id), reverse=True
+        ):
+            votes = [
+                member
+                for member in self.followers(candidate)
+                if member.data.log_position <= candidate.data.log_position
+            ]
+            if candidate.data.membership.has_quorum(_ids(member for member in votes if not member.data.incomplete)):
+                self._become_leader(candidate, votes)
                 return
 
-    def _crown(self, leader: Process, votes: list[Process]) -> None:
-        if leader.data.member_id in self.history[leader.data.cluster_id].roster.removed:
+    def _become_leader(self, leader: Process, votes: list[Process]) -> None:
+        if leader.data.member_id in self.history[leader.data.cluster_id].membership.removed:
             self.problems.append(f"{leader.name} leads members that were left behind")
         term = max(member.data.term for member in votes) + 1
         for member in votes:
@@ -353,12 +361,14 @@ class Etcd:
         leader.matches = {}
         leader.data.log.append((term, f"leader {leader.data.member_id} {term}"))
 
-    def hand_over(self, leader: Process, to: Process) -> bool:
+    def transfer_leadership(self, leader: Process, to: Process) -> bool:
         """Transfer leadership to a voter. Return False if it does not catch up."""
         self.replicate(leader)
         if to not in self.followers(leader) or to.lagging or not to.data.may_campaign:
             return False
-        self._crown(to, [member for member in self.followers(to) if member.data.age <= to.data.age])
+        self._become_leader(
+            to, [member for member in self.followers(to) if member.data.log_position <= to.data.log_position]
+        )
         self.replicate(to)
         return True
 
@@ -370,7 +380,7 @@ class Etcd:
             member
             for member in self.processes.values()
             if not member.frozen
-            and (member is process or not (member.alone or process.alone))
+            and (member is process or not (member.loopback_only or process.loopback_only))
             and member.data.cluster_id == process.data.cluster_id
             and is_trusted(process.shows_peers, member.trusts_peers_of)
             and is_trusted(member.shows_peers, process.trusts_peers_of)
@@ -378,32 +388,32 @@ class Etcd:
 
     def followers(self, leader: Process) -> list[Process]:
         """Return the connected processes in a leader's or candidate's member list, including itself."""
-        if leader.data.hollow:
+        if leader.data.incomplete:
             return []
-        return [member for member in self.heard(leader) if member.data.member_id in leader.data.roster.members]
+        return [member for member in self.heard(leader) if member.data.member_id in leader.data.membership.members]
 
     def _leads(self, leader: Process) -> bool:
-        membership, present = leader.data.roster, _ids(self.followers(leader))
+        membership, present = leader.data.membership, _ids(self.followers(leader))
         return leader.data.member_id in membership.voters & present and membership.has_quorum(present)
 
     def replicate(self, leader: Process) -> None:
         """Copy the log to all followers that are not lagging, and commit the entries that a quorum has."""
         synced = [member for member in self.followers(leader) if member is leader or not member.lagging]
         for member in synced:
-            member.data.log, member.data.raised = list(leader.data.log), leader.data.raised
+            member.data.log, member.data.revision_offset = list(leader.data.log), leader.data.revision_offset
             member.data.term = leader.data.term
-            member.data.hollow = False
+            member.data.incomplete = False
             leader.matches[member.data.member_id] = len(leader.data.log)
         self._commit(leader.data, _ids(synced))
         history = self.history[leader.data.cluster_id]
         for member in synced:
-            self._follow(member, leader.data)
+            self._apply_committed(member, leader.data)
             if history.acknowledged:
                 history.holders.add(member.data.member_id)
 
-    def _follow(self, process: Process, leader: Data) -> None:
+    def _apply_committed(self, process: Process, leader: Data) -> None:
         data = process.data
-        data.commit, data.roster, data.applied = leader.commit, leader.roster, leader.applied
+        data.commit, data.membership, data.applied = leader.commit, leader.membership, leader.applied
         data.size = max(data.size, data.applied.in_use)
         if data.commit - data.snapshot > process.snapshot_count:
             data.snapshot = data.commit
@@ -411,18 +421,18 @@ class Etcd:
     def _commit(self, data: Data, holding: set[int]) -> None:
         """Commit entries one at a time, because a membership change affects the quorum for later entries."""
         history = self.history[data.cluster_id]
-        while data.commit < len(data.log) and data.roster.has_quorum(holding):
+        while data.commit < len(data.log) and data.membership.has_quorum(holding):
             position = data.commit
             data.apply(data.log[position][1])
-            if problem := history.commit(data.log, position, data.roster):
+            if problem := history.commit(data.log, position, data.membership):
                 self.problems.append(problem)
 
     def append(self, leader: Process, entry: str) -> bool:
         """Commit an entry; `False` when no majority holds it yet, though it may be committed later."""
-        if entry not in leader.data.waiting:
+        if entry not in leader.data.uncommitted:
             leader.data.log.append((leader.data.term, entry))
         self.replicate(leader)
-        return not leader.data.waiting
+        return not leader.data.uncommitted
 
     # --- Client requests
 
@@ -463,7 +473,7 @@ class Etcd:
         process = next(
             (member for member in self.processes.values() if f"{member.address}:2379" == endpoint.address), None
         )
-        if process is None or process.alone:
+        if process is None or process.loopback_only:
             raise EtcdError("refused", "connection refused")
         if process.frozen:
             raise EtcdError("timeout", "no answer")
@@ -472,23 +482,25 @@ class Etcd:
             and is_trusted(process.shows_clients, identity.ca)
         ):
             raise EtcdError("tls", "the TLS handshake failed")
-        if process.data.member_id in process.data.roster.removed:
+        if process.data.member_id in process.data.membership.removed:
             raise EtcdError("unavailable", "the connection broke")  # A removed member exits within a second.
         require_certificate(process.data.applied, endpoint)
         return process
 
-    def answer(self, endpoint: Endpoint, now: datetime) -> Answer:
+    def answer(self, endpoint: Endpoint, now: datetime) -> MemberProbe:
         """Return the result of the operator's probe of the endpoint."""
         try:
             process = self.reach(endpoint)
         except EtcdError as problem:
-            return Answer(status=None, members=None, linearizable=False, error=problem, asked_at=now)
+            return MemberProbe(status=None, members=None, linearizable=False, error=problem, asked_at=now)
         report = self.report(process)
         if report.is_learner:
-            return Answer(status=report, members=None, linearizable=False, error=None, asked_at=now)
+            return MemberProbe(status=report, members=None, linearizable=False, error=None, asked_at=now)
         ready = self.is_ready(process)
         error = None if ready else EtcdError("no_leader", "no leader")
-        return Answer(status=report, members=process.data.member_list, linearizable=ready, error=error, asked_at=now)
+        return MemberProbe(
+            status=report, members=process.data.member_list, linearizable=ready, error=error, asked_at=now
+        )
 
     def report(self, process: Process) -> MemberReport:
         leader, data = self.leader_of(process), process.data
@@ -503,8 +515,8 @@ class Etcd:
             raft_term=data.term,
             revision=data.revision,
             db_size=20480 + 4096 * data.commit + data.size,
-            db_size_in_use=4096 * data.commit + data.applied.told,
-            storage_version=None if speaks_v2(process.version) else "{}.{}.0".format(*data.storage),
+            db_size_in_use=4096 * data.commit + data.applied.reported_in_use,
+            storage_version=None if writes_v2_entries(process.version) else "{}.{}.0".format(*data.storage),
             errors=tuple(f"memberID:{alarm.member_id} alarm:{alarm.kind} " for alarm in data.applied.alarms),
         )
 

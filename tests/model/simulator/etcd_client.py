@@ -14,15 +14,15 @@ from etcd_operator.core.etcd.errors import EtcdError, error_from
 from etcd_operator.core.etcd.model import Alarm, Endpoint, KeyHash, Member, MemberList, MemberReport
 from model.simulator.auth import require_root
 from model.simulator.etcd import Etcd, Process
-from model.simulator.membership import Change, Roster, is_change, member_id
+from model.simulator.membership import Change, RaftMembership, is_change, member_id
 
 T = TypeVar("T")
 
 #: The fraction of the leader's log that a learner needs for promotion (readyPercentThreshold).
-READY = 0.9
+LEARNER_READY_RATIO = 0.9
 
 
-class Gate(Protocol):
+class FaultInjector(Protocol):
     """Intercepts etcd requests to inject faults."""
 
     def check(self) -> None: ...
@@ -30,7 +30,7 @@ class Gate(Protocol):
     def write(self, what: str, write: Callable[[], T], failure: Callable[[], Exception]) -> T: ...
 
 
-class OpenGate:
+class NoFaults:
     """Passes every request through unchanged."""
 
     def check(self) -> None:
@@ -43,9 +43,9 @@ class OpenGate:
 class ModelClient:
     """Implements the `EtcdClient` methods that the operator uses. Failures raise `EtcdError`."""
 
-    def __init__(self, etcd: Etcd, gate: Gate | None = None) -> None:
+    def __init__(self, etcd: Etcd, gate: FaultInjector | None = None) -> None:
         self._etcd = etcd
-        self._gate: Gate = gate or OpenGate()
+        self._gate: FaultInjector = gate or NoFaults()
         self._nothing = 0
 
     async def aclose(self) -> None:
@@ -67,14 +67,14 @@ class ModelClient:
         data = self._reach_as_root(endpoint).data
         if revision > data.revision:
             raise EtcdError("other", "required revision is a future revision")
-        puts = [entry for _, entry in data.log[: revision - data.raised] if entry.startswith("put ")]
-        initial_revision = len(self._etcd.restored.get(data.cluster_id, ())) + data.raised
-        return KeyHash(revision=data.revision, hash=hash((data.differs, *puts)), compact_revision=initial_revision)
+        puts = [entry for _, entry in data.log[: revision - data.revision_offset] if entry.startswith("put ")]
+        initial_revision = len(self._etcd.restored.get(data.cluster_id, ())) + data.revision_offset
+        return KeyHash(revision=data.revision, hash=hash((data.diverged, *puts)), compact_revision=initial_revision)
 
     async def count(self, endpoint: Endpoint, *, revision: int = 0, **_: float) -> tuple[int, int]:
         self._gate.check()
         data = self._reach_as_root(endpoint).data
-        puts = [entry for _, entry in data.log[: revision - data.raised] if entry.startswith("put ")]
+        puts = [entry for _, entry in data.log[: revision - data.revision_offset] if entry.startswith("put ")]
         return len(puts), data.revision
 
     async def member_add(
@@ -116,7 +116,7 @@ class ModelClient:
 
     def _add(self, endpoint: Endpoint, peer_urls: tuple[str, ...], *, learner: bool) -> tuple[Member, MemberList]:
         process = self._reach_as_root(endpoint)
-        local_membership = process.data.roster
+        local_membership = process.data.membership
         new_quorum = (len(local_membership.voters) + 1) // 2 + 1
         if len(local_membership.voters) > 1:
             if not learner and local_membership.started_voters < new_quorum:
@@ -124,7 +124,7 @@ class ModelClient:
             if self._is_unsettled() or len(self._connected(process) & local_membership.voters) < new_quorum:
                 raise EtcdError("unhealthy_cluster", "unhealthy cluster")
         leader = self._leader(process)
-        membership = leader.data.roster
+        membership = leader.data.membership
         (url,) = peer_urls
         if membership.by_url(url) is not None:
             raise EtcdError("already_exists", "Peer URLs already exists")
@@ -133,20 +133,22 @@ class ModelClient:
         # etcd salts the ID with the time in seconds. The log length gives every addition a unique salt.
         added = member_id(url, str(len(leader.data.log)))
         self._propose(process, leader, f"{'add' if learner else 'add-voter'} {added} {url}")
-        return process.data.roster.members[added], process.data.member_list
+        return process.data.membership.members[added], process.data.member_list
 
     def _remove(self, endpoint: Endpoint, removed: int) -> MemberList:
         process = self._reach_as_root(endpoint)
-        local_membership, connected = process.data.roster, self._connected(process)
+        local_membership, connected = process.data.membership, self._connected(process)
         if removed not in local_membership.learners:
-            left = Roster({member: local_membership.members[member] for member in local_membership.voters - {removed}})
+            left = RaftMembership(
+                {member: local_membership.members[member] for member in local_membership.voters - {removed}}
+            )
             if left.started_voters < len(left.voters) // 2 + 1:
                 raise EtcdError("not_enough_started", "not enough started members")
             active = 1 if removed in connected and self._is_unsettled() else len(connected & local_membership.voters)
             if removed in connected and active - 1 < (len(local_membership.voters) - 1) // 2 + 1:
                 raise EtcdError("unhealthy_cluster", "unhealthy cluster")
         leader = self._leader(process)
-        if removed not in leader.data.roster.members:
+        if removed not in leader.data.membership.members:
             raise EtcdError("not_found", "member not found")
         self._propose(process, leader, f"remove {removed}")
         return process.data.member_list
@@ -154,10 +156,10 @@ class ModelClient:
     def _promote(self, endpoint: Endpoint, promoted: int) -> MemberList:
         process = self._reach_as_root(endpoint)
         leader = self._leader(process)
-        membership = leader.data.roster
+        membership = leader.data.membership
         if promoted not in membership.members:
             raise EtcdError("not_found", "member not found")
-        if leader.matches.get(promoted, 0) < READY * len(leader.data.log):
+        if leader.matches.get(promoted, 0) < LEARNER_READY_RATIO * len(leader.data.log):
             raise EtcdError("learner_not_ready", "not in sync with leader")
         if membership.started_voters + 1 < (len(membership.voters) + 1) // 2 + 1:
             raise EtcdError("not_enough_started", "not enough started members")
@@ -170,12 +172,12 @@ class ModelClient:
         process = self._reach_as_root(endpoint)
         if self._etcd.leader_of(process) is not process:
             raise EtcdError("not_leader", "not leader")
-        if target not in process.data.roster.voters:
+        if target not in process.data.membership.voters:
             raise EtcdError("bad_transferee", "bad leader transferee")
         to = next((member for member in self._etcd.followers(process) if member.data.member_id == target), None)
         if to is process:
             return
-        if to is None or not self._etcd.hand_over(process, to):
+        if to is None or not self._etcd.transfer_leadership(process, to):
             raise error_from("UNAVAILABLE", "etcdserver: request timed out, leader transfer took too long")
 
     def _log(self, endpoint: Endpoint, entry: str) -> None:
@@ -209,17 +211,17 @@ class ModelClient:
         return {member.data.member_id for member in self._etcd.heard(process)}
 
     def _is_unsettled(self) -> bool:
-        self._etcd.unsettled = max(0, (before := self._etcd.unsettled) - 1)
+        self._etcd.changes_to_reject = max(0, (before := self._etcd.changes_to_reject) - 1)
         return before > 0
 
     def _propose(self, process: Process, leader: Process, entry: str) -> None:
         """Propose a membership change. After a timeout, it may already be committed or may commit later."""
-        before = leader.data.roster.voters
+        before = leader.data.membership.voters
         self._etcd.replicate(leader)
-        dropped = any(is_change(waiting) for waiting in leader.data.waiting)
+        dropped = any(is_change(waiting) for waiting in leader.data.uncommitted)
         committed = not dropped and self._etcd.append(leader, entry)
-        if leader.data.roster.voters != before:
+        if leader.data.membership.voters != before:
             connected = frozenset(self._connected(leader))
-            self._etcd.on_change(Change(entry=entry, roster=leader.data.roster, connected=connected))
+            self._etcd.on_change(Change(entry=entry, membership=leader.data.membership, connected=connected))
         if not committed or process.data.commit < leader.data.commit:
             raise EtcdError("timeout", "no answer in time")

@@ -5,22 +5,22 @@ from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from typing import Any
 
-from etcd_operator.controllers.cluster.resources.helpers.staging_pod import FINISH
-from etcd_operator.controllers.cluster.resources.helpers.volume_pod import LOOK
+from etcd_operator.controllers.cluster.resources.helpers.staging_pod import FINISH_CONTAINER
+from etcd_operator.controllers.cluster.resources.helpers.volume_pod import LOG_READER_CONTAINER
 from etcd_operator.controllers.cluster.state.records.cluster import annotations, is_terminating, timestamp
-from etcd_operator.core.kube.names import CERTIFICATES_REFRESHED, CLEANS, FILES_REFRESHED, Manifest
+from etcd_operator.core.kube.names import CERTIFICATES_REFRESHED, CLEANUP_TARGETS, FILES_REFRESHED, Manifest
 from etcd_operator.core.kube.views import is_ready, secret_data
 from model.simulator.etcd import Etcd, EtcdExitedError, Process, Volume
-from model.simulator.restores import Backups, fill
+from model.simulator.restores import Backups, run_staging_pod
 from model.simulator.store import PROTECTION, Store
 
 #: The delay before a container restarts, and the delay before changed files reach a pod.
 BACK_OFF, MOUNTS_LAG = timedelta(seconds=10), timedelta(seconds=60)
 #: A volume has node affinity to the node on which it was provisioned.
-MACHINES = tuple(f"n{number}" for number in range(8))
+NODE_NAMES = tuple(f"n{number}" for number in range(8))
 HOSTNAME = "kubernetes.io/hostname"
 #: The liveness probe kills a process that has not responded for this long.
-HUNG = timedelta(seconds=15)
+LIVENESS_TIMEOUT = timedelta(seconds=15)
 
 
 @dataclass
@@ -42,9 +42,9 @@ class Nodes:
     containers: dict[str, Container] = field(default_factory=dict)
     addresses: int = 0
     #: Names of pods that cannot be scheduled.
-    unplaced: set[str] = field(default_factory=set)
+    unschedulable: set[str] = field(default_factory=set)
     #: Volumes that outlived their claim.
-    kept: dict[str, Volume] = field(default_factory=dict)
+    retained_volumes: dict[str, Volume] = field(default_factory=dict)
 
 
 class Controllers:
@@ -58,13 +58,13 @@ class Controllers:
         #: Whether the API server admits a pod of the StatefulSet controller.
         self.admits: Callable[[Manifest], bool] = lambda pod: True
         self._clock = clock
-        for name in MACHINES:
+        for name in NODE_NAMES:
             store.create({"kind": "Node", "metadata": {"name": name, "labels": {HOSTNAME: name}}})
-            self._say_ready(name, "True")
+            self._set_node_ready(name, "True")
 
     # --- Nodes
 
-    def _say_ready(self, name: str, status: str) -> None:
+    def _set_node_ready(self, name: str, status: str) -> None:
         if (node := self.store.get("Node", name)) is not None:
             node["status"] = {"conditions": [{"type": "Ready", "status": status}]}
             self.store.touch(node)
@@ -74,13 +74,13 @@ class Controllers:
 
     def fail_node(self, name: str) -> None:
         """Fail a node. Its processes stop, but its Pod objects remain."""
-        self._say_ready(name, "Unknown")
+        self._set_node_ready(name, "Unknown")
         for pod in self.store.all("Pod"):
             if pod["spec"].get("nodeName") == name:
                 self.etcd.stop(pod["metadata"]["name"])
 
     def recover_node(self, name: str) -> None:
-        self._say_ready(name, "True")
+        self._set_node_ready(name, "True")
 
     def delete_node(self, name: str) -> None:
         """Delete the Node object of a failed node. Its disks are permanently lost."""
@@ -102,18 +102,18 @@ class Controllers:
         self.store.collect_garbage()
         for manifest in self.store.all("StatefulSet"):
             if not is_terminating(manifest):
-                self._stateful_set(manifest)
+                self._sync_stateful_set(manifest)
         for claim in self.store.all("PersistentVolumeClaim"):
             self._resize(claim)
         for pod in self.store.all("Pod"):
             self._bind(pod)
-            self._pod(pod)
+            self._sync_pod(pod)
         for name in self.etcd.step():
-            self._end(name, 0, "")
+            self._terminate(name, 0, "")
         for pod in self.store.all("Pod"):
-            self._report(pod)
+            self._probe_readiness(pod)
 
-    def _stateful_set(self, owner: Manifest) -> None:
+    def _sync_stateful_set(self, owner: Manifest) -> None:
         if owner.get("status", {}).get("observedGeneration") != owner["metadata"]["generation"]:
             owner["status"] = {**owner.get("status", {}), "observedGeneration": owner["metadata"]["generation"]}
             self.store.touch(owner)
@@ -121,16 +121,16 @@ class Controllers:
         for pod in self.store.all("Pod", spec["selector"]["matchLabels"]):
             metadata = pod["metadata"]
             if not metadata.get("ownerReferences") and not is_terminating(pod):
-                metadata["ownerReferences"] = [_controller(owner)]
+                metadata["ownerReferences"] = [_owner_reference(owner)]
                 self.store.touch(pod)
             owned = [reference["uid"] for reference in metadata.get("ownerReferences") or []]
             ordinal = int(metadata["name"].rpartition("-")[2])
             if owned == [owner["metadata"]["uid"]] and ordinal >= spec["replicas"]:
                 self.store.delete("Pod", metadata["name"])
         for ordinal in range(spec["replicas"]):
-            self._member(owner, f"{name}-{ordinal}")
+            self._ensure_pod_and_claim(owner, f"{name}-{ordinal}")
 
-    def _member(self, owner: Manifest, pod: str) -> None:
+    def _ensure_pod_and_claim(self, owner: Manifest, pod: str) -> None:
         existing = self.store.get("Pod", pod)
         if existing is not None and (is_terminating(existing) or existing["status"]["phase"] != "Pending"):
             return
@@ -152,7 +152,7 @@ class Controllers:
             "namespace": "ns",
             "labels": dict(pod_template["metadata"]["labels"]),
             "annotations": dict(pod_template["metadata"].get("annotations") or {}),
-            "ownerReferences": [_controller(owner)],
+            "ownerReferences": [_owner_reference(owner)],
         }
         manifest = {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": pod_template["spec"]}
         if self.admits(manifest):
@@ -160,11 +160,11 @@ class Controllers:
 
     def _bind(self, pod: Manifest) -> None:
         pod["status"] = pod.get("status") or {"phase": "Pending"}
-        claim = self.store.get("PersistentVolumeClaim", f"data-{_member(pod['metadata']['name'])}")
+        claim = self.store.get("PersistentVolumeClaim", f"data-{_member_name(pod['metadata']['name'])}")
         if claim is None or is_terminating(claim) or claim["status"]["phase"] == "Bound":
             return
         taken = {self.node_of_volume(other["spec"].get("volumeName", "")) for other in self.store.all(claim["kind"])}
-        ready_nodes = [name for name in MACHINES if self.is_up(name)]
+        ready_nodes = [name for name in NODE_NAMES if self.is_up(name)]
         if not ready_nodes:
             return
         volume = f"pv-{claim['metadata']['uid']}"
@@ -190,10 +190,10 @@ class Controllers:
         manifest = self.store.get("Pod", pod)
         if manifest is not None and is_in_memory(manifest):
             return self.nodes.volumes.setdefault(tmpfs_of(manifest), Volume())
-        claim = self.store.get("PersistentVolumeClaim", f"data-{_member(pod)}")
+        claim = self.store.get("PersistentVolumeClaim", f"data-{_member_name(pod)}")
         return self.nodes.volumes.get(claim["spec"].get("volumeName", "")) if claim else None
 
-    def _pod(self, pod: Manifest) -> None:
+    def _sync_pod(self, pod: Manifest) -> None:
         name, uid = pod["metadata"]["name"], pod["metadata"]["uid"]
         node = pod["spec"].get("nodeName")
         if node and self.store.get("Node", node) is None:
@@ -207,23 +207,23 @@ class Controllers:
             self.store.remove(pod)
             self.nodes.volumes.pop(tmpfs_of(pod), None)
             return
-        if directory_ids := annotations(pod).get(CLEANS):
+        if directory_ids := annotations(pod).get(CLEANUP_TARGETS):
             self.clean(pod, directory_ids.split(","))
             return
-        if pod["spec"]["containers"][0]["name"] in (FINISH, LOOK):
-            self._fill(pod)
+        if pod["spec"]["containers"][0]["name"] in (FINISH_CONTAINER, LOG_READER_CONTAINER):
+            self._sync_staging_pod(pod)
             return
         container = self.nodes.containers.get(uid)
         if container is None:
-            container = self._first_container(pod)
-        elif self._is_due(pod, container):
-            self._sync(pod, container)
+            container = self._create_container(pod)
+        elif self._needs_mount_sync(pod, container):
+            self._sync_mounts(pod, container)
         if container is None:
             return
         process = self.etcd.processes.get(name)
         if process is not None and process.frozen and not process.passes_liveness:
             container.hung_since = container.hung_since or self._clock()
-            if self._clock() - container.hung_since >= HUNG:
+            if self._clock() - container.hung_since >= LIVENESS_TIMEOUT:
                 self.crash(name, 137, "")
         elif process is None and (container.ended_at is None or self._clock() - container.ended_at >= BACK_OFF):
             self._start(pod, container)
@@ -240,13 +240,13 @@ class Controllers:
         pod["status"]["containerStatuses"] = [{"name": "clean", "state": {"terminated": {"exitCode": 0}}}]
         self.store.touch(pod)
 
-    def _fill(self, pod: Manifest) -> None:
+    def _sync_staging_pod(self, pod: Manifest) -> None:
         """Schedule a staging pod in one pass, and run it in the next."""
         volume, name = self.volume_of(pod["metadata"]["name"]), pod["metadata"]["name"]
-        if volume is None or name in self.nodes.unplaced or pod["status"]["phase"] in ("Succeeded", "Failed"):
+        if volume is None or name in self.nodes.unschedulable or pod["status"]["phase"] in ("Succeeded", "Failed"):
             return
         if pod["status"]["phase"] == "Pending":
-            node = self._place(pod)
+            node = self._select_node(pod)
             assert pod["spec"].get("nodeName", node) == node, "its volume is on another node"
             if self.is_up(node):
                 pod["spec"] = {**pod["spec"], "nodeName": node}
@@ -254,46 +254,46 @@ class Controllers:
                 running = [{"name": pod["spec"][first][0]["name"], "state": {"running": {}}}]
                 pod["status"] |= {"phase": "Running", f"{first.removesuffix('s')}Statuses": running}
         else:
-            fill(pod, volume, self.etcd, self.backups, self._clock)
+            run_staging_pod(pod, volume, self.etcd, self.backups, self._clock)
         self.store.touch(pod)
 
-    def _first_container(self, pod: Manifest) -> Container | None:
+    def _create_container(self, pod: Manifest) -> Container | None:
         mounts = self._mounts(pod)
         if mounts is None or self.volume_of(pod["metadata"]["name"]) is None:
             return None
-        node = self._place(pod)
-        if pod["metadata"]["name"] in self.nodes.unplaced:
+        node = self._select_node(pod)
+        if pod["metadata"]["name"] in self.nodes.unschedulable:
             return None
         if not self.is_up(node):
-            self._find_no_node(pod)
+            self._mark_unschedulable(pod)
             return None
         pod["spec"] = {**pod["spec"], "nodeName": node}
-        container = Container(mounts=mounts, synced_at=self._clock(), refreshed=_touched(pod))
+        container = Container(mounts=mounts, synced_at=self._clock(), refreshed=_refresh_marker(pod))
         self.nodes.containers[pod["metadata"]["uid"]] = container
         return container
 
-    def _find_no_node(self, pod: Manifest) -> None:
+    def _mark_unschedulable(self, pod: Manifest) -> None:
         condition = {"type": "PodScheduled", "status": "False", "message": "0/3 nodes are available"}
         if condition not in pod["status"].setdefault("conditions", []):
             pod["status"]["conditions"].append(condition)
             self.store.touch(pod)
 
-    def _place(self, pod: Manifest) -> str:
+    def _select_node(self, pod: Manifest) -> str:
         """Return the node of the pod's volume, or the first ready node for an in-memory pod."""
         if is_in_memory(pod):
-            return next(filter(self.is_up, MACHINES), "")
+            return next(filter(self.is_up, NODE_NAMES), "")
         return self.node_of_volume(str((self._claim(pod) or {}).get("spec", {}).get("volumeName", "")))
 
     def _claim(self, pod: Manifest) -> Manifest | None:
-        return self.store.get("PersistentVolumeClaim", f"data-{_member(pod['metadata']['name'])}")
+        return self.store.get("PersistentVolumeClaim", f"data-{_member_name(pod['metadata']['name'])}")
 
-    def _is_due(self, pod: Manifest, container: Container) -> bool:
-        return _touched(pod) != container.refreshed or self._clock() - container.synced_at >= MOUNTS_LAG
+    def _needs_mount_sync(self, pod: Manifest, container: Container) -> bool:
+        return _refresh_marker(pod) != container.refreshed or self._clock() - container.synced_at >= MOUNTS_LAG
 
-    def _sync(self, pod: Manifest, container: Container) -> None:
+    def _sync_mounts(self, pod: Manifest, container: Container) -> None:
         """Refresh the pod's mounted files. They stay unchanged if a source object was deleted."""
         mounts = self._mounts(pod)
-        container.synced_at, container.refreshed = self._clock(), _touched(pod)
+        container.synced_at, container.refreshed = self._clock(), _refresh_marker(pod)
         if mounts is None:
             return
         container.mounts = mounts
@@ -331,35 +331,35 @@ class Controllers:
             version = etcd["image"].rpartition(":v")[2]
             self.etcd.start(name, status["podIP"], container.mounts, volume, file, version)
         except EtcdExitedError as error:
-            self._ended(pod, container, 1 if str(error) else 137, str(error))
+            self._record_termination(pod, container, 1 if str(error) else 137, str(error))
             return
         container.ended_at = container.hung_since = None
-        self._container_state(pod, {"running": {"startedAt": timestamp(self._clock())}})
+        self._set_container_state(pod, {"running": {"startedAt": timestamp(self._clock())}})
 
     def crash(self, name: str, code: int = 137, message: str = "") -> None:
         """Terminate a running container. The kubelet restarts it after the backoff."""
         if name in self.etcd.processes:
-            self._end(name, code, message)
+            self._terminate(name, code, message)
 
-    def _end(self, name: str, code: int, message: str) -> None:
+    def _terminate(self, name: str, code: int, message: str) -> None:
         pod = self.store.get("Pod", name)
         container = self.nodes.containers.get(pod["metadata"]["uid"]) if pod else None
         if pod is not None and container is not None:
-            self._ended(pod, container, code, message)
+            self._record_termination(pod, container, code, message)
 
-    def _ended(self, pod: Manifest, container: Container, code: int, message: str) -> None:
+    def _record_termination(self, pod: Manifest, container: Container, code: int, message: str) -> None:
         self.etcd.stop(pod["metadata"]["name"])
         container.ended_at, container.hung_since = self._clock(), None
-        self._container_state(pod, {"terminated": {"exitCode": code, "message": message}})
+        self._set_container_state(pod, {"terminated": {"exitCode": code, "message": message}})
 
-    def _container_state(self, pod: Manifest, state: Manifest) -> None:
+    def _set_container_state(self, pod: Manifest, state: Manifest) -> None:
         before: Manifest = next(iter(pod["status"].get("containerStatuses") or []), {})
         last = before["state"] if "terminated" in before.get("state", {}) else before.get("lastState", {})
         status = {"name": "etcd", "state": state, "lastState": last, "started": "running" in state}
         pod["status"]["containerStatuses"] = [status]
         self.store.touch(pod)
 
-    def _report(self, pod: Manifest) -> None:
+    def _probe_readiness(self, pod: Manifest) -> None:
         process = self.etcd.processes.get(pod["metadata"]["name"])
         ready = process is not None and not process.frozen and self.etcd.is_ready(process)
         conditions = [{"type": "Ready", "status": str(ready)}]
@@ -371,7 +371,7 @@ class Controllers:
             pod["status"]["conditions"] = conditions
             self.store.touch(pod)
 
-    def behind(self, service: str) -> list[Process]:
+    def service_backends(self, service: str) -> list[Process]:
         """The processes that a client reaches through a Service."""
         manifest = self.store.get("Service", service)
         pods = self.store.all("Pod", manifest["spec"]["selector"]) if manifest else []
@@ -388,17 +388,17 @@ def tmpfs_of(pod: Manifest) -> str:
     return f"tmpfs-{pod['metadata']['uid']}"
 
 
-def _touched(pod: Manifest) -> str:
+def _refresh_marker(pod: Manifest) -> str:
     pod_annotations = annotations(pod)
     return f"{pod_annotations.get(FILES_REFRESHED)} {pod_annotations.get(CERTIFICATES_REFRESHED)}"
 
 
-def _member(pod: str) -> str:
+def _member_name(pod: str) -> str:
     """Return the name of the member whose volume a member pod or helper pod mounts."""
     return pod.removesuffix("-recovery").removesuffix("-cleaning").removesuffix("-restore")
 
 
-def _controller(owner: Manifest) -> Manifest:
+def _owner_reference(owner: Manifest) -> Manifest:
     metadata = owner["metadata"]
     return {
         "apiVersion": owner["apiVersion"],

@@ -34,14 +34,14 @@ def is_change(entry: str) -> bool:
 
 
 @dataclass(frozen=True)
-class Roster:
+class RaftMembership:
     """A member list, keyed by ID. IDs in `removed` are never reused."""
 
     members: Mapping[int, Member] = field(default_factory=dict)
     removed: frozenset[int] = frozenset()
 
     @classmethod
-    def founded(cls, listed: Mapping[str, str], token: str) -> "Roster":
+    def from_initial_cluster(cls, listed: Mapping[str, str], token: str) -> "RaftMembership":
         """Build the list of a new cluster. Initial members have names even before they start."""
         members = (Member(id=member_id(url, token), name=name, peer_urls=(url,)) for name, url in listed.items())
         return cls({member.id: member for member in members})
@@ -54,9 +54,9 @@ class Roster:
     def learners(self) -> frozenset[int]:
         return frozenset(self.members) - self.voters
 
-    def alone(self, member: int) -> "Roster":
+    def with_only(self, member: int) -> "RaftMembership":
         """Return the list with all other members removed (force-new-cluster)."""
-        return Roster({member: self.members[member]}, self.removed | (frozenset(self.members) - {member}))
+        return RaftMembership({member: self.members[member]}, self.removed | (frozenset(self.members) - {member}))
 
     @property
     def started_voters(self) -> int:
@@ -77,7 +77,7 @@ class Roster:
     def as_list(self, cluster: int) -> MemberList:
         return MemberList(cluster_id=cluster, members=tuple(self.members[peer] for peer in sorted(self.members)))
 
-    def after(self, entry: str) -> "Roster":
+    def after(self, entry: str) -> "RaftMembership":
         """Return the list after this entry is committed. Entries about unknown members have no effect."""
         operation, *words = entry.split(" ")
         if operation in ("add", "add-voter"):
@@ -88,7 +88,7 @@ class Roster:
             return self
         if operation == "remove":
             left = {peer.id: peer for peer in self.members.values() if peer is not member}
-            return Roster(left, self.removed | {member.id})
+            return RaftMembership(left, self.removed | {member.id})
         if operation == "promote":
             member = replace(member, is_learner=False)
         else:
@@ -102,7 +102,7 @@ class Change:
     """An accepted voter change, with the resulting list and the members that were connected to the leader."""
 
     entry: str
-    roster: Roster
+    membership: RaftMembership
     connected: frozenset[int]
 
 
@@ -115,27 +115,32 @@ class History:
         holders: Members that have ever stored an acknowledged write. They must not rejoin as voters without data.
     """
 
-    roster: Roster
+    membership: RaftMembership
     log: list[tuple[int, str]] = field(default_factory=list)
     voters: list[frozenset[int]] = field(default_factory=list)
     holders: set[int] = field(default_factory=set)
     #: Voters from before a quorum recovery.
-    before: frozenset[int] = frozenset()
+    former_voters: frozenset[int] = frozenset()
     acknowledged: bool = False
 
     def __post_init__(self) -> None:
-        self.voters.append(self.roster.voters)
+        self.voters.append(self.membership.voters)
 
     @property
     def ever_voted(self) -> frozenset[int]:
-        return self.before.union(*self.voters)
+        return self.former_voters.union(*self.voters)
 
-    def force(self, log: Sequence[tuple[int, str]], membership: Roster) -> None:
+    def force(self, log: Sequence[tuple[int, str]], membership: RaftMembership) -> None:
         """Record force-new-cluster, which drops the other members and all entries after the member's commit index."""
-        self.before, self.log, self.roster, self.voters = self.ever_voted, list(log), membership, [membership.voters]
+        self.former_voters, self.log, self.membership, self.voters = (
+            self.ever_voted,
+            list(log),
+            membership,
+            [membership.voters],
+        )
         self.holders &= membership.voters
 
-    def commit(self, log: Sequence[tuple[int, str]], position: int, membership: Roster) -> str | None:
+    def commit(self, log: Sequence[tuple[int, str]], position: int, membership: RaftMembership) -> str | None:
         """Record the commit of `log[position]`, and describe the problem if it overwrites committed entries.
 
         Overwriting is allowed until the first client write is acknowledged.
@@ -148,7 +153,7 @@ class History:
                 problem = f"committed {self.log[position:]} is lost, {log[position]} stands in its place"
             self.log, self.voters = list(log[:position]), [membership.voters]
         self.log.append(log[position])
-        self.roster = membership
+        self.membership = membership
         if membership.voters != self.voters[-1]:
             self.voters.append(membership.voters)
         return problem

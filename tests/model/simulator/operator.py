@@ -20,7 +20,7 @@ from etcd_operator.controllers.cluster.execute import executor
 from etcd_operator.controllers.cluster.execute.executor import NameTakenError
 from etcd_operator.controllers.cluster.observe import members, observer
 from etcd_operator.core.etcd.errors import EtcdError
-from etcd_operator.core.etcd.model import Answer, Endpoint, Handshake, TLSIdentity
+from etcd_operator.core.etcd.model import Endpoint, Handshake, MemberProbe, TLSIdentity
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.runtime.controller import Key
 from etcd_operator.runtime.settings import Settings
@@ -28,7 +28,7 @@ from model.profiles import PROFILE
 from model.simulator.etcd import Etcd
 from model.simulator.etcd_client import ModelClient
 from model.simulator.store import Propagation, Store
-from model.simulator.tls import shake_hands
+from model.simulator.tls import simulate_handshake
 
 T = TypeVar("T")
 
@@ -38,12 +38,18 @@ KEY = Key("EtcdCluster", "ns", "a")
 Fault = Literal["crash before", "crash after", "fail before", "fail after", "between"]
 
 #: The first write at which each fault is injected when a sweep visits only every third write.
-_TURNS: dict[Fault, int] = {"crash before": 1, "crash after": 1, "fail before": 2, "fail after": 3, "between": 2}
+_FIRST_FAULT_POSITION: dict[Fault, int] = {
+    "crash before": 1,
+    "crash after": 1,
+    "fail before": 2,
+    "fail after": 3,
+    "between": 2,
+}
 
 
-def writes_to_meet(fault: Fault) -> range:
+def fault_positions(fault: Fault) -> range:
     """Return the numbers, from 1, of the writes at which a sweep injects the fault in the active profile."""
-    return range(1, 100) if PROFILE.every_write else range(_TURNS[fault], 100, 3)
+    return range(1, 100) if PROFILE.every_write else range(_FIRST_FAULT_POSITION[fault], 100, 3)
 
 
 class Crashed(BaseException):
@@ -178,12 +184,12 @@ class Operator:
         self._clock = clock
         self._meanwhile = meanwhile
         self.domain = "cluster.local"
-        self._drawn = 0
-        self._seen = -1
+        self._uuid_count = 0
+        self._observed_version = -1
         self._patches = contextlib.ExitStack()
         self._loop = asyncio.new_event_loop()
-        self.story: list[str] = []
-        self._replace_edges()
+        self.events: list[str] = []
+        self._install_fakes()
         self.restart()
 
     def close(self) -> None:
@@ -200,13 +206,13 @@ class Operator:
             on_etcd_call=lambda method, outcome: None,
             on_conditions=lambda key, conditions: None,
         )
-        self._seen = -1
+        self._observed_version = -1
 
     def run(self, faults: Mapping[int, Fault] | None = None, *, watch_lags: bool = False) -> list[str]:
         """Reconcile once and return the attempted writes. `faults` is keyed by write number, starting at 1."""
-        changed = self._seen != self._store.version and not watch_lags
+        changed = self._observed_version != self._store.version and not watch_lags
         if changed:
-            self._seen = self._store.version
+            self._observed_version = self._store.version
         kube = self.kube
         kube.faults, kube.writes, kube.reads = dict(faults or {}), [], 0
         try:
@@ -214,17 +220,17 @@ class Operator:
         except Crashed:
             self.restart()
         except (KubeError, EtcdError, NameTakenError):
-            self._seen = -1
+            self._observed_version = -1
         return kube.writes
 
-    def followers(self, kind: str, name: str) -> list[Key]:
+    def dependents(self, kind: str, name: str) -> list[Key]:
         """Return the EtcdClusters to reconcile when this object changes."""
-        return list(self._controller.followers(Key(kind, "ns", name)))
+        return list(self._controller.dependents(Key(kind, "ns", name)))
 
     def _emit(self, involved: Manifest, type_: str, reason: str, message: str) -> None:
-        self.story.append(f"{type_} {reason}: {message}")
+        self.events.append(f"{type_} {reason}: {message}")
 
-    def _replace_edges(self) -> None:
+    def _install_fakes(self) -> None:
         clock = self._clock
 
         class Clock(datetime):
@@ -235,24 +241,28 @@ class Operator:
         def replace(module: Any, name: str, by: Any) -> None:
             self._patches.enter_context(mock.patch.object(module, name, by))
 
-        replace(members, "ask", self._ask)
-        replace(members, "shake_hands", self._shake_hands)
+        replace(members, "probe_members", self._probe_members)
+        replace(members, "probe_tls", self._probe_tls)
         replace(members, "datetime", Clock)
         replace(observer, "datetime", Clock)
         replace(executor, "datetime", Clock)
-        replace(observer, "uuid", SimpleNamespace(uuid4=self._draw))
+        replace(observer, "uuid", SimpleNamespace(uuid4=self._next_uuid))
         # The controller creates its client in its constructor, so each client gets its own process's fault injector.
         replace(reconciler, "EtcdClient", lambda **_: ModelClient(self._etcd, self.kube))
         replace(reconciler, "monotonic", lambda: clock().timestamp())
 
-    def _draw(self) -> Any:
-        self._drawn += 1
-        return SimpleNamespace(hex=f"{self._drawn:010d}")
+    def _next_uuid(self) -> Any:
+        self._uuid_count += 1
+        return SimpleNamespace(hex=f"{self._uuid_count:010d}")
 
-    async def _shake_hands(self, targets: Mapping[Any, tuple[str, TLSIdentity]], **_: float) -> dict[Any, Handshake]:
+    async def _probe_tls(self, targets: Mapping[Any, tuple[str, TLSIdentity]], **_: float) -> dict[Any, Handshake]:
         processes = self._etcd.processes.values()
-        handshakes = {key: shake_hands(processes, address, identity) for key, (address, identity) in targets.items()}
+        handshakes = {
+            key: simulate_handshake(processes, address, identity) for key, (address, identity) in targets.items()
+        }
         return {key: handshake for key, handshake in handshakes.items() if handshake is not None}
 
-    async def _ask(self, client: object, endpoints: Mapping[str, Endpoint], **_: float) -> dict[str, Answer]:
+    async def _probe_members(
+        self, client: object, endpoints: Mapping[str, Endpoint], **_: float
+    ) -> dict[str, MemberProbe]:
         return {name: self._etcd.answer(endpoint, self._clock()) for name, endpoint in endpoints.items()}

@@ -13,7 +13,7 @@ from etcd_operator.controllers.cluster.state.records.cluster import timestamp
 from etcd_operator.core.kube.names import Manifest
 from model.simulator.applied import Applied
 from model.simulator.etcd import Data, Etcd, Volume
-from model.simulator.membership import History, Roster, cluster_id, member_id
+from model.simulator.membership import History, RaftMembership, cluster_id, member_id
 
 
 @dataclass
@@ -29,21 +29,21 @@ class Backup:
 class Backups:
     """The backup store. `broken` lists the backups that are permanently unreadable."""
 
-    kept: dict[str, Backup] = field(default_factory=dict)
-    away: bool = False
+    by_name: dict[str, Backup] = field(default_factory=dict)
+    unreachable: bool = False
     broken: set[str] = field(default_factory=set)
     #: Data directories that a staging pod's etcd cannot open.
-    spoiled: list[Data] = field(default_factory=list)
+    unreadable_data: list[Data] = field(default_factory=list)
 
 
-def fill(pod: Manifest, volume: Volume, etcd: Etcd, backups: Backups, clock: Callable[[], datetime]) -> None:
+def run_staging_pod(pod: Manifest, volume: Volume, etcd: Etcd, backups: Backups, clock: Callable[[], datetime]) -> None:
     """Run a staging pod's containers in order. A pod without init containers only reports a log position."""
     if not pod["spec"].get("initContainers"):
         (container,) = pod["spec"]["containers"]
         data = volume.directories.get(container["command"][-1])
         result: dict[str, Any] = {"term": 0, "index": 0, "unread": "crc mismatch"}
         if data and not data.unreadable:
-            result = dict(zip(("term", "index"), data.age, strict=True))
+            result = dict(zip(("term", "index"), data.log_position, strict=True))
         terminated_state = {"terminated": {"exitCode": 0, "message": json.dumps({"done": result})}}
         pod["status"] |= {
             "phase": "Succeeded",
@@ -56,28 +56,31 @@ def fill(pod: Manifest, volume: Volume, etcd: Etcd, backups: Backups, clock: Cal
     if "fetch" in commands:
         env = {item["name"]: item.get("value") for item in pod["spec"]["initContainers"][0]["env"]}
         name = str(env["BACKUP_NAME"])
-        if backups.away or name in backups.broken or name not in backups.kept:
-            error = {"error": "no answer in time" if backups.away else "it is damaged", "final": not backups.away}
-            _end(pod, "Failed", 1, error, clock())
+        if backups.unreachable or name in backups.broken or name not in backups.by_name:
+            error = {
+                "error": "no answer in time" if backups.unreachable else "it is damaged",
+                "final": not backups.unreachable,
+            }
+            _finish_pod(pod, "Failed", 1, error, clock())
             return
-        backup = backups.kept[name]
+        backup = backups.by_name[name]
         result = {"revision": backup.revision, "latest_revision": backup.revision, "keys": len(backup.entries)}
         result |= {"etcd_version": "3.7.3", "snapshot_sha256": name}
     else:
         source = _old_data(commands["before"], volume, etcd)
-        if any(source is item for item in backups.spoiled):
+        if any(source is item for item in backups.unreadable_data):
             _crash(pod, "before", '{"level":"fatal","msg":"failed to open database","error":"invalid database"}')
             return
         if source is None:
-            _end(pod, "Failed", 1, {"error": "there is no data", "final": False}, clock())
+            _finish_pod(pod, "Failed", 1, {"error": "there is no data", "final": False}, clock())
             return
         source.commit_all()
         puts = tuple(entry for _, entry in source.log[: source.commit] if entry.startswith("put "))
         backup = Backup(puts, source.revision, source.applied.auth_enabled)
     path = flags["data-dir"].removesuffix("/data").removesuffix(".filling")
     assert all(item.data is not volume.directories.get(path) for item in etcd.processes.values()), "it is in use"
-    volume.directories[path] = _restored(flags, backup, etcd)
-    _end(pod, "Succeeded", 0, {"done": result}, clock())
+    volume.directories[path] = _restore_directory(flags, backup, etcd)
+    _finish_pod(pod, "Succeeded", 0, {"done": result}, clock())
 
 
 def _old_data(command: list[str], volume: Volume, etcd: Etcd) -> Data | None:
@@ -87,28 +90,28 @@ def _old_data(command: list[str], volume: Volume, etcd: Etcd) -> Data | None:
     return data
 
 
-def _restored(flags: dict[str, str], backup: Backup, etcd: Etcd) -> Data:
+def _restore_directory(flags: dict[str, str], backup: Backup, etcd: Etcd) -> Data:
     listed = dict(pair.split("=", 1) for pair in flags["initial-cluster"].split(","))
     token, revision_bump = flags["initial-cluster-token"], int(flags["bump-revision"])
-    membership = Roster.founded(listed, token)
+    membership = RaftMembership.from_initial_cluster(listed, token)
     log = [(1, entry) for entry in backup.entries]
     restored_id = cluster_id(membership.members)
     data = Data(
         cluster_id=restored_id,
         member_id=member_id(flags["initial-advertise-peer-urls"], token),
-        roster=membership,
+        membership=membership,
         applied=Applied(auth_enabled=backup.auth_enabled),
         term=1,
         log=log,
         commit=len(log),
-        raised=backup.revision + revision_bump - len(log),
+        revision_offset=backup.revision + revision_bump - len(log),
     )
     etcd.restored[restored_id] = backup.entries
     etcd.history.setdefault(restored_id, History(membership, log=list(log), acknowledged=True))
     return data
 
 
-def _end(pod: Manifest, phase: str, code: int, message: dict[str, Any], now: datetime) -> None:
+def _finish_pod(pod: Manifest, phase: str, code: int, message: dict[str, Any], now: datetime) -> None:
     terminated_state = {"terminated": {"exitCode": code, "message": json.dumps(message), "finishedAt": timestamp(now)}}
     pod["status"] |= {"phase": phase, "initContainerStatuses": [{"name": "fetch", "state": terminated_state}]}
 

@@ -11,13 +11,13 @@ from typing import Any, Literal
 
 from etcd_operator.api import Quantity
 from etcd_operator.clients.kube import Conflict, Forbidden, Invalid, NotFound
-from etcd_operator.controllers.cluster.state.desired.volume_sizes import requested
+from etcd_operator.controllers.cluster.state.desired.volume_sizes import claim_requested_size
 from etcd_operator.controllers.cluster.state.records.cluster import is_terminating, timestamp
 from etcd_operator.core.kube.names import Manifest
 
 Propagation = Literal["Foreground", "Background", "Orphan"]
 FOREGROUND, ORPHAN, PROTECTION = "foregroundDeletion", "orphan", "kubernetes.io/pvc-protection"
-IMMUTABLE = ("serviceName", "podManagementPolicy", "selector", "volumeClaimTemplates")
+IMMUTABLE_STATEFUL_SET_FIELDS = ("serviceName", "podManagementPolicy", "selector", "volumeClaimTemplates")
 LIST_KEYS: Mapping[str, tuple[str, ...]] = {
     "containers": ("name",),
     "volumes": ("name",),
@@ -116,8 +116,8 @@ class Store:
             return copy.deepcopy(live)
         if status:
             return self._write(live, {**live, "status": copy.deepcopy(manifest["status"])})
-        pruned = _pruned(copy.deepcopy(live), self._applied.get(live["metadata"]["uid"], {}), manifest, "")
-        written = self._write(live, _merged(pruned, copy.deepcopy(manifest), ""))
+        pruned = _prune(copy.deepcopy(live), self._applied.get(live["metadata"]["uid"], {}), manifest, "")
+        written = self._write(live, _merge(pruned, copy.deepcopy(manifest), ""))
         self._applied[live["metadata"]["uid"]] = copy.deepcopy(manifest)
         return written
 
@@ -129,12 +129,12 @@ class Store:
         for key in ("uid", "resourceVersion"):
             if patch.get("metadata", {}).get(key, live["metadata"][key]) != live["metadata"][key]:
                 raise Conflict(status=409, reason="Conflict", message=f"Precondition failed: {key}")
-        return self._write(live, _patched(copy.deepcopy(live), patch))
+        return self._write(live, _merge_patch(copy.deepcopy(live), patch))
 
     def _write(self, live: Manifest, new: Manifest) -> Manifest:
         if new != live:
             if live["kind"] == "StatefulSet":
-                for field in IMMUTABLE:
+                for field in IMMUTABLE_STATEFUL_SET_FIELDS:
                     if live["spec"].get(field) != new["spec"].get(field):
                         raise Invalid(status=422, reason="Invalid", message=f"spec.{field} is immutable")
             if live["kind"] == "PersistentVolumeClaim":
@@ -148,7 +148,7 @@ class Store:
 
     def _check_size(self, live: Manifest, new: Manifest) -> None:
         """Simulate claim validation and the PersistentVolumeClaimResize admission plugin."""
-        before, after = requested(live) or Quantity(0), requested(new) or Quantity(0)
+        before, after = claim_requested_size(live) or Quantity(0), claim_requested_size(new) or Quantity(0)
         if after < before:
             raise Invalid(status=422, reason="Invalid", message="field can not be less than status.capacity")
         if after > before and live["status"]["phase"] != "Bound":
@@ -191,7 +191,7 @@ class Store:
         self.on_delete(live)
         finalizers = metadata.setdefault("finalizers", [])
         finalizers += {"Foreground": [FOREGROUND], "Orphan": [ORPHAN], "Background": []}[propagation]
-        if finalizers or (kind == "Pod" and _is_with_its_kubelet(live)):
+        if finalizers or (kind == "Pod" and _needs_graceful_termination(live)):
             metadata["deletionTimestamp"] = timestamp(self._clock())
             if kind == "Pod":
                 metadata["deletionGracePeriodSeconds"] = 30 if grace is None else grace
@@ -252,12 +252,12 @@ class Store:
             self.touch(manifest)
 
 
-def _is_with_its_kubelet(pod: Manifest) -> bool:
+def _needs_graceful_termination(pod: Manifest) -> bool:
     finished = pod.get("status", {}).get("phase") in ("Failed", "Succeeded")
     return bool(pod["spec"].get("nodeName")) and not finished
 
 
-def _key_of(field: str, items: list[Any]) -> str | None:
+def _merge_key(field: str, items: list[Any]) -> str | None:
     """Return the merge key of a list field, or None if the list is atomic."""
     for key in LIST_KEYS.get(field, ()):
         if all(isinstance(item, dict) and key in item for item in items):
@@ -265,36 +265,36 @@ def _key_of(field: str, items: list[Any]) -> str | None:
     return None
 
 
-def _pruned(live: Any, before: Any, now: Any, field: str) -> Any:
+def _prune(live: Any, before: Any, now: Any, field: str) -> Any:
     """Remove from `live` the fields that the previous apply set and the current one omits."""
     if isinstance(live, dict) and isinstance(before, dict) and isinstance(now, dict):
         for name, value in before.items():
             if name not in live:
                 continue
             if name in now or isinstance(value, dict):
-                live[name] = _pruned(live[name], value, now.get(name, {}), name)
+                live[name] = _prune(live[name], value, now.get(name, {}), name)
             if name not in now and not (isinstance(live[name], dict) and live[name]):
                 del live[name]
         return live
     lists = isinstance(live, list) and isinstance(before, list) and isinstance(now, list)
-    if lists and (key := _key_of(field, [*live, *before, *now])):
+    if lists and (key := _merge_key(field, [*live, *before, *now])):
         dropped = {item[key] for item in before} - {item[key] for item in now}
         return [item for item in live if item[key] not in dropped]
     return live
 
 
-def _merged(live: Any, new: Any, field: str) -> Any:
+def _merge(live: Any, new: Any, field: str) -> Any:
     if isinstance(live, dict) and isinstance(new, dict):
-        return {**live, **{name: _merged(live.get(name), value, name) for name, value in new.items()}}
-    if isinstance(live, list) and isinstance(new, list) and (key := _key_of(field, [*live, *new])):
+        return {**live, **{name: _merge(live.get(name), value, name) for name, value in new.items()}}
+    if isinstance(live, list) and isinstance(new, list) and (key := _merge_key(field, [*live, *new])):
         changed = {item[key]: item for item in new}
         known = {item[key] for item in live}
-        merged = [_merged(item, changed[item[key]], "") if item[key] in changed else item for item in live]
+        merged = [_merge(item, changed[item[key]], "") if item[key] in changed else item for item in live]
         return merged + [item for item in new if item[key] not in known]
     return new
 
 
-def _patched(live: Any, patch: Any) -> Any:
+def _merge_patch(live: Any, patch: Any) -> Any:
     if not isinstance(patch, dict):
         return patch
     result = live if isinstance(live, dict) else {}
@@ -302,5 +302,5 @@ def _patched(live: Any, patch: Any) -> Any:
         if value is None:
             result.pop(name, None)
         else:
-            result[name] = _patched(result.get(name), value)
+            result[name] = _merge_patch(result.get(name), value)
     return result

@@ -10,9 +10,9 @@ import pytest
 import yaml
 
 from etcd_operator.core.etcd.errors import EtcdError, Kind
-from etcd_operator.core.etcd.failures import judge
+from etcd_operator.core.etcd.failures import diagnose_exit
 from etcd_operator.core.etcd.model import Endpoint, Member
-from model.simulator.etcd import FUSE, Etcd, EtcdExitedError, Process, Volume
+from model.simulator.etcd import BOOTSTRAP_GUARD_ERROR, Etcd, EtcdExitedError, Process, Volume
 from model.simulator.etcd_client import ModelClient
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
@@ -79,7 +79,7 @@ class Lab:
     def names(self) -> list[str]:
         """The nonempty names in the leader's member list."""
         return sorted(
-            member.name for member in self.etcd.processes[self.leader].data.roster.members.values() if member.name
+            member.name for member in self.etcd.processes[self.leader].data.membership.members.values() if member.name
         )
 
     @property
@@ -90,7 +90,7 @@ class Lab:
         return self.etcd.put(self.etcd.processes[self.leader], value)
 
 
-def refused(kind: Kind) -> "pytest.RaisesExc[EtcdError]":
+def raises_etcd_error(kind: Kind) -> "pytest.RaisesExc[EtcdError]":
     return pytest.RaisesExc(EtcdError, check=lambda error: error.kind == kind)
 
 
@@ -136,7 +136,7 @@ async def test_join_with_wrong_member_list_fails(listed: list[str]) -> None:
     await lab.add("m4")
     with pytest.raises(EtcdExitedError) as ended:
         lab.start("m3", listed)
-    assert judge(str(ended.value), 1).kind == "member_list"
+    assert diagnose_exit(str(ended.value), 1).kind == "member_list"
     assert lab.disks["m3"].directories == {}
     lab.start("m3", ["m0", "m1", "m2", "m3", "m4"])
     assert lab.etcd.step() == []
@@ -147,7 +147,7 @@ async def test_join_without_reachable_peers_fails_with_bootstrap_guard_error() -
     await lab.add("m3")
     for name in ("m0", "m1", "m2"):
         lab.etcd.processes[name].frozen = True
-    with pytest.raises(EtcdExitedError, match=re.escape(FUSE)):
+    with pytest.raises(EtcdExitedError, match=re.escape(BOOTSTRAP_GUARD_ERROR)):
         lab.start("m3", ["m0", "m1", "m2", "m3"])
 
 
@@ -175,18 +175,18 @@ async def test_learner_is_promoted_only_after_catching_up() -> None:
         lab.put(str(number))
     added = await lab.add("m3")
     promote = lab.client.member_promote
-    with refused("not_found"):
+    with raises_etcd_error("not_found"):
         await promote(endpoint("m0"), 1)
-    with refused("not_a_learner"):
+    with raises_etcd_error("not_a_learner"):
         await promote(endpoint("m0"), lab.id("m1"))
-    with refused("learner_not_ready"):
+    with raises_etcd_error("learner_not_ready"):
         await promote(endpoint("m0"), added.id)
     joined = lab.start("m3", ["m0", "m1", "m2", "m3"])
     joined.lagging = True
     lab.etcd.step()
-    with refused("learner_not_ready"):
+    with raises_etcd_error("learner_not_ready"):
         await promote(endpoint("m0"), added.id)
-    with refused("is_learner"):
+    with raises_etcd_error("is_learner"):
         await promote(endpoint("m3"), added.id)
     joined.lagging = False
     lab.etcd.step()
@@ -199,7 +199,7 @@ async def test_stopped_learner_can_be_promoted() -> None:
     added = await lab.join("m1")
     lab.etcd.stop("m1")
     changes: list[bool] = []
-    lab.etcd.on_change = lambda change: changes.append(change.roster.has_quorum(change.connected))
+    lab.etcd.on_change = lambda change: changes.append(change.membership.has_quorum(change.connected))
     await lab.client.member_promote(endpoint("m0"), added.id)
     assert changes == [False]
     assert not lab.put()
@@ -210,7 +210,7 @@ async def test_removed_member_exits_at_every_start() -> None:
     removed = lab.follower
     others = [name for name in ("m0", "m1", "m2") if name != removed]
     await lab.client.member_remove(endpoint(lab.leader), lab.id(removed))
-    with refused("unavailable"):
+    with raises_etcd_error("unavailable"):
         await lab.client.status(endpoint(removed))
     assert lab.etcd.step() == [removed]
     assert sorted(lab.etcd.processes) == others
@@ -241,16 +241,16 @@ async def test_removal_that_breaks_quorum_is_rejected() -> None:
     dead = lab.follower
     identity = lab.id(dead)
     lab.etcd.stop(dead)
-    with refused("unhealthy_cluster"):
+    with raises_etcd_error("unhealthy_cluster"):
         await lab.client.member_remove(endpoint(lab.leader), lab.id(lab.leader))
-    with refused("not_found"):
+    with raises_etcd_error("not_found"):
         await lab.client.member_remove(endpoint(lab.leader), 1)
     left = await lab.client.member_remove(endpoint(lab.leader), identity)
     assert len(left.voters) == 2
     last = lab.follower
     await lab.client.member_remove(endpoint(lab.leader), lab.id(last))
     lab.etcd.step()
-    with refused("not_enough_started"):
+    with raises_etcd_error("not_enough_started"):
         await lab.client.member_remove(endpoint(lab.leader), lab.id(lab.leader))
 
 
@@ -259,7 +259,7 @@ async def test_add_is_rejected_while_one_of_three_voters_is_down() -> None:
     dead = lab.follower
     identity = lab.id(dead)
     lab.etcd.stop(dead)
-    with refused("unhealthy_cluster"):
+    with raises_etcd_error("unhealthy_cluster"):
         await lab.add("m3", via=lab.leader)
     await lab.client.member_remove(endpoint(lab.leader), identity)
     assert (await lab.add("m3", via=lab.leader)).is_learner
@@ -268,23 +268,23 @@ async def test_add_is_rejected_while_one_of_three_voters_is_down() -> None:
 @pytest.mark.parametrize(("limit", "learners"), [(7, 7), (1, 1)])
 async def test_learner_limit_is_enforced(limit: int, learners: int) -> None:
     lab = Lab(3, max_learners=limit)
-    with refused("already_exists"):
+    with raises_etcd_error("already_exists"):
         await lab.add("m1")
     for number in range(learners):
         await lab.add(f"m{3 + number}")
-    with refused("too_many_learners"):
+    with raises_etcd_error("too_many_learners"):
         await lab.add("m10")
 
 
 async def test_changes_are_rejected_right_after_voters_connect() -> None:
     lab = Lab(3)
-    lab.etcd.unsettled = 2
-    with refused("unhealthy_cluster"):
+    lab.etcd.changes_to_reject = 2
+    with raises_etcd_error("unhealthy_cluster"):
         await lab.add("m3")
-    with refused("unhealthy_cluster"):
+    with raises_etcd_error("unhealthy_cluster"):
         await lab.client.member_remove(endpoint("m0"), lab.id("m1"))
     added = await lab.add("m3")
-    lab.etcd.unsettled = 1
+    lab.etcd.changes_to_reject = 1
     await lab.client.member_remove(endpoint("m0"), added.id)
 
 
@@ -292,22 +292,22 @@ async def test_timed_out_change_blocks_others_and_commits_later() -> None:
     lab = Lab(3)
     for process in lab.etcd.processes.values():
         process.lagging = True
-    with refused("timeout"):
+    with raises_etcd_error("timeout"):
         await lab.add("m3", via=lab.leader)
-    with refused("timeout"):
+    with raises_etcd_error("timeout"):
         await lab.client.member_remove(endpoint(lab.leader), lab.id(lab.follower))
-    assert not lab.etcd.processes[lab.leader].data.roster.learners
+    assert not lab.etcd.processes[lab.leader].data.membership.learners
     for process in lab.etcd.processes.values():
         process.lagging = False
     lab.etcd.step()
-    membership = lab.etcd.processes["m0"].data.roster
+    membership = lab.etcd.processes["m0"].data.membership
     assert (len(membership.learners), len(membership.voters)) == (1, 3)
 
 
 async def test_add_is_rejected_without_a_leader() -> None:
     lab = Lab(3)
     lab.etcd.leaders.clear()
-    with refused("no_leader"):
+    with raises_etcd_error("no_leader"):
         await lab.add("m3")
 
 
@@ -316,12 +316,12 @@ async def test_leadership_moves_only_to_a_responsive_voter() -> None:
     learner = await lab.join("m3")
     leader, target = lab.leader, lab.follower
     move, identity = lab.client.move_leader, lab.id(target)
-    with refused("not_leader"):
+    with raises_etcd_error("not_leader"):
         await move(endpoint(target), identity)
-    with refused("bad_transferee"):
+    with raises_etcd_error("bad_transferee"):
         await move(endpoint(leader), learner.id)
     lab.etcd.processes[target].frozen = True
-    with refused("no_leader"):  # "request timed out, leader transfer took too long"
+    with raises_etcd_error("no_leader"):  # "request timed out, leader transfer took too long"
         await move(endpoint(leader), identity)
     lab.etcd.processes[target].frozen = False
     await move(endpoint(leader), identity)

@@ -8,7 +8,7 @@ from etcd_operator.core.etcd.model import Handshake, TLSIdentity
 from etcd_operator.core.pki import PKIError, signed_by
 
 
-class Speaker(Protocol):
+class TLSServer(Protocol):
     """A process's TLS state: the CAs that it read at startup and its current certificates, in PEM format."""
 
     address: str
@@ -28,7 +28,7 @@ def is_trusted(certificate: bytes, ca_bundle: bytes) -> bool:
         return False
 
 
-def shake_hands(processes: Iterable[Speaker], address: str, identity: TLSIdentity) -> Handshake | None:
+def simulate_handshake(processes: Iterable[TLSServer], address: str, identity: TLSIdentity) -> Handshake | None:
     """Simulate a handshake with the process at `host:port`. Return None if no process responds."""
     host, _, port = address.rpartition(":")
     process = next((server for server in processes if server.address == host and not server.frozen), None)

@@ -7,7 +7,10 @@ server/etcdserver/version/downgrade.go) or of its peers (isCompatibleWithCluster
 
 from collections.abc import Iterable
 
-from etcd_operator.controllers.cluster.state.desired.upgrade import LOG_UNREADABLE, LOG_WRITER
+from etcd_operator.controllers.cluster.state.desired.upgrade import (
+    FIRST_MINOR_REJECTING_V2_LOG,
+    LAST_MINOR_WRITING_V2_LOG,
+)
 from etcd_operator.core.etcd.options import minor_number
 
 #: Suffix of the log entry with which a 3.5 member publishes its attributes.
@@ -17,19 +20,21 @@ UNREADABLE = "panic: failed to unmarshal a v2 request"
 INCOMPATIBLE = '{"level":"fatal","msg":"discovery failed","error":"incompatible with current running cluster"}'
 
 
-def speaks_v2(version: str) -> bool:
-    return minor_number(version) <= LOG_WRITER
+def writes_v2_entries(version: str) -> bool:
+    return minor_number(version) <= LAST_MINOR_WRITING_V2_LOG
 
 
-def refusal_to_start(version: str, cluster: tuple[int, int], storage: tuple[int, int], replayed: Iterable[str]) -> str:
+def version_start_error(
+    version: str, cluster: tuple[int, int], storage: tuple[int, int], replayed: Iterable[str]
+) -> str:
     """Return etcd's termination message for data with these versions and log entries, or "" if it starts."""
     if minor_number(version) < max(cluster, storage):
         return DOWNGRADE
-    if minor_number(version) >= LOG_UNREADABLE and any(entry.endswith(V2) for entry in replayed):
+    if minor_number(version) >= FIRST_MINOR_REJECTING_V2_LOG and any(entry.endswith(V2) for entry in replayed):
         return UNREADABLE
     return ""
 
 
-def refusal_to_join(version: str, cluster: tuple[int, int]) -> str:
+def version_join_error(version: str, cluster: tuple[int, int]) -> str:
     """Return the termination message of a joining member without data, or "" if it can join."""
     return INCOMPATIBLE if minor_number(version) < cluster else ""

@@ -9,20 +9,32 @@ from typing import Any
 import yaml
 
 from etcd_operator.api import RESTORE_ANNOTATION, EtcdCluster, EtcdClusterSpec, ProxySpec
-from etcd_operator.controllers.cluster.state.desired.volume_sizes import requested
-from etcd_operator.controllers.cluster.state.records.cluster import MEMBER, annotations, is_terminating, owner_uids
+from etcd_operator.controllers.cluster.state.desired.volume_sizes import claim_requested_size
+from etcd_operator.controllers.cluster.state.records.cluster import (
+    MEMBER_ACTIVE,
+    annotations,
+    is_terminating,
+    owner_uids,
+)
 from etcd_operator.core.etcd.model import hex_id
-from etcd_operator.core.kube.names import CLUSTER_ID, INCARNATION, MEMBER_STATE, RECOVERY, REVISION, Manifest
+from etcd_operator.core.kube.names import (
+    CLUSTER_ID,
+    DIRECTORY_ID_ANNOTATION,
+    MEMBER_STATE,
+    RECOVERY,
+    REVISION,
+    Manifest,
+)
 from model.simulator.etcd import Data, Etcd, Volume
-from model.simulator.kubernetes import MACHINES, Controllers, is_in_memory, tmpfs_of
-from model.simulator.membership import Change, History, Roster
+from model.simulator.kubernetes import NODE_NAMES, Controllers, is_in_memory, tmpfs_of
+from model.simulator.membership import Change, History, RaftMembership
 from model.simulator.operator import Fault, Operator
 from model.simulator.restores import Backup
 from model.simulator.store import ORPHAN, Propagation, Store
 
 #: The reconciles allowed for reaching steady state, and the consecutive idle reconciles that confirm it.
 #: Rotating both CAs of an in-memory cluster replaces twelve members and takes 155 reconciles without faults.
-PATIENCE, QUIET = 400, 3
+MAX_SETTLE_RECONCILES, REQUIRED_IDLE_RECONCILES = 400, 3
 CLAIM = "PersistentVolumeClaim"
 
 
@@ -44,24 +56,24 @@ class World:
         self.acknowledged: set[str] = set()
         self._written = 0
         #: The cluster ID that the Kubernetes objects record, or "" if none does.
-        self.recorded: str = ""
+        self.cluster_id: str = ""
         #: IDs of the members that started with force-new-cluster, in order.
-        self.forced: list[int] = []
+        self.forced_members: list[int] = []
         #: Whether the cluster lost too much data to heal. If so, only safety is checked, not health.
         self.damaged = False
         #: ID of the recorded cluster whose ConfigMap has had the bootstrap guard, and must keep it.
-        self._fused: str = ""
-        self._bound_before_round: set[str] = set()
-        self._members_before_round: set[int] = set()
+        self._guarded_cluster_id: str = ""
+        self._bound_before_reconcile: set[str] = set()
+        self._members_before_reconcile: set[int] = set()
         #: UIDs of externally deleted claims.
-        self._astray: set[str] = set()
-        self._operator_acts = False
+        self._deleted_claim_uids: set[str] = set()
+        self._is_reconciling = False
         #: Acknowledged writes of the clusters that a restore replaced, by cluster ID.
-        self._left: dict[str, set[str]] = {}
+        self._replaced_clusters: dict[str, set[str]] = {}
         #: UIDs of externally edited claims.
-        self._stripped: set[str] = set()
+        self._edited_claim_uids: set[str] = set()
         #: UIDs of the Services and Secrets that have given clients access.
-        self._opened: set[str] = set()
+        self._client_access_uids: set[str] = set()
 
     def close(self) -> None:
         self.operator.close()
@@ -78,17 +90,17 @@ class World:
         self.write()
         self.check()
 
-    def round(self, faults: Mapping[int, Fault] | None = None, *, watch_lags: bool = False) -> list[str]:
+    def reconcile(self, faults: Mapping[int, Fault] | None = None, *, watch_lags: bool = False) -> list[str]:
         """Run one reconcile, check the invariants, and return the attempted writes. See `Operator.run`."""
-        self._bound_before_round = {
+        self._bound_before_reconcile = {
             claim["metadata"]["uid"] for claim in self.store.all(CLAIM) if claim["status"]["phase"] == "Bound"
         }
-        self._members_before_round = {
+        self._members_before_reconcile = {
             process.data.member_id for process in self.etcd.processes.values() if self.etcd.leader_of(process)
         }
-        self._operator_acts = True
+        self._is_reconciling = True
         writes = self.operator.run(faults, watch_lags=watch_lags)
-        self._operator_acts = False
+        self._is_reconciling = False
         self.check()
         return writes
 
@@ -96,7 +108,7 @@ class World:
         """Write as a client that uses the Service and Secret, and return whether etcd acknowledged the write."""
         if self.store.get("Secret", "a-client") is None:
             return False
-        for process in self.kubernetes.behind("a"):
+        for process in self.kubernetes.service_backends("a"):
             self._written += 1
             if self.etcd.put(process, str(self._written)):
                 self.acknowledged.add(str(self._written))
@@ -131,11 +143,11 @@ class World:
         """Save the leader's committed writes as a backup."""
         leader = next(iter(self.etcd.leaders.values()))
         entries = [entry for _, entry in leader.data.log[: leader.data.commit] if entry.startswith("put ")]
-        self.kubernetes.backups.kept[name] = Backup(
+        self.kubernetes.backups.by_name[name] = Backup(
             tuple(entries), leader.data.revision, leader.data.applied.auth_enabled
         )
 
-    def tell_backup(self, name: str, **status: object) -> None:
+    def set_backup_status(self, name: str, **status: object) -> None:
         """Patch the status of an EtcdBackup, creating the object if necessary."""
         if self.store.get("EtcdBackup", name) is None:
             spec = {"clusterRef": {"name": "a"}, "store": {"s3": {"bucket": "b"}}}
@@ -143,7 +155,7 @@ class World:
             self.store.create({**manifest, "metadata": {"name": name, "namespace": "ns"}})
         self.edit("EtcdBackup", name, {"status": status})
 
-    def ask_restore(self, name: str, backup: str = "", *, rollback: bool = False) -> None:
+    def request_restore(self, name: str, backup: str = "", *, rollback: bool = False) -> None:
         """Request a restore or its rollback, replacing any earlier request."""
         store = {"s3": {"bucket": "b"}}
         location = {} if rollback else {"location": {"store": store, "name": backup}}
@@ -168,25 +180,25 @@ class World:
         """Apply an external merge patch to an object, if it exists."""
         if (live := self.store.get(kind, name)) is not None and (kind, name) not in self.store.foreign:
             if kind == CLAIM:
-                self._stripped.add(live["metadata"]["uid"])
+                self._edited_claim_uids.add(live["metadata"]["uid"])
             self.store.patch(kind, name, patch)
-            self._judge_stripped()
+            self._assess_lost_records()
         self.check()
 
     def wipe(self, pod: str) -> None:
         """Kill a member and erase its volume."""
-        self._harm(pod, lambda volume: volume.directories.clear())
+        self._damage_volume(pod, lambda volume: volume.directories.clear())
 
-    def spoil(self, pod: str) -> None:
+    def corrupt(self, pod: str) -> None:
         """Kill a member and damage its data so that etcd cannot open it."""
 
         def make_unreadable(volume: Volume) -> None:
             for data in volume.directories.values():
                 data.unreadable = True
 
-        self._harm(pod, make_unreadable)
+        self._damage_volume(pod, make_unreadable)
 
-    def _harm(self, pod: str, damage: Callable[[Volume], None]) -> None:
+    def _damage_volume(self, pod: str, damage: Callable[[Volume], None]) -> None:
         volume = self.kubernetes.volume_of(pod)
         if volume is not None and volume.directories:
             self.kubernetes.crash(pod)
@@ -209,11 +221,11 @@ class World:
             return
         if (claim := self.store.get(CLAIM, f"data-{pod}")) is not None:
             volume = self.kubernetes.volume_of(pod) or Volume()
-            self._astray.add(claim["metadata"]["uid"])
+            self._deleted_claim_uids.add(claim["metadata"]["uid"])
             self.store.delete(CLAIM, f"data-{pod}")
             if with_pod:
                 self.store.delete("Pod", pod)
-            if self._of_voters(volume.directories.values()):
+            if self._voter_ids(volume.directories.values()):
                 self.damaged = self.damaged or not self._can_heal()
         self.check()
 
@@ -226,60 +238,60 @@ class World:
     @property
     def history(self) -> History:
         """The commit history of the recorded cluster."""
-        return self.etcd.history.get(int(self.recorded or "0", 16)) or History(Roster())
+        return self.etcd.history.get(int(self.cluster_id or "0", 16)) or History(RaftMembership())
 
     @property
-    def roster(self) -> Roster:
+    def membership(self) -> RaftMembership:
         """The latest committed member list of the recorded cluster, even if no member still has it."""
-        return self.history.roster
+        return self.history.membership
 
     @property
     def size(self) -> int:
         """The expected number of members in steady state."""
-        return self.spec.members if self.cluster is not None else len(self.roster.members)
+        return self.spec.members if self.cluster is not None else len(self.membership.members)
 
-    def _of_voters(self, directories: Iterable[Data]) -> set[int]:
+    def _voter_ids(self, directories: Iterable[Data]) -> set[int]:
         """Return the IDs of the recorded cluster's voters that have readable data in these directories."""
         readable = (data for data in directories if not data.unreadable)
-        matches = {data.member_id for data in readable if hex_id(data.cluster_id) == self.recorded}
-        return matches & self.roster.voters
+        matches = {data.member_id for data in readable if hex_id(data.cluster_id) == self.cluster_id}
+        return matches & self.membership.voters
 
     def _voters_with_data(self) -> set[int]:
         """Return the IDs of voters with data on a volume that is neither being deleted nor on a deleted node."""
         lost_volumes = {claim["spec"].get("volumeName") for claim in self.store.all(CLAIM) if is_terminating(claim)}
         lost_volumes |= {tmpfs_of(pod) for pod in self.store.all("Pod") if is_terminating(pod)}
         lost_volumes |= {
-            item["metadata"]["name"] for item in self.store.all("PersistentVolume") if self._is_stranded(item)
+            item["metadata"]["name"] for item in self.store.all("PersistentVolume") if self._is_on_deleted_node(item)
         }
         remaining = (volume for name, volume in self.kubernetes.nodes.volumes.items() if name not in lost_volumes)
-        return self._of_voters(data for volume in remaining for data in volume.directories.values())
+        return self._voter_ids(data for volume in remaining for data in volume.directories.values())
 
     def _volume(self, claim: Manifest) -> Volume:
         """Return the claim's volume, or an empty volume if it is unbound."""
         return self.kubernetes.nodes.volumes.get(claim["spec"].get("volumeName", ""), Volume())
 
-    def _is_stranded(self, volume: Manifest) -> bool:
+    def _is_on_deleted_node(self, volume: Manifest) -> bool:
         return self.store.get("Node", self.kubernetes.node_of_volume(volume["metadata"]["name"])) is None
 
     def _can_heal(self) -> bool:
         """Return whether the voters with usable data form a quorum, which replacing a member requires."""
-        return self.roster.has_quorum(self._voters_with_data() - self._of_voters(self._untold()))
+        return self.membership.has_quorum(self._voters_with_data() - self._voter_ids(self._unrecorded_directories()))
 
-    def _judge_stripped(self) -> None:
-        self.damaged = self.damaged or (bool(self._untold()) and not self._can_heal())
+    def _assess_lost_records(self) -> None:
+        self.damaged = self.damaged or (bool(self._unrecorded_directories()) and not self._can_heal())
 
-    def _untold(self) -> list[Data]:
+    def _unrecorded_directories(self) -> list[Data]:
         """Return the directories whose claim lost its annotations while the claims were the only record.
 
         The data still exists, but only a person can identify the right directory.
         """
         if self.store.get("ConfigMap", "a-config") or self.store.get("StatefulSet", "a"):
             return []
-        recorded_ids = {annotations(claim).get(INCARNATION) for claim in self.store.all(CLAIM)}
+        recorded_ids = {annotations(claim).get(DIRECTORY_ID_ANNOTATION) for claim in self.store.all(CLAIM)}
         return [
             data
             for claim in self.store.all(CLAIM)
-            if claim["metadata"]["uid"] in self._stripped and INCARNATION not in annotations(claim)
+            if claim["metadata"]["uid"] in self._edited_claim_uids and DIRECTORY_ID_ANNOTATION not in annotations(claim)
             for path, data in self._volume(claim).directories.items()
             if path.rpartition("/")[2] not in recorded_ids
         ]
@@ -287,54 +299,64 @@ class World:
     def records(self) -> set[str]:
         """Return the cluster IDs that objects record, ignoring the claims of removed members."""
         bootstrap = ((self.cluster or {}).get("status") or {}).get("bootstrap") or {}
-        claims = [claim for claim in self.store.all(CLAIM) if annotations(claim).get(MEMBER_STATE, MEMBER) == MEMBER]
+        claims = [
+            claim
+            for claim in self.store.all(CLAIM)
+            if annotations(claim).get(MEMBER_STATE, MEMBER_ACTIVE) == MEMBER_ACTIVE
+        ]
         recording = (*self.store.all("StatefulSet"), *self.store.all("ConfigMap"), *claims)
         return {bootstrap.get("clusterID", ""), *(annotations(item).get(CLUSTER_ID, "") for item in recording)} - {""}
 
     def check(self) -> None:
         """Assert all invariants."""
-        recorded = self._after_restore(self.records())
+        recorded = self._track_cutover(self.records())
         assert len(recorded) <= 1, f"objects record different etcd clusters: {recorded}"
         self._check_record(next(iter(recorded), ""))
-        self._check_doors(bool(recorded))
-        self._check_fuse()
+        self._check_client_access(bool(recorded))
+        self._check_bootstrap_guard()
         self._check_data()
         self._check_membership()
         self._check_foreign_objects()
         assert not self.problems, self.problems
 
-    def _after_restore(self, records: set[str]) -> set[str]:
+    def _track_cutover(self, records: set[str]) -> set[str]:
         """Follow a restore's cutover, and return `records` without the stale IDs of replaced clusters.
 
         Once a restored cluster is recorded, no old member may run, and only the backup's writes are expected.
         If that record is lost before a restored member ran, the previous cluster is current again.
         """
         restored = {f"{entry:x}" for entry in self.etcd.restored}
-        for new in (records & restored) - {self.recorded, *self._left}:
+        for new in (records & restored) - {self.cluster_id, *self._replaced_clusters}:
             running = [
-                entry.name for entry in self.etcd.processes.values() if hex_id(entry.data.cluster_id) == self.recorded
+                entry.name for entry in self.etcd.processes.values() if hex_id(entry.data.cluster_id) == self.cluster_id
             ]
             assert not running, f"{running} run while the members are switched to {new}"
-            self._left[self.recorded] = self.acknowledged
-            self.recorded = new
+            self._replaced_clusters[self.cluster_id] = self.acknowledged
+            self.cluster_id = new
             self.acknowledged = {entry.removeprefix("put ") for entry in self.etcd.restored[int(new, 16)]}
             self.damaged = not self._can_heal()
-        if self.recorded not in records and self.recorded in restored and (previous_ids := records & self._left.keys()):
-            assert int(self.recorded, 16) not in self.etcd.ran, f"{self.recorded} has run, and nothing records it"
-            (self.recorded,) = previous_ids
-            self.acknowledged = self._left.pop(self.recorded)
-        return records - self._left.keys()
+        if (
+            self.cluster_id not in records
+            and self.cluster_id in restored
+            and (previous_ids := records & self._replaced_clusters.keys())
+        ):
+            assert int(self.cluster_id, 16) not in self.etcd.started_clusters, (
+                f"{self.cluster_id} has run, and nothing records it"
+            )
+            (self.cluster_id,) = previous_ids
+            self.acknowledged = self._replaced_clusters.pop(self.cluster_id)
+        return records - self._replaced_clusters.keys()
 
     def _check_record(self, recorded: str) -> None:
         if not recorded:
             assert not self.acknowledged, "the proof of bootstrap is lost, and data with it"
-        if recorded != self.recorded:
-            assert not (recorded and self.acknowledged), f"etcd {self.recorded} became {recorded}"
-            self.recorded = recorded
+        if recorded != self.cluster_id:
+            assert not (recorded and self.acknowledged), f"etcd {self.cluster_id} became {recorded}"
+            self.cluster_id = recorded
             matches = [data for data in self.data() if hex_id(data.cluster_id) == recorded]
             assert matches or not recorded, f"etcd {recorded} was recorded, and nothing has its data"
 
-    def _check_doors(self, recorded: bool) -> None:
+    def _check_client_access(self, recorded: bool) -> None:
         """Assert that clients get access only after the cluster ID is recorded and the bootstrap guard is set."""
         uid = self.cluster["metadata"]["uid"] if self.cluster else ""
         for kind, name in (("Service", "a"), ("Secret", "a-client")):
@@ -342,17 +364,19 @@ class World:
             if manifest is None or uid not in owner_uids(manifest):
                 continue
             assert recorded, f"{kind} {name} lets clients in before the bootstrap was recorded"
-            if manifest["metadata"]["uid"] not in self._opened:
-                self._opened.add(manifest["metadata"]["uid"])
-                assert not self._founds(), f"{kind} {name} opened before the fuse"
+            if manifest["metadata"]["uid"] not in self._client_access_uids:
+                self._client_access_uids.add(manifest["metadata"]["uid"])
+                assert not self._would_bootstrap(), f"{kind} {name} opened before the fuse"
 
-    def _check_fuse(self) -> None:
+    def _check_bootstrap_guard(self) -> None:
         """Assert that a recorded cluster's configuration never returns to `initial-cluster-state: new`."""
-        if self.recorded and self.store.get("ConfigMap", "a-config") is not None:
-            assert not (self._fused == self.recorded and self._founds()), "a file founds what was founded before"
-            self._fused = self._fused if self._founds() else self.recorded
+        if self.cluster_id and self.store.get("ConfigMap", "a-config") is not None:
+            assert not (self._guarded_cluster_id == self.cluster_id and self._would_bootstrap()), (
+                "a file founds what was founded before"
+            )
+            self._guarded_cluster_id = self._guarded_cluster_id if self._would_bootstrap() else self.cluster_id
 
-    def _founds(self) -> bool:
+    def _would_bootstrap(self) -> bool:
         """Return whether a member with an empty directory would bootstrap a cluster."""
         files = (self.store.get("ConfigMap", "a-config") or {"data": {}})["data"]
         return any('"new"' in text for text in files.values())
@@ -373,21 +397,21 @@ class World:
 
     def _on_change(self, change: Change) -> None:
         """Require a quorum of the new voters to be running now, or at the start of the reconcile."""
-        if not change.roster.has_quorum(change.connected | self._members_before_round):
+        if not change.membership.has_quorum(change.connected | self._members_before_reconcile):
             self.problems.append(f"{change.entry!r} leaves no quorum of voters that run")
 
     def _on_force(self, data: Data, log_entries: set[str]) -> None:
         """After force-new-cluster, expect only the acknowledged writes that were in the member's log."""
         self.acknowledged = {value for value in self.acknowledged if f"put {value}" in log_entries}
-        self.forced.append(data.member_id)
+        self.forced_members.append(data.member_id)
         self.damaged = not self._can_heal()
 
     def _check_data(self) -> None:
         """Assert that clients reach only the recorded cluster, and that it has every acknowledged write."""
-        served = {process.data.cluster_id: process for process in self.kubernetes.behind("a")}
+        served = {process.data.cluster_id: process for process in self.kubernetes.service_backends("a")}
         assert len(served) <= 1, "two etcd clusters are served"
         for cluster_id, process in served.items():
-            assert hex_id(cluster_id) == self.recorded, "an etcd is served that is not the recorded one"
+            assert hex_id(cluster_id) == self.cluster_id, "an etcd is served that is not the recorded one"
             if self.etcd.is_ready(process):
                 lost = {f"put {value}" for value in self.acknowledged} - process.data.entries
                 assert not lost, f"acknowledged writes are lost: {sorted(lost)}"
@@ -399,11 +423,11 @@ class World:
         of current voters, and Retain also protects that of former voters.
         """
         uid = manifest["metadata"]["uid"]
-        if manifest["kind"] == "Pod" and self._operator_acts and self._holds_in_memory(manifest):
+        if manifest["kind"] == "Pod" and self._is_reconciling and self._has_voter_data_in_memory(manifest):
             self.problems.append(f"Pod {manifest['metadata']['name']} was deleted with a voter's data in its memory")
-        if manifest["kind"] != CLAIM or uid in self._astray or uid not in self._bound_before_round:
+        if manifest["kind"] != CLAIM or uid in self._deleted_claim_uids or uid not in self._bound_before_reconcile:
             return
-        if self._makes_room_for_a_larger_one(manifest):
+        if self._is_replaced_for_expansion(manifest):
             return
         alive = self.cluster is not None and not is_terminating(self.cluster)
         cluster_uid = self.cluster["metadata"]["uid"] if self.cluster is not None and alive else ""
@@ -414,32 +438,32 @@ class World:
             return
         volume = self.kubernetes.nodes.volumes.get(name, Volume())
         deletion_allowed = alive and self.spec.storage.deletion_policy == "Delete"
-        protected_ids = self.roster.voters if deletion_allowed else self.history.ever_voted
+        protected_ids = self.membership.voters if deletion_allowed else self.history.ever_voted
         for data in volume.directories.values():
-            ours = hex_id(data.cluster_id) == self.recorded
+            ours = hex_id(data.cluster_id) == self.cluster_id
             if data.member_id in protected_ids if ours else not deletion_allowed:
                 self.problems.append(f"{manifest['metadata']['name']} was deleted although nobody asked for it")
 
-    def _makes_room_for_a_larger_one(self, claim: Manifest) -> bool:
+    def _is_replaced_for_expansion(self, claim: Manifest) -> bool:
         """Return whether the claim may be deleted because it is too small and cannot be expanded.
 
         etcd must have removed its member, and every voter must have its data on a volume that remains.
         """
         if self.cluster is None or is_terminating(self.cluster) or self.store.expandable:
             return False
-        requested_size, desired = requested(claim), self.spec.storage.size
+        requested_size, desired = claim_requested_size(claim), self.spec.storage.size
         volume = self._volume(claim)
         return (
             requested_size is not None
             and requested_size < desired
-            and annotations(claim).get(MEMBER_STATE) == MEMBER
-            and not self._of_voters(volume.directories.values())
-            and self._voters_with_data() == set(self.roster.voters)
+            and annotations(claim).get(MEMBER_STATE) == MEMBER_ACTIVE
+            and not self._voter_ids(volume.directories.values())
+            and self._voters_with_data() == set(self.membership.voters)
         )
 
-    def _holds_in_memory(self, pod: Manifest) -> bool:
+    def _has_voter_data_in_memory(self, pod: Manifest) -> bool:
         volume = self.kubernetes.nodes.volumes.get(tmpfs_of(pod), Volume())
-        return bool(self._of_voters(volume.directories.values()))
+        return bool(self._voter_ids(volume.directories.values()))
 
     def _is_retained(self, volume: str) -> bool:
         persistent_volume = self.store.get("PersistentVolume", volume)
@@ -447,27 +471,27 @@ class World:
 
     def _on_gone(self, manifest: Manifest) -> None:
         """Release a deleted object's storage, and stop expecting the writes that were deleted with it."""
-        if manifest["kind"] == "Pod" and self._holds_in_memory(manifest):
+        if manifest["kind"] == "Pod" and self._has_voter_data_in_memory(manifest):
             self.kubernetes.nodes.volumes.pop(tmpfs_of(manifest), None)
             self.damaged = self.damaged or not self._can_heal()
         if manifest["kind"] == "EtcdCluster" and manifest["spec"]["storage"]["medium"] == "Memory":
             self.acknowledged.clear()  # In-memory data is deleted with the cluster.
             self.damaged = self.damaged and ORPHAN in manifest["metadata"].get("finalizers", [])
-        self._judge_stripped()
+        self._assess_lost_records()
         if manifest["kind"] != CLAIM:
             return
         name = manifest["spec"].get("volumeName", "")
         volume = self.kubernetes.nodes.volumes.pop(name, None) or Volume()
         if self._is_retained(name):
-            self.kubernetes.nodes.kept[name] = volume
+            self.kubernetes.nodes.retained_volumes[name] = volume
         elif (persistent_volume := self.store.get("PersistentVolume", name)) is not None:
             self.store.remove(persistent_volume)
-        if not self._of_voters(volume.directories.values()):
+        if not self._voter_ids(volume.directories.values()):
             return
         left = self._voters_with_data()
-        if manifest["metadata"]["uid"] not in self._astray:
+        if manifest["metadata"]["uid"] not in self._deleted_claim_uids:
             self.damaged = bool(left) and (self.damaged or not self._can_heal())
-        if not self.roster.has_quorum(left):
+        if not self.membership.has_quorum(left):
             self.acknowledged.clear()
 
     # --- Steady state
@@ -477,61 +501,61 @@ class World:
         for process in self.etcd.processes.values():
             process.frozen = process.lagging = False
         self.etcd.kill_at_first_write = False
-        self.etcd.unsettled = 0
-        self.kubernetes.backups.away = False
-        self.kubernetes.nodes.unplaced.clear()
-        for node in MACHINES:
+        self.etcd.changes_to_reject = 0
+        self.kubernetes.backups.unreachable = False
+        self.kubernetes.nodes.unschedulable.clear()
+        for node in NODE_NAMES:
             self.kubernetes.recover_node(node)
         idle_count = 0
-        for _ in range(PATIENCE):
+        for _ in range(MAX_SETTLE_RECONCILES):
             before = self.store.version
             self.tick(1.0 if idle_count == 0 else 5.0)
-            wrote = self.round()
-            blocked = self.damaged or self.told("NameTaken")
+            wrote = self.reconcile()
+            blocked = self.damaged or self.has_condition_reason("NameTaken")
             # Members may keep crashing if the operator cannot, or may not, repair them.
             idle = not wrote and (blocked or self.cluster is None or self.store.version == before)
             idle_count = idle_count + 1 if idle else 0
-            if idle_count >= QUIET and (blocked or self.problem_at_rest() is None):
+            if idle_count >= REQUIRED_IDLE_RECONCILES and (blocked or self.steady_state_problem() is None):
                 return
-        raise AssertionError(f"does not come to rest: {self.problem_at_rest() or self.operator.kube.writes}")
+        raise AssertionError(f"does not come to rest: {self.steady_state_problem() or self.operator.kube.writes}")
 
     def recovery(self) -> str:
         """Return the ConfigMap's quorum recovery annotation, or "" if it is absent."""
         return annotations(self.store.get("ConfigMap", "a-config")).get(RECOVERY, "")
 
-    def told(self, reason: str) -> bool:
+    def has_condition_reason(self, reason: str) -> bool:
         conditions = ((self.cluster or {}).get("status") or {}).get("conditions") or []
         return any(condition["reason"] == reason for condition in conditions)
 
-    def problem_at_rest(self) -> str | None:
+    def steady_state_problem(self) -> str | None:
         """Describe how the cluster differs from steady state. None means healthy or completely deleted."""
         if self.cluster is None:
             left = [f"{item['kind']} {item['metadata']['name']}" for item in self.store.all() if owner_uids(item)]
             return f"left over: {left}" if left else None
         status: dict[str, Any] = self.cluster.get("status") or {}
         conditions = {item["type"]: (item["status"], item["message"]) for item in status.get("conditions", [])}
-        if conditions.get("Available", ("",))[0] != "True" and not self.told("AuthorityLost"):
+        if conditions.get("Available", ("",))[0] != "True" and not self.has_condition_reason("AuthorityLost"):
             return f"not available: {conditions}"
-        if status.get("clusterID") != self.recorded:
-            return f"status.clusterID is {status.get('clusterID')}, not {self.recorded}"
+        if status.get("clusterID") != self.cluster_id:
+            return f"status.clusterID is {status.get('clusterID')}, not {self.cluster_id}"
         ready = [pod for pod in self.store.all("Pod") if not is_terminating(pod)]
         if not len(ready) == status.get("readyMembers") == self.size:
             return f"{len(ready)} pods, {status.get('readyMembers')} ready, of {self.size}"
         if self.restore.get("state") not in (None, "Done", "Failed", "RolledBack"):
             return f"a restore does not end: {self.restore}"
-        if problem := self._problem_of_members():
+        if problem := self._member_problem():
             return problem
         if any(process.data.applied.alarms for process in self.etcd.processes.values()):
             return "alarms stand"
-        if problem := self._problem_of_volumes():
+        if problem := self._volume_problem():
             return problem
-        if not self.kubernetes.behind("a"):
+        if not self.kubernetes.service_backends("a"):
             return "clients have no way in"
-        if self.store.get("Secret", "a-client") is None and not self.told("AuthorityLost"):
+        if self.store.get("Secret", "a-client") is None and not self.has_condition_reason("AuthorityLost"):
             return "clients have no certificate"
         return None
 
-    def _problem_of_volumes(self) -> str | None:
+    def _volume_problem(self) -> str | None:
         """Describe the volumes that are smaller than specified and could be expanded or replaced."""
         if self.spec.members == 1 and not self.store.expandable:
             return None if self._small_claims() <= {"a-0"} else f"volumes are small: {self._small_claims()}"
@@ -543,13 +567,13 @@ class World:
         return {
             name
             for name in desired & set(claims)
-            if (requested_size := requested(claims[name])) is None or requested_size < self.spec.storage.size
+            if (requested_size := claim_requested_size(claims[name])) is None or requested_size < self.spec.storage.size
         }
 
-    def _problem_of_members(self) -> str | None:
+    def _member_problem(self) -> str | None:
         """Describe how the members and their configuration differ from the spec."""
         desired = {f"a-{ordinal}" for ordinal in range(self.spec.members)}
-        membership, pods = self.roster, {pod["metadata"]["name"] for pod in self.store.all("Pod")}
+        membership, pods = self.membership, {pod["metadata"]["name"] for pod in self.store.all("Pod")}
         names = {member.name for member in membership.members.values()}
         if names != desired or membership.learners:
             return f"etcd has the members {sorted(names)}, {len(membership.learners)} of them learners"
@@ -557,7 +581,7 @@ class World:
         if replicas != len(desired) or pods != desired:
             return f"pods are {sorted(pods)}, and {replicas} are asked for"
         texts = (self.store.get("ConfigMap", "a-config") or {"data": {}})["data"]
-        guarded = {name: _is_fuse(text) for name, text in texts.items() if name.endswith(".yaml")}
+        guarded = {name: _has_bootstrap_guard(text) for name, text in texts.items() if name.endswith(".yaml")}
         if guarded != {f"{member}.yaml": True for member in desired}:
             return f"files, and whether they are the fuse: {guarded}"
         runs = {(process.version, process.snapshot_count) for process in self.etcd.processes.values()}
@@ -569,7 +593,7 @@ class World:
         return None
 
 
-def _is_fuse(text: str) -> bool:
+def _has_bootstrap_guard(text: str) -> bool:
     try:
         file = yaml.load(text, Loader=yaml.CSafeLoader)
         return bool(file["initial-cluster-state"] == "existing" and file["initial-cluster"].count("=") == 1)

@@ -22,25 +22,30 @@ from obstore.exceptions import GenericError, PermissionDeniedError
 
 from etcd_operator.agent.backup import source
 from etcd_operator.agent.backup.compare import compare
-from etcd_operator.agent.backup.member_choice import LAG, choose, is_corrupt, why_none
+from etcd_operator.agent.backup.member_choice import (
+    MAX_SOURCE_LAG_ENTRIES,
+    choose_member,
+    describe_ineligible_members,
+    is_corrupt,
+)
 from etcd_operator.agent.backup.remove import remove
 from etcd_operator.agent.common.outcome import FailedError, run
 from etcd_operator.agent.common.progress import Progress
 from etcd_operator.agent.restore import fetch as fetching
 from etcd_operator.agent.restore.fetch import fetch
-from etcd_operator.agent.store.backends import Folder, _library_store, open_store
-from etcd_operator.agent.store.errors import StoreError, plain_error
+from etcd_operator.agent.store.backends import Folder, _create_obstore, open_store
+from etcd_operator.agent.store.errors import StoreError, translate_store_errors
 from etcd_operator.agent.store.stream import Packer
 from etcd_operator.api import Store
 from etcd_operator.clients.etcd.client import EtcdClient
 from etcd_operator.controllers.backup import observe as telling
-from etcd_operator.controllers.backup.observe import how_far
-from etcd_operator.controllers.backup.state import HowFar
+from etcd_operator.controllers.backup.observe import fetch_progress
+from etcd_operator.controllers.backup.state import BackupProgress
 from etcd_operator.core.backup.metadata import BackupManifest, KeysHash, UnreadableManifestError, manifest_name
 from etcd_operator.core.backup.store_access import store_access
 from etcd_operator.core.etcd.errors import EtcdError
-from etcd_operator.core.etcd.model import Answer, Endpoint, KeyHash, MemberReport
-from etcd_operator.core.helper.protocol import AGAIN, FINAL, NAME_VARIABLE, STORE_VARIABLE, data_name
+from etcd_operator.core.etcd.model import Endpoint, KeyHash, MemberProbe, MemberReport
+from etcd_operator.core.helper.protocol import EXIT_PERMANENT, EXIT_RETRYABLE, NAME_VARIABLE, STORE_VARIABLE, data_name
 
 DATABASE = hashlib.sha256(b"page").digest() * 16 * 300
 SNAPSHOT = DATABASE + hashlib.sha256(DATABASE).digest()
@@ -55,7 +60,7 @@ def files(folder: Path) -> dict[str, bytes]:
     return {path.name: path.read_bytes() for path in folder.iterdir() if path.is_file()}
 
 
-async def stored(folder: Path, **differs: Any) -> tuple[Folder, BackupManifest]:
+async def store_backup(folder: Path, **differs: Any) -> tuple[Folder, BackupManifest]:
     """Create a store that contains a backup named `nightly`."""
     store, packer = Folder(folder), Packer()
     first = packer.pack(SNAPSHOT)
@@ -88,7 +93,7 @@ async def stored(folder: Path, **differs: Any) -> tuple[Folder, BackupManifest]:
 
 
 async def test_fetch_returns_original_snapshot(tmp_path: Path) -> None:
-    store, _ = await stored(tmp_path / "store")
+    store, _ = await store_backup(tmp_path / "store")
     result = await fetch(store, "nightly", tmp_path / "snapshot.db")
     assert files(tmp_path) == {"snapshot.db": SNAPSHOT}
     assert result["revision"] == 7
@@ -109,7 +114,7 @@ async def test_fetch_returns_original_snapshot(tmp_path: Path) -> None:
 async def test_damaged_backup_fails_permanently_and_leaves_no_file(
     tmp_path: Path, damage: Callable[[bytes], bytes], words: str
 ) -> None:
-    store, _ = await stored(tmp_path / "store")
+    store, _ = await store_backup(tmp_path / "store")
     data = tmp_path / "store" / data_name("nightly", "uid")
     data.write_bytes(damage(data.read_bytes()))
     with pytest.raises(FailedError, match=f"^backup nightly is damaged: {words}; restore another one$") as failed:
@@ -118,24 +123,24 @@ async def test_damaged_backup_fails_permanently_and_leaves_no_file(
     assert not files(tmp_path)
 
 
-@pytest.mark.parametrize(("free", "code"), [(14, AGAIN), (16, 0)])
+@pytest.mark.parametrize(("free", "code"), [(14, EXIT_RETRYABLE), (16, 0)])
 def test_fetch_keeps_free_space_above_eviction_threshold(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, free: int, code: int
 ) -> None:
-    asyncio.run(stored(tmp_path / "store"))
+    asyncio.run(store_backup(tmp_path / "store"))
     monkeypatch.setenv(STORE_VARIABLE, json.dumps({"kind": "volume", "folder": str(tmp_path / "store")}))
     monkeypatch.setenv(NAME_VARIABLE, "nightly")
     disk = SimpleNamespace(total=100 * 2**30, free=free * 2**30)
     monkeypatch.setattr(shutil, "disk_usage", lambda _: disk)
     assert fetching.main([str(tmp_path / "snapshot.db"), "--result", str(tmp_path / "told")]) == code
     assert (tmp_path / "snapshot.db").exists() is (code == 0)
-    assert ("the node's disk has 14336 MiB left" in (tmp_path / "told").read_text()) is (code == AGAIN)
+    assert ("the node's disk has 14336 MiB left" in (tmp_path / "told").read_text()) is (code == EXIT_RETRYABLE)
 
 
-HERE = Endpoint(address="127.0.0.1:1")
+LOCAL_ENDPOINT = Endpoint(address="127.0.0.1:1")
 
 
-class Restored:
+class FakeRestoredEtcd:
     """A fake client for an etcd that was restored from a backup."""
 
     def __init__(self, *, keys: int = 5, value: int = 1, compacted: int = 3) -> None:
@@ -163,29 +168,31 @@ class Restored:
 async def test_backup_that_fails_comparison_cannot_be_fetched(
     tmp_path: Path, differs: dict[str, int], words: str
 ) -> None:
-    store, _ = await stored(tmp_path / "store")
-    assert (await compare(store, "nightly", cast(EtcdClient, Restored()), HERE))["verified"] == "Restore"
+    store, _ = await store_backup(tmp_path / "store")
+    assert (await compare(store, "nightly", cast(EtcdClient, FakeRestoredEtcd()), LOCAL_ENDPOINT))[
+        "verified"
+    ] == "Restore"
     with pytest.raises(FailedError, match=words) as failed:
-        await compare(store, "nightly", cast(EtcdClient, Restored(**differs)), HERE)
+        await compare(store, "nightly", cast(EtcdClient, FakeRestoredEtcd(**differs)), LOCAL_ENDPOINT)
     assert failed.value.final
     with pytest.raises(FailedError, match=f"must not be restored: restored, {words}"):
         await fetch(store, "nightly", tmp_path / "snapshot.db")
 
 
 async def test_failed_comparison_is_final_on_immutable_store(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    store, _ = await stored(tmp_path / "store")
+    store, _ = await store_backup(tmp_path / "store")
 
     async def refuse(_name: str, _content: bytes) -> None:
         raise StoreError("the object is under retention")
 
     monkeypatch.setattr(store, "put", refuse)
     with pytest.raises(FailedError, match=r"it has 4 keys.*the object is under retention") as failed:
-        await compare(store, "nightly", cast(EtcdClient, Restored(keys=4)), HERE)
+        await compare(store, "nightly", cast(EtcdClient, FakeRestoredEtcd(keys=4)), LOCAL_ENDPOINT)
     assert failed.value.final
 
 
 async def test_failed_or_missing_backup_is_not_fetched(tmp_path: Path) -> None:
-    store, _ = await stored(tmp_path / "store", failed="its keys were others")
+    store, _ = await store_backup(tmp_path / "store", failed="its keys were others")
     with pytest.raises(FailedError, match="must not be restored: its keys were others"):
         await fetch(store, "nightly", tmp_path / "snapshot.db")
     with pytest.raises(FailedError, match="no backup other"):
@@ -193,7 +200,7 @@ async def test_failed_or_missing_backup_is_not_fetched(tmp_path: Path) -> None:
 
 
 async def test_backup_is_deleted_only_with_matching_uid(tmp_path: Path) -> None:
-    store, _ = await stored(tmp_path)
+    store, _ = await store_backup(tmp_path)
     assert await remove(store, "nightly", backup="another") == {"deleted": False}
     assert len(files(tmp_path)) == 2
     assert await remove(store, "nightly", backup="uid") == {"deleted": True}
@@ -221,7 +228,7 @@ async def test_interrupted_write_keeps_previous_file(tmp_path: Path) -> None:
 
 
 async def test_manifest_round_trips_and_rejects_unknown_formats(tmp_path: Path) -> None:
-    _, manifest = await stored(tmp_path)
+    _, manifest = await store_backup(tmp_path)
     assert BackupManifest.parse(manifest.to_json()) == manifest
     with pytest.raises(UnreadableManifestError, match="format 2"):
         BackupManifest.parse(replace(manifest, format=2).to_json())
@@ -231,7 +238,7 @@ async def test_manifest_round_trips_and_rejects_unknown_formats(tmp_path: Path) 
 
 
 async def test_bit_flip_in_manifest_is_detected_or_harmless(tmp_path: Path) -> None:
-    _, manifest = await stored(tmp_path)
+    _, manifest = await store_backup(tmp_path)
     content, refused = bytearray(manifest.to_json().encode()), 0
     for at, bit in product(range(len(content)), range(8)):
         content[at] ^= 1 << bit
@@ -244,7 +251,7 @@ async def test_bit_flip_in_manifest_is_detected_or_harmless(tmp_path: Path) -> N
 
 
 async def test_manifest_without_digest_is_accepted(tmp_path: Path) -> None:
-    _, manifest = await stored(tmp_path)
+    _, manifest = await store_backup(tmp_path)
     facts = json.loads(manifest.to_json())
     del facts["digest"]
     assert BackupManifest.parse(json.dumps(facts)) == manifest
@@ -263,7 +270,7 @@ def test_store_errors_are_translated() -> None:
         (GenericError("Generic S3 error:  something\nnew\n\nDebug source: ..."), "Generic S3 error: something new"),
     ]
     for error, words in cases:
-        with pytest.raises(StoreError, match=words) as raised, plain_error("etcd/nightly"):
+        with pytest.raises(StoreError, match=words) as raised, translate_store_errors("etcd/nightly"):
             raise error
         assert not raised.value.missing
 
@@ -286,7 +293,7 @@ def test_store_errors_are_translated() -> None:
 )
 def test_credential_errors_include_remediation(code: str, words: str) -> None:
     answer = f"Client error with status 403 Forbidden: <Error><Code>{code}</Code><Message>No.</Message></Error>"
-    with pytest.raises(StoreError, match=f"^{re.escape(words)}$"), plain_error("etcd/nightly"):
+    with pytest.raises(StoreError, match=f"^{re.escape(words)}$"), translate_store_errors("etcd/nightly"):
         raise PermissionDeniedError(answer)
 
 
@@ -306,7 +313,7 @@ def test_s3_url_respects_region_and_path_style(
         monkeypatch.setenv(key, "k")
     store = Store.model_validate({"s3": {"bucket": "etcd", "region": "eu-central-1", **told}})
     environment = {item["name"]: item["value"] for item in store_access(store, "nightly").env}
-    made = _library_store(json.loads(environment[STORE_VARIABLE]))
+    made = _create_obstore(json.loads(environment[STORE_VARIABLE]))
     url, _, query = obstore.sign(made, "GET", "a", timedelta(minutes=1)).partition("?")
     assert url == address
     assert "%2Feu-central-1%2Fs3%2F" in query
@@ -320,12 +327,12 @@ def test_malformed_credentials_are_retryable(monkeypatch: pytest.MonkeyPatch) ->
     assert not failed.value.final
 
 
-@pytest.mark.parametrize(("final", "code"), [(False, AGAIN), (True, FINAL)])
+@pytest.mark.parametrize(("final", "code"), [(False, EXIT_RETRYABLE), (True, EXIT_PERMANENT)])
 def test_failure_sets_termination_message_and_exit_code(tmp_path: Path, final: bool, code: int) -> None:
     async def fails() -> dict[str, Any]:
         raise FailedError("the bucket does not exist", final=final)
 
-    assert run(fails, told_to=tmp_path / "told") == code
+    assert run(fails, result_path=tmp_path / "told") == code
     assert json.loads((tmp_path / "told").read_text()) == {"error": "the bucket does not exist", "final": final}
 
 
@@ -340,7 +347,7 @@ def test_sigterm_runs_cleanup_and_is_reported(tmp_path: Path) -> None:
             in_order.append(True)
         return {}
 
-    assert run(goes_on, told_to=tmp_path / "told") == AGAIN
+    assert run(goes_on, result_path=tmp_path / "told") == EXIT_RETRYABLE
     assert in_order
     assert "stopped" in (tmp_path / "told").read_text()
 
@@ -348,26 +355,28 @@ def test_sigterm_runs_cleanup_and_is_reported(tmp_path: Path) -> None:
 async def test_progress_is_served_over_tcp() -> None:
     async with await Progress(phase="Saving", done=3, total=9).serve(port=0) as server:
         port = next(item for item in server.sockets if item.family == socket.AF_INET).getsockname()[1]
-        assert await how_far("127.0.0.1", port) == HowFar(phase="Saving", done=3, total=9)
-    assert await how_far("127.0.0.1", port) is None
+        assert await fetch_progress("127.0.0.1", port) == BackupProgress(phase="Saving", done=3, total=9)
+    assert await fetch_progress("127.0.0.1", port) is None
 
 
 async def test_progress_is_cached(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    answers = iter(HowFar(phase="Saving", done=done, total=9) for done in range(9))
+    answers = iter(BackupProgress(phase="Saving", done=done, total=9) for done in range(9))
 
-    async def ask(_: str) -> HowFar:
+    async def ask(_: str) -> BackupProgress:
         return next(answers)
 
-    monkeypatch.setattr(telling, "how_far", ask)
-    progresses = telling.Progresses()
-    assert [(await progresses.at("10.0.0.1")).done for _ in range(3)] == [0, 0, 0]  # type: ignore[union-attr]
-    monkeypatch.setattr(telling, "HOLDS", 0.0)
-    assert (await progresses.at("10.0.0.1")).done == 1  # type: ignore[union-attr]
+    monkeypatch.setattr(telling, "fetch_progress", ask)
+    progresses = telling.ProgressCache()
+    assert [(await progresses.get("10.0.0.1")).done for _ in range(3)] == [0, 0, 0]  # type: ignore[union-attr]
+    monkeypatch.setattr(telling, "PROGRESS_TTL_SECONDS", 0.0)
+    assert (await progresses.get("10.0.0.1")).done == 1  # type: ignore[union-attr]
 
 
-def answer(member: int, *, applied: int = 5000, leader: int = 1, learner: bool = False, well: bool = True) -> Answer:
+def answer(
+    member: int, *, applied: int = 5000, leader: int = 1, learner: bool = False, well: bool = True
+) -> MemberProbe:
     report = MemberReport(
         cluster_id=0xC1,
         member_id=member,
@@ -381,33 +390,35 @@ def answer(member: int, *, applied: int = 5000, leader: int = 1, learner: bool =
         db_size=1,
         db_size_in_use=1,
     )
-    return Answer(status=report, members=None, linearizable=well, error=None, asked_at=datetime.now(UTC))
+    return MemberProbe(status=report, members=None, linearizable=well, error=None, asked_at=datetime.now(UTC))
 
 
-def silent() -> Answer:
+def refused_answer() -> MemberProbe:
     error = EtcdError("refused", "connection refused")
-    return Answer(status=None, members=None, linearizable=False, error=error, asked_at=datetime.now(UTC))
+    return MemberProbe(status=None, members=None, linearizable=False, error=error, asked_at=datetime.now(UTC))
 
 
 def test_caught_up_follower_is_preferred_source() -> None:
-    assert choose({"a": answer(1), "b": answer(2), "c": answer(3, applied=5001)}, cluster_id="c1") == "c"
+    assert choose_member({"a": answer(1), "b": answer(2), "c": answer(3, applied=5001)}, cluster_id="c1") == "c"
 
 
 def test_leader_is_preferred_to_lagging_or_partitioned_follower() -> None:
-    assert choose({"a": answer(1), "b": answer(2, applied=4999 - LAG)}, cluster_id="c1") == "a"
-    assert choose({"a": answer(1), "b": answer(2, well=False)}, cluster_id="c1") == "a"
+    assert (
+        choose_member({"a": answer(1), "b": answer(2, applied=4999 - MAX_SOURCE_LAG_ENTRIES)}, cluster_id="c1") == "a"
+    )
+    assert choose_member({"a": answer(1), "b": answer(2, well=False)}, cluster_id="c1") == "a"
 
 
 def test_learner_or_foreign_member_is_never_chosen() -> None:
-    answers = {"a": answer(2, learner=True), "b": silent()}
-    assert choose(answers, cluster_id="c1") is None
-    assert why_none(answers, cluster_id="c1") == "a is a learner; b: connection refused"
-    assert choose({"a": answer(1)}, cluster_id="c2") is None
-    assert "another etcd, c1" in why_none({"a": answer(1)}, cluster_id="c2")
+    answers = {"a": answer(2, learner=True), "b": refused_answer()}
+    assert choose_member(answers, cluster_id="c1") is None
+    assert describe_ineligible_members(answers, cluster_id="c1") == "a is a learner; b: connection refused"
+    assert choose_member({"a": answer(1)}, cluster_id="c2") is None
+    assert "another etcd, c1" in describe_ineligible_members({"a": answer(1)}, cluster_id="c2")
 
 
 def test_most_advanced_member_is_chosen_without_quorum() -> None:
-    assert choose({"a": answer(1, well=False), "b": answer(2, well=False, applied=5001)}, cluster_id="c1") == "b"
+    assert choose_member({"a": answer(1, well=False), "b": answer(2, well=False, applied=5001)}, cluster_id="c1") == "b"
 
 
 @pytest.mark.parametrize(("member", "corrupt"), [("", {"a", "b"}), ("memberID:2 ", {"b"})])
@@ -423,7 +434,7 @@ async def test_snapshot_that_never_starts_times_out(monkeypatch: pytest.MonkeyPa
     """This happens when the member's disk hangs, because etcd writes to disk before it sends a snapshot."""
     ended = []
 
-    async def fake_ask(*_: Any) -> dict[str, Answer]:
+    async def fake_ask(*_: Any) -> dict[str, MemberProbe]:
         return {"a-0": answer(1)}
 
     async def hangs(_: Endpoint) -> AsyncIterator[tuple[bytes, int]]:
@@ -437,9 +448,9 @@ async def test_snapshot_that_never_starts_times_out(monkeypatch: pytest.MonkeyPa
         async def count(self, *_: Any, **__: Any) -> tuple[int, int]:
             return 5, 1
 
-    monkeypatch.setattr(source, "ask", fake_ask)
+    monkeypatch.setattr(source, "probe_members", fake_ask)
     monkeypatch.setattr(source, "snapshot", hangs)
-    monkeypatch.setattr(source, "SILENCE", 0.05)
+    monkeypatch.setattr(source, "SNAPSHOT_IDLE_TIMEOUT_SECONDS", 0.05)
     members = {"a-0": Endpoint(address="127.0.0.1:1")}
     with pytest.raises(FailedError, match="a-0: etcd sent nothing for"):
         async with asyncio.timeout(5):

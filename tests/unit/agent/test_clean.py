@@ -17,13 +17,13 @@ def volume(tmp_path: Path) -> Path:
     return tmp_path
 
 
-def left(volume: Path) -> list[str]:
+def list_directories(volume: Path) -> list[str]:
     return sorted(item.name for item in volume.iterdir())
 
 
 def test_only_named_directories_are_deleted(volume: Path, capsys: pytest.CaptureFixture[str]) -> None:
     assert main([str(volume), "i1", "i3"]) == 0
-    assert left(volume) == ["i2"]
+    assert list_directories(volume) == ["i2"]
     assert capsys.readouterr().out.startswith("deleted i1, ")
 
 
@@ -35,14 +35,14 @@ def test_missing_directory_counts_as_deleted(volume: Path) -> None:
 def test_interrupted_deletion_is_completed(volume: Path) -> None:
     (volume / "i1").rename(volume / "i1.going")
     assert main([str(volume), "i1"]) == 0
-    assert left(volume) == ["i2", "i3"]
+    assert list_directories(volume) == ["i2", "i3"]
 
 
 def test_directory_in_use_blocks_all_deletions(volume: Path, capsys: pytest.CaptureFixture[str]) -> None:
     with (volume / "i2/member/snap/db").open("rb+") as database:
         fcntl.flock(database, fcntl.LOCK_EX)
         assert main([str(volume), "i1", "i2"]) == 1
-    assert left(volume) == ["i1", "i2", "i3"]
+    assert list_directories(volume) == ["i1", "i2", "i3"]
     assert "i2 is in use" in capsys.readouterr().err
 
 
@@ -50,7 +50,7 @@ def test_directory_in_use_blocks_all_deletions(volume: Path, capsys: pytest.Capt
 def test_invalid_directory_id_is_refused(volume: Path, name: str) -> None:
     with pytest.raises(RefusedError):
         clean(volume, ["i1", name])
-    assert left(volume) == ["i1", "i2", "i3"]
+    assert list_directories(volume) == ["i1", "i2", "i3"]
 
 
 def test_missing_argument_is_usage_error(volume: Path) -> None:

@@ -10,29 +10,29 @@ from pathlib import Path
 import pytest
 
 from etcd_operator.agent.datadir import commit, last_entry
-from etcd_operator.agent.datadir.protobuf import message
+from etcd_operator.agent.datadir.protobuf import encode_fields
 from etcd_operator.agent.datadir.wal import HardState, Kind, Log, crc32c, frame
 
 Record = tuple[Kind, bytes]
 
-MEMBER, TERM, ROOM = 77, 5, 4096
-HEAD = (Kind.METADATA, message({1: MEMBER, 2: 1}))
+MEMBER, TERM, PREALLOCATED_BYTES = 77, 5, 4096
+HEAD = (Kind.METADATA, encode_fields({1: MEMBER, 2: 1}))
 
 
 def entry(index: int, *, term: int = TERM, value: bytes = b"value") -> Record:
-    return Kind.ENTRY, message({1: 0, 2: term, 3: index, 4: value})
+    return Kind.ENTRY, encode_fields({1: 0, 2: term, 3: index, 4: value})
 
 
 def removal(index: int, member: int) -> Record:
-    return Kind.ENTRY, message({1: 1, 2: TERM, 3: index, 4: message({1: 9, 2: 1, 3: member})})
+    return Kind.ENTRY, encode_fields({1: 1, 2: TERM, 3: index, 4: encode_fields({1: 9, 2: 1, 3: member})})
 
 
-def knows(commit: int, *, term: int = TERM) -> Record:
-    return Kind.STATE, message({1: term, 2: 33, 3: commit})
+def hard_state_record(commit: int, *, term: int = TERM) -> Record:
+    return Kind.STATE, encode_fields({1: term, 2: 33, 3: commit})
 
 
 def snapshot(index: int, *, term: int = TERM) -> Record:
-    return Kind.SNAPSHOT, message({1: index, 2: term})
+    return Kind.SNAPSHOT, encode_fields({1: index, 2: term})
 
 
 def write(folder: Path, *segments: Sequence[Record]) -> Path:
@@ -45,7 +45,7 @@ def write(folder: Path, *segments: Sequence[Record]) -> Path:
             content += frame(kind, data, crc)
             crc = crc32c(data, crc)
         path.write_bytes(content)
-    path.write_bytes(content + bytes(ROOM))
+    path.write_bytes(content + bytes(PREALLOCATED_BYTES))
     return path
 
 
@@ -68,7 +68,7 @@ def run(folder: Path) -> int:
     return commit.main([str(folder), f"--result={folder / 'told'}"])
 
 
-def known(newest: Path) -> HardState:
+def read_hard_state(newest: Path) -> HardState:
     """Return the hard state, and assert that only zeros follow the last record."""
     log = read(newest)
     assert not any(newest.read_bytes()[log.offset :])
@@ -80,10 +80,10 @@ def test_checksum_is_crc32c() -> None:
 
 
 def test_commit_covers_whole_log_and_is_idempotent(tmp_path: Path) -> None:
-    newest = write(tmp_path, [entry(1), knows(1), entry(2), entry(3)])
+    newest = write(tmp_path, [entry(1), hard_state_record(1), entry(2), entry(3)])
     size = newest.stat().st_size
     assert run(tmp_path) == 0
-    assert known(newest) == HardState(term=TERM, vote=33, commit=3)
+    assert read_hard_state(newest) == HardState(term=TERM, vote=33, commit=3)
     after = newest.read_bytes()
     assert run(tmp_path) == 0
     assert newest.read_bytes() == after
@@ -94,35 +94,44 @@ def test_commit_covers_whole_log_and_is_idempotent(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("records", "end"),
     {
-        "it knows more than it has": ([entry(1), knows(7)], 7),
-        "entries of a new leader took the place of others": ([entry(1), entry(2), entry(3), knows(1), entry(2)], 2),
-        "its own snapshot": ([entry(1), entry(2), entry(3), snapshot(2), knows(1)], 3),
-        "a leader's snapshot that it had not noted yet": ([entry(1), knows(1), snapshot(90)], 90),
-        "a leader's snapshot in the place of what it had": ([entry(95, term=4), knows(1), snapshot(90)], 90),
-        "entries after a leader's snapshot": ([entry(1), snapshot(90), knows(90), entry(91)], 91),
-        "another member's removal": ([entry(1), knows(1), removal(2, MEMBER + 1), entry(3)], 3),
-        "its own removal": ([entry(1), knows(1), entry(2), removal(3, MEMBER), entry(4)], 2),
-        "its own removal, which is known to be committed": ([removal(1, MEMBER), knows(1), entry(2)], 2),
-        "its own removal, which a new leader did not have": ([removal(2, MEMBER), knows(1), entry(2), entry(3)], 3),
+        "it knows more than it has": ([entry(1), hard_state_record(7)], 7),
+        "entries of a new leader took the place of others": (
+            [entry(1), entry(2), entry(3), hard_state_record(1), entry(2)],
+            2,
+        ),
+        "its own snapshot": ([entry(1), entry(2), entry(3), snapshot(2), hard_state_record(1)], 3),
+        "a leader's snapshot that it had not noted yet": ([entry(1), hard_state_record(1), snapshot(90)], 90),
+        "a leader's snapshot in the place of what it had": (
+            [entry(95, term=4), hard_state_record(1), snapshot(90)],
+            90,
+        ),
+        "entries after a leader's snapshot": ([entry(1), snapshot(90), hard_state_record(90), entry(91)], 91),
+        "another member's removal": ([entry(1), hard_state_record(1), removal(2, MEMBER + 1), entry(3)], 3),
+        "its own removal": ([entry(1), hard_state_record(1), entry(2), removal(3, MEMBER), entry(4)], 2),
+        "its own removal, which is known to be committed": ([removal(1, MEMBER), hard_state_record(1), entry(2)], 2),
+        "its own removal, which a new leader did not have": (
+            [removal(2, MEMBER), hard_state_record(1), entry(2), entry(3)],
+            3,
+        ),
     }.values(),
 )
 def test_commit_index_is_last_usable_entry(tmp_path: Path, records: Sequence[Record], end: int) -> None:
     newest = write(tmp_path, records)
     assert run(tmp_path) == 0
-    assert known(newest).commit == end
+    assert read_hard_state(newest).commit == end
 
 
 def test_newer_term_from_entries_clears_vote(tmp_path: Path) -> None:
-    newest = write(tmp_path, [entry(1), knows(1), entry(2, term=8)])
+    newest = write(tmp_path, [entry(1), hard_state_record(1), entry(2, term=8)])
     assert run(tmp_path) == 0
-    assert known(newest) == HardState(term=8, vote=0, commit=2)
+    assert read_hard_state(newest) == HardState(term=8, vote=0, commit=2)
 
 
-@pytest.mark.parametrize("records", [[knows(1)], []])
+@pytest.mark.parametrize("records", [[hard_state_record(1)], []])
 def test_commit_handles_segment_without_entries(tmp_path: Path, records: Sequence[Record]) -> None:
-    newest = write(tmp_path, [entry(1)], [knows(1), entry(2), entry(3)], records)
+    newest = write(tmp_path, [entry(1)], [hard_state_record(1), entry(2), entry(3)], records)
     assert run(tmp_path) == 0
-    assert known(newest) == HardState(term=TERM, vote=33, commit=3)
+    assert read_hard_state(newest) == HardState(term=TERM, vote=33, commit=3)
 
 
 @pytest.mark.parametrize(
@@ -132,30 +141,30 @@ def test_commit_handles_segment_without_entries(tmp_path: Path, records: Sequenc
         "its first part": lambda whole: whole[:600],
         "all but what is in one sector": lambda whole: whole[:600] + bytes(1024) + whole[1624:],
         "all but its beginning": lambda whole: whole[:8] + bytes(600) + whole[608:],
-        "more than there is room for": lambda whole: struct.pack("<Q", 2 * ROOM) + whole[8:],
+        "more than there is room for": lambda whole: struct.pack("<Q", 2 * PREALLOCATED_BYTES) + whole[8:],
         "what came behind it": lambda whole: bytes(8) + whole,
     }.values(),
 )
 def test_torn_write_is_discarded(tmp_path: Path, tear: Callable[[bytes], bytes]) -> None:
-    newest = write(tmp_path, [entry(1), knows(1), entry(2)])
+    newest = write(tmp_path, [entry(1), hard_state_record(1), entry(2)])
     add(newest, tear(frame(*entry(3, value=b"v" * 2000), read(newest).crc)))
     assert run(tmp_path) == 0
-    assert known(newest).commit == 2
+    assert read_hard_state(newest).commit == 2
 
 
 def test_zero_filled_value_is_not_a_torn_write(tmp_path: Path) -> None:
-    newest = write(tmp_path, [entry(1), knows(1), entry(2, value=bytes(2000)), entry(3)])
+    newest = write(tmp_path, [entry(1), hard_state_record(1), entry(2, value=bytes(2000)), entry(3)])
     assert run(tmp_path) == 0
-    assert known(newest).commit == 3
+    assert read_hard_state(newest).commit == 3
 
 
 @pytest.mark.parametrize("filled", range(0, 512, 8))
 def test_interrupted_commit_is_completed(tmp_path: Path, filled: int) -> None:
     """A partial write ends at a sector boundary. Before the write, the segment may be truncated."""
-    newest = write(tmp_path, [entry(1, value=bytes([7]) * filled), knows(1), entry(2)])
+    newest = write(tmp_path, [entry(1, value=bytes([7]) * filled), hard_state_record(1), entry(2)])
     before = newest.read_bytes()
     assert run(tmp_path) == 0
-    after, end = newest.read_bytes(), len(before) - ROOM
+    after, end = newest.read_bytes(), len(before) - PREALLOCATED_BYTES
     boundary = end - end % 512 + 512
     for left in (before[:end], after[:boundary], after[:boundary].ljust(len(after), b"\0")):
         newest.write_bytes(left)
@@ -178,7 +187,9 @@ def test_locked_data_is_not_modified(tmp_path: Path) -> None:
 
 
 def test_last_entry_is_read_without_modifying_log(tmp_path: Path) -> None:
-    newest = write(tmp_path, [entry(1), entry(2), knows(2)], [entry(3, term=7), knows(2, term=7)])
+    newest = write(
+        tmp_path, [entry(1), entry(2), hard_state_record(2)], [entry(3, term=7), hard_state_record(2, term=7)]
+    )
     before = newest.read_bytes()
     assert last_entry.main([str(tmp_path), f"--result={tmp_path / 'told'}"]) == 0
     assert json.loads((tmp_path / "told").read_text()) == {"done": {"term": 7, "index": 3}}
@@ -191,14 +202,14 @@ def test_last_entry_is_read_without_modifying_log(tmp_path: Path) -> None:
 
 
 def test_last_entry_stops_before_own_removal(tmp_path: Path) -> None:
-    write(tmp_path, [entry(1), knows(1), entry(2), removal(3, MEMBER), entry(4), entry(5)])
+    write(tmp_path, [entry(1), hard_state_record(1), entry(2), removal(3, MEMBER), entry(4), entry(5)])
     assert last_entry.last_entry(tmp_path) == {"term": TERM, "index": 2}
 
 
 def test_bit_flip_does_not_crash_last_entry(tmp_path: Path) -> None:
-    newest = write(tmp_path, [entry(1), knows(1), removal(2, MEMBER)])
+    newest = write(tmp_path, [entry(1), hard_state_record(1), removal(2, MEMBER)])
     content = bytearray(newest.read_bytes())
-    for at, bit in product(range(len(content) - ROOM), range(8)):
+    for at, bit in product(range(len(content) - PREALLOCATED_BYTES), range(8)):
         content[at] ^= 1 << bit
         newest.write_bytes(content)
         assert {"term", "index"} <= last_entry.last_entry(tmp_path).keys()

@@ -11,28 +11,28 @@ from etcd_operator.agent.restore import stage
 from etcd_operator.core.pki import inspect
 
 
-def kept(volume: Path, size: int) -> None:
+def write_retained_data(volume: Path, size: int) -> None:
     database = volume / "before" / "member" / "snap" / "db"
     database.parent.mkdir(parents=True)
     database.write_bytes(bytes(size))
 
 
-def with_free(monkeypatch: pytest.MonkeyPatch, free: int) -> None:
+def set_free_bytes(monkeypatch: pytest.MonkeyPatch, free: int) -> None:
     monkeypatch.setattr(shutil, "disk_usage", lambda _: SimpleNamespace(free=free))
 
 
 def test_rollback_is_refused_without_enough_space(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    kept(tmp_path, 1000)
-    with_free(monkeypatch, stage.RESERVE + 1999)
+    write_retained_data(tmp_path, 1000)
+    set_free_bytes(monkeypatch, stage.RESERVE_BYTES + 1999)
     with pytest.raises(FailedError, match=r"set a larger spec\.storage\.size"):
         stage.prepare_copy(tmp_path, "new", "before")
-    with_free(monkeypatch, stage.RESERVE + 2000)
+    set_free_bytes(monkeypatch, stage.RESERVE_BYTES + 2000)
     stage.prepare_copy(tmp_path, "new", "before")
     assert (tmp_path / "new.filling").is_dir()
 
 
 def test_temporary_certificate_authenticates_as_root(tmp_path: Path) -> None:
-    kept(tmp_path, 1)
+    write_retained_data(tmp_path, 1)
     stage.prepare_copy(tmp_path, "new", "before")
     found = inspect((tmp_path / "new.filling" / "tls" / "tls.crt").read_bytes())
     assert (found.common_name, found.names) == ("root", frozenset({"127.0.0.1"}))

@@ -13,7 +13,7 @@ from obstore.store import LocalStore, MemoryStore
 from etcd_operator.agent.backup import save as saving
 from etcd_operator.agent.backup.remove import remove
 from etcd_operator.agent.backup.save import Task, save
-from etcd_operator.agent.backup.source import Source
+from etcd_operator.agent.backup.source import SnapshotSource
 from etcd_operator.agent.common.outcome import FailedError
 from etcd_operator.agent.common.progress import Progress
 from etcd_operator.agent.restore import stage
@@ -36,9 +36,9 @@ class Sources:
         self.begun: dict[str, asyncio.Event] = {"one": asyncio.Event(), "two": asyncio.Event()}
         self.may_end: dict[str, asyncio.Event] = {"one": asyncio.Event(), "two": asyncio.Event()}
 
-    async def find(self, _client: EtcdClient, _members: Any, *, cluster_id: str, with_hash: bool) -> Source:
+    async def find(self, _client: EtcdClient, _members: Any, *, cluster_id: str, with_hash: bool) -> SnapshotSource:
         content = snapshot(cluster_id)
-        return Source(
+        return SnapshotSource(
             member="a-0",
             members=("a-0",),
             etcd_version="3.7.3",
@@ -50,7 +50,7 @@ class Sources:
             hash=None,
             first=content[:512],
             total=len(content),
-            pieces=self._rest(cluster_id, content),
+            chunks=self._rest(cluster_id, content),
         )
 
     async def _rest(self, cluster_id: str, content: bytes) -> AsyncGenerator[tuple[bytes, int], None]:
@@ -112,7 +112,7 @@ async def test_phase_is_opening_until_store_responds(sources: Sources, monkeypat
         phases.append(progress.phase)
         return await get(name)
 
-    async def finds(*given: Any, **named: Any) -> Source:
+    async def finds(*given: Any, **named: Any) -> SnapshotSource:
         phases.append(progress.phase)
         return await find(*given, **named)
 
@@ -206,5 +206,5 @@ async def test_backup_above_the_expected_revision_is_reported_without_a_download
     store = await store_with_backup(sources)
     monkeypatch.setattr(stage, "open_source", lambda _: store)
     monkeypatch.setenv(NAME_VARIABLE, "daily")
-    assert (await stage.bring(tmp_path, "restored", max_revision))["revision"] == 7
+    assert (await stage.download_snapshot(tmp_path, "restored", max_revision))["revision"] == 7
     assert (tmp_path / "restored.filling/snapshot.db").exists() == downloaded

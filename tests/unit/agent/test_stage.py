@@ -14,7 +14,7 @@ def run(volume: Path, command: str, name: str = "restored") -> int:
     return stage.main([command, str(volume), name, f"--result={volume / 'told'}"])
 
 
-def made(volume: Path) -> Path:
+def write_staged_database(volume: Path) -> Path:
     """Create the database file that etcdutl would write."""
     database = volume / "restored.filling" / "data" / "member" / "snap" / "db"
     database.parent.mkdir(parents=True)
@@ -24,7 +24,7 @@ def made(volume: Path) -> Path:
 
 def test_finish_renames_staged_directory(tmp_path: Path) -> None:
     assert run(tmp_path, "prepare") == 0
-    made(tmp_path)
+    write_staged_database(tmp_path)
     (tmp_path / "restored.filling" / "snapshot.db").write_bytes(b"snapshot")
     assert run(tmp_path, "finish") == 0
     assert (tmp_path / "restored" / "member" / "snap" / "db").read_bytes() == b"keys"
@@ -32,7 +32,7 @@ def test_finish_renames_staged_directory(tmp_path: Path) -> None:
 
 
 def test_prepare_removes_earlier_attempt(tmp_path: Path) -> None:
-    made(tmp_path)
+    write_staged_database(tmp_path)
     (tmp_path / "restored").mkdir()
     assert run(tmp_path, "prepare") == 0
     assert not any((tmp_path / "restored.filling").iterdir())
@@ -60,4 +60,4 @@ def test_invalid_directory_name_is_refused(tmp_path: Path, name: str) -> None:
 
 def test_insufficient_space_is_reported(tmp_path: Path) -> None:
     with pytest.raises(FailedError, match=r"set a larger spec\.storage\.size"):
-        stage.check_room(tmp_path, 2**60)
+        stage.check_volume_space(tmp_path, 2**60)

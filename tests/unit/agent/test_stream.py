@@ -27,34 +27,34 @@ def cut(content: bytes, offsets: Sequence[int]) -> list[bytes]:
     return [content[start:end] for start, end in itertools.pairwise(boundaries)] or [b""]
 
 
-def packed(content: bytes, offsets: Sequence[int] = ()) -> tuple[bytes, Packer, str]:
+def pack_snapshot(content: bytes, offsets: Sequence[int] = ()) -> tuple[bytes, Packer, str]:
     packer = Packer()
     stored = b"".join(packer.pack(piece) for piece in cut(content, offsets))
     last, sha256 = packer.finish()
     return stored + last, packer, sha256
 
 
-def unpacked(stored: bytes, packer: Packer, sha256: str, offsets: Sequence[int] = ()) -> bytes:
+def unpack_snapshot(stored: bytes, packer: Packer, sha256: str, offsets: Sequence[int] = ()) -> bytes:
     unpacker = Unpacker()
     content = b"".join(out for piece in cut(stored, offsets) for out in unpacker.unpack(piece))
     unpacker.finish(sha256=sha256, stored_sha256=packer.stored_sha256)
     return content
 
 
-PLACES = st.lists(st.integers(0, 1 << 20), max_size=12)
+OFFSETS = st.lists(st.integers(0, 1 << 20), max_size=12)
 
 
-@given(pages=st.integers(1, 40), into=PLACES, out_of=PLACES)
+@given(pages=st.integers(1, 40), into=OFFSETS, out_of=OFFSETS)
 def test_snapshot_round_trips_with_any_chunking(pages: int, into: list[int], out_of: list[int]) -> None:
     content = snapshot(pages)
-    stored, packer, sha256 = packed(content, into)
+    stored, packer, sha256 = pack_snapshot(content, into)
     assert sha256 == hashlib.sha256(content).hexdigest()
     assert packer.stored_sha256 == hashlib.sha256(stored).hexdigest()
     assert (packer.snapshot.size, packer.size) == (len(content), len(stored))
-    assert unpacked(stored, packer, sha256, out_of) == content
+    assert unpack_snapshot(stored, packer, sha256, out_of) == content
 
 
-@given(pages=st.integers(1, 20), missing=st.integers(1, 1 << 20), places=PLACES)
+@given(pages=st.integers(1, 20), missing=st.integers(1, 1 << 20), places=OFFSETS)
 def test_truncated_snapshot_is_detected(pages: int, missing: int, places: list[int]) -> None:
     content = snapshot(pages)
     check = SnapshotCheck()
@@ -64,46 +64,46 @@ def test_truncated_snapshot_is_detected(pages: int, missing: int, places: list[i
         check.finish()
 
 
-@given(pages=st.integers(1, 20), bit=st.integers(0, 1 << 24), places=PLACES)
+@given(pages=st.integers(1, 20), bit=st.integers(0, 1 << 24), places=OFFSETS)
 def test_bit_flip_in_snapshot_is_detected(pages: int, bit: int, places: list[int]) -> None:
     check = SnapshotCheck()
-    for piece in cut(flipped(snapshot(pages), bit), places):
+    for piece in cut(flip_bit(snapshot(pages), bit), places):
         check.update(piece)
     with pytest.raises(DamagedError, match="checksum"):
         check.finish()
 
 
-@given(pages=st.integers(1, 20), missing=st.integers(1, 1 << 20), places=PLACES)
+@given(pages=st.integers(1, 20), missing=st.integers(1, 1 << 20), places=OFFSETS)
 def test_truncated_stored_object_is_detected(pages: int, missing: int, places: list[int]) -> None:
-    stored, packer, sha256 = packed(snapshot(pages))
+    stored, packer, sha256 = pack_snapshot(snapshot(pages))
     with pytest.raises(DamagedError):
-        unpacked(stored[: -(1 + missing % len(stored))], packer, sha256, places)
+        unpack_snapshot(stored[: -(1 + missing % len(stored))], packer, sha256, places)
 
 
-@given(pages=st.integers(1, 20), bit=st.integers(0, 1 << 24), places=PLACES)
+@given(pages=st.integers(1, 20), bit=st.integers(0, 1 << 24), places=OFFSETS)
 def test_bit_flip_in_stored_object_is_detected(pages: int, bit: int, places: list[int]) -> None:
-    stored, packer, sha256 = packed(snapshot(pages))
+    stored, packer, sha256 = pack_snapshot(snapshot(pages))
     with pytest.raises(DamagedError):
-        unpacked(flipped(stored, bit), packer, sha256, places)
+        unpack_snapshot(flip_bit(stored, bit), packer, sha256, places)
 
 
 def test_trailing_data_is_detected() -> None:
-    stored, packer, sha256 = packed(snapshot(3))
+    stored, packer, sha256 = pack_snapshot(snapshot(3))
     with pytest.raises(DamagedError, match="goes on"):
-        unpacked(stored + stored, packer, sha256)
+        unpack_snapshot(stored + stored, packer, sha256)
     with pytest.raises(DamagedError, match="goes on"):
-        unpacked(stored + b"x", packer, sha256, [len(stored)])
+        unpack_snapshot(stored + b"x", packer, sha256, [len(stored)])
 
 
 def test_substituted_backup_is_detected() -> None:
-    _, packer, sha256 = packed(snapshot(3))
-    other, _, _ = packed(snapshot(3, seed=8))
+    _, packer, sha256 = pack_snapshot(snapshot(3))
+    other, _, _ = pack_snapshot(snapshot(3, seed=8))
     with pytest.raises(DamagedError, match="SHA-256"):
-        unpacked(other, packer, sha256)
+        unpack_snapshot(other, packer, sha256)
 
 
 def test_decompressed_chunk_size_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(stream, "_OUT", 1000)
+    monkeypatch.setattr(stream, "_MAX_OUTPUT_BYTES", 1000)
     packer = Packer()
     stored = packer.pack(bytes(100_000)) + packer._compressor.flush()
     pieces = list(Unpacker().unpack(stored))
@@ -111,7 +111,7 @@ def test_decompressed_chunk_size_is_bounded(monkeypatch: pytest.MonkeyPatch) -> 
     assert sum(map(len, pieces)) == 100_000
 
 
-def flipped(content: bytes, bit: int) -> bytes:
+def flip_bit(content: bytes, bit: int) -> bytes:
     changed = bytearray(content)
     changed[bit // 8 % len(content)] ^= 1 << bit % 8
     return bytes(changed)

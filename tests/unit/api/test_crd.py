@@ -30,14 +30,14 @@ def nodes(schema: Schema, path: str = "") -> Iterator[tuple[str, Schema]]:
         yield from nodes(child, where)
 
 
-def defaulted(value: Any, schema: Schema) -> Any:
+def apply_defaults(value: Any, schema: Schema) -> Any:
     """Apply the schema's defaults from the top down, as the API server does."""
     if isinstance(value, dict):
         for name, child in schema.get("properties", {}).items():
             if name not in value and "default" in child:
                 value[name] = yaml.safe_load(yaml.safe_dump(child["default"]))
             if name in value:
-                value[name] = defaulted(value[name], child)
+                value[name] = apply_defaults(value[name], child)
     return value
 
 
@@ -55,20 +55,20 @@ def unknown_fields(value: Any, schema: Schema, path: str = "") -> list[str]:
 
 
 def test_crd_files_match_models() -> None:
-    assert not generate.differing(generate.ROOT), "run hack/generate"
+    assert not generate.find_outdated_files(generate.ROOT), "run hack/generate"
 
 
 def test_changed_missing_and_extra_files_are_detected(tmp_path: Path) -> None:
     (tmp_path / "crds").mkdir()
     name = Path("crds/etcdclusters.yaml")
     others = [other for other in generate.outputs() if other != name]
-    assert sorted(generate.differing(tmp_path)) == sorted([name, *others])
+    assert sorted(generate.find_outdated_files(tmp_path)) == sorted([name, *others])
     for item, text in generate.outputs().items():
         (tmp_path / item).write_text(text)
-    assert generate.differing(tmp_path) == []
+    assert generate.find_outdated_files(tmp_path) == []
     (tmp_path / name).write_text("kind: Other\n")
     (tmp_path / "crds/stray.yaml").write_text("")
-    assert generate.differing(tmp_path) == [name, Path("crds/stray.yaml")]
+    assert generate.find_outdated_files(tmp_path) == [name, Path("crds/stray.yaml")]
 
 
 def test_generated_yaml_round_trips() -> None:
@@ -76,7 +76,7 @@ def test_generated_yaml_round_trips() -> None:
 
 
 def test_schema_defaults_match_model_defaults() -> None:
-    spec = defaulted({}, SCHEMA)["spec"]
+    spec = apply_defaults({}, SCHEMA)["spec"]
     assert EtcdClusterSpec.model_validate(spec) == EtcdClusterSpec()
     explicit = EtcdClusterSpec().model_dump(by_alias=True, exclude_none=True, mode="json")
     assert {key: spec[key] for key in ("members", "version", "storage", "resources", "paused")} == {

@@ -7,16 +7,16 @@ from pathlib import Path
 import pytest
 
 from etcd_operator.core.pki import (
-    Authority,
+    CAKeyPair,
     CertInfo,
     Leaf,
     PKIError,
     bundle,
+    generate_ca,
     inspect,
     issue,
     key_matches,
     needs_renewal,
-    new_authority,
     signed_by,
     split_bundle,
 )
@@ -24,11 +24,11 @@ from etcd_operator.core.pki import (
 NOW = datetime(2026, 11, 21, 9, 0, tzinfo=UTC)
 QUARTER = timedelta(days=90)
 MONTH = timedelta(days=30)
-AUTHORITY = new_authority("lab", NOW)
+TEST_CA = generate_ca("lab", NOW)
 NAMES = ("*.a-peers.ns.svc.cluster.local", "localhost", "127.0.0.1", "::1")
 
 
-def leaf(ca: Authority = AUTHORITY, *, now: datetime = NOW, lifetime: timedelta = QUARTER) -> Leaf:
+def leaf(ca: CAKeyPair = TEST_CA, *, now: datetime = NOW, lifetime: timedelta = QUARTER) -> Leaf:
     return issue(
         ca,
         common_name="a server",
@@ -47,9 +47,9 @@ def reason(
     names: tuple[str, ...] = NAMES,
     now: datetime = NOW,
     renew_before: timedelta = MONTH,
-    authority: Authority = AUTHORITY,
+    ca: CAKeyPair = TEST_CA,
 ) -> str | None:
-    return needs_renewal(info, names_wanted=names, now=now, renew_before=renew_before, authority=authority.cert_pem)
+    return needs_renewal(info, desired_names=names, now=now, renew_before=renew_before, ca=ca.cert_pem)
 
 
 def test_certificate_has_requested_attributes() -> None:
@@ -58,37 +58,37 @@ def test_certificate_has_requested_attributes() -> None:
     assert info.dns_names + info.ip_addresses == NAMES
     assert info.not_after == NOW + QUARTER
     assert info.not_before == NOW - timedelta(minutes=5)
-    assert (info.server, info.client, info.is_authority) == (True, True, False)
-    assert info.authority_key_id == inspect(AUTHORITY.cert_pem).key_id != ""
+    assert (info.server, info.client, info.is_ca) == (True, True, False)
+    assert info.authority_key_id == inspect(TEST_CA.cert_pem).key_id != ""
 
 
 def test_certificate_expiring_with_its_ca_is_not_renewed() -> None:
     """Each replacement would be due for renewal sooner than the previous one."""
-    ending = new_authority("lab", NOW, lifetime=MONTH)
+    ending = generate_ca("lab", NOW, lifetime=MONTH)
     info = inspect(leaf(ending, lifetime=QUARTER).cert_pem)
     assert info.not_after == inspect(ending.cert_pem).not_after
     for days in (0, 15, 29, 31):
-        assert reason(info, now=NOW + timedelta(days=days), authority=ending) is None
+        assert reason(info, now=NOW + timedelta(days=days), ca=ending) is None
     assert reason(info, now=NOW) == "signed by another authority"
     assert "expires at" in str(reason(info, now=NOW + timedelta(days=29)))
     short = inspect(leaf(ending, lifetime=MONTH / 2).cert_pem)
-    assert "expires at" in str(reason(short, now=NOW + timedelta(days=14), authority=ending))
+    assert "expires at" in str(reason(short, now=NOW + timedelta(days=14), ca=ending))
 
 
 def test_new_ca_is_self_signed() -> None:
-    info = inspect(AUTHORITY.cert_pem)
-    assert info.is_authority
+    info = inspect(TEST_CA.cert_pem)
+    assert info.is_ca
     assert (info.server, info.client) == (False, False)
     assert info.not_after == NOW + timedelta(days=3650)
-    assert signed_by(AUTHORITY.cert_pem, AUTHORITY.cert_pem)
+    assert signed_by(TEST_CA.cert_pem, TEST_CA.cert_pem)
 
 
 def test_certificate_has_requested_usages() -> None:
-    access = issue(AUTHORITY, common_name="root", now=NOW, lifetime=QUARTER, server=False, client=True)
+    access = issue(TEST_CA, common_name="root", now=NOW, lifetime=QUARTER, server=False, client=True)
     info = inspect(access.cert_pem)
     assert (info.server, info.client, info.names) == (False, True, frozenset())
     with pytest.raises(ValueError, match="servers, clients or both"):
-        issue(AUTHORITY, common_name="none", now=NOW, lifetime=QUARTER, server=False, client=False)
+        issue(TEST_CA, common_name="none", now=NOW, lifetime=QUARTER, server=False, client=False)
 
 
 def test_openssl_accepts_certificate_and_key(tmp_path: Path) -> None:
@@ -97,32 +97,32 @@ def test_openssl_accepts_certificate_and_key(tmp_path: Path) -> None:
     chain, key = tmp_path / "tls.crt", tmp_path / "tls.key"
     chain.write_bytes(certificate.cert_pem)
     key.write_bytes(certificate.key_pem)
-    context = ssl.create_default_context(cadata=AUTHORITY.cert_pem.decode())
+    context = ssl.create_default_context(cadata=TEST_CA.cert_pem.decode())
     context.load_cert_chain(chain, key)
     assert [found["subject"] for found in context.get_ca_certs()] == [((("commonName", "lab"),),)]
 
 
 def test_signed_by_verifies_signature() -> None:
-    impostor = new_authority("lab", NOW)  # the same name, another key
-    assert signed_by(leaf().cert_pem, AUTHORITY.cert_pem)
+    impostor = generate_ca("lab", NOW)  # the same name, another key
+    assert signed_by(leaf().cert_pem, TEST_CA.cert_pem)
     assert not signed_by(leaf().cert_pem, impostor.cert_pem)
-    assert signed_by(leaf().cert_pem, bundle(impostor.cert_pem, AUTHORITY.cert_pem))
+    assert signed_by(leaf().cert_pem, bundle(impostor.cert_pem, TEST_CA.cert_pem))
 
 
 def test_certificate_does_not_outlive_ca() -> None:
-    short = new_authority("short", NOW, lifetime=timedelta(days=10))
+    short = generate_ca("short", NOW, lifetime=timedelta(days=10))
     info = inspect(leaf(short).cert_pem)
     assert info.not_after == NOW + timedelta(days=10)
-    assert reason(info, authority=short) is None, "a new certificate must not be due at once"
+    assert reason(info, ca=short) is None, "a new certificate must not be due at once"
     with pytest.raises(PKIError, match="expired at 2026-12-01"):
         leaf(short, now=NOW + timedelta(days=11))
 
 
 def test_long_name_is_truncated_and_invalid_name_rejected() -> None:
-    long = issue(AUTHORITY, common_name="x" * 80, now=NOW, lifetime=QUARTER, server=False, client=True)
+    long = issue(TEST_CA, common_name="x" * 80, now=NOW, lifetime=QUARTER, server=False, client=True)
     assert inspect(long.cert_pem).common_name == "x" * 64
     with pytest.raises(PKIError, match="no certificate can carry that name"):
-        issue(AUTHORITY, common_name="x", dns_names=["bücher"], now=NOW, lifetime=QUARTER, server=True, client=False)
+        issue(TEST_CA, common_name="x", dns_names=["bücher"], now=NOW, lifetime=QUARTER, server=True, client=False)
 
 
 def test_keys_and_certificates_are_matched() -> None:
@@ -140,9 +140,9 @@ def test_invalid_pem_is_rejected(pem: bytes) -> None:
 
 
 def test_bundles_hold_each_certificate_once_in_order() -> None:
-    other = new_authority("other", NOW)
-    both = bundle(other.cert_pem, AUTHORITY.cert_pem, other.cert_pem)
-    assert split_bundle(both) == (other.cert_pem, AUTHORITY.cert_pem)
+    other = generate_ca("other", NOW)
+    both = bundle(other.cert_pem, TEST_CA.cert_pem, other.cert_pem)
+    assert split_bundle(both) == (other.cert_pem, TEST_CA.cert_pem)
     assert split_bundle(b"no certificates here") == ()
     assert bundle(both, both) == both
 
@@ -161,7 +161,7 @@ def test_reasons_for_renewal() -> None:
     assert reason(info, now=NOW - timedelta(hours=1)) == "not valid before 2026-11-21 08:55 UTC"
     assert reason(info, names=(*NAMES, "etcd.example")) == "does not name etcd.example"
     assert reason(info, names=NAMES[1:]) == f"still names {NAMES[0]}"
-    assert reason(info, authority=new_authority("lab", NOW)) == "signed by another authority"
+    assert reason(info, ca=generate_ca("lab", NOW)) == "signed by another authority"
 
 
 def test_a_certificate_is_never_due_in_the_first_half_of_its_life() -> None:
@@ -171,4 +171,4 @@ def test_a_certificate_is_never_due_in_the_first_half_of_its_life() -> None:
 
 
 def test_repr_omits_private_keys() -> None:
-    assert "KEY" not in f"{AUTHORITY!r} {leaf()!r}"
+    assert "KEY" not in f"{TEST_CA!r} {leaf()!r}"

@@ -10,7 +10,7 @@ import yaml
 from devtools import environment
 from devtools.project import ROOT
 from etcd_operator.core.apiserver import arguments, static_pod
-from etcd_operator.core.apiserver.task import KUBERNETES, PKI_FOLDER
+from etcd_operator.core.apiserver.task import KUBERNETES_DIR, PKI_FOLDER
 from etcd_operator.runtime.metrics import Metrics
 from etcd_operator.runtime.settings import Settings
 from support.node import CERTIFICATE, NEW_FLAGS, NEW_SERVERS, OLD_FLAGS, pod
@@ -66,7 +66,7 @@ def test_etcdctl_pod_uses_cluster_name() -> None:
 def test_manual_kubeadm_recovery_matches_binding_configuration(tmp_path: Path) -> None:
     recovery = (ROOT / "docs" / "disaster-recovery.md").read_text()
     section = recovery.split("## API servers that kubeadm made")[1].split("\n## ")[0]
-    steps = [item for item in re.findall(r"```sh\n(.*?)```", section, re.DOTALL) if KUBERNETES in item]
+    steps = [item for item in re.findall(r"```sh\n(.*?)```", section, re.DOTALL) if KUBERNETES_DIR in item]
     node, brought = tmp_path / "node", tmp_path / "brought"
     for folder in (node / "manifests", brought):
         folder.mkdir(parents=True)
@@ -76,13 +76,13 @@ def test_manual_kubeadm_recovery_matches_binding_configuration(tmp_path: Path) -
         (brought / name).write_bytes(content)
 
     for step in steps:
-        subprocess.run(["sh", "-euc", step.replace(KUBERNETES, str(node))], cwd=brought, check=True)
+        subprocess.run(["sh", "-euc", step.replace(KUBERNETES_DIR, str(node))], cwd=brought, check=True)
 
     (changed,) = (node / "manifests").iterdir()
     container = static_pod.container(
-        static_pod.read(changed.read_text().replace(str(node), KUBERNETES).encode()), "kube-apiserver"
+        static_pod.read(changed.read_text().replace(str(node), KUBERNETES_DIR).encode()), "kube-apiserver"
     )
     assert arguments.flags(container) == NEW_FLAGS
     assert {"--advertise-address=10.0.0.1", "--secure-port=6443"} <= set(container["command"])
-    files = node / Path(PKI_FOLDER).relative_to(KUBERNETES)
+    files = node / Path(PKI_FOLDER).relative_to(KUBERNETES_DIR)
     assert {path.name: path.read_bytes() for path in files.iterdir()} == CERTIFICATE

@@ -9,7 +9,7 @@ from devtools import manifests
 from devtools.project import DEPLOY, OPERATOR
 from etcd_operator.runtime.settings import Settings
 
-Rights = set[tuple[str, str, str]]
+Permissions = set[tuple[str, str, str]]
 
 
 def objects(install: str) -> list[dict[str, Any]]:
@@ -22,7 +22,7 @@ def one(install: str, kind: str, name: str = OPERATOR) -> dict[str, Any]:
     return found[0]
 
 
-def rights(role: dict[str, Any]) -> Rights:
+def role_permissions(role: dict[str, Any]) -> Permissions:
     return {
         (group, resource, verb)
         for rule in role["rules"]
@@ -33,8 +33,12 @@ def rights(role: dict[str, Any]) -> Rights:
 
 
 def test_installs_differ_only_in_cluster_wide_permissions() -> None:
-    beyond = rights(one("install.yaml", "ClusterRole")) - rights(one("install-namespaced.yaml", "Role"))
-    assert rights(one("install-namespaced.yaml", "Role")) < rights(one("install.yaml", "ClusterRole"))
+    beyond = role_permissions(one("install.yaml", "ClusterRole")) - role_permissions(
+        one("install-namespaced.yaml", "Role")
+    )
+    assert role_permissions(one("install-namespaced.yaml", "Role")) < role_permissions(
+        one("install.yaml", "ClusterRole")
+    )
     assert beyond == {
         ("", "nodes", "get"),
         ("", "nodes", "list"),
@@ -52,7 +56,7 @@ def test_namespaced_install_has_no_cluster_scoped_objects() -> None:
 @pytest.mark.parametrize("install", manifests.INSTALLS)
 def test_roles_grant_no_wildcard_exec_or_rbac_access(install: str) -> None:
     roles = [item for item in objects(install) if item["kind"] in ("Role", "ClusterRole")]
-    granted = set().union(*map(rights, roles))
+    granted = set().union(*map(role_permissions, roles))
     assert not {permission for permission in granted if "*" in permission}
     forbidden = {"pods/exec", "pods/attach", "pods/portforward", "roles", "clusterroles", "rolebindings"}
     assert not {resource for _, resource, _ in granted} & forbidden

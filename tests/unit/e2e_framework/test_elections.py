@@ -6,11 +6,11 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from e2e.framework.cluster import Manifest
-from e2e.framework.elections import LEASE, Elections
+from e2e.framework.elections import LEASE_DURATION_SECONDS, Elections
 from e2e.framework.hosted import CONTROLLERS
 
 
-def seen(*renewals: tuple[float, str]) -> Elections:
+def observe_renewals(*renewals: tuple[float, str]) -> Elections:
     """Observe renewals given as (seconds ago, holder). The first request fails, as if no API server responded."""
     over, left = threading.Event(), iter(renewals)
     now, fails = datetime.now(UTC), iter([KeyError("items")])
@@ -30,24 +30,26 @@ def seen(*renewals: tuple[float, str]) -> Elections:
 
 
 def test_renewing_holder_passes_both_checks() -> None:
-    elections = seen((12, "a"), (1, "a"))
-    elections.check_kept()
-    elections.check_led()
+    elections = observe_renewals((12, "a"), (1, "a"))
+    elections.check_leaders_unchanged()
+    elections.check_timely_failover()
 
 
 def test_timely_takeover_is_leader_change_but_not_gap() -> None:
-    elections = seen((LEASE + 5, "a"), (1, "b"))
-    elections.check_led()
+    elections = observe_renewals((LEASE_DURATION_SECONDS + 5, "a"), (1, "b"))
+    elections.check_timely_failover()
     with pytest.raises(AssertionError):
-        elections.check_kept()
+        elections.check_leaders_unchanged()
 
 
-@pytest.mark.parametrize("renewals", [((2 * LEASE + 2, "a"), (1, "b")), ((2 * LEASE + 1, "a"),)])
+@pytest.mark.parametrize(
+    "renewals", [((2 * LEASE_DURATION_SECONDS + 2, "a"), (1, "b")), ((2 * LEASE_DURATION_SECONDS + 1, "a"),)]
+)
 def test_gap_longer_than_lease_fails_check(renewals: tuple[tuple[float, str], ...]) -> None:
     with pytest.raises(AssertionError):
-        seen(*renewals).check_led()
+        observe_renewals(*renewals).check_timely_failover()
 
 
 def test_check_fails_without_observations() -> None:
     with pytest.raises(AssertionError):
-        Elections().check_led()
+        Elections().check_timely_failover()

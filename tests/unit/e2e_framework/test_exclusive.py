@@ -5,18 +5,18 @@ import threading
 import time
 from pathlib import Path
 
-from e2e.framework.exclusive import turn
+from e2e.framework.exclusive import hold_run_lock
 
 
 def test_exclusive_test_waits_for_running_tests_and_blocks_new_ones(tmp_path: Path) -> None:
     order: list[str] = []
 
     def run(name: str, alone: bool) -> None:
-        with turn(tmp_path, alone=alone):
+        with hold_run_lock(tmp_path, alone=alone):
             order.append(name)
 
     single, later = (threading.Thread(target=run, args=item) for item in (("alone", True), ("later", False)))
-    with turn(tmp_path, alone=False), turn(tmp_path, alone=False):
+    with hold_run_lock(tmp_path, alone=False), hold_run_lock(tmp_path, alone=False):
         single.start()
         while not is_next(tmp_path):
             time.sleep(0.01)

@@ -8,8 +8,8 @@ from typing import Any, cast
 
 import pytest
 
-from e2e.framework.hosted import Hosted
-from e2e.framework.hosted_workload import Use
+from e2e.framework.hosted import HostedApiServer
+from e2e.framework.hosted_workload import Workload
 
 #: The API server's response to a resource version from before it started.
 EXPIRED = {"type": "ERROR", "object": {"code": 410}}
@@ -24,7 +24,7 @@ class Server:
 
     def __init__(self, *watches: list[dict[str, Any]], objects: dict[str, int]) -> None:
         self._watches, self._objects = iter(watches), objects
-        self.cluster = SimpleNamespace(patience=lambda: 0.03)  # two seconds
+        self.cluster = SimpleNamespace(timeout_factor=lambda: 0.03)  # two seconds
         self.asked_from: list[str] = []
 
     def pods(self) -> dict[str, str]:
@@ -44,9 +44,11 @@ class Server:
         return SimpleNamespace(raise_for_status=lambda: None, json=lambda: found)
 
 
-def use(server: Server) -> Use:
+def use(server: Server) -> Workload:
     """Run the client's watch to completion, with all writes already finished."""
-    workload = Use(hosted=cast(Hosted, server), since=10, version="10", created=server.names() - {"before"})
+    workload = Workload(
+        hosted=cast(HostedApiServer, server), since=10, version="10", created=server.names() - {"before"}
+    )
     workload._written.set()
     workload.watch()
     return workload
@@ -65,7 +67,7 @@ def test_watch_resumes_from_last_version() -> None:
 def test_expired_watch_relists_without_duplicates() -> None:
     workload = use(Server(ALL[:5], [EXPIRED], objects=OBJECTS))
     workload.check()
-    assert workload.listed_anew == 1
+    assert workload.relists == 1
 
 
 @pytest.mark.parametrize(

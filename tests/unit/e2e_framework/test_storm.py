@@ -7,47 +7,49 @@ from random import Random
 import pytest
 
 from e2e.framework import storm
-from e2e.framework.faults import CHANGES, FAILURES, Fault, NoEffect, Scene
-from e2e.framework.storm import Storm, endless
+from e2e.framework.faults import CHANGES, FAILURES, Fault, FaultContext, NoEffect
+from e2e.framework.storm import Storm, shuffle_forever
 
 
 @pytest.mark.parametrize("seed", range(20))
 def test_each_cycle_has_every_fault_and_scales_up_first(seed: int) -> None:
-    sequence = [fault.name for fault in islice(endless(CHANGES, Random(seed)), 4 * len(CHANGES))]
+    sequence = [fault.name for fault in islice(shuffle_forever(CHANGES, Random(seed)), 4 * len(CHANGES))]
     cycles = [sequence[begin : begin + len(CHANGES)] for begin in range(0, len(sequence), len(CHANGES))]
     assert all(sorted(names) == sorted(fault.name for fault in CHANGES) for names in cycles)
     assert [name for name in sequence if name.startswith("scaled")] == ["scaled up", "scaled down"] * 4
 
 
 def test_same_seed_gives_same_faults() -> None:
-    first, again, other = ([fault.name for fault in islice(endless(FAILURES, Random(seed)), 21)] for seed in (1, 1, 2))
+    first, again, other = (
+        [fault.name for fault in islice(shuffle_forever(FAILURES, Random(seed)), 21)] for seed in (1, 1, 2)
+    )
     assert first == again != other
 
 
 def test_fault_without_effect_is_not_counted(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
-    def fails(scene: Scene, rng: Random) -> str:
+    def fails(scene: FaultContext, rng: Random) -> str:
         raise NoEffect("nobody leads just now")
 
     monkeypatch.setattr(storm, "PAUSE", (0.0, 0.0))
     monkeypatch.setattr(storm, "OVERTIME", 0.2)
-    changes = (Fault(name="works", strike=lambda scene, rng: "done"),)
-    failures = (Fault(name="fails", strike=fails),)
+    changes = (Fault(name="works", inject=lambda scene, rng: "done"),)
+    failures = (Fault(name="fails", inject=fails),)
     monkeypatch.setattr(Storm, "_own_scene", lambda self: self.scene)
     runner = Storm(scene=None, seed="1", log=tmp_path / "faults.log", failures=failures, changes=changes)  # type: ignore[arg-type]
-    runner.rage(0.05)
+    runner.run(0.05)
     assert runner.counts["works"] > 0
     assert runner.missed["fails"] > 0
-    assert runner.lacking == ["fails"]
+    assert runner.missing_kinds == ["fails"]
 
 
 def test_unexpected_error_propagates(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
-    def breaks(scene: Scene, rng: Random) -> str:
+    def breaks(scene: FaultContext, rng: Random) -> str:
         raise ZeroDivisionError
 
-    failures = (Fault(name="breaks", strike=breaks),)
-    changes = (Fault(name="works", strike=lambda scene, rng: "done"),)
+    failures = (Fault(name="breaks", inject=breaks),)
+    changes = (Fault(name="works", inject=lambda scene, rng: "done"),)
     monkeypatch.setattr(storm, "PAUSE", (0.0, 0.0))
     monkeypatch.setattr(Storm, "_own_scene", lambda self: self.scene)
     runner = Storm(scene=None, seed="1", log=tmp_path / "faults.log", failures=failures, changes=changes)  # type: ignore[arg-type]
     with pytest.raises(ZeroDivisionError):
-        runner.rage(5)
+        runner.run(5)

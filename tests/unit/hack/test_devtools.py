@@ -16,7 +16,7 @@ from devtools import environment, kube
 from devtools.bench import baseline, lifecycle, main, proxy, steady_state
 from devtools.demo import main as demo
 from devtools.project import ROOT
-from devtools.timeouts import Ticks, stretch
+from devtools.timeouts import Ticks, calculate_timeout_factor
 
 # --- waiting
 
@@ -26,7 +26,7 @@ class FakeCluster(kube.Cluster):
 
     def __init__(self, answers: list[Any]) -> None:
         self.answers = answers
-        self.patience = lambda: 1.0
+        self.timeout_factor = lambda: 1.0
 
     def request(self, method: str, path: str, **options: Any) -> Any:
         answer = self.answers.pop(0)
@@ -35,7 +35,7 @@ class FakeCluster(kube.Cluster):
         return answer
 
 
-class Answer:
+class FakeResponse:
     """The subset of an HTTP response that the client uses."""
 
     def __init__(self, *, items: list[kube.Manifest] | None = None, events: list[kube.Manifest] | None = None) -> None:
@@ -50,7 +50,7 @@ class Answer:
     def iter_lines(self) -> Iterator[bytes]:
         return (json.dumps(event).encode() for event in self.events or [])
 
-    def __enter__(self) -> "Answer":
+    def __enter__(self) -> "FakeResponse":
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -68,19 +68,19 @@ def test_snapshots_follow_watch_and_relist_after_expiry() -> None:
         {"type": "DELETED", "object": pod("a")},
         {"type": "ERROR", "object": {"code": 410}},
     ]
-    cluster = FakeCluster([Answer(items=[pod("a")]), Answer(events=events), Answer(items=[pod("c")])])
+    cluster = FakeCluster([FakeResponse(items=[pod("a")]), FakeResponse(events=events), FakeResponse(items=[pod("c")])])
     snapshots = cluster.snapshots("pods", "ns", timeout=60)
     assert [sorted(next(snapshots)) for _ in range(4)] == [["a"], ["a", "b"], ["b"], ["c"]]
 
 
 def test_wait_retries_after_connection_error() -> None:
     error = requests.ConnectionError("refused")
-    cluster = FakeCluster([error, Answer(items=[pod("a", ready=True)])])
+    cluster = FakeCluster([error, FakeResponse(items=[pod("a", ready=True)])])
     assert cluster.wait_for_one(kube.is_ready_pod, "pods", "ns", "a", timeout=60)["metadata"]["name"] == "a"
 
 
 def test_wait_timeout_reports_last_observed_state() -> None:
-    cluster = FakeCluster([Answer(items=[pod("a")]), *[requests.ConnectionError()] * 100])
+    cluster = FakeCluster([FakeResponse(items=[pod("a")]), *[requests.ConnectionError()] * 100])
     with pytest.raises(kube.Timeout, match=r"not a is ready; last seen: .*Ready"):
         cluster.wait_for_one(kube.is_ready_pod, "pods", "ns", "a", timeout=0.3, what="a is ready")
 
@@ -126,7 +126,7 @@ def test_benchmark_ratio_uses_medians() -> None:
     assert (summary.floor_s, summary.ours_s, summary.ratio) == (6.0, 7.5, 1.25)
 
 
-class Found(Answer):
+class FakeObjectResponse(FakeResponse):
     """The response to a GET of one object."""
 
     status_code = 200
@@ -157,53 +157,55 @@ def test_leader_kill_targets_its_node_and_waits_for_new_container() -> None:
         return subprocess.CompletedProcess(argv, 0)
 
     old = running_pod("old", ready=True)
-    pods = [Answer(items=[item]) for item in (old, running_pod("new", ready=False), running_pod("new", ready=True))]
-    empty_watch = Answer(events=[])
+    pods = [
+        FakeResponse(items=[item]) for item in (old, running_pod("new", ready=False), running_pod("new", ready=True))
+    ]
+    empty_watch = FakeResponse(events=[])
     cluster = FakeCluster(
         [
-            Found(etcd_cluster),
-            Found(old),
+            FakeObjectResponse(etcd_cluster),
+            FakeObjectResponse(old),
             pods[0],
             empty_watch,
             pods[1],
             empty_watch,
             pods[2],
-            Answer(items=[etcd_cluster]),
+            FakeResponse(items=[etcd_cluster]),
         ]
     )
     local: Any = SimpleNamespace(exec=run)
-    lifecycle.kill_the_leader(cluster, local)
+    lifecycle.kill_leader(cluster, local)
     assert commands == [("node-1", "ctr -n k8s.io tasks kill -s SIGKILL old")]
     assert not cluster.answers
 
 
 def test_heal_stall_is_measured_after_leader_kill(monkeypatch: pytest.MonkeyPatch) -> None:
-    writers = SimpleNamespace(longest_gap=0.0, acknowledged=set(), lost=set)
-    changes = ("scale", "restart", "kill_the_leader", "lose_the_leaders_volume", "upgrade")
+    writers = SimpleNamespace(longest_gap=0.0, acknowledged=set(), find_lost_keys=set)
+    changes = ("scale", "restart", "kill_leader", "delete_leader_volume", "upgrade")
     for change in changes:
         record_stall = functools.partial(setattr, writers, "longest_gap", changes.index(change))
         monkeypatch.setattr(lifecycle, change, lambda *_, record_stall=record_stall: record_stall())
-    monkeypatch.setattr(lifecycle, "SETTLED", 0.0)
+    monkeypatch.setattr(lifecycle, "HEALTH_INTERVAL_WAIT_SECONDS", 0.0)
     monkeypatch.setattr(lifecycle, "create", lambda *_: None)
     monkeypatch.setattr(lifecycle, "Writers", lambda **_: contextlib.nullcontext(writers))
     unused: Any = SimpleNamespace(delete=lambda *_: None)
-    figures = lifecycle.Figures()
-    lifecycle.load(unused, unused, figures)
+    figures = lifecycle.Report()
+    lifecycle.measure_under_load(unused, unused, figures)
     operations = {metric: changes[int(gap)] for metric, gap in figures.longest_write_stall_s.items()}
     assert operations == {
         "scale_up": "scale",
         "scale_down": "scale",
         "restart": "restart",
-        "heal": "kill_the_leader",
-        "lost_volume": "lose_the_leaders_volume",
+        "heal": "kill_leader",
+        "lost_volume": "delete_leader_volume",
         "upgrade": "upgrade",
     }
 
 
 def test_scale_down_times_member_removal_and_completion(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(lifecycle, "SETTLED", 0.0)
+    monkeypatch.setattr(lifecycle, "HEALTH_INTERVAL_WAIT_SECONDS", 0.0)
     monkeypatch.setattr(lifecycle, "scale", lambda _, members: (members / 10, members))
-    for other in ("create", "lose_the_leaders_volume", "restart"):
+    for other in ("create", "delete_leader_volume", "restart"):
         monkeypatch.setattr(lifecycle, other, lambda *_: 0.0)
     unused: Any = SimpleNamespace(delete=lambda *_: None)
     times = lifecycle.time_changes(unused)
@@ -211,8 +213,8 @@ def test_scale_down_times_member_removal_and_completion(monkeypatch: pytest.Monk
 
 
 def test_proxy_overhead_calculation() -> None:
-    def side(requests: int, seconds_each: float) -> proxy.Side:
-        return proxy.Side(took=[seconds_each] * requests, seconds=10.0, proxies=0.18)
+    def side(requests: int, seconds_each: float) -> proxy.RouteSamples:
+        return proxy.RouteSamples(latencies=[seconds_each] * requests, seconds=10.0, proxy_cpu_seconds=0.18)
 
     report = proxy.compare(
         {
@@ -229,12 +231,12 @@ def test_proxy_overhead_calculation() -> None:
 
 
 def test_baseline_manifest_is_unchanged() -> None:
-    digest = hashlib.sha256(baseline.GOLDEN.read_bytes()).hexdigest()
+    digest = hashlib.sha256(baseline.BASELINE_SCRIPT.read_bytes()).hexdigest()
     assert digest == "a3df5af469e45c2900531b2d52a0966b5b2c206906a9d617177a44d84b7d46f0"
 
 
 def test_benchmark_cluster_matches_baseline_resources() -> None:
-    golden, spec = baseline.GOLDEN.read_text(), baseline.etcd_cluster("x")["spec"]
+    golden, spec = baseline.BASELINE_SCRIPT.read_text(), baseline.etcd_cluster("x")["spec"]
     assert f"replicas: {spec['members']}" in golden
     assert f"requests: {{storage: {spec['storage']['size']}}}" in golden
     assert f"storageClassName: {spec['storage']['storageClassName']}" in golden
@@ -270,10 +272,10 @@ def test_operator_uses_replace_only_for_lease() -> None:
 
 
 def test_added_removed_and_changed_objects_are_reported() -> None:
-    assert steady_state.differing({"a": "1", "b": "1", "c": "1"}, {"a": "1", "b": "2", "d": "1"}) == ["b", "c", "d"]
+    assert steady_state.changed_names({"a": "1", "b": "1", "c": "1"}, {"a": "1", "b": "2", "d": "1"}) == ["b", "c", "d"]
 
 
-QUIET = Ticks(busy=0, stolen=0)
+ZERO_TICKS = Ticks(busy=0, stolen=0)
 
 
 def test_proc_stat_cpu_line_is_parsed() -> None:
@@ -293,4 +295,4 @@ def test_proc_stat_cpu_line_is_parsed() -> None:
     ],
 )
 def test_timeouts_scale_with_load_and_steal_time(load: float, busy: int, stolen: int, expected: float) -> None:
-    assert stretch(load, 2, QUIET, Ticks(busy=busy, stolen=stolen)) == expected
+    assert calculate_timeout_factor(load, 2, ZERO_TICKS, Ticks(busy=busy, stolen=stolen)) == expected

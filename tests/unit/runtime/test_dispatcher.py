@@ -7,13 +7,13 @@ import structlog
 
 from etcd_operator.clients.kube.errors import Conflict
 from etcd_operator.runtime.controller import Key, Result
-from etcd_operator.runtime.dispatcher import Reconciler
+from etcd_operator.runtime.dispatcher import Dispatcher
 
 A = Key("EtcdCluster", "ns", "a")
 B = Key("EtcdCluster", "ns", "b")
 
 
-class Toy:
+class StubController:
     """A controller that delegates each reconcile to the given function."""
 
     kind = "EtcdCluster"
@@ -21,17 +21,20 @@ class Toy:
     def __init__(self, do: Callable[[Key, bool], Awaitable[Result]]) -> None:
         self._do = do
 
-    def followers(self, key: Key) -> Iterable[Key]:
+    def dependents(self, key: Key) -> Iterable[Key]:
         return ()
 
     async def reconcile(self, key: Key, *, changed: bool) -> Result:
         return await self._do(key, changed)
 
 
-def reconciler(do: Callable[[Key, bool], Awaitable[Result]], *, timeout: float = 5.0) -> tuple[Reconciler, list[str]]:
+def reconciler(do: Callable[[Key, bool], Awaitable[Result]], *, timeout: float = 5.0) -> tuple[Dispatcher, list[str]]:
     outcomes: list[str] = []
-    dispatcher = Reconciler(
-        [Toy(do)], places=4, timeout=timeout, observer=lambda kind, outcome, seconds: outcomes.append(outcome)
+    dispatcher = Dispatcher(
+        [StubController(do)],
+        workers=4,
+        timeout=timeout,
+        observer=lambda kind, outcome, seconds: outcomes.append(outcome),
     )
     return dispatcher, outcomes
 

@@ -7,10 +7,15 @@ from typing import Any
 import pytest
 
 from etcd_operator.clients.kube.errors import Conflict, Unavailable
-from etcd_operator.runtime.leader import FENCED_AFTER, GIVE_UP_AFTER, Leader, LeadershipLostError
-from etcd_operator.runtime.watchdog import PATIENCE, SilenceError
+from etcd_operator.runtime.leader import (
+    RENEW_DEADLINE_FRACTION,
+    WRITE_DEADLINE_FRACTION,
+    LeaderElector,
+    LeadershipLostError,
+)
+from etcd_operator.runtime.watchdog import UNREACHABLE_TIMEOUT_SECONDS, ApiServerUnreachableError
 
-DURATION = 15.0
+LEASE_DURATION_SECONDS = 15.0
 
 
 class LeaseServer:
@@ -63,13 +68,13 @@ class World:
         if len(self.slept) > 200:
             raise asyncio.CancelledError
 
-    def candidate(self, name: str) -> Leader:
-        return Leader(
+    def candidate(self, name: str) -> LeaderElector:
+        return LeaderElector(
             self.server,  # type: ignore[arg-type]
             namespace="ns",
             name="lease",
             identity=name,
-            duration=DURATION,
+            duration=LEASE_DURATION_SECONDS,
             clock=lambda: self.now,
         )
 
@@ -82,7 +87,7 @@ def world(monkeypatch: pytest.MonkeyPatch) -> World:
 async def test_first_candidate_leads_immediately(world: World) -> None:
     first = world.candidate("first")
     await first.acquire()
-    assert first.leads
+    assert first.is_leader
     assert first.may_write()
     assert world.slept == []
 
@@ -111,8 +116,8 @@ async def test_killed_leader_is_replaced_only_after_lease_expires(world: World) 
     start_time = world.now
     second = world.candidate("second")
     await second.acquire()
-    assert DURATION <= world.now - start_time < DURATION + 1.5
-    assert second.leads
+    assert LEASE_DURATION_SECONDS <= world.now - start_time < LEASE_DURATION_SECONDS + 1.5
+    assert second.is_leader
 
 
 async def test_a_takeover_counts_as_a_transition(world: World) -> None:
@@ -128,13 +133,13 @@ async def test_takeover_ignores_holder_clock_skew(world: World) -> None:
     world.server.lease["spec"]["renewTime"] = "1999-01-01T00:00:00.000000Z"  # its clock is decades behind
     start_time = world.now
     await world.candidate("second").acquire()
-    assert world.now - start_time >= DURATION
+    assert world.now - start_time >= LEASE_DURATION_SECONDS
 
 
 async def test_released_lease_is_acquired_on_next_poll(world: World) -> None:
     first, second = world.candidate("first"), world.candidate("second")
     await first.acquire()
-    assert await second._try_to_take() != second.identity
+    assert await second._try_acquire_or_renew() != second.identity
     await first.release()
     assert not first.may_write()
     start_time = world.now
@@ -155,8 +160,8 @@ async def test_renewing_leader_keeps_lease(world: World) -> None:
     first = world.candidate("first")
     await first.acquire()
     with pytest.raises(asyncio.CancelledError):
-        await first.keep()
-    assert world.now > 1000 + 10 * DURATION
+        await first.renew_forever()
+    assert world.now > 1000 + 10 * LEASE_DURATION_SECONDS
     assert first.may_write()
 
 
@@ -165,8 +170,8 @@ async def test_leader_steps_down_before_lease_expires(world: World) -> None:
     await first.acquire()
     world.server.down = True
     with pytest.raises(LeadershipLostError, match="could not be renewed"):
-        await first.keep()
-    assert world.now - 1000 == pytest.approx(GIVE_UP_AFTER * DURATION, abs=0.1)
+        await first.renew_forever()
+    assert world.now - 1000 == pytest.approx(RENEW_DEADLINE_FRACTION * LEASE_DURATION_SECONDS, abs=0.1)
     assert not first.may_write()
 
 
@@ -182,7 +187,7 @@ async def test_leader_survives_short_outage(world: World, monkeypatch: pytest.Mo
 
     monkeypatch.setattr(asyncio, "sleep", sleep_and_recover)
     with pytest.raises(asyncio.CancelledError):
-        await first.keep()
+        await first.renew_forever()
     assert first.may_write()
 
 
@@ -193,14 +198,14 @@ async def test_leader_stops_when_lease_has_another_holder(world: World) -> None:
     world.server.lease["spec"]["holderIdentity"] = "other"
     world.server._store(world.server.lease)
     with pytest.raises(LeadershipLostError, match="other holds"):
-        await first.keep()
+        await first.renew_forever()
     assert not first.may_write()
 
 
 async def test_paused_leader_may_not_write(world: World) -> None:
     first = world.candidate("first")
     await first.acquire()
-    world.now += FENCED_AFTER * DURATION - 0.1
+    world.now += WRITE_DEADLINE_FRACTION * LEASE_DURATION_SECONDS - 0.1
     assert first.may_write()
     world.now += 0.2
     assert not first.may_write()
@@ -210,20 +215,20 @@ async def test_holder_recreates_deleted_lease(world: World) -> None:
     first = world.candidate("first")
     await first.acquire()
     world.server.lease = None
-    assert await first._try_to_take() == first.identity
+    assert await first._try_acquire_or_renew() == first.identity
     assert world.server.lease is not None
 
 
 async def test_standby_waits_for_deleted_lease_to_expire(world: World) -> None:
     first, second = world.candidate("first"), world.candidate("second")
     await first.acquire()
-    assert await second._try_to_take() == first.identity
+    assert await second._try_acquire_or_renew() == first.identity
     world.server.lease = None
-    assert await second._try_to_take() == first.identity
+    assert await second._try_acquire_or_renew() == first.identity
     assert world.server.lease is None
     start_time = world.now
     await second.acquire()
-    assert DURATION <= world.now - start_time < DURATION + 1.5
+    assert LEASE_DURATION_SECONDS <= world.now - start_time < LEASE_DURATION_SECONDS + 1.5
     assert not first.may_write()
 
 
@@ -234,19 +239,19 @@ async def test_standby_requests_restart_after_minute_without_response(
         raise Unavailable(status=0, reason="ConnectionFailed", message="certificate verify failed")
 
     monkeypatch.setattr(world.server, "get", silent)
-    with pytest.raises(SilenceError, match=r"has not answered for 60 s: .*certificate verify failed"):
+    with pytest.raises(ApiServerUnreachableError, match=r"has not answered for 60 s: .*certificate verify failed"):
         await world.candidate("first").acquire()
-    assert world.now - 1000 == pytest.approx(PATIENCE, abs=1)
+    assert world.now - 1000 == pytest.approx(UNREACHABLE_TIMEOUT_SECONDS, abs=1)
 
 
 async def test_standby_keeps_retrying_on_error_responses(world: World) -> None:
     world.server.down = True
     with pytest.raises(asyncio.CancelledError):
         await world.candidate("first").acquire()
-    assert world.now - 1000 > PATIENCE
+    assert world.now - 1000 > UNREACHABLE_TIMEOUT_SECONDS
 
 
 async def test_concurrent_candidates_elect_one_leader(world: World) -> None:
     candidates = [world.candidate(name) for name in "abc"]
-    await asyncio.gather(*(item._try_to_take() for item in candidates))
-    assert sum(item.leads for item in candidates) == 1
+    await asyncio.gather(*(item._try_acquire_or_renew() for item in candidates))
+    assert sum(item.is_leader for item in candidates) == 1

@@ -15,7 +15,7 @@ def restore() -> Iterator[None]:
     """Restore the process-wide logging configuration after each test."""
     root = logging.getLogger()
     before, level = root.handlers[:], root.level
-    libraries = {name: logging.getLogger(name).level for name in logs.LIBRARIES}
+    libraries = {name: logging.getLogger(name).level for name in logs.LIBRARY_LOGGERS}
     yield
     root.handlers[:] = before
     root.setLevel(level)

@@ -13,8 +13,8 @@ def lines(metrics: Metrics) -> set[str]:
 def test_existing_objects_are_counted_by_condition() -> None:
     metrics = Metrics()
     for name, available in (("a", "True"), ("b", "True"), ("c", "False")):
-        metrics.conditions(Key("EtcdCluster", "ns", name), {"Available": available})
-    metrics.conditions(Key("EtcdCluster", "ns", "b"), None)
+        metrics.set_conditions(Key("EtcdCluster", "ns", name), {"Available": available})
+    metrics.set_conditions(Key("EtcdCluster", "ns", "b"), None)
     wanted = 'external_etcd_operator_objects{condition="Available",kind="EtcdCluster",status="%s"} 1.0'
     assert {line for line in lines(metrics) if "_objects{" in line} == {wanted % "True", wanted % "False"}
 
@@ -30,10 +30,10 @@ def test_queue_depth_is_read_at_scrape_time() -> None:
 
 def test_counters_have_their_labels() -> None:
     metrics = Metrics()
-    metrics.api_request("get", "200")
-    metrics.etcd_call("Status", "ok")
-    metrics.reconciled("EtcdCluster", "error", 0.2)
-    metrics.leads(True)
+    metrics.record_api_request("get", "200")
+    metrics.record_etcd_call("Status", "ok")
+    metrics.record_reconcile("EtcdCluster", "error", 0.2)
+    metrics.set_leader(True)
     samples = lines(metrics)
     assert 'external_etcd_operator_api_requests_total{code="200",verb="get"} 1.0' in samples
     assert 'external_etcd_operator_etcd_calls_total{code="ok",method="Status"} 1.0' in samples
@@ -44,8 +44,8 @@ def test_counters_have_their_labels() -> None:
 def test_backup_metrics_cover_only_existing_schedules() -> None:
     metrics = Metrics()
     for name, state in (("daily", (1795770060.0, False)), ("never", (None, True)), ("gone", (1.0, True))):
-        metrics.backups(Key("EtcdBackupSchedule", "ns", name), state)
-    metrics.backups(Key("EtcdBackupSchedule", "ns", "gone"), None)
+        metrics.set_last_backup(Key("EtcdBackupSchedule", "ns", name), state)
+    metrics.set_last_backup(Key("EtcdBackupSchedule", "ns", "gone"), None)
     assert {line for line in lines(metrics) if "_backup_" in line} == {
         'external_etcd_operator_last_backup_timestamp_seconds{namespace="ns",schedule="daily"} 1.79577006e+09',
         'external_etcd_operator_backup_too_old{namespace="ns",schedule="daily"} 0.0',
@@ -55,5 +55,5 @@ def test_backup_metrics_cover_only_existing_schedules() -> None:
 
 def test_metrics_instances_are_independent() -> None:
     first, second = Metrics(), Metrics()
-    first.api_request("get", "200")
+    first.record_api_request("get", "200")
     assert not any("api_requests_total" in line for line in lines(second))

@@ -11,15 +11,15 @@ from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
 
-from etcd_operator.controllers.cluster.observe.members import ANSWER_WITHIN
+from etcd_operator.controllers.cluster.observe.members import MEMBER_REQUEST_TIMEOUT_SECONDS
 from etcd_operator.runtime.controller import Key
-from etcd_operator.runtime.queue import FIRST_BACKOFF, LONGEST_BACKOFF, SLOW, WorkQueue
+from etcd_operator.runtime.queue import INITIAL_BACKOFF_SECONDS, MAX_BACKOFF_SECONDS, SLOW_RUN_SECONDS, WorkQueue
 
 A = Key("EtcdCluster", "ns", "a")
 B = Key("EtcdCluster", "ns", "b")
 
 
-class HandClock:
+class FakeClock:
     """A clock that the test advances manually."""
 
     def __init__(self) -> None:
@@ -35,7 +35,7 @@ class HandClock:
         heapq.heappush(self._timers, (self._now + delay, next(self._order), timer))
         return timer  # type: ignore[return-value]
 
-    def turn(self, seconds: float) -> None:
+    def advance(self, seconds: float) -> None:
         end = self._now + seconds
         while self._timers and self._timers[0][0] <= end:
             self._now, _, timer = heapq.heappop(self._timers)
@@ -55,12 +55,12 @@ class _Timer:
 class Runs:
     """Wraps a queue and records each run that it starts as (name, changed)."""
 
-    def __init__(self, places: int = 4, jitter: float = 1.0) -> None:
-        self.clock = HandClock()
+    def __init__(self, workers: int = 4, jitter: float = 1.0) -> None:
+        self.clock = FakeClock()
         self.started: list[tuple[str, bool]] = []
         self.queue = WorkQueue(
             lambda key, changed: self.started.append((key.name, changed)),
-            places=places,
+            workers=workers,
             clock=self.clock,
             jitter=lambda: jitter,
         )
@@ -73,7 +73,7 @@ class Runs:
 
 
 def test_events_for_queued_key_are_coalesced() -> None:
-    runs = Runs(places=1)
+    runs = Runs(workers=1)
     runs.queue.add(A)
     for _ in range(5):
         runs.queue.add(B)
@@ -99,9 +99,9 @@ def test_requeue_runs_after_delay_without_changed_flag() -> None:
     runs = Runs()
     runs.queue.add(A)
     runs.succeed(A, requeue_after=0.05)
-    runs.clock.turn(0.04)
+    runs.clock.advance(0.04)
     assert len(runs.started) == 1
-    runs.clock.turn(0.02)
+    runs.clock.advance(0.02)
     assert runs.started == [("a", True), ("a", False)]
 
 
@@ -112,7 +112,7 @@ def test_event_cancels_pending_requeue() -> None:
     runs.queue.add(A)
     assert runs.started[1:] == [("a", True)]
     runs.succeed(A)
-    runs.clock.turn(60)
+    runs.clock.advance(60)
     assert len(runs.started) == 2
 
 
@@ -124,10 +124,10 @@ def test_failures_back_off_exponentially_up_to_a_limit() -> None:
         count, since = len(runs.started), runs.clock.time()
         runs.fail(A)
         while len(runs.started) == count:
-            runs.clock.turn(0.01)
+            runs.clock.advance(0.01)
         waits.append(runs.clock.time() - since)
     assert waits[:4] == pytest.approx([0.2, 0.4, 0.8, 1.6], abs=0.02)
-    assert waits[-2:] == pytest.approx([LONGEST_BACKOFF] * 2, abs=0.02)
+    assert waits[-2:] == pytest.approx([MAX_BACKOFF_SECONDS] * 2, abs=0.02)
 
 
 def test_backoff_does_not_overflow() -> None:
@@ -135,7 +135,7 @@ def test_backoff_does_not_overflow() -> None:
     runs.queue.add(A)
     for _ in range(1200):
         runs.fail(A)
-        runs.clock.turn(LONGEST_BACKOFF + 1)
+        runs.clock.advance(MAX_BACKOFF_SECONDS + 1)
     assert len(runs.started) == 1201
 
 
@@ -143,9 +143,9 @@ def test_backoff_has_jitter_but_never_less_than_half() -> None:
     runs = Runs(jitter=0.0)
     runs.queue.add(A)
     runs.fail(A)
-    runs.clock.turn(FIRST_BACKOFF / 2 - 0.01)
+    runs.clock.advance(INITIAL_BACKOFF_SECONDS / 2 - 0.01)
     assert len(runs.started) == 1
-    runs.clock.turn(0.02)
+    runs.clock.advance(0.02)
     assert len(runs.started) == 2
 
 
@@ -153,11 +153,11 @@ def test_retry_keeps_changed_flag() -> None:
     runs = Runs()
     runs.queue.add(A)
     runs.fail(A)
-    runs.clock.turn(1)
+    runs.clock.advance(1)
     runs.succeed(A, requeue_after=1)
-    runs.clock.turn(2)
+    runs.clock.advance(2)
     runs.fail(A)
-    runs.clock.turn(2)
+    runs.clock.advance(2)
     assert [changed for _, changed in runs.started] == [True, True, False, False]
 
 
@@ -166,14 +166,14 @@ def test_event_shortens_backoff_to_one_second() -> None:
     runs.queue.add(A)
     for _ in range(9):
         runs.fail(A)
-        runs.clock.turn(LONGEST_BACKOFF + 1)
+        runs.clock.advance(MAX_BACKOFF_SECONDS + 1)
     runs.fail(A)
     count = len(runs.started)
     for _ in range(100):
         runs.queue.add(A)
-    runs.clock.turn(0.9)
+    runs.clock.advance(0.9)
     assert len(runs.started) == count
-    runs.clock.turn(0.2)
+    runs.clock.advance(0.2)
     assert len(runs.started) == count + 1
 
 
@@ -182,30 +182,30 @@ def test_success_resets_backoff() -> None:
     runs.queue.add(A)
     for _ in range(8):
         runs.fail(A)
-        runs.clock.turn(LONGEST_BACKOFF + 1)
+        runs.clock.advance(MAX_BACKOFF_SECONDS + 1)
     runs.succeed(A)
     runs.queue.add(A)
     count = len(runs.started)
     runs.fail(A)
-    runs.clock.turn(FIRST_BACKOFF + 0.01)
+    runs.clock.advance(INITIAL_BACKOFF_SECONDS + 0.01)
     assert len(runs.started) == count + 1
 
 
 def test_slow_keys_use_at_most_half_of_workers() -> None:
-    runs = Runs(places=4)
+    runs = Runs(workers=4)
     hanging = [Key("EtcdCluster", "ns", f"hang-{number}") for number in range(100)]
     for key in hanging:
         runs.queue.add(key)
     hung: set[Key] = set()
     while len(hung) < 100:  # A key is known to be slow only after its first run.
         running = runs.queue.running_longer_than(-1)
-        runs.clock.turn(SLOW + 1)
+        runs.clock.advance(SLOW_RUN_SECONDS + 1)
         for key in running:
             runs.fail(key)
         hung.update(running)
     for key in hanging:
         runs.queue.add(key)
-    runs.clock.turn(2)
+    runs.clock.advance(2)
     assert len(runs.queue.running_longer_than(-1)) == 2
     assert runs.queue.depth()["EtcdCluster"] > 90
     runs.queue.add(A)
@@ -214,24 +214,24 @@ def test_slow_keys_use_at_most_half_of_workers() -> None:
 
 
 def test_reconcile_with_hanging_member_counts_as_slow() -> None:
-    runs = Runs(places=2)
+    runs = Runs(workers=2)
     for key in (A, B):
         runs.queue.add(key)
-    runs.clock.turn(2 * ANSWER_WITHIN - 0.5)  # Each member is probed twice.
+    runs.clock.advance(2 * MEMBER_REQUEST_TIMEOUT_SECONDS - 0.5)  # Each member is probed twice.
     for key in (A, B):
         runs.succeed(key, requeue_after=1)
-    runs.clock.turn(1)
+    runs.clock.advance(1)
     assert len(runs.queue.running_longer_than(-1)) == 1
 
 
 def test_closed_queue_starts_nothing() -> None:
-    runs = Runs(places=1)
+    runs = Runs(workers=1)
     runs.queue.add(A)
     runs.queue.add(B)
     runs.queue.close()
     runs.fail(A)
     runs.queue.add(A)
-    runs.clock.turn(100)
+    runs.clock.advance(100)
     assert runs.started == [("a", True)]
 
 
@@ -246,14 +246,14 @@ class QueueMachine(RuleBasedStateMachine):
     """Interleaves events, run completions, and clock advances in any order."""
 
     KEYS = tuple(Key("EtcdCluster", "ns", name) for name in "abcdef")
-    PLACES = 3
+    WORKERS = 3
 
     def __init__(self) -> None:
         super().__init__()
-        self.clock = HandClock()
+        self.clock = FakeClock()
         self.running: dict[Key, bool] = {}
         self.unseen: set[Key] = set()
-        self.queue = WorkQueue(self.start, places=self.PLACES, clock=self.clock)
+        self.queue = WorkQueue(self.start, workers=self.WORKERS, clock=self.clock)
 
     def start(self, key: Key, changed: bool) -> None:
         assert key not in self.running, "never twice at once"
@@ -272,7 +272,7 @@ class QueueMachine(RuleBasedStateMachine):
 
     @rule(seconds=st.floats(0, 100))
     def wait(self, seconds: float) -> None:
-        self.clock.turn(seconds)
+        self.clock.advance(seconds)
 
     @precondition(lambda self: self.running)
     @rule(pick=st.integers(0, 100), failed=st.booleans(), requeue=st.none() | st.floats(0, 10))
@@ -284,8 +284,8 @@ class QueueMachine(RuleBasedStateMachine):
         self.queue.finish(key, failed=failed, requeue_after=requeue)
 
     @invariant()
-    def places_are_kept(self) -> None:
-        assert len(self.running) <= self.PLACES
+    def respects_worker_limit(self) -> None:
+        assert len(self.running) <= self.WORKERS
 
     def teardown(self) -> None:
         """Check that once all runs succeed, every change is delivered and the queue drains."""
@@ -293,7 +293,7 @@ class QueueMachine(RuleBasedStateMachine):
             for key in list(self.running):
                 self.running.pop(key)
                 self.queue.finish(key, failed=False)
-            self.clock.turn(LONGEST_BACKOFF + 1)
+            self.clock.advance(MAX_BACKOFF_SECONDS + 1)
             if not self.running:
                 break
         assert not self.unseen

@@ -13,7 +13,7 @@ from etcd_operator.clients.kube.errors import Forbidden
 from etcd_operator.clients.kube.resources import Resource
 from etcd_operator.runtime import resync
 from etcd_operator.runtime.controller import Key
-from etcd_operator.runtime.dispatcher import Reconciler
+from etcd_operator.runtime.dispatcher import Dispatcher
 from etcd_operator.runtime.resync import Resync
 
 NAMESPACES = ("closed", "open")
@@ -47,7 +47,7 @@ class Queue:
 
 @contextmanager
 def running(api: ApiServer, queue: Queue) -> Iterator[Resync]:
-    resyncer = Resync(cast(Kube, api), cast(Reconciler, queue), namespaces=NAMESPACES, interval=600)
+    resyncer = Resync(cast(Kube, api), cast(Dispatcher, queue), namespaces=NAMESPACES, interval=600)
     task = asyncio.create_task(resyncer.run())
     try:
         yield resyncer
@@ -58,7 +58,7 @@ def running(api: ApiServer, queue: Queue) -> Iterator[Resync]:
 async def test_forbidden_namespace_is_retried_without_blocking_others(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(resync, "RETRY", (0.01, 0.02))
+    monkeypatch.setattr(resync, "RETRY_BACKOFF_SECONDS", (0.01, 0.02))
     api, queue = ApiServer(), Queue()
     with structlog.testing.capture_logs() as lines, running(api, queue):
         assert await asyncio.wait_for(queue.added.get(), 5) == Key("EtcdCluster", "open", "a")
@@ -73,8 +73,8 @@ async def test_forbidden_namespace_is_retried_without_blocking_others(
 async def test_requested_resync_does_not_wait_for_failing_list(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(resync, "RETRY", (60.0, 60.0))
-    monkeypatch.setattr(resync, "SETTLE", 0.01)
+    monkeypatch.setattr(resync, "RETRY_BACKOFF_SECONDS", (60.0, 60.0))
+    monkeypatch.setattr(resync, "DEBOUNCE_SECONDS", 0.01)
     queue = Queue()
     with running(ApiServer(), queue) as resyncer:
         await asyncio.wait_for(queue.added.get(), 5)

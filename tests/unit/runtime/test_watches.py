@@ -7,14 +7,14 @@ import pytest
 
 from etcd_operator.core.kube.names import CLIENT_CLUSTER, CLIENT_NAMESPACE, CLUSTER_LABEL
 from etcd_operator.runtime.controller import Key
-from etcd_operator.runtime.watches import Edge
+from etcd_operator.runtime.watches import Watcher
 
 A = Key("EtcdCluster", "ns", "a")
 
 
 async def keys_of(labels: dict[str, str], namespaces: tuple[str, ...]) -> list[Key]:
     keys: list[Key] = []
-    watches = Edge(("EtcdCluster",), namespaces, on_change=keys.append, on_list=lambda: None)
+    watches = Watcher(("EtcdCluster",), namespaces, on_change=keys.append, on_list=lambda: None)
     handler: Any = watches._handler(own=None)
     await handler(event={"type": "ADDED", "object": {"metadata": {"name": "s", "namespace": "ns", "labels": labels}}})
     await asyncio.sleep(0)

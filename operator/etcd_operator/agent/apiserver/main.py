@@ -15,44 +15,44 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from etcd_operator.agent.apiserver.node_files import NodeFiles
-from etcd_operator.agent.apiserver.readiness import Watch
-from etcd_operator.agent.apiserver.record import Records
+from etcd_operator.agent.apiserver.readiness import ApiServerMonitor
+from etcd_operator.agent.apiserver.record import ReplacementStore
 from etcd_operator.agent.apiserver.switch import Switch
-from etcd_operator.core.apiserver.task import FILES, PLAN_FILE, SAVED_FOLDER, Plan, PlanInvalidError, Result
+from etcd_operator.core.apiserver.task import PLAN_FILE, SAVED_FOLDER, TLS_FILES_BY_FLAG, Plan, PlanInvalidError, Result
 
 #: Default of Container.terminationMessagePath (core/v1).
 TERMINATION_LOG = "/dev/termination-log"
 
 
-def certificate(folder: Path) -> dict[str, bytes]:
+def read_certificate_files(folder: Path) -> dict[str, bytes]:
     """Return the contents of the certificate files that exist in the folder, by name. Raises `OSError`."""
-    return {name: (folder / name).read_bytes() for name in FILES.values() if (folder / name).exists()}
+    return {name: (folder / name).read_bytes() for name in TLS_FILES_BY_FLAG.values() if (folder / name).exists()}
 
 
-def run(folder: Path, files: NodeFiles, watch: Watch, *, digest: str = "") -> Result:
+def run(folder: Path, files: NodeFiles, watch: ApiServerMonitor, *, digest: str = "") -> Result:
     """Execute the plan in the folder, which must match `digest` if that is set. The result reports all errors."""
     try:
-        plan, cert_files = Plan.parse((folder / PLAN_FILE).read_bytes()), certificate(folder)
+        plan, cert_files = Plan.parse((folder / PLAN_FILE).read_bytes()), read_certificate_files(folder)
         if digest and plan.digest(cert_files) != digest:
             raise PlanInvalidError("the plan is not the one that this pod was made for: somebody has replaced it since")
-        with _alone(files):
+        with _node_lock(files):
             return Switch(plan=plan, certificate=cert_files, files=files, watch=watch).run()
     except PlanInvalidError as error:
         return Result(result="Refused", reason="PlanInvalid", message=str(error))
     except OSError as error:
-        return _failed(str(error))
+        return _failure_result(str(error))
     except Exception as error:  # noqa: BLE001 - every failure must reach the termination message
-        return _failed(f"{type(error).__name__}: {error}")
+        return _failure_result(f"{type(error).__name__}: {error}")
 
 
-def _failed(problem: str) -> Result:
+def _failure_result(problem: str) -> Result:
     return Result(
         result="Refused", reason="Failed", message=f"{problem}; the next run finishes or undoes what was begun"
     )
 
 
 @contextlib.contextmanager
-def _alone(files: NodeFiles) -> Iterator[None]:
+def _node_lock(files: NodeFiles) -> Iterator[None]:
     """Hold the node-wide lock. Raises BlockingIOError if another run has it, such as a force-deleted pod."""
     path = files.path(f"{SAVED_FOLDER}/lock")
     path.parent.mkdir(mode=0o700, exist_ok=True)
@@ -67,7 +67,7 @@ def _alone(files: NodeFiles) -> Iterator[None]:
         os.close(descriptor)
 
 
-def main(arguments: Sequence[str], *, files: NodeFiles | None = None, watch: Watch | None = None) -> int:
+def main(arguments: Sequence[str], *, files: NodeFiles | None = None, watch: ApiServerMonitor | None = None) -> int:
     """Return 0 after reporting the result, or 1 if another run must finish or roll back the change."""
     parser = argparse.ArgumentParser(prog="etcd_operator.agent.apiserver.main", description=__doc__)
     parser.add_argument("folder", type=Path, metavar="PLAN_FOLDER")
@@ -75,16 +75,16 @@ def main(arguments: Sequence[str], *, files: NodeFiles | None = None, watch: Wat
     parser.add_argument("--result", type=Path, default=Path(TERMINATION_LOG))
     args = parser.parse_args(arguments)
     files = files or NodeFiles()
-    result = run(args.folder, files, watch or Watch(), digest=args.digest)
+    result = run(args.folder, files, watch or ApiServerMonitor(), digest=args.digest)
     args.result.write_text(result.to_json())
     print(result.to_json())
-    return int(result.reason == "Failed" and _is_under_way(files))
+    return int(result.reason == "Failed" and _is_replacement_pending(files))
 
 
-def _is_under_way(files: NodeFiles) -> bool:
+def _is_replacement_pending(files: NodeFiles) -> bool:
     """Return whether a manifest replacement may have started and is neither verified nor rolled back."""
     try:
-        record = Records(files=files).read()
+        record = ReplacementStore(files=files).read()
     except OSError:
         return True
     return record is not None and not record.done

@@ -5,11 +5,11 @@ import stat
 from dataclasses import dataclass, field
 from pathlib import Path, PurePosixPath
 
-from etcd_operator.core.apiserver.task import KUBERNETES
+from etcd_operator.core.apiserver.task import KUBERNETES_DIR
 
 #: The kubelet ignores names that start with a dot (pkg/kubelet/config, file.go and file_linux.go), so it never reads
 #: a partial manifest.
-_ASIDE = ".{}.external-etcd"
+_TEMP_NAME_FORMAT = ".{}.external-etcd"
 
 
 class Disk:
@@ -52,15 +52,15 @@ class Disk:
 class NodeFiles:
     """Accesses files by their paths on the node. `root` is where the node's /etc/kubernetes is mounted."""
 
-    root: Path = Path(KUBERNETES)
+    root: Path = Path(KUBERNETES_DIR)
     disk: Disk = field(default_factory=Disk)
 
     def path(self, name: str) -> Path:
         """Map a node path to a local path. Raises PermissionError outside /etc/kubernetes."""
         node_path = PurePosixPath(name)
-        if ".." in node_path.parts or not node_path.is_relative_to(KUBERNETES):
-            raise PermissionError(f"{name} is not below {KUBERNETES}")
-        return self.root / node_path.relative_to(KUBERNETES)
+        if ".." in node_path.parts or not node_path.is_relative_to(KUBERNETES_DIR):
+            raise PermissionError(f"{name} is not below {KUBERNETES_DIR}")
+        return self.root / node_path.relative_to(KUBERNETES_DIR)
 
     def read(self, name: str) -> bytes | None:
         """Return the content, or None if the file does not exist. Raises `OSError`."""
@@ -84,7 +84,7 @@ class NodeFiles:
             if mode is None:
                 old_stat = path.stat()
                 mode, owner = stat.S_IMODE(old_stat.st_mode), (old_stat.st_uid, old_stat.st_gid)
-            temp_path = _aside(path)
+            temp_path = _temp_path(path)
             self.disk.write(temp_path, data, mode, owner)
             self.disk.rename(temp_path, path)
         self.disk.sync(path.parent)
@@ -98,10 +98,10 @@ class NodeFiles:
 
     def clean_up(self, name: str) -> None:
         """Remove the temporary file that an interrupted write left behind."""
-        temp_path = _aside(self.path(name))
+        temp_path = _temp_path(self.path(name))
         if temp_path.exists():
             self.disk.unlink(temp_path)
 
 
-def _aside(path: Path) -> Path:
-    return path.with_name(_ASIDE.format(path.name))
+def _temp_path(path: Path) -> Path:
+    return path.with_name(_TEMP_NAME_FORMAT.format(path.name))

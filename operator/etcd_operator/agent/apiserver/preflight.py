@@ -9,17 +9,17 @@ from dataclasses import dataclass, field, replace
 
 from etcd_operator.agent.apiserver.node_files import NodeFiles
 from etcd_operator.clients.etcd.client import EtcdClient
-from etcd_operator.clients.etcd.keyspace import Side, answers, cluster_ids, compare
+from etcd_operator.clients.etcd.keyspace import StorageConfig, check_read_access, cluster_ids, compare_keyspaces
 from etcd_operator.core.apiserver import arguments
-from etcd_operator.core.apiserver.arguments import normal_prefix, split_servers
+from etcd_operator.core.apiserver.arguments import normalize_prefix, split_servers
 from etcd_operator.core.apiserver.static_pod import container, host_path
-from etcd_operator.core.apiserver.task import BOUND_BY, Amount, Plan, Reason, Result
+from etcd_operator.core.apiserver.task import BOUND_BY, KeyCount, Plan, Reason, Result
 from etcd_operator.core.etcd.comparison import Comparison
 from etcd_operator.core.etcd.model import TLSIdentity
 from etcd_operator.core.kube.names import Manifest
 
 #: Time limit for reading the keys of both etcd clusters.
-LONGEST_READ = 120.0
+COMPARISON_TIMEOUT_SECONDS = 120.0
 
 
 class RefusedError(Exception):
@@ -32,83 +32,93 @@ class RefusedError(Exception):
 
     def result(self) -> Result:
         """Return the result to report to the operator."""
-        before, target = (self.comparison.before, self.comparison.wanted) if self.comparison else (None, None)
+        before, target = (self.comparison.before, self.comparison.target) if self.comparison else (None, None)
         return Result(
             result="Refused",
             reason=self.reason,
             message=f"{self}; the API server is left as it is",
-            before=Amount(keys=before.keys, revision=before.revision) if before else None,
-            wanted=Amount(keys=target.keys, revision=target.revision) if target else None,
+            before=KeyCount(keys=before.keys, revision=before.revision) if before else None,
+            wanted=KeyCount(keys=target.keys, revision=target.revision) if target else None,
         )
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Answers:
+class PreflightProbe:
     """Responses from the target etcd and the current etcd.
 
     The mappings give the error or the etcd cluster ID by endpoint. `comparison` is None unless the keys were compared.
     """
 
-    silent: Mapping[str, str] = field(default_factory=dict)
-    wanted: Mapping[str, str] = field(default_factory=dict)
-    present: Mapping[str, str] = field(default_factory=dict)
-    present_silent: Mapping[str, str] = field(default_factory=dict)
+    target_errors: Mapping[str, str] = field(default_factory=dict)
+    target_ids: Mapping[str, str] = field(default_factory=dict)
+    current_ids: Mapping[str, str] = field(default_factory=dict)
+    current_errors: Mapping[str, str] = field(default_factory=dict)
     comparison: Comparison | None = None
 
     @property
     def same_cluster(self) -> bool:
         """Whether both sides responded and all endpoints report the same cluster ID."""
-        return bool(self.wanted and self.present) and len({*self.wanted.values(), *self.present.values()}) == 1
+        return (
+            bool(self.target_ids and self.current_ids)
+            and len({*self.target_ids.values(), *self.current_ids.values()}) == 1
+        )
 
 
 #: Probes the target etcd. If it responds and a current etcd is given, also probes that one and compares their keys.
-Ask = Callable[[Side, Side | None], Answers]
+EtcdProber = Callable[[StorageConfig, StorageConfig | None], PreflightProbe]
 
 
-def ask_etcd(target: Side, current: Side | None) -> Answers:
+def probe_etcd(target: StorageConfig, current: StorageConfig | None) -> PreflightProbe:
     """Implement `EtcdProber` over the network."""
-    return asyncio.run(_ask(target, current))
+    return asyncio.run(_probe_etcd(target, current))
 
 
-async def _ask(target: Side, current: Side | None) -> Answers:
+async def _probe_etcd(target: StorageConfig, current: StorageConfig | None) -> PreflightProbe:
     async with EtcdClient() as etcd:
-        (ids, id_errors), read_errors = await asyncio.gather(cluster_ids(etcd, target), answers(etcd, target))
+        (ids, id_errors), read_errors = await asyncio.gather(cluster_ids(etcd, target), check_read_access(etcd, target))
         errors = id_errors | {server: problem for server, problem in read_errors.items() if problem}
-        probe = Answers(silent=errors, wanted=ids)
+        probe = PreflightProbe(target_errors=errors, target_ids=ids)
         if current is None or len(errors) == len(target.servers):
             return probe
         current_ids, problems = await cluster_ids(etcd, current)
-        probe = replace(probe, present=current_ids, present_silent=problems)
-        if errors or not current_ids or (probe.same_cluster and _is_one_place(current.prefix, target.prefix)):
+        probe = replace(probe, current_ids=current_ids, current_errors=problems)
+        if errors or not current_ids or (probe.same_cluster and _is_same_prefix(current.prefix, target.prefix)):
             return probe
-        return replace(probe, comparison=await compare(etcd, present=current, wanted=target, longest=LONGEST_READ))
+        return replace(
+            probe,
+            comparison=await compare_keyspaces(
+                etcd, current=current, desired=target, timeout_seconds=COMPARISON_TIMEOUT_SECONDS
+            ),
+        )
 
 
-def judge(
-    plan: Plan, pod: Manifest, desired: Manifest, *, identity: TLSIdentity | None, files: NodeFiles, ask: Ask
+def check_switch(
+    plan: Plan, pod: Manifest, desired: Manifest, *, identity: TLSIdentity | None, files: NodeFiles, ask: EtcdProber
 ) -> None:
     """Raise `RefusedError` unless the target is reachable, has the expected cluster ID, and the switch loses no data.
 
     `pod` is the current static pod. Also raises `ManifestError` and `UnreadableArgumentsError`.
     """
-    servers, prefix = arguments.current(container(desired, plan.container))
-    side = Side(servers=split_servers(servers), tls=identity, prefix=prefix)
-    current_servers, current_prefix = arguments.current(container(pod, plan.container))
+    servers, prefix = arguments.servers_and_prefix(container(desired, plan.container))
+    side = StorageConfig(servers=split_servers(servers), tls=identity, prefix=prefix)
+    current_servers, current_prefix = arguments.servers_and_prefix(container(pod, plan.container))
     endpoints = split_servers(current_servers)
-    trusted = _is_bound_to_it(plan, pod, endpoints) and _is_one_place(current_prefix, prefix)
+    trusted = _is_already_bound(plan, pod, endpoints) and _is_same_prefix(current_prefix, prefix)
     current = None
     if endpoints and not plan.accept_different_data:
-        current = _present(plan, pod, Side(servers=endpoints, tls=None, prefix=current_prefix), files, trusted=trusted)
+        current = _current_side(
+            plan, pod, StorageConfig(servers=endpoints, tls=None, prefix=current_prefix), files, trusted=trusted
+        )
     probe = ask(side, current)
-    _refuse_another_etcd(plan, probe.wanted)
-    assume_same_etcd = trusted and not probe.present
-    same_etcd = assume_same_etcd or (probe.same_cluster and _is_one_place(current_prefix, prefix))
-    _refuse_silence(side, probe.silent, follows=same_etcd and bool(plan.cluster_id))
+    _check_cluster_ids(plan, probe.target_ids)
+    assume_same_etcd = trusted and not probe.current_ids
+    same_etcd = assume_same_etcd or (probe.same_cluster and _is_same_prefix(current_prefix, prefix))
+    _check_reachable(side, probe.target_errors, same_etcd=same_etcd and bool(plan.cluster_id))
     if current is not None and not same_etcd:
-        _refuse_different_data(current, side, probe)
+        _check_same_data(current, side, probe)
 
 
-def judge_return(plan: Plan, pod: Manifest, desired: Manifest, *, files: NodeFiles, ask: Ask) -> None:
+def check_revert(plan: Plan, pod: Manifest, desired: Manifest, *, files: NodeFiles, ask: EtcdProber) -> None:
     """Raise `RefusedError` unless the original endpoints lead to the etcd cluster that the API server uses now.
 
     The other API servers keep using the current etcd, and they cannot all switch at once. Each side is probed with the
@@ -116,16 +126,18 @@ def judge_return(plan: Plan, pod: Manifest, desired: Manifest, *, files: NodeFil
     """
     sides = []
     for manifest in (desired, pod):
-        servers, prefix = arguments.current(container(manifest, plan.container))
+        servers, prefix = arguments.servers_and_prefix(container(manifest, plan.container))
         endpoints = split_servers(servers)
-        sides.append(Side(servers=endpoints, tls=_present_identity(plan, manifest, endpoints, files), prefix=prefix))
+        sides.append(
+            StorageConfig(servers=endpoints, tls=_read_identity(plan, manifest, endpoints, files), prefix=prefix)
+        )
     original, current = sides
     probe = ask(original, current)
-    if probe.same_cluster and _is_one_place(original.prefix, current.prefix):
+    if probe.same_cluster and _is_same_prefix(original.prefix, current.prefix):
         return
-    _refuse_silence(original, probe.silent, follows=False)
-    if not probe.present:
-        _refuse_silence(current, probe.present_silent, follows=False)
+    _check_reachable(original, probe.target_errors, same_etcd=False)
+    if not probe.current_ids:
+        _check_reachable(current, probe.current_errors, same_etcd=False)
     raise RefusedError(
         "AnotherEtcd",
         f"the API server had another etcd before ({','.join(original.servers) or 'none'}) than it has now"
@@ -133,11 +145,11 @@ def judge_return(plan: Plan, pod: Manifest, desired: Manifest, *, files: NodeFil
     )
 
 
-def _is_one_place(one: str, other: str) -> bool:
-    return normal_prefix(one) == normal_prefix(other)
+def _is_same_prefix(one: str, other: str) -> bool:
+    return normalize_prefix(one) == normalize_prefix(other)
 
 
-def _is_bound_to_it(plan: Plan, pod: Manifest, servers: Collection[str]) -> bool:
+def _is_already_bound(plan: Plan, pod: Manifest, servers: Collection[str]) -> bool:
     """Return whether this binding already configured the API server for the target etcd.
 
     An unreachable etcd cannot report its cluster ID, and its addresses may have belonged to another cluster. The
@@ -148,17 +160,19 @@ def _is_bound_to_it(plan: Plan, pod: Manifest, servers: Collection[str]) -> bool
     return bool(plan.cluster_id) and is_ours and bool(servers) and set(servers) <= set(plan.ours)
 
 
-def _present(plan: Plan, pod: Manifest, side: Side, files: NodeFiles, *, trusted: bool) -> Side | None:
+def _current_side(
+    plan: Plan, pod: Manifest, side: StorageConfig, files: NodeFiles, *, trusted: bool
+) -> StorageConfig | None:
     """Add the current certificate to `side`. If it is unreadable and `trusted` is set, return None."""
     try:
-        return replace(side, tls=_present_identity(plan, pod, side.servers, files))
+        return replace(side, tls=_read_identity(plan, pod, side.servers, files))
     except RefusedError:
         if trusted:
             return None
         raise
 
 
-def _present_identity(plan: Plan, pod: Manifest, servers: tuple[str, ...], files: NodeFiles) -> TLSIdentity | None:
+def _read_identity(plan: Plan, pod: Manifest, servers: tuple[str, ...], files: NodeFiles) -> TLSIdentity | None:
     """Return the certificate that the pod's flags name, or None if it uses no TLS. Raises `RefusedError`."""
     if not any(server.startswith("https://") for server in servers):
         return None
@@ -169,11 +183,11 @@ def _present_identity(plan: Plan, pod: Manifest, servers: tuple[str, ...], files
         if not path and flag != "etcd-cafile":
             content[flag] = None  # etcd does not require a client certificate.
             continue
-        content[flag] = _read(plan, pod, flag, path, files)
+        content[flag] = _read_flag_file(plan, pod, flag, path, files)
     return TLSIdentity(ca=content["etcd-cafile"] or b"", cert=content["etcd-certfile"], key=content["etcd-keyfile"])
 
 
-def _read(plan: Plan, pod: Manifest, flag: str, path: str, files: NodeFiles) -> bytes:
+def _read_flag_file(plan: Plan, pod: Manifest, flag: str, path: str, files: NodeFiles) -> bytes:
     on_host = host_path(pod, plan.container, path) if path else None
     if on_host is None:
         raise RefusedError("FilesUnreadable", f"--{flag} ({path or 'not given'}) is on no folder of the node")
@@ -186,7 +200,7 @@ def _read(plan: Plan, pod: Manifest, flag: str, path: str, files: NodeFiles) -> 
     return content
 
 
-def _refuse_another_etcd(plan: Plan, ids: Mapping[str, str]) -> None:
+def _check_cluster_ids(plan: Plan, ids: Mapping[str, str]) -> None:
     """Check the cluster IDs. Another etcd with a certificate for the same node may have taken over a node port."""
     others = sorted((server, cluster_id) for server, cluster_id in ids.items() if cluster_id != plan.cluster_id)
     if plan.cluster_id and others:
@@ -194,24 +208,24 @@ def _refuse_another_etcd(plan: Plan, ids: Mapping[str, str]) -> None:
         raise RefusedError("AnotherEtcd", f"{details}, not {plan.cluster_id}")
 
 
-def _refuse_silence(target: Side, errors: Mapping[str, str], *, follows: bool) -> None:
+def _check_reachable(target: StorageConfig, errors: Mapping[str, str], *, same_etcd: bool) -> None:
     """Require all endpoints to respond. One is enough if the API server already uses this etcd."""
-    if not errors or (follows and len(errors) < len(target.servers)):
+    if not errors or (same_etcd and len(errors) < len(target.servers)):
         return
     details = "; ".join(f"{server}: {problem}" for server, problem in sorted(errors.items()))
     raise RefusedError("EndpointUnreachable", f"from this node, with the client certificate, {details}")
 
 
-def _refuse_different_data(current: Side, target: Side, probe: Answers) -> None:
+def _check_same_data(current: StorageConfig, target: StorageConfig, probe: PreflightProbe) -> None:
     comparison = probe.comparison
     if comparison is not None and comparison.same_etcd:
         return
     summary = f"the API server uses another etcd now ({','.join(current.servers)})"
-    if comparison is None or comparison.before is None or comparison.wanted is None:
-        errors = "; ".join(f"{server}: {problem}" for server, problem in sorted(probe.present_silent.items()))
+    if comparison is None or comparison.before is None or comparison.target is None:
+        errors = "; ".join(f"{server}: {problem}" for server, problem in sorted(probe.current_errors.items()))
         cause = comparison.problem if comparison else errors or "it was not read"
         raise RefusedError("DataUnknown", f"{summary}, whose content cannot be compared: {cause}")
-    before, after = comparison.before, comparison.wanted
+    before, after = comparison.before, comparison.target
     numbers = (
         f"{before.keys} keys there at revision {before.revision}, {after.keys} below {target.prefix} of the wanted one"
         f" at revision {after.revision}"

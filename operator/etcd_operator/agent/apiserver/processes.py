@@ -8,7 +8,7 @@ from etcd_operator.core.apiserver import arguments
 from etcd_operator.core.apiserver.arguments import PROGRAM, UnreadableArgumentsError
 
 #: Index of `starttime` among the fields after the command name in /proc/PID/stat (field 22 in proc(5)).
-_START = 19
+_START_TIME_INDEX = 19
 
 
 @dataclass(frozen=True, order=True, slots=True)
@@ -20,7 +20,7 @@ class ProcessID:
     start: int
 
 
-def running(proc: Path) -> dict[ProcessID, Mapping[str, str]]:
+def list_api_server_processes(proc: Path) -> dict[ProcessID, Mapping[str, str]]:
     """Return the etcd flags of each kube-apiserver process. `proc` is /proc of the host PID namespace."""
     boot = (proc / "sys/kernel/random/boot_id").read_text().strip()
     processes: dict[ProcessID, Mapping[str, str]] = {}
@@ -32,7 +32,7 @@ def running(proc: Path) -> dict[ProcessID, Mapping[str, str]]:
             if not any(word.rpartition("/")[2] == PROGRAM for word in words):
                 continue
             flags = arguments.flags({"name": PROGRAM, "command": words})
-            start = (folder / "stat").read_text().rpartition(")")[2].split()[_START]
+            start = (folder / "stat").read_text().rpartition(")")[2].split()[_START_TIME_INDEX]
         except (OSError, UnreadableArgumentsError):  # The process exited, or only mentions the name, as a shell does.
             continue
         processes[ProcessID(boot, int(folder.name), int(start))] = flags

@@ -7,16 +7,16 @@ from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
-from etcd_operator.agent.apiserver.processes import ProcessID, has_flags, running
+from etcd_operator.agent.apiserver.processes import ProcessID, has_flags, list_api_server_processes
 from etcd_operator.core.apiserver.static_pod import Probe
 
-INTERVAL, ANSWER = 0.5, 5.0
+POLL_SECONDS, PROBE_TIMEOUT_SECONDS = 0.5, 5.0
 #: A kube-apiserver that rejects anonymous requests reveals only that it is serving, which counts as ready.
-SERVING = frozenset({200, 401, 403})
-_LONGEST = 300
+SERVING_STATUS_CODES = frozenset({200, 401, 403})
+_MAX_MESSAGE_CHARS = 300
 
 
-def ask(probe: Probe) -> str:
+def probe_readiness(probe: Probe) -> str:
     """Return "" if the API server is ready, otherwise its response or the connection error.
 
     Like the kubelet, this does not verify the server certificate (k8s.io/kubernetes, pkg/probe/http).
@@ -25,9 +25,9 @@ def ask(probe: Probe) -> str:
     if probe.scheme == "HTTPS":
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
-        connection = http.client.HTTPSConnection(probe.host, probe.port, timeout=ANSWER, context=context)
+        connection = http.client.HTTPSConnection(probe.host, probe.port, timeout=PROBE_TIMEOUT_SECONDS, context=context)
     else:
-        connection = http.client.HTTPConnection(probe.host, probe.port, timeout=ANSWER)
+        connection = http.client.HTTPConnection(probe.host, probe.port, timeout=PROBE_TIMEOUT_SECONDS)
     try:
         connection.request("GET", probe.path)
         response = connection.getresponse()
@@ -36,53 +36,53 @@ def ask(probe: Probe) -> str:
         return f"{probe.path} does not answer: {error or type(error).__name__}"
     finally:
         connection.close()
-    if response.status in SERVING:
+    if response.status in SERVING_STATUS_CODES:
         return ""
     failed_checks = [line for line in body.splitlines() if line.startswith("[-]")]
-    return f"{probe.path} answers {response.status}: {', '.join(failed_checks) or body.strip()}"[:_LONGEST]
+    return f"{probe.path} answers {response.status}: {', '.join(failed_checks) or body.strip()}"[:_MAX_MESSAGE_CHARS]
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Watch:
+class ApiServerMonitor:
     """Observes the node's API server. `proc` is the host's /proc. `now` and `sleep` use seconds."""
 
     proc: Path = Path("/proc")
-    ask: Callable[[Probe], str] = ask
+    ask: Callable[[Probe], str] = probe_readiness
     now: Callable[[], float] = time.monotonic
     sleep: Callable[[float], None] = time.sleep
 
     def running(self) -> frozenset[ProcessID]:
         """Return all kube-apiserver processes on the node, regardless of their flags."""
-        return frozenset(running(self.proc))
+        return frozenset(list_api_server_processes(self.proc))
 
-    def wait(self, flags: Mapping[str, str], probe: Probe, *, besides: Collection[ProcessID], patience: float) -> str:
+    def wait(self, flags: Mapping[str, str], probe: Probe, *, exclude: Collection[ProcessID], timeout: float) -> str:
         """Wait until a process that has these etcd flags and is not in `exclude` is ready.
 
         Returns "" on success, or a description of the problem after `timeout` seconds.
         """
-        deadline, started, last_problem = self.now() + patience, set[ProcessID](), ""
+        deadline, started, last_problem = self.now() + timeout, set[ProcessID](), ""
         while True:
-            candidates = self._fresh(flags, besides)
+            candidates = self._matching_processes(flags, exclude)
             started |= candidates
             if candidates:
                 problem = self.ask(probe)
                 # If the process exited during the probe, another process may have responded.
-                if not problem and candidates & self._fresh(flags, besides):
+                if not problem and candidates & self._matching_processes(flags, exclude):
                     return ""
                 last_problem = problem or "it ended just when it was ready"
             if self.now() >= deadline:
-                return _told(len(started), bool(candidates), last_problem)
-            self.sleep(INTERVAL)
+                return _timeout_message(len(started), bool(candidates), last_problem)
+            self.sleep(POLL_SECONDS)
 
-    def _fresh(self, flags: Mapping[str, str], exclude: Collection[ProcessID]) -> set[ProcessID]:
+    def _matching_processes(self, flags: Mapping[str, str], exclude: Collection[ProcessID]) -> set[ProcessID]:
         return {
             process
-            for process, process_flags in running(self.proc).items()
+            for process, process_flags in list_api_server_processes(self.proc).items()
             if has_flags(process_flags, flags) and process not in exclude
         }
 
 
-def _told(start_count: int, is_running: bool, last_problem: str) -> str:
+def _timeout_message(start_count: int, is_running: bool, last_problem: str) -> str:
     if not start_count:
         return "the kubelet has started no kube-apiserver with these arguments"
     times = "once" if start_count == 1 else f"{start_count} times"

@@ -10,8 +10,8 @@ from etcd_operator.agent.apiserver.node_files import NodeFiles
 from etcd_operator.agent.apiserver.processes import ProcessID
 from etcd_operator.core.apiserver.task import SAVED_FOLDER
 
-SAVED = f"{SAVED_FOLDER}/kube-apiserver.yaml"
-STATE = f"{SAVED_FOLDER}/state.json"
+SAVED_MANIFEST_PATH = f"{SAVED_FOLDER}/kube-apiserver.yaml"
+RECORD_PATH = f"{SAVED_FOLDER}/state.json"
 
 
 def digest(manifest: bytes) -> str:
@@ -20,7 +20,7 @@ def digest(manifest: bytes) -> str:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Record:
+class ReplacementRecord:
     """One replacement of the static pod manifest.
 
     Attributes:
@@ -56,7 +56,7 @@ class Record:
         return json.dumps(data, indent=1).encode()
 
     @classmethod
-    def parse(cls, text: bytes) -> "Record":
+    def parse(cls, text: bytes) -> "ReplacementRecord":
         """Parse the output of `to_json`. Raises ValueError for invalid input."""
         try:
             data = json.loads(text)
@@ -79,30 +79,30 @@ class Record:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Records:
+class ReplacementStore:
     """Stores the record and the rollback manifest on the node. Every method can raise `OSError`."""
 
     files: NodeFiles
 
-    def read(self) -> Record | None:
+    def read(self) -> ReplacementRecord | None:
         """The record, or `None` if there is none. Raises ValueError if it cannot be parsed."""
-        text = self.files.read(STATE)
-        return Record.parse(text) if text is not None else None
+        text = self.files.read(RECORD_PATH)
+        return ReplacementRecord.parse(text) if text is not None else None
 
-    def former_manifest(self, record: Record) -> bytes | None:
+    def former_manifest(self, record: ReplacementRecord) -> bytes | None:
         """Return the rollback manifest, or None if it is missing or does not match the record."""
-        saved = self.files.read(SAVED)
+        saved = self.files.read(SAVED_MANIFEST_PATH)
         return saved if saved is not None and digest(saved) == record.former else None
 
-    def begin(self, record: Record, former: bytes) -> None:
+    def begin(self, record: ReplacementRecord, former: bytes) -> None:
         """Save the rollback manifest, then the record, which is useless without it."""
-        self.files.write(SAVED, former)
-        self.files.write(STATE, record.to_json())
+        self.files.write(SAVED_MANIFEST_PATH, former)
+        self.files.write(RECORD_PATH, record.to_json())
 
-    def note(self, record: Record) -> None:
+    def write(self, record: ReplacementRecord) -> None:
         """Write only the record."""
-        self.files.write(STATE, record.to_json())
+        self.files.write(RECORD_PATH, record.to_json())
 
-    def forget(self) -> None:
+    def delete(self) -> None:
         """Delete the record. The saved manifest remains for administrators."""
-        self.files.remove(STATE)
+        self.files.remove(RECORD_PATH)

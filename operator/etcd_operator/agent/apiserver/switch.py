@@ -9,26 +9,39 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field, replace
 
 from etcd_operator.agent.apiserver.node_files import NodeFiles
-from etcd_operator.agent.apiserver.preflight import Ask, RefusedError, ask_etcd, judge, judge_return
+from etcd_operator.agent.apiserver.preflight import EtcdProber, RefusedError, check_revert, check_switch, probe_etcd
 from etcd_operator.agent.apiserver.processes import ProcessID
-from etcd_operator.agent.apiserver.readiness import Watch
-from etcd_operator.agent.apiserver.record import SAVED, STATE, Record, Records, digest
+from etcd_operator.agent.apiserver.readiness import ApiServerMonitor
+from etcd_operator.agent.apiserver.record import (
+    RECORD_PATH,
+    SAVED_MANIFEST_PATH,
+    ReplacementRecord,
+    ReplacementStore,
+    digest,
+)
 from etcd_operator.core.apiserver import arguments, static_pod
 from etcd_operator.core.apiserver.arguments import UnreadableArgumentsError
 from etcd_operator.core.apiserver.static_pod import ManifestError
-from etcd_operator.core.apiserver.task import FILES, MANIFEST, PKI_FOLDER, Plan, PlanInvalidError, Result
+from etcd_operator.core.apiserver.task import (
+    PKI_FOLDER,
+    STATIC_POD_PATH,
+    TLS_FILES_BY_FLAG,
+    Plan,
+    PlanInvalidError,
+    Result,
+)
 from etcd_operator.core.etcd.model import TLSIdentity
 from etcd_operator.core.kube.names import Manifest
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class _Found:
+class _NodeState:
     """The node's manifest text, the parsed pod, the desired pod, and any pending replacement."""
 
     text: bytes
     pod: Manifest
-    wanted: Manifest
-    under_way: Record | None
+    desired: Manifest
+    pending: ReplacementRecord | None
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -41,12 +54,12 @@ class Switch:
     plan: Plan
     certificate: Mapping[str, bytes]
     files: NodeFiles = field(default_factory=NodeFiles)
-    watch: Watch = field(default_factory=Watch)
-    ask: Ask = ask_etcd
+    watch: ApiServerMonitor = field(default_factory=ApiServerMonitor)
+    ask: EtcdProber = probe_etcd
 
     @property
-    def _records(self) -> Records:
-        return Records(files=self.files)
+    def _records(self) -> ReplacementStore:
+        return ReplacementStore(files=self.files)
 
     def run(self) -> Result:
         """Execute the plan. Raises `OSError`, which leaves the node in the same state as a crash."""
@@ -57,32 +70,32 @@ class Switch:
         except PlanInvalidError as error:
             return Result(result="Refused", reason="PlanInvalid", message=str(error))
         except (ManifestError, UnreadableArgumentsError) as error:
-            return Result(result="Refused", reason="ArgumentsUnreadable", message=f"{MANIFEST}: {error}")
+            return Result(result="Refused", reason="ArgumentsUnreadable", message=f"{STATIC_POD_PATH}: {error}")
 
     def _run(self) -> Result:
-        paths = self._paths()
-        for name in (MANIFEST, SAVED, STATE, *paths):
+        paths = self._certificate_files()
+        for name in (STATIC_POD_PATH, SAVED_MANIFEST_PATH, RECORD_PATH, *paths):
             self.files.clean_up(name)
-        node = self._found()
+        node = self._load_state()
         if paths:
-            self._refuse_unmounted(node.wanted, paths)
-        if node.wanted == node.pod:
-            return self._carry_on(node, paths)
-        self._refuse_strangers(node)
+            self._check_mounted(node.desired, paths)
+        if node.desired == node.pod:
+            return self._resume(node, paths)
+        self._check_no_drift(node)
         if self.plan.check:
-            judge(self.plan, node.pod, node.wanted, identity=self._identity(), files=self.files, ask=self.ask)
+            check_switch(self.plan, node.pod, node.desired, identity=self._identity(), files=self.files, ask=self.ask)
         elif self.plan.stay:
-            judge_return(self.plan, node.pod, node.wanted, files=self.files, ask=self.ask)
-        return self._see_through(self._replace(node, paths), node.wanted)
+            check_revert(self.plan, node.pod, node.desired, files=self.files, ask=self.ask)
+        return self._verify_or_roll_back(self._replace(node, paths), node.desired)
 
-    def _carry_on(self, node: _Found, paths: Mapping[str, bytes]) -> Result:
+    def _resume(self, node: _NodeState, paths: Mapping[str, bytes]) -> Result:
         """Run the remaining steps when the desired manifest is already in place."""
-        if node.under_way and node.under_way.failed:
-            return self._roll_back(node.under_way)
+        if node.pending and node.pending.failed:
+            return self._roll_back(node.pending)
         self._write_certificate(paths)
-        return self._see_through(node.under_way, node.pod) if node.under_way else self._look(node.pod)
+        return self._verify_or_roll_back(node.pending, node.pod) if node.pending else self._report_readiness(node.pod)
 
-    def _paths(self) -> dict[str, bytes]:
+    def _certificate_files(self) -> dict[str, bytes]:
         """Return the certificate contents by path, in write order. Raises `PlanInvalidError`."""
         if not self.certificate:
             servers = self.plan.flags.get("etcd-servers") or ""
@@ -90,7 +103,7 @@ class Switch:
                 raise PlanInvalidError("the plan has encrypted servers and no certificate")
             return {}
         paths = {}
-        for flag, file in FILES.items():
+        for flag, file in TLS_FILES_BY_FLAG.items():
             path = self.plan.flags.get(flag)
             if file not in self.certificate or path is None:
                 raise PlanInvalidError(f"the plan has a certificate, but no {file} or no --{flag}")
@@ -107,36 +120,37 @@ class Switch:
             else None
         )
 
-    def _found(self) -> _Found:
+    def _load_state(self) -> _NodeState:
         """Read the node's state, and undo a replacement that stopped before it wrote the manifest."""
-        text = self.files.read(MANIFEST)
+        text = self.files.read(STATIC_POD_PATH)
         if text is None:
-            raise RefusedError("ManifestMissing", f"there is no {MANIFEST} on the node")
+            raise RefusedError("ManifestMissing", f"there is no {STATIC_POD_PATH} on the node")
         pod = static_pod.read(text)
-        desired = static_pod.changed(pod, self.plan)
-        return _Found(text=text, pod=pod, wanted=desired, under_way=self._under_way(digest(text)))
+        desired = static_pod.apply_plan(pod, self.plan)
+        return _NodeState(text=text, pod=pod, desired=desired, pending=self._recover_pending(digest(text)))
 
-    def _under_way(self, current_digest: str) -> Record | None:
+    def _recover_pending(self, current_digest: str) -> ReplacementRecord | None:
         """Return the unverified replacement for the current manifest. Undo one that left the old manifest in place."""
         try:
             record = self._records.read()
         except ValueError as error:
             raise RefusedError(
                 "RecordUnreadable",
-                f"Cannot read {STATE} on the node, so the API server is not changed. If a newer operator version wrote "
+                f"Cannot read {RECORD_PATH} on the node, so the API server is not "
+                f"changed. If a newer operator version wrote "
                 "the file, upgrade the operator. Otherwise check that the API server works, and delete the file.",
             ) from error
         if record is None or record.done:
             return None
         if current_digest == record.former:
-            self._put_files_back(record)
-            self._records.forget()
+            self._restore_files(record)
+            self._records.delete()
             return None
         if current_digest == record.present:  # A second replacement started but never wrote its manifest.
             return replace(record, processes=frozenset())
         return record if current_digest == record.wanted else None
 
-    def _refuse_unmounted(self, desired: Manifest, paths: Mapping[str, bytes]) -> None:
+    def _check_mounted(self, desired: Manifest, paths: Mapping[str, bytes]) -> None:
         for path in paths:
             if static_pod.host_path(desired, self.plan.container, path) != path:
                 raise RefusedError(
@@ -145,97 +159,101 @@ class Switch:
                     " above it, at the same path",
                 )
 
-    def _refuse_strangers(self, node: _Found) -> None:
+    def _check_no_drift(self, node: _NodeState) -> None:
         """Raise if anything but a previous run changed the etcd flags since the operator read them."""
         current = self._flags(node.pod)
-        if node.under_way or current in (self.plan.before, self._flags(node.wanted)):
+        if node.pending or current in (self.plan.before, self._flags(node.desired)):
             return
         flag_text = " ".join(f"--{name}={value}" for name, value in sorted(current.items()))
         raise RefusedError(
             "ManifestChanged",
-            f"the etcd arguments in {MANIFEST} are not those that the API server ran with: {flag_text}",
+            f"the etcd arguments in {STATIC_POD_PATH} are not those that the API server ran with: {flag_text}",
         )
 
     def _flags(self, pod: Manifest) -> dict[str, str]:
         return arguments.flags(static_pod.container(pod, self.plan.container))
 
-    def _replace(self, found: _Found, paths: Mapping[str, bytes]) -> Record:
+    def _replace(self, node: _NodeState, paths: Mapping[str, bytes]) -> ReplacementRecord:
         """Write the rollback data, then the certificate files, then the desired manifest.
 
         If the current manifest never became ready, its predecessor remains the rollback target.
         """
-        text, earlier = static_pod.write(found.wanted), found.under_way
+        text, earlier = static_pod.write(node.desired), node.pending
         former = self._records.former_manifest(earlier) if earlier else None
         old_files = earlier.files if earlier and former is not None else {path: self.files.read(path) for path in paths}
-        if self.files.read(MANIFEST) != found.text:  # For example, `kubeadm upgrade` ran during the preflight checks.
-            raise RefusedError("ManifestChanged", f"somebody else has just written {MANIFEST}")
-        record = Record(
+        if (
+            self.files.read(STATIC_POD_PATH) != node.text
+        ):  # For example, `kubeadm upgrade` ran during the preflight checks.
+            raise RefusedError("ManifestChanged", f"somebody else has just written {STATIC_POD_PATH}")
+        record = ReplacementRecord(
             wanted=digest(text),
-            former=digest(former or found.text),
-            present=digest(found.text),
+            former=digest(former or node.text),
+            present=digest(node.text),
             processes=self.watch.running(),
             files=old_files,
         )
-        self._records.begin(record, former or found.text)
+        self._records.begin(record, former or node.text)
         self._write_certificate(paths)
-        self.files.write(MANIFEST, text, mode=None)
+        self.files.write(STATIC_POD_PATH, text, mode=None)
         return record
 
     def _write_certificate(self, paths: Mapping[str, bytes]) -> None:
         for path, content in paths.items():
             self.files.write(path, content)
 
-    def _see_through(self, record: Record, pod: Manifest) -> Result:
+    def _verify_or_roll_back(self, record: ReplacementRecord, pod: Manifest) -> Result:
         """Wait for the API server to become ready with the new manifest. Roll back on timeout."""
-        problem = self._wait(pod, besides=record.processes)
+        problem = self._wait(pod, exclude=record.processes)
         if problem:
             failure = f"the API server was not ready within {self.plan.patience:.0f} s: {problem}"
             return self._roll_back(replace(record, failed=failure))
-        self._records.note(replace(record, files={}, done=True))
-        return Result(result="Applied", message=self._ready(pod))
+        self._records.write(replace(record, files={}, done=True))
+        return Result(result="Applied", message=self._ready_message(pod))
 
-    def _look(self, pod: Manifest) -> Result:
+    def _report_readiness(self, pod: Manifest) -> Result:
         """Report readiness for a manifest that was already verified or was written externally."""
-        problem = self._wait(pod, besides=())
-        return Result(result="Unchanged", reason="NotReady" if problem else "", message=problem or self._ready(pod))
+        problem = self._wait(pod, exclude=())
+        return Result(
+            result="Unchanged", reason="NotReady" if problem else "", message=problem or self._ready_message(pod)
+        )
 
-    def _ready(self, pod: Manifest) -> str:
+    def _ready_message(self, pod: Manifest) -> str:
         servers = self._flags(pod).get("etcd-servers")
         detail = "without --etcd-servers" if servers is None else f"with --etcd-servers={servers}"
         return f"{self.plan.container} is ready {detail}"
 
-    def _wait(self, pod: Manifest, *, besides: Collection[ProcessID]) -> str:
+    def _wait(self, pod: Manifest, *, exclude: Collection[ProcessID]) -> str:
         probe = static_pod.probe(pod, self.plan.container)
-        return self.watch.wait(self._flags(pod), probe, besides=besides, patience=self.plan.patience)
+        return self.watch.wait(self._flags(pod), probe, exclude=exclude, timeout=self.plan.patience)
 
-    def _roll_back(self, record: Record) -> Result:
+    def _roll_back(self, record: ReplacementRecord) -> Result:
         """Restore the certificate files, then the manifest, because the API server reads its CA at startup.
 
         The failure is recorded first. Otherwise a later run could wait for an API server that started with the new
         flags and the old CA.
         """
         failure = record.failed
-        text, current = self._records.former_manifest(record), self.files.read(MANIFEST)
+        text, current = self._records.former_manifest(record), self.files.read(STATIC_POD_PATH)
         if current is not None and digest(current) not in (record.wanted, record.present, record.former):
-            message = f"{failure}; somebody else has written {MANIFEST} meanwhile, which stays"
+            message = f"{failure}; somebody else has written {STATIC_POD_PATH} meanwhile, which stays"
             return Result(result="Unchanged", reason="ManifestChanged", message=message)
         if text is None:
             message = f"{failure}; its former manifest is not kept any more, so that it could not be put back"
             return Result(result="Unchanged", reason="NotReady", message=message)
         # The original process is acceptable too, because the kubelet may have missed both manifest changes.
-        self._records.note(record)
+        self._records.write(record)
         failed_processes = self.watch.running() - record.processes
-        self._put_files_back(record)
-        self.files.write(MANIFEST, text, mode=None)
-        rollback_problem = self._wait(static_pod.read(text), besides=failed_processes)
-        self._records.forget()
+        self._restore_files(record)
+        self.files.write(STATIC_POD_PATH, text, mode=None)
+        rollback_problem = self._wait(static_pod.read(text), exclude=failed_processes)
+        self._records.delete()
         if rollback_problem:
             message = f"{failure}; its former manifest is back, but {rollback_problem}"
             return Result(result="RolledBack", reason="NotRestored", message=message)
         message = f"{failure}; its former manifest is back, and with that it is ready"
         return Result(result="RolledBack", reason="NotReady", message=message)
 
-    def _put_files_back(self, record: Record) -> None:
+    def _restore_files(self, record: ReplacementRecord) -> None:
         for path, content in record.files.items():
             if content is None:
                 self.files.remove(path)

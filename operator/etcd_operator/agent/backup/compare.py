@@ -14,8 +14,8 @@ from dataclasses import asdict, replace
 from pathlib import Path
 from typing import Any, Final
 
-from etcd_operator.agent.backup.save import identity
-from etcd_operator.agent.common.outcome import TERMINATION_LOG, FailedError, leave, run
+from etcd_operator.agent.backup.save import read_tls_identity
+from etcd_operator.agent.common.outcome import TERMINATION_LOG, FailedError, exit_immediately, run
 from etcd_operator.agent.store.backends import BackupStore, open_store
 from etcd_operator.agent.store.errors import StoreError
 from etcd_operator.agent.store.reading import stored_manifest
@@ -25,13 +25,18 @@ from etcd_operator.core.etcd.errors import EtcdError
 from etcd_operator.core.etcd.model import Endpoint
 from etcd_operator.core.helper.protocol import NAME_VARIABLE
 
-RESTORED: Final = "127.0.0.1:2379"
+RESTORED_ETCD_ADDRESS: Final = "127.0.0.1:2379"
 #: Time limits for the restored etcd to start serving and to read all its keys.
-PATIENCE, READING = 300.0, 600.0
+STARTUP_TIMEOUT_SECONDS, READ_TIMEOUT_SECONDS = 300.0, 600.0
 
 
 async def compare(
-    store: BackupStore, name: str, client: EtcdClient, endpoint: Endpoint, *, patience: float = PATIENCE
+    store: BackupStore,
+    name: str,
+    client: EtcdClient,
+    endpoint: Endpoint,
+    *,
+    timeout_seconds: float = STARTUP_TIMEOUT_SECONDS,
 ) -> dict[str, Any]:
     """Record the verification result in the stored manifest and return the manifest. Raises `FailedError`."""
     manifest = await stored_manifest(store, name)
@@ -39,9 +44,9 @@ async def compare(
         raise FailedError(f"there is no backup {name} in the store any more", final=True)
     if manifest.failed:
         raise FailedError(manifest.failed, final=True)
-    await _serves(client, endpoint, patience)
+    await _wait_until_serving(client, endpoint, timeout_seconds)
     try:
-        mismatch = await _difference(manifest, client, endpoint)
+        mismatch = await _find_mismatch(manifest, client, endpoint)
     except EtcdError as error:
         raise FailedError(f"the restored etcd cannot be compared: {error}") from error
     updated_manifest = replace(manifest, failed=mismatch) if mismatch else replace(manifest, verified="Restore")
@@ -56,7 +61,7 @@ async def compare(
     return asdict(updated_manifest)
 
 
-async def _serves(client: EtcdClient, endpoint: Endpoint, timeout_seconds: float) -> None:
+async def _wait_until_serving(client: EtcdClient, endpoint: Endpoint, timeout_seconds: float) -> None:
     """Wait until the single-member etcd serves a linearizable read."""
     deadline = asyncio.get_running_loop().time() + timeout_seconds
     while True:
@@ -69,14 +74,14 @@ async def _serves(client: EtcdClient, endpoint: Endpoint, timeout_seconds: float
         await asyncio.sleep(0.2)
 
 
-async def _difference(manifest: BackupManifest, client: EtcdClient, endpoint: Endpoint) -> str:
+async def _find_mismatch(manifest: BackupManifest, client: EtcdClient, endpoint: Endpoint) -> str:
     """Describe how the restored data differs from the manifest, or return "". Raises `EtcdError`."""
-    keys, _ = await client.count(endpoint, revision=manifest.revision, timeout=READING)
+    keys, _ = await client.count(endpoint, revision=manifest.revision, timeout=READ_TIMEOUT_SECONDS)
     if keys != manifest.keys:
         return f"restored, it has {keys} keys at revision {manifest.revision}, and etcd had {manifest.keys}"
     if manifest.hash is None:
         return ""
-    actual = await client.hash_kv(endpoint, manifest.hash.revision, timeout=READING)
+    actual = await client.hash_kv(endpoint, manifest.hash.revision, timeout=READ_TIMEOUT_SECONDS)
     if actual.compact_revision != manifest.hash.compacted:
         return f"restored, it was compacted at {actual.compact_revision}, and etcd at {manifest.hash.compacted}"
     if actual.hash != manifest.hash.value:
@@ -94,12 +99,12 @@ def main(arguments: Sequence[str]) -> int:
     args = parser.parse_args(arguments)
 
     async def work() -> dict[str, Any]:
-        restored = Endpoint(address=RESTORED, tls=identity(args.certificate))
+        restored = Endpoint(address=RESTORED_ETCD_ADDRESS, tls=read_tls_identity(args.certificate))
         async with EtcdClient() as client:
             return await compare(open_store(os.environ), os.environ[NAME_VARIABLE], client, restored)
 
-    return run(work, told_to=args.result)
+    return run(work, result_path=args.result)
 
 
 if __name__ == "__main__":
-    leave(main(sys.argv[1:]))
+    exit_immediately(main(sys.argv[1:]))

@@ -6,17 +6,17 @@ selected, because it can lack any amount of data.
 
 from collections.abc import Mapping
 
-from etcd_operator.core.etcd.model import AlarmKind, Answer, MemberReport, hex_id
+from etcd_operator.core.etcd.model import AlarmKind, MemberProbe, MemberReport, hex_id
 
 #: A member that is further behind the most advanced member ranks lower.
-LAG = 1000
+MAX_SOURCE_LAG_ENTRIES = 1000
 
 
-def choose(answers: Mapping[str, Answer], *, cluster_id: str) -> str | None:
+def choose_member(answers: Mapping[str, MemberProbe], *, cluster_id: str) -> str | None:
     """Return the name of the best member, or None if no voter of this cluster responded."""
-    reports = {name: answer.status for name, answer in answers.items() if _fits(answer.status, cluster_id)}
+    reports = {name: answer.status for name, answer in answers.items() if _is_eligible(answer.status, cluster_id)}
     newest = max((report.raft_applied_index for report in reports.values() if report), default=0)
-    corrupt = _said_corrupt(answers)
+    corrupt = _corrupt_member_ids(answers)
 
     def rank(name: str) -> tuple[bool, bool, bool, bool, int]:
         report = reports[name]
@@ -24,7 +24,7 @@ def choose(answers: Mapping[str, Answer], *, cluster_id: str) -> str | None:
         return (
             report.member_id in corrupt,
             not answers[name].linearizable,
-            newest - report.raft_applied_index > LAG,
+            newest - report.raft_applied_index > MAX_SOURCE_LAG_ENTRIES,
             report.is_leader,
             -report.raft_applied_index,
         )
@@ -32,21 +32,21 @@ def choose(answers: Mapping[str, Answer], *, cluster_id: str) -> str | None:
     return min(reports, key=rank, default=None)
 
 
-def is_corrupt(answers: Mapping[str, Answer], name: str) -> bool:
+def is_corrupt(answers: Mapping[str, MemberProbe], name: str) -> bool:
     """Return whether a CORRUPT alarm names this member or member 0.
 
     etcd uses 0 if it cannot identify the inconsistent member (CompactHashCheck in server/etcdserver/corrupt.go).
     """
     status = answers[name].status
-    return status is not None and bool({0, status.member_id} & _said_corrupt(answers))
+    return status is not None and bool({0, status.member_id} & _corrupt_member_ids(answers))
 
 
-def _said_corrupt(answers: Mapping[str, Answer]) -> set[int]:
+def _corrupt_member_ids(answers: Mapping[str, MemberProbe]) -> set[int]:
     reports = [answer.status for answer in answers.values() if answer.status]
     return {alarm.member_id for report in reports for alarm in report.alarms if alarm.kind is AlarmKind.CORRUPT}
 
 
-def why_none(answers: Mapping[str, Answer], *, cluster_id: str) -> str:
+def describe_ineligible_members(answers: Mapping[str, MemberProbe], *, cluster_id: str) -> str:
     """Explain why each member is ineligible. Call this only if `choose_member` returned None."""
     reasons = []
     for name, answer in sorted(answers.items()):
@@ -59,11 +59,11 @@ def why_none(answers: Mapping[str, Answer], *, cluster_id: str) -> str:
     return "; ".join(reasons) or "the etcd has no members"
 
 
-def is_another(answers: Mapping[str, Answer], *, cluster_id: str) -> bool:
+def is_cluster_replaced(answers: Mapping[str, MemberProbe], *, cluster_id: str) -> bool:
     """Return whether all responding members have another cluster ID, as after a restore. A retry cannot help then."""
     reports = [answer.status for answer in answers.values() if answer.status]
     return bool(reports) and all(hex_id(report.cluster_id) != cluster_id for report in reports)
 
 
-def _fits(report: MemberReport | None, cluster_id: str) -> bool:
+def _is_eligible(report: MemberReport | None, cluster_id: str) -> bool:
     return report is not None and not report.is_learner and hex_id(report.cluster_id) == cluster_id

@@ -7,7 +7,7 @@ without a manifest does not count as a backup.
 import os
 from typing import Any
 
-from etcd_operator.agent.common.outcome import leave, run
+from etcd_operator.agent.common.outcome import exit_immediately, run
 from etcd_operator.agent.store.backends import BackupStore, open_store
 from etcd_operator.agent.store.reading import stored_manifest
 from etcd_operator.core.backup.metadata import manifest_name
@@ -29,4 +29,4 @@ async def _main() -> dict[str, Any]:
 
 
 if __name__ == "__main__":
-    leave(run(_main))
+    exit_immediately(run(_main))

@@ -16,11 +16,11 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any, Self
 
-from etcd_operator.agent.backup.source import SILENCE, Source, find_source
-from etcd_operator.agent.common.outcome import TERMINATION_LOG, FailedError, leave, run
+from etcd_operator.agent.backup.source import SNAPSHOT_IDLE_TIMEOUT_SECONDS, SnapshotSource, find_source
+from etcd_operator.agent.common.outcome import TERMINATION_LOG, FailedError, exit_immediately, run
 from etcd_operator.agent.common.progress import Progress
 from etcd_operator.agent.store.backends import BackupStore, open_store
-from etcd_operator.agent.store.reading import snapshot_of, stored_manifest
+from etcd_operator.agent.store.reading import read_stored_snapshot, stored_manifest
 from etcd_operator.agent.store.stream import DamagedError, Packer
 from etcd_operator.clients.etcd.client import EtcdClient
 from etcd_operator.core.backup.metadata import BackupManifest, manifest_name
@@ -71,11 +71,11 @@ class Task:
 
     def members(self) -> dict[str, Endpoint]:
         """Return the endpoints by member name."""
-        tls = identity(Path(self.certificate)) if self.certificate else None
+        tls = read_tls_identity(Path(self.certificate)) if self.certificate else None
         return {name: Endpoint(address=address, tls=tls) for name, address in self.endpoints.items()}
 
 
-def identity(folder: Path) -> TLSIdentity:
+def read_tls_identity(folder: Path) -> TLSIdentity:
     """Read a certificate from the directory of a mounted TLS Secret."""
     ca, cert, key = ((folder / name).read_bytes() for name in ("ca.crt", "tls.crt", "tls.key"))
     return TLSIdentity(ca=ca, cert=cert, key=key)
@@ -84,17 +84,17 @@ def identity(folder: Path) -> TLSIdentity:
 class Upload:
     """Compresses a snapshot for upload. `failure` keeps the original error, which the store library would wrap."""
 
-    def __init__(self, source: Source, progress: Progress) -> None:
+    def __init__(self, source: SnapshotSource, progress: Progress) -> None:
         self._source = source
         self._progress = progress
         self._packer = Packer()
         self.failure: Exception | None = None
         self.sha256 = ""
 
-    async def packed(self) -> AsyncGenerator[bytes, None]:
+    async def compressed_chunks(self) -> AsyncGenerator[bytes, None]:
         """Yield the compressed snapshot."""
         try:
-            async with contextlib.aclosing(self._pieces()) as chunks:
+            async with contextlib.aclosing(self._read_chunks()) as chunks:
                 async for block in chunks:
                     packed = await asyncio.to_thread(self._packer.pack, block)
                     self._progress.done, self._progress.stored = self._packer.snapshot.size, self._packer.size
@@ -106,18 +106,18 @@ class Upload:
             self.failure = error
             raise
 
-    async def _pieces(self) -> AsyncGenerator[bytes, None]:
+    async def _read_chunks(self) -> AsyncGenerator[bytes, None]:
         """Yield the snapshot's chunks. Raises TimeoutError if the stream stalls."""
-        async with contextlib.aclosing(self._source.pieces) as chunks:
+        async with contextlib.aclosing(self._source.chunks) as chunks:
             yield self._source.first
             while True:
-                async with asyncio.timeout(SILENCE):
+                async with asyncio.timeout(SNAPSHOT_IDLE_TIMEOUT_SECONDS):
                     item = await anext(chunks, None)
                 if item is None:
                     return
                 yield item[0]
 
-    def facts(self) -> dict[str, Any]:
+    def manifest_fields(self) -> dict[str, Any]:
         """Return the sizes and checksums for the manifest."""
         return {
             "snapshot_bytes": self._packer.snapshot.size,
@@ -130,10 +130,10 @@ class Upload:
 async def save(task: Task, store: BackupStore, client: EtcdClient, progress: Progress) -> dict[str, Any]:
     """Ensure that the backup exists in the store, and return its manifest. Raises `FailedError`."""
     if existing := await stored_manifest(store, task.name):
-        result = _what_is_there(task, existing)
+        result = _reuse_existing(task, existing)
         # The earlier object may have reported damage, and its status is lost.
         if task.verify != "None" and (task.lookup_only or existing.backup != task.backup):
-            await _read_back(store, existing, progress)
+            await _verify_stored(store, existing, progress)
         return result
     if task.lookup_only:
         raise FailedError(f"this EtcdBackup was recreated, and the store has no backup {task.name}", final=True)
@@ -142,11 +142,11 @@ async def save(task: Task, store: BackupStore, client: EtcdClient, progress: Pro
     progress.phase, progress.total = "Saving", source.total
     upload = Upload(source, progress)
     try:
-        async with contextlib.aclosing(upload.packed()) as packed:
+        async with contextlib.aclosing(upload.compressed_chunks()) as packed:
             await store.write(data_name(task.name, task.backup), packed)
     except Exception as error:
         if upload.failure is not None:
-            raise FailedError(f"{source.member}: {_words(upload.failure)}") from error
+            raise FailedError(f"{source.member}: {_describe_error(upload.failure)}") from error
         raise
     manifest = BackupManifest(
         name=task.name,
@@ -157,11 +157,11 @@ async def save(task: Task, store: BackupStore, client: EtcdClient, progress: Pro
         began_at=_rfc3339(started_at),
         ended_at=_rfc3339(datetime.now(UTC)),
         verified="None" if task.verify == "None" else "Checksum",
-        **source.facts(),
-        **upload.facts(),
+        **source.manifest_fields(),
+        **upload.manifest_fields(),
     )
     if task.verify != "None":
-        await _read_back(store, manifest, progress)
+        await _verify_stored(store, manifest, progress)
     return await _publish(task, store, manifest)
 
 
@@ -173,13 +173,13 @@ async def _publish(task: Task, store: BackupStore, manifest: BackupManifest) -> 
     existing = await stored_manifest(store, task.name)
     if existing is not None and existing.backup != task.backup:
         await store.delete(data_name(task.name, task.backup))
-        return _what_is_there(task, existing)
+        return _reuse_existing(task, existing)
     # A pod of the same EtcdBackup that was presumed dead wrote the manifest. The stored data is from this run.
     await store.put(manifest_name(task.name), content)
     return asdict(manifest)
 
 
-def _what_is_there(task: Task, existing: BackupManifest) -> dict[str, Any]:
+def _reuse_existing(task: Task, existing: BackupManifest) -> dict[str, Any]:
     """Return the manifest of an earlier run. Raises `FailedError` if it has another owner or failed verification."""
     if not task.owns(existing):
         raise FailedError(
@@ -192,20 +192,20 @@ def _what_is_there(task: Task, existing: BackupManifest) -> dict[str, Any]:
     return asdict(existing)
 
 
-async def _read_back(store: BackupStore, manifest: BackupManifest, progress: Progress) -> None:
+async def _verify_stored(store: BackupStore, manifest: BackupManifest, progress: Progress) -> None:
     """Download the backup and verify its checksums. Raises `FailedError`."""
     progress.phase, progress.done, progress.total = "Verifying", 0, manifest.snapshot_bytes
     try:
-        async with contextlib.aclosing(snapshot_of(store, manifest, progress)) as chunks:
+        async with contextlib.aclosing(read_stored_snapshot(store, manifest, progress)) as chunks:
             async for _ in chunks:
                 pass
     except DamagedError as error:
         raise FailedError(f"what the store gives back is not what it was given: {error}", final=True) from error
 
 
-def _words(error: Exception) -> str:
+def _describe_error(error: Exception) -> str:
     if isinstance(error, TimeoutError):
-        return f"etcd sent nothing for {SILENCE:.0f} s"
+        return f"etcd sent nothing for {SNAPSHOT_IDLE_TIMEOUT_SECONDS:.0f} s"
     return str(error)
 
 
@@ -223,8 +223,8 @@ def main(arguments: Sequence[str]) -> int:
     """Return exit code 0 if the backup is stored."""
     parser = argparse.ArgumentParser(prog="etcd_operator.agent.backup.save", description=__doc__)
     parser.add_argument("--result", type=Path, default=TERMINATION_LOG)
-    return run(_main, told_to=parser.parse_args(arguments).result)
+    return run(_main, result_path=parser.parse_args(arguments).result)
 
 
 if __name__ == "__main__":
-    leave(main(sys.argv[1:]))
+    exit_immediately(main(sys.argv[1:]))

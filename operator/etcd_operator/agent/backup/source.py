@@ -5,24 +5,29 @@ from collections.abc import AsyncGenerator, Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from etcd_operator.agent.backup.member_choice import choose, is_another, is_corrupt, why_none
+from etcd_operator.agent.backup.member_choice import (
+    choose_member,
+    describe_ineligible_members,
+    is_cluster_replaced,
+    is_corrupt,
+)
 from etcd_operator.agent.common.outcome import FailedError
 from etcd_operator.clients.etcd.client import EtcdClient
-from etcd_operator.clients.etcd.probe import ask
+from etcd_operator.clients.etcd.probe import probe_members
 from etcd_operator.clients.etcd.snapshot import snapshot
 from etcd_operator.core.backup.metadata import KeysHash
 from etcd_operator.core.etcd.errors import EtcdError
-from etcd_operator.core.etcd.model import Answer, Endpoint
+from etcd_operator.core.etcd.model import Endpoint, MemberProbe
 
 #: After this time, the snapshot is taken without quorum, because it may be the last chance to save the data.
-PATIENCE = 20.0
-PACE = 1.0
+QUORUM_WAIT_SECONDS = 20.0
+QUORUM_POLL_SECONDS = 1.0
 #: The snapshot fails if etcd sends no data for this long.
-SILENCE = 60.0
+SNAPSHOT_IDLE_TIMEOUT_SECONDS = 60.0
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Source:
+class SnapshotSource:
     """An open snapshot stream. `first` is the first chunk, `chunks` yields the rest, and `total` is the size in bytes.
 
     See `BackupManifest` for the other fields.
@@ -39,15 +44,15 @@ class Source:
     hash: KeysHash | None
     first: bytes
     total: int
-    pieces: AsyncGenerator[tuple[bytes, int], None]
+    chunks: AsyncGenerator[tuple[bytes, int], None]
     corrupt: bool = False
 
-    def facts(self) -> dict[str, Any]:
+    def manifest_fields(self) -> dict[str, Any]:
         """Return the fields to copy into the manifest."""
-        return {name: getattr(self, name) for name in _FACTS}
+        return {name: getattr(self, name) for name in _MANIFEST_FIELDS}
 
 
-_FACTS = (
+_MANIFEST_FIELDS = (
     "member",
     "members",
     "etcd_version",
@@ -63,33 +68,38 @@ _FACTS = (
 
 async def find_source(
     client: EtcdClient, members: Mapping[str, Endpoint], *, cluster_id: str, with_hash: bool
-) -> Source:
+) -> SnapshotSource:
     """Start a snapshot on the best member. Raises `FailedError`."""
-    answers = await _answers(client, members, cluster_id)
-    name = choose(answers, cluster_id=cluster_id)
+    answers = await _wait_for_quorum(client, members, cluster_id)
+    name = choose_member(answers, cluster_id=cluster_id)
     if name is None:
-        reasons, replaced = why_none(answers, cluster_id=cluster_id), is_another(answers, cluster_id=cluster_id)
+        reasons, replaced = (
+            describe_ineligible_members(answers, cluster_id=cluster_id),
+            is_cluster_replaced(answers, cluster_id=cluster_id),
+        )
         raise FailedError(f"no member can be asked for a snapshot: {reasons}", final=replaced)
     try:
-        return await _begin(client, name, members[name], answers, with_hash=with_hash)
+        return await _start_snapshot(client, name, members[name], answers, with_hash=with_hash)
     except EtcdError as error:
         raise FailedError(f"{name}: {error}") from error
 
 
-async def _answers(client: EtcdClient, members: Mapping[str, Endpoint], cluster_id: str) -> dict[str, Answer]:
+async def _wait_for_quorum(
+    client: EtcdClient, members: Mapping[str, Endpoint], cluster_id: str
+) -> dict[str, MemberProbe]:
     """Probe the members until the best one serves linearizable reads or time runs out. Return the last responses."""
-    deadline = asyncio.get_running_loop().time() + PATIENCE
+    deadline = asyncio.get_running_loop().time() + QUORUM_WAIT_SECONDS
     while True:
-        answers = await ask(client, members)
-        name = choose(answers, cluster_id=cluster_id)
+        answers = await probe_members(client, members)
+        name = choose_member(answers, cluster_id=cluster_id)
         if (name and answers[name].linearizable) or asyncio.get_running_loop().time() > deadline:
             return answers
-        await asyncio.sleep(PACE)
+        await asyncio.sleep(QUORUM_POLL_SECONDS)
 
 
-async def _begin(
-    client: EtcdClient, name: str, endpoint: Endpoint, answers: Mapping[str, Answer], *, with_hash: bool
-) -> Source:
+async def _start_snapshot(
+    client: EtcdClient, name: str, endpoint: Endpoint, answers: Mapping[str, MemberProbe], *, with_hash: bool
+) -> SnapshotSource:
     """Start a snapshot. Retry if a concurrent compaction invalidated the hash."""
     answer = answers[name]
     while True:
@@ -99,13 +109,13 @@ async def _begin(
         keys_hash = await _hash(client, endpoint, revision, compacted) if with_hash else None
         chunks = snapshot(endpoint)
         try:
-            async with asyncio.timeout(SILENCE):  # etcd first writes to its disk, which can hang.
+            async with asyncio.timeout(SNAPSHOT_IDLE_TIMEOUT_SECONDS):  # etcd first writes to its disk, which can hang.
                 first, remaining = await anext(chunks)
             report = await client.status(endpoint)
             if keys_hash is None or compacted == await compacted_revision(client, endpoint, revision):
-                return Source(
+                return SnapshotSource(
                     member=name,
-                    members=_names(answers),
+                    members=_member_names(answers),
                     etcd_version=report.version,
                     revision=revision,
                     latest_revision=report.revision,
@@ -116,12 +126,12 @@ async def _begin(
                     hash=keys_hash,
                     first=first,
                     total=len(first) + remaining,
-                    pieces=chunks,
+                    chunks=chunks,
                 )
         except StopAsyncIteration:
             raise EtcdError("other", "etcd sent an empty snapshot") from None
         except TimeoutError:
-            raise EtcdError("timeout", f"etcd sent nothing for {SILENCE:.0f} s") from None
+            raise EtcdError("timeout", f"etcd sent nothing for {SNAPSHOT_IDLE_TIMEOUT_SECONDS:.0f} s") from None
         except BaseException:
             await chunks.aclose()
             raise
@@ -148,14 +158,14 @@ async def compacted_revision(client: EtcdClient, endpoint: Endpoint, newest: int
     oldest, newest = 1, max(newest, 1)
     while oldest < newest:
         middle = (oldest + newest) // 2
-        if await _readable(client, endpoint, middle):
+        if await _is_readable(client, endpoint, middle):
             newest = middle
         else:
             oldest = middle + 1
     return newest if newest > 1 else 0
 
 
-async def _readable(client: EtcdClient, endpoint: Endpoint, revision: int) -> bool:
+async def _is_readable(client: EtcdClient, endpoint: Endpoint, revision: int) -> bool:
     try:
         await client.get(endpoint, b"\0", revision=revision, serializable=True)
     except EtcdError as error:
@@ -165,7 +175,7 @@ async def _readable(client: EtcdClient, endpoint: Endpoint, revision: int) -> bo
     return True
 
 
-def _names(answers: Mapping[str, Answer]) -> tuple[str, ...]:
+def _member_names(answers: Mapping[str, MemberProbe]) -> tuple[str, ...]:
     """Return the names in etcd's member list, or those of the probed members if none returned a list."""
     lists = [answer.members for answer in answers.values() if answer.members]
     return tuple(sorted(member.name for member in lists[0].members if member.name)) if lists else tuple(sorted(answers))

@@ -8,7 +8,7 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 from etcd_operator.core.etcd.model import ROOT_USER
-from etcd_operator.core.pki import issue, new_authority
+from etcd_operator.core.pki import generate_ca, issue
 
 #: Longer than any staging pod or test restore can run.
 LIFETIME = timedelta(days=30)
@@ -17,7 +17,7 @@ LIFETIME = timedelta(days=30)
 def write_identity(folder: Path) -> None:
     """Write a new ca.crt, tls.crt and tls.key to the folder."""
     now = datetime.now(UTC)
-    ca = new_authority("loopback", now, LIFETIME)
+    ca = generate_ca("loopback", now, LIFETIME)
     leaf = issue(
         ca,
         common_name=ROOT_USER,

@@ -24,8 +24,8 @@ class Progress:
 
     async def serve(self, port: int = PROGRESS_PORT) -> asyncio.Server:
         """Listen on all addresses; the caller closes the server."""
-        return await asyncio.start_server(self._tell, None, port)
+        return await asyncio.start_server(self._send, None, port)
 
-    async def _tell(self, _: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def _send(self, _: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         writer.write(json.dumps(asdict(self)).encode() + b"\n")
         writer.close()

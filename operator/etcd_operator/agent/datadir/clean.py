@@ -13,11 +13,11 @@ from collections.abc import Sequence
 from pathlib import Path
 
 #: Matches the IDs that the operator generates, and never a path.
-DIRECTORY = re.compile(r"[A-Za-z0-9][A-Za-z0-9-]*")
+DIRECTORY_ID_PATTERN = re.compile(r"[A-Za-z0-9][A-Za-z0-9-]*")
 #: Marks the working directory of a restore. See `agent.restore.stage`.
-FILLING = ".filling"
+STAGING_SUFFIX = ".filling"
 #: A directory is renamed before deletion, so that etcd cannot start from partially deleted data.
-_GOING = ".going"
+_DELETING_SUFFIX = ".going"
 
 
 class RefusedError(Exception):
@@ -32,14 +32,14 @@ def clean(volume: Path, directory_ids: Sequence[str]) -> list[str]:
         OSError: A file operation failed.
     """
     for directory_id in directory_ids:
-        if not DIRECTORY.fullmatch(directory_id):
+        if not DIRECTORY_ID_PATTERN.fullmatch(directory_id):
             raise RefusedError(f"{directory_id!r} is no directory of a member")
-        if problem := refuse_data_in_use(volume / directory_id):
+        if problem := data_in_use_problem(volume / directory_id):
             raise RefusedError(problem)
     return [_delete(volume, directory_id) for directory_id in directory_ids]
 
 
-def refuse_data_in_use(directory: Path) -> str:
+def data_in_use_problem(directory: Path) -> str:
     """Return an error message if etcd is running on the directory, otherwise ""."""
     database = directory / "member" / "snap" / "db"
     try:
@@ -56,8 +56,8 @@ def refuse_data_in_use(directory: Path) -> str:
 
 
 def _delete(volume: Path, directory_id: str) -> str:
-    directory, trash = volume / directory_id, volume / f"{directory_id}{_GOING}"
-    shutil.rmtree(volume / f"{directory_id}{FILLING}", ignore_errors=True)
+    directory, trash = volume / directory_id, volume / f"{directory_id}{_DELETING_SUFFIX}"
+    shutil.rmtree(volume / f"{directory_id}{STAGING_SUFFIX}", ignore_errors=True)
     if directory.exists() and not trash.exists():
         directory.rename(trash)
     if not trash.exists():

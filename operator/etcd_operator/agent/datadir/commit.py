@@ -16,8 +16,8 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, BinaryIO
 
-from etcd_operator.agent.common.outcome import FailedError, leave, run_on_directory
-from etcd_operator.agent.datadir.clean import refuse_data_in_use
+from etcd_operator.agent.common.outcome import FailedError, exit_immediately, run_on_directory
+from etcd_operator.agent.datadir.clean import data_in_use_problem
 from etcd_operator.agent.datadir.protobuf import DamagedError
 from etcd_operator.agent.datadir.wal import Kind, Log
 
@@ -29,9 +29,9 @@ def commit_all(directory: Path) -> dict[str, Any]:
 
     Raises `FailedError` if etcd is using the directory, and `OSError` if a file operation fails.
     """
-    if problem := refuse_data_in_use(directory):
+    if problem := data_in_use_problem(directory):
         raise FailedError(problem)
-    paths = segments(directory)
+    paths = list_wal_segments(directory)
     if not paths:
         return {"left": "there is no log"}
     *older, newest = paths
@@ -50,7 +50,7 @@ def commit_all(directory: Path) -> dict[str, Any]:
     return {"was": log.state.commit, "committed": state.commit}
 
 
-def segments(directory: Path) -> list[Path]:
+def list_wal_segments(directory: Path) -> list[Path]:
     """Return a member's WAL files, oldest first."""
     return sorted(path for path in (directory / "member" / "wal").glob("*.wal") if _SEGMENT.fullmatch(path.name))
 
@@ -64,7 +64,7 @@ def read_log(older: Sequence[Path], last: BinaryIO) -> Log:
                 log.read(segment, _size(segment), last=False)
         last.seek(0)  # Do not reopen the file: closing any of its descriptors releases the lock.
         log.read(last, _size(last), last=True)
-        if {Kind.ENTRY, Kind.STATE} <= log.found:
+        if {Kind.ENTRY, Kind.STATE} <= log.record_kinds:
             break
     return log
 
@@ -90,4 +90,4 @@ def main(arguments: Sequence[str]) -> int:
 
 
 if __name__ == "__main__":
-    leave(main(sys.argv[1:]))
+    exit_immediately(main(sys.argv[1:]))

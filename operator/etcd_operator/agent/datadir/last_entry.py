@@ -9,8 +9,8 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
-from etcd_operator.agent.common.outcome import leave, run_on_directory
-from etcd_operator.agent.datadir.commit import read_log, segments
+from etcd_operator.agent.common.outcome import exit_immediately, run_on_directory
+from etcd_operator.agent.datadir.commit import list_wal_segments, read_log
 from etcd_operator.agent.datadir.protobuf import DamagedError
 
 
@@ -18,7 +18,7 @@ def last_entry(directory: Path) -> dict[str, Any]:
     """Return the term and index of the last entry that `commit_all` keeps, or zeros and the read error."""
     problem = "there is none"
     try:
-        if paths := segments(directory):
+        if paths := list_wal_segments(directory):
             with paths[-1].open("rb") as last:
                 log = read_log(paths[:-1], last)
             return {"term": log.term, "index": log.end}
@@ -33,4 +33,4 @@ def main(arguments: Sequence[str]) -> int:
 
 
 if __name__ == "__main__":
-    leave(main(sys.argv[1:]))
+    exit_immediately(main(sys.argv[1:]))

@@ -3,24 +3,24 @@
 from collections.abc import Mapping
 from typing import Any
 
-_NUMBER, _BYTES = 0, 2
+_WIRE_VARINT, _WIRE_BYTES = 0, 2
 
 
 class DamagedError(Exception):
     """The bytes are not a valid message."""
 
 
-def fields(encoded: bytes) -> dict[int, Any]:
+def decode_fields(encoded: bytes) -> dict[int, Any]:
     """Return the values by field number. Strings and nested messages stay bytes. Raises `DamagedError`."""
     values: dict[int, Any] = {}
     offset, end = 0, len(encoded)
     try:
         while offset < end:
-            key, offset = _number(encoded, offset)
-            value, offset = _number(encoded, offset)
-            if key & 7 == _NUMBER:
+            key, offset = _decode_varint(encoded, offset)
+            value, offset = _decode_varint(encoded, offset)
+            if key & 7 == _WIRE_VARINT:
                 values[key >> 3] = value
-            elif key & 7 == _BYTES:
+            elif key & 7 == _WIRE_BYTES:
                 start, offset = offset, offset + value
                 values[key >> 3] = encoded[start:offset]
             else:
@@ -32,7 +32,7 @@ def fields(encoded: bytes) -> dict[int, Any]:
     return values
 
 
-def _number(encoded: bytes, offset: int) -> tuple[int, int]:
+def _decode_varint(encoded: bytes, offset: int) -> tuple[int, int]:
     """Return the varint at `offset` and the offset after it."""
     byte = encoded[offset]
     value, shift = byte & 0x7F, 7
@@ -44,18 +44,18 @@ def _number(encoded: bytes, offset: int) -> tuple[int, int]:
     return value, offset + 1
 
 
-def message(values: Mapping[int, int | bytes]) -> bytes:
+def encode_fields(values: Mapping[int, int | bytes]) -> bytes:
     """Encode a message from its values by field number."""
     encoded = bytearray()
     for field, value in values.items():
         if isinstance(value, bytes):
-            encoded += _encoded(field << 3 | _BYTES) + _encoded(len(value)) + value
+            encoded += _encode_varint(field << 3 | _WIRE_BYTES) + _encode_varint(len(value)) + value
         else:
-            encoded += _encoded(field << 3 | _NUMBER) + _encoded(value)
+            encoded += _encode_varint(field << 3 | _WIRE_VARINT) + _encode_varint(value)
     return bytes(encoded)
 
 
-def _encoded(number: int) -> bytes:
+def _encode_varint(number: int) -> bytes:
     encoded = bytearray()
     while number > 0x7F:
         encoded.append(number & 0x7F | 0x80)

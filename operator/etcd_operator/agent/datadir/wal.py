@@ -11,12 +11,12 @@ from enum import IntEnum
 from itertools import pairwise
 from typing import Any, BinaryIO
 
-from etcd_operator.agent.datadir.protobuf import DamagedError, fields, message
+from etcd_operator.agent.datadir.protobuf import DamagedError, decode_fields, encode_fields
 
 #: The low 56 bits hold the record length. The top byte holds the padding length.
-_HEAD = struct.Struct("<Q")
-_LENGTH, _PADDED = (1 << 56) - 1, 0x80
-_SECTOR = 512
+_HEADER = struct.Struct("<Q")
+_LENGTH_MASK, _PADDING_FLAG = (1 << 56) - 1, 0x80
+_SECTOR_BYTES = 512
 #: EntryConfChange and ConfChangeRemoveNode in raft.proto.
 _CONF_CHANGE, _REMOVE_NODE = 1, 1
 
@@ -41,7 +41,7 @@ class HardState:
 
     def record(self, crc: int) -> bytes:
         """Encode the state as a frame that follows the running checksum `crc`."""
-        return frame(Kind.STATE, message({1: self.term, 2: self.vote, 3: self.commit}), crc)
+        return frame(Kind.STATE, encode_fields({1: self.term, 2: self.vote, 3: self.commit}), crc)
 
 
 @dataclass(kw_only=True, slots=True)
@@ -60,8 +60,8 @@ class Log:
     state: HardState = field(default_factory=HardState)
     term: int = 0
     index: int = 0
-    leaves: int = 0
-    found: set[int] = field(default_factory=set)
+    removal_index: int = 0
+    record_kinds: set[int] = field(default_factory=set)
     offset: int = 0
     crc: int = 0
 
@@ -73,33 +73,33 @@ class Log:
         the first mismatch regardless of later records. Raises `DamagedError`.
         """
         self.offset = 0
-        while (remaining := size - self.offset - _HEAD.size) > 0:
-            (header,) = _HEAD.unpack(segment.read(_HEAD.size))
-            length, padding = header & _LENGTH, header >> 56 & 7
+        while (remaining := size - self.offset - _HEADER.size) > 0:
+            (header,) = _HEADER.unpack(segment.read(_HEADER.size))
+            length, padding = header & _LENGTH_MASK, header >> 56 & 7
             if header == 0 or (last and length + padding > remaining):
                 return
             if length + padding > remaining:
                 raise DamagedError("a record reaches beyond its segment")
             body = segment.read(length + padding)
-            if last and _has_empty_sector(body, self.offset + _HEAD.size) and not self._goes_on(body[:length]):
+            if last and _has_empty_sector(body, self.offset + _HEADER.size) and not self._has_valid_crc(body[:length]):
                 return
             try:
-                self._add(fields(body[:length]))
+                self._add(decode_fields(body[:length]))
             except TypeError as error:  # A field has the wrong wire type.
                 raise DamagedError("a field is of another type") from error
-            self.offset += _HEAD.size + length + padding
+            self.offset += _HEADER.size + length + padding
 
-    def _goes_on(self, record: bytes) -> bool:
+    def _has_valid_crc(self, record: bytes) -> bool:
         """Return whether the record is complete and continues the running checksum."""
         try:
-            values = fields(record)
+            values = decode_fields(record)
             return values.get(1) == Kind.CRC or values.get(2) == crc32c(values.get(3, b""), self.crc)
         except (DamagedError, TypeError):
             return False
 
     def _add(self, record: dict[int, Any]) -> None:
-        kind, data = record.get(1, 0), fields(record.get(3, b""))
-        self.found.add(kind)
+        kind, data = record.get(1, 0), decode_fields(record.get(3, b""))
+        self.record_kinds.add(kind)
         self.crc = record.get(2, 0)
         match kind:
             case Kind.METADATA:
@@ -109,27 +109,27 @@ class Log:
             case Kind.ENTRY:
                 self._append(data)
             case Kind.SNAPSHOT:
-                self._take_snapshot(index=data.get(1, 0), term=data.get(2, 0))
+                self._apply_snapshot(index=data.get(1, 0), term=data.get(2, 0))
 
     def _append(self, entry: dict[int, Any]) -> None:
         """Add an entry, which replaces all entries with the same or a higher index."""
         self.term, self.index = entry.get(2, 0), entry.get(3, 0)
-        if self.leaves >= self.index:
-            self.leaves = 0
+        if self.removal_index >= self.index:
+            self.removal_index = 0
         if entry.get(1) == _CONF_CHANGE:
-            change = fields(entry.get(4, b""))
+            change = decode_fields(entry.get(4, b""))
             if (change.get(2), change.get(3)) == (_REMOVE_NODE, self.member):
-                self.leaves = self.index
+                self.removal_index = self.index
 
-    def _take_snapshot(self, *, index: int, term: int) -> None:
+    def _apply_snapshot(self, *, index: int, term: int) -> None:
         """Replace the log with a newer snapshot from a leader. The member's own snapshots change nothing."""
         if index > self.index or term > self.term:
-            self.term, self.index, self.leaves = term, index, 0
+            self.term, self.index, self.removal_index = term, index, 0
 
     @property
     def end(self) -> int:
         """The last index to commit. It precedes an uncommitted removal of this member, which would stop etcd."""
-        return self.leaves - 1 if self.leaves > self.state.commit else self.index
+        return self.removal_index - 1 if self.removal_index > self.state.commit else self.index
 
     def with_all_committed(self) -> HardState:
         """Return the hard state with the whole log committed, as if this member had been elected leader.
@@ -143,21 +143,21 @@ class Log:
 
 def frame(kind: Kind, data: bytes, crc: int) -> bytes:
     """Encode a record as a frame that follows the running checksum `crc`."""
-    record = message({1: kind, 2: crc32c(data, crc), 3: data})
+    record = encode_fields({1: kind, 2: crc32c(data, crc), 3: data})
     padding = -len(record) % 8
-    header = len(record) | ((_PADDED | padding) << 56 if padding else 0)
-    return _HEAD.pack(header) + record + bytes(padding)
+    header = len(record) | ((_PADDING_FLAG | padding) << 56 if padding else 0)
+    return _HEADER.pack(header) + record + bytes(padding)
 
 
 def _has_empty_sector(body: bytes, offset: int) -> bool:
     """Return whether the part of `body` in any one disk sector is all zeros."""
-    if bytes(_HEAD.size) not in body:  # Frames are 8-byte aligned.
+    if bytes(_HEADER.size) not in body:  # Frames are 8-byte aligned.
         return False
-    starts = [0, *range(_SECTOR - offset % _SECTOR, len(body), _SECTOR)]
+    starts = [0, *range(_SECTOR_BYTES - offset % _SECTOR_BYTES, len(body), _SECTOR_BYTES)]
     return any(body.count(0, *part) == part[1] - part[0] for part in pairwise([*starts, len(body)]))
 
 
-def _table() -> tuple[int, ...]:
+def _build_crc_table() -> tuple[int, ...]:
     values = []
     for crc in range(256):
         for _ in range(8):
@@ -166,12 +166,12 @@ def _table() -> tuple[int, ...]:
     return tuple(values)
 
 
-_TABLE = _table()
+_CRC_TABLE = _build_crc_table()
 
 
 def crc32c(data: bytes, crc: int = 0) -> int:
     """Extend the CRC-32C (Castagnoli) checksum `crc` with `data`."""
     crc ^= 0xFFFFFFFF
     for byte in data:
-        crc = _TABLE[(crc ^ byte) & 0xFF] ^ crc >> 8
+        crc = _CRC_TABLE[(crc ^ byte) & 0xFF] ^ crc >> 8
     return crc ^ 0xFFFFFFFF

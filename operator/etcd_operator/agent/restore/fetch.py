@@ -17,26 +17,26 @@ from pathlib import Path
 from typing import Any
 
 from etcd_operator.agent.common.loopback import write_identity
-from etcd_operator.agent.common.outcome import TERMINATION_LOG, FailedError, leave, run
+from etcd_operator.agent.common.outcome import TERMINATION_LOG, FailedError, exit_immediately, run
 from etcd_operator.agent.store.backends import Readable, open_store, write_all
-from etcd_operator.agent.store.errors import plain_error
-from etcd_operator.agent.store.reading import snapshot_of, stored_manifest
+from etcd_operator.agent.store.errors import translate_store_errors
+from etcd_operator.agent.store.reading import read_stored_snapshot, stored_manifest
 from etcd_operator.agent.store.stream import DamagedError
-from etcd_operator.core.helper.protocol import NAME_VARIABLE, damaged
+from etcd_operator.core.helper.protocol import NAME_VARIABLE, damaged_message_prefix
 
 #: Share of the node's disk that a test restore leaves free. By default, the kubelet evicts pods below it
 #: (imagefs.available<15%). An eviction does not count as an attempt, so this pod would repeat it on the next node.
-LEFT_FREE = 0.15
+MIN_FREE_DISK_FRACTION = 0.15
 
 
-def check_node(folder: Path, snapshot_bytes: int) -> None:
+def check_node_space(folder: Path, snapshot_bytes: int) -> None:
     """Raise `FailedError` unless the node's disk can hold the snapshot and the restored database."""
     disk = shutil.disk_usage(folder)
-    needed = 2 * snapshot_bytes + int(LEFT_FREE * disk.total)
+    needed = 2 * snapshot_bytes + int(MIN_FREE_DISK_FRACTION * disk.total)
     if disk.free < needed:
         raise FailedError(
             f"the node's disk has {disk.free // 2**20} MiB left, and a trial restore needs {needed // 2**20} MiB,"
-            f" {LEFT_FREE:.0%} of the disk included that stay free"
+            f" {MIN_FREE_DISK_FRACTION:.0%} of the disk included that stay free"
         )
 
 
@@ -49,13 +49,13 @@ async def fetch(store: Readable, name: str, path: Path) -> dict[str, Any]:
         raise FailedError(f"backup {name} must not be restored: {manifest.failed}", final=True)
     partial = path.with_name(f".{path.name}.partial")
     try:
-        with plain_error(str(path)), partial.open("wb", buffering=0) as file:
-            async with contextlib.aclosing(snapshot_of(store, manifest)) as chunks:
+        with translate_store_errors(str(path)), partial.open("wb", buffering=0) as file:
+            async with contextlib.aclosing(read_stored_snapshot(store, manifest)) as chunks:
                 async for chunk in chunks:
                     await asyncio.to_thread(write_all, file.fileno(), chunk)
             partial.replace(path)
     except DamagedError as error:
-        raise FailedError(f"{damaged(name)}: {error}; restore another one", final=True) from error
+        raise FailedError(f"{damaged_message_prefix(name)}: {error}; restore another one", final=True) from error
     finally:
         partial.unlink(missing_ok=True)
     return asdict(manifest)
@@ -71,12 +71,12 @@ def main(arguments: Sequence[str]) -> int:
     async def work() -> dict[str, Any]:
         store, name = open_store(os.environ), os.environ[NAME_VARIABLE]
         if manifest := await stored_manifest(store, name):
-            check_node(args.path.parent, manifest.snapshot_bytes)
+            check_node_space(args.path.parent, manifest.snapshot_bytes)
         write_identity(args.path.parent / "tls")
         return await fetch(store, name, args.path)
 
-    return run(work, told_to=args.result)
+    return run(work, result_path=args.result)
 
 
 if __name__ == "__main__":
-    leave(main(sys.argv[1:]))
+    exit_immediately(main(sys.argv[1:]))

@@ -19,12 +19,12 @@ from pathlib import Path
 import aiohttp
 from aiohttp import web
 
-from etcd_operator.agent.store.backends import READ, Readable, open_store
+from etcd_operator.agent.store.backends import READ_CHUNK_BYTES, Readable, open_store
 from etcd_operator.agent.store.errors import StoreError
 from etcd_operator.core.helper.protocol import NAME_VARIABLE, RELAY_PORT, RELAY_VARIABLE
 
 #: If the relay's node fails, the connection hangs without an error.
-_PATIENCE = aiohttp.ClientTimeout(sock_connect=10, sock_read=60)
+_CLIENT_TIMEOUT = aiohttp.ClientTimeout(sock_connect=10, sock_read=60)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -53,13 +53,13 @@ class Relay:
         return context
 
     async def read(self, name: str) -> AsyncGenerator[bytes, None]:
-        async with self._answer(name) as response:
-            async for part in response.content.iter_chunked(READ):
+        async with self._request(name) as response:
+            async for part in response.content.iter_chunked(READ_CHUNK_BYTES):
                 yield part
 
     async def get(self, name: str) -> bytes | None:
         try:
-            async with self._answer(name) as response:
+            async with self._request(name) as response:
                 return await response.read()
         except StoreError as error:
             if error.missing:
@@ -67,14 +67,16 @@ class Relay:
             raise
 
     @contextlib.asynccontextmanager
-    async def _answer(self, name: str) -> AsyncIterator[aiohttp.ClientResponse]:
+    async def _request(self, name: str) -> AsyncIterator[aiohttp.ClientResponse]:
         tls = self.tls(ssl.Purpose.SERVER_AUTH)
         address = f"[{self.address}]" if ":" in self.address else self.address
         url = f"{'https' if tls else 'http'}://{address}:{self.port}/{name}"
         headers = {"Authorization": f"Bearer {self.token}"}
         try:
             async with (
-                aiohttp.ClientSession(timeout=_PATIENCE, headers=headers, read_bufsize=READ) as session,
+                aiohttp.ClientSession(
+                    timeout=_CLIENT_TIMEOUT, headers=headers, read_bufsize=READ_CHUNK_BYTES
+                ) as session,
                 session.get(url, ssl=tls or False, server_hostname=self.host if tls else None) as response,
             ):
                 if not response.ok:

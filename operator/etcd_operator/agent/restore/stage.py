@@ -19,8 +19,8 @@ from pathlib import Path
 from typing import Any
 
 from etcd_operator.agent.common.loopback import write_identity
-from etcd_operator.agent.common.outcome import TERMINATION_LOG, FailedError, leave, run
-from etcd_operator.agent.datadir.clean import DIRECTORY, FILLING, refuse_data_in_use
+from etcd_operator.agent.common.outcome import TERMINATION_LOG, FailedError, exit_immediately, run
+from etcd_operator.agent.datadir.clean import DIRECTORY_ID_PATTERN, STAGING_SUFFIX, data_in_use_problem
 from etcd_operator.agent.datadir.commit import commit_all
 from etcd_operator.agent.restore.fetch import fetch
 from etcd_operator.agent.restore.relay import open_source
@@ -29,26 +29,26 @@ from etcd_operator.core.helper.protocol import NAME_VARIABLE
 
 #: Free space required beyond the snapshot and the restored database. etcd preallocates two 64 MB WAL files at startup,
 #: and the running member must not run out of space.
-RESERVE = 256 * 1024 * 1024
+RESERVE_BYTES = 256 * 1024 * 1024
 
 
 def prepare(volume: Path, name: str) -> Path:
     """Delete leftovers and return an empty working directory. Raises `FailedError` if etcd is using them."""
-    if not DIRECTORY.fullmatch(name):
+    if not DIRECTORY_ID_PATTERN.fullmatch(name):
         raise FailedError(f"{name!r} is no directory of a member", final=True)
-    folder = volume / f"{name}{FILLING}"
+    folder = volume / f"{name}{STAGING_SUFFIX}"
     for leftover in (volume / name, folder):
-        if problem := refuse_data_in_use(leftover):
+        if problem := data_in_use_problem(leftover):
             raise FailedError(problem, final=True)
         shutil.rmtree(leftover, ignore_errors=True)
     folder.mkdir(mode=0o700, parents=True)
     return folder
 
 
-def check_room(volume: Path, snapshot_bytes: int) -> None:
+def check_volume_space(volume: Path, snapshot_bytes: int) -> None:
     """Raise `FailedError` unless the volume has space for the snapshot and the restored database."""
     free = shutil.disk_usage(volume).free
-    needed = 2 * snapshot_bytes + RESERVE
+    needed = 2 * snapshot_bytes + RESERVE_BYTES
     if free < needed:
         raise FailedError(
             f"the volume has {free // 2**20} MiB left, and {needed // 2**20} MiB are needed beside the present data: "
@@ -60,14 +60,14 @@ def prepare_copy(volume: Path, name: str, source: str) -> None:
     """Prepare to copy the retained directory `source`. Raises `FailedError` if it is missing or does not fit."""
     folder = prepare(volume, name)
     database = volume / source / "member" / "snap" / "db"
-    if not DIRECTORY.fullmatch(source) or not database.is_file():
+    if not DIRECTORY_ID_PATTERN.fullmatch(source) or not database.is_file():
         raise FailedError(f"the data of before is gone: {source} is not on the volume", final=True)
-    check_room(volume, database.stat().st_size)
+    check_volume_space(volume, database.stat().st_size)
     write_identity(folder / "tls")
     commit_all(volume / source)
 
 
-async def bring(volume: Path, name: str, max_revision: int | None) -> dict[str, Any]:
+async def download_snapshot(volume: Path, name: str, max_revision: int | None) -> dict[str, Any]:
     """Download the snapshot to the volume and return its manifest. Raises `FailedError`.
 
     A backup above `max_revision` is not downloaded. The operator recomputes the revision bump from the returned
@@ -79,7 +79,7 @@ async def bring(volume: Path, name: str, max_revision: int | None) -> dict[str, 
     if manifest is not None:
         if max_revision is not None and manifest.revision > max_revision:
             return asdict(manifest)
-        check_room(volume, manifest.snapshot_bytes)
+        check_volume_space(volume, manifest.snapshot_bytes)
     return await fetch(store, backup, folder / "snapshot.db")
 
 
@@ -88,7 +88,7 @@ def finish(volume: Path, name: str) -> None:
 
     The snapshot is deleted first, so that its dirty pages are never written.
     """
-    folder, target = volume / f"{name}{FILLING}", volume / name
+    folder, target = volume / f"{name}{STAGING_SUFFIX}", volume / name
     (folder / "snapshot.db").unlink()
     for path in (folder / "data").rglob("*"):
         _sync(path)
@@ -121,7 +121,7 @@ def main(arguments: Sequence[str]) -> int:
     async def work() -> dict[str, Any]:
         match args.command:
             case "fetch":
-                return await bring(args.volume, args.name, args.max_revision)
+                return await download_snapshot(args.volume, args.name, args.max_revision)
             case "prepare" if args.source:
                 prepare_copy(args.volume, args.name, args.source)
             case "prepare":
@@ -130,8 +130,8 @@ def main(arguments: Sequence[str]) -> int:
                 finish(args.volume, args.name)
         return {}
 
-    return run(work, told_to=args.result)
+    return run(work, result_path=args.result)
 
 
 if __name__ == "__main__":
-    leave(main(sys.argv[1:]))
+    exit_immediately(main(sys.argv[1:]))

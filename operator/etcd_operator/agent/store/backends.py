@@ -17,20 +17,20 @@ import obstore
 from obstore.exceptions import AlreadyExistsError, BaseError
 from obstore.store import AzureStore, GCSStore, S3Store
 
-from etcd_operator.agent.store.errors import StoreError, gist, plain_error
+from etcd_operator.agent.store.errors import StoreError, summarize_error, translate_store_errors
 from etcd_operator.core.helper.protocol import STORE_VARIABLE
 
 #: S3 allows 10,000 parts of at least 5 MiB. That gives about 60 GiB, far more than an etcd database.
-PART = 6 * 1024 * 1024
-READ = 4 * 1024 * 1024
+UPLOAD_PART_BYTES = 6 * 1024 * 1024
+READ_CHUNK_BYTES = 4 * 1024 * 1024
 #: Memory holds one more part than this: the one being produced or consumed.
-AT_ONCE = 2
+MAX_CONCURRENT_REQUESTS = 2
 #: Size limit for objects that `get` reads into memory.
-SMALL = 1024 * 1024
+MAX_SMALL_OBJECT_BYTES = 1024 * 1024
 
 #: The timeout allows for one part on a slow link. An unavailable store is retried for up to a minute.
-_CLIENT: dict[str, Any] = {"connect_timeout": "10s", "timeout": "180s"}
-_RETRY: dict[str, Any] = {
+_CLIENT_OPTIONS: dict[str, Any] = {"connect_timeout": "10s", "timeout": "180s"}
+_RETRY_CONFIG: dict[str, Any] = {
     "max_retries": 6,
     "retry_timeout": timedelta(seconds=60),
     "backoff": {"init_backoff": timedelta(milliseconds=200), "max_backoff": timedelta(seconds=15), "base": 2},
@@ -75,19 +75,19 @@ def open_store(environment: Mapping[str, str]) -> BackupStore:
         settings = json.loads(environment[STORE_VARIABLE])
         if settings["kind"] == "volume":
             return Folder(Path(settings["folder"]))
-        return Bucket(_library_store(settings), settings["prefix"])
+        return Bucket(_create_obstore(settings), settings["prefix"])
     except (KeyError, ValueError, BaseError, OSError) as error:
-        raise StoreError(f"the store cannot be used as it is told: {gist(error)}") from error
+        raise StoreError(f"the store cannot be used as it is told: {summarize_error(error)}") from error
 
 
-def _library_store(settings: Mapping[str, Any]) -> Any:
-    config, client = dict(settings["config"]), dict(_CLIENT)
+def _create_obstore(settings: Mapping[str, Any]) -> Any:
+    config, client = dict(settings["config"]), dict(_CLIENT_OPTIONS)
     if str(config.get("endpoint", "")).startswith("http://"):
         client["allow_http"] = True
     if "ca" in settings:
         client["root_certificate"] = Path(settings["ca"]).read_bytes()
     kinds: dict[str, Any] = {"s3": S3Store, "gcs": GCSStore, "azure": AzureStore}
-    return kinds[settings["kind"]](settings["bucket"], config=config, client_options=client, retry_config=_RETRY)
+    return kinds[settings["kind"]](settings["bucket"], config=config, client_options=client, retry_config=_RETRY_CONFIG)
 
 
 class Bucket:
@@ -99,27 +99,29 @@ class Bucket:
 
     async def write(self, name: str, content: AsyncIterator[bytes]) -> None:
         """Use a multipart upload, which stays invisible if it is interrupted."""
-        with plain_error(self._prefix + name):
+        with translate_store_errors(self._prefix + name):
             await obstore.put_async(
                 self._store,
                 self._prefix + name,
                 content,
                 use_multipart=True,
-                chunk_size=PART,
-                max_concurrency=AT_ONCE,
+                chunk_size=UPLOAD_PART_BYTES,
+                max_concurrency=MAX_CONCURRENT_REQUESTS,
             )
 
     async def read(self, name: str) -> AsyncGenerator[bytes, None]:
         """Read ahead with range requests, each of which is retried separately."""
         path = self._prefix + name
-        with plain_error(path):
+        with translate_store_errors(path):
             size = (await obstore.head_async(self._store, path))["size"]
-        starts = iter(range(0, size, READ))
+        starts = iter(range(0, size, READ_CHUNK_BYTES))
         pending: list[asyncio.Task[bytes]] = []
         try:
             while True:
-                while len(pending) < AT_ONCE and (start := next(starts, None)) is not None:
-                    pending.append(asyncio.create_task(self._range(path, start, min(start + READ, size))))
+                while len(pending) < MAX_CONCURRENT_REQUESTS and (start := next(starts, None)) is not None:
+                    pending.append(
+                        asyncio.create_task(self._read_range(path, start, min(start + READ_CHUNK_BYTES, size)))
+                    )
                 if not pending:
                     return
                 yield await pending.pop(0)
@@ -127,18 +129,18 @@ class Bucket:
             for task in pending:
                 task.cancel()
 
-    async def _range(self, path: str, start: int, end: int) -> bytes:
-        with plain_error(path):
+    async def _read_range(self, path: str, start: int, end: int) -> bytes:
+        with translate_store_errors(path):
             return bytes(await obstore.get_range_async(self._store, path, start=start, end=end))
 
     async def put(self, name: str, content: bytes) -> None:
-        with plain_error(self._prefix + name):
+        with translate_store_errors(self._prefix + name):
             await obstore.put_async(self._store, self._prefix + name, content, use_multipart=False)
 
     async def create(self, name: str, content: bytes) -> bool:
         path = self._prefix + name
         try:
-            with plain_error(path):
+            with translate_store_errors(path):
                 await obstore.put_async(self._store, path, content, use_multipart=False, mode="create")
         except StoreError as error:
             if isinstance(error.__cause__, AlreadyExistsError):
@@ -154,9 +156,9 @@ class Bucket:
     async def get(self, name: str) -> bytes | None:
         path = self._prefix + name
         try:
-            with plain_error(path):
+            with translate_store_errors(path):
                 response = await obstore.get_async(self._store, path)
-                if response.meta["size"] > SMALL:
+                if response.meta["size"] > MAX_SMALL_OBJECT_BYTES:
                     raise StoreError(f"{path} is too large for what it should be", final=True)
                 return bytes(await response.bytes_async())
         except StoreError as error:
@@ -167,7 +169,7 @@ class Bucket:
     async def delete(self, name: str) -> None:
         path = self._prefix + name
         try:
-            with plain_error(path):
+            with translate_store_errors(path):
                 await obstore.delete_async(self._store, path)
         except StoreError as error:
             if not error.missing:  # For a missing object, S3 reports success, but GCS and Azure report an error.
@@ -183,7 +185,7 @@ class Folder:
     async def write(self, name: str, content: AsyncIterator[bytes]) -> None:
         path, partial = self._folder / name, self._folder / f".{name}.partial"
         try:
-            with plain_error(str(path)):
+            with translate_store_errors(str(path)):
                 self._folder.mkdir(parents=True, exist_ok=True)
                 with partial.open("wb", buffering=0) as file:
                     async for chunk in content:
@@ -195,8 +197,8 @@ class Folder:
             partial.unlink(missing_ok=True)
 
     async def read(self, name: str) -> AsyncGenerator[bytes, None]:
-        with plain_error(str(self._folder / name)), (self._folder / name).open("rb", buffering=0) as file:
-            while chunk := await asyncio.to_thread(file.read, READ):
+        with translate_store_errors(str(self._folder / name)), (self._folder / name).open("rb", buffering=0) as file:
+            while chunk := await asyncio.to_thread(file.read, READ_CHUNK_BYTES):
                 yield chunk
 
     async def put(self, name: str, content: bytes) -> None:
@@ -206,7 +208,7 @@ class Folder:
         await self.write(name, single_chunk())
 
     async def create(self, name: str, content: bytes) -> bool:
-        with plain_error(str(self._folder / name)):
+        with translate_store_errors(str(self._folder / name)):
             if (self._folder / name).exists():
                 return False
         await self.put(name, content)
@@ -214,15 +216,15 @@ class Folder:
 
     async def get(self, name: str) -> bytes | None:
         path = self._folder / name
-        with plain_error(str(path)):
+        with translate_store_errors(str(path)):
             if not path.exists():
                 return None
-            if path.stat().st_size > SMALL:
+            if path.stat().st_size > MAX_SMALL_OBJECT_BYTES:
                 raise StoreError(f"{path} is too large for what it should be", final=True)
             return path.read_bytes()
 
     async def delete(self, name: str) -> None:
-        with plain_error(str(self._folder / name)):
+        with translate_store_errors(str(self._folder / name)):
             (self._folder / name).unlink(missing_ok=True)
 
 

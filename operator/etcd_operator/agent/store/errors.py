@@ -10,7 +10,7 @@ from obstore.exceptions import BaseError
 from etcd_operator.agent.common.outcome import FailedError
 
 #: (substring of the error, message). The first match wins. Other codes are reported with the server's message.
-_SENTENCES: tuple[tuple[str, str], ...] = (
+_KNOWN_ERRORS: tuple[tuple[str, str], ...] = (
     ("<Code>NoSuchBucket<", "the bucket does not exist"),
     ("<Code>ContainerNotFound<", "the container does not exist"),
     ("<Code>InvalidAccessKeyId<", "the access key is not known there (InvalidAccessKeyId): correct AWS_ACCESS_KEY_ID"),
@@ -37,8 +37,8 @@ _SENTENCES: tuple[tuple[str, str], ...] = (
 #: Only the first line of a message is used, because Azure appends the request ID and time.
 _CODE, _MESSAGE = re.compile(r"<Code>(\w+)</Code>"), re.compile(r"<Message>([^<\n]*)")
 #: Codes for a missing object, as opposed to a missing bucket or container.
-_NO_OBJECT = ("NoSuchKey", "BlobNotFound", "")
-_LONGEST = 300
+_MISSING_OBJECT_CODES = ("NoSuchKey", "BlobNotFound", "")
+_MAX_MESSAGE_CHARS = 300
 
 
 class StoreError(FailedError):
@@ -50,30 +50,30 @@ class StoreError(FailedError):
 
 
 @contextmanager
-def plain_error(path: str) -> Iterator[None]:
+def translate_store_errors(path: str) -> Iterator[None]:
     """Convert obstore and file system errors into a `StoreError` about `path`."""
     try:
         yield
     except (BaseError, OSError) as error:
         code = _CODE.search(str(error))
-        missing = isinstance(error, FileNotFoundError) and (code[1] if code else "") in _NO_OBJECT
-        description = f"there is no {path}" if missing else _words(error, path)
+        missing = isinstance(error, FileNotFoundError) and (code[1] if code else "") in _MISSING_OBJECT_CODES
+        description = f"there is no {path}" if missing else _describe_error(error, path)
         raise StoreError(description, missing=missing) from error
 
 
-def _words(error: Exception, path: str) -> str:
+def _describe_error(error: Exception, path: str) -> str:
     """Return the user-facing message. It omits the path if the error affects the whole store."""
     if isinstance(error, OSError) and error.errno is not None:
         full = error.errno in (errno.ENOSPC, errno.EDQUOT)
         return "the volume is full" if full else f"{path}: {error.strerror or error}"
     text = str(error)
-    if known := next((description for part, description in _SENTENCES if part in text), ""):
+    if known := next((description for part, description in _KNOWN_ERRORS if part in text), ""):
         return known
     if (code := _CODE.search(text)) and (message := _MESSAGE.search(text)):
-        return f"{path}: {message[1].rstrip('.')} ({code[1]})"[:_LONGEST]
-    return f"{path}: {gist(error)}"[:_LONGEST]
+        return f"{path}: {message[1].rstrip('.')} ({code[1]})"[:_MAX_MESSAGE_CHARS]
+    return f"{path}: {summarize_error(error)}"[:_MAX_MESSAGE_CHARS]
 
 
-def gist(error: Exception) -> str:
+def summarize_error(error: Exception) -> str:
     """Return obstore's message on one line, without the debug dump that follows it."""
     return re.sub(r"\s+", " ", str(error).strip().split("\n\n")[0])

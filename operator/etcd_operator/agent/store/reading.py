@@ -21,14 +21,14 @@ async def stored_manifest(store: Readable, name: str) -> BackupManifest | None:
         raise FailedError(str(error), final=True) from error
 
 
-async def snapshot_of(
+async def read_stored_snapshot(
     store: Readable, manifest: BackupManifest, progress: Progress | None = None
 ) -> AsyncGenerator[bytes, None]:
     """Yield the snapshot in chunks. The data is valid only if the iteration ends without `DamagedError`."""
     unpacker = Unpacker()
     async with contextlib.aclosing(store.read(data_name(manifest.name, manifest.backup))) as parts:
         async for part in parts:
-            async for chunk in _in_thread(unpacker.unpack(part)):
+            async for chunk in _iterate_in_thread(unpacker.unpack(part)):
                 yield chunk
                 if unpacker.snapshot.size > manifest.snapshot_bytes:
                     raise DamagedError("the snapshot is larger than what etcd sent")
@@ -37,7 +37,7 @@ async def snapshot_of(
     unpacker.finish(sha256=manifest.snapshot_sha256, stored_sha256=manifest.stored_sha256)
 
 
-async def _in_thread(steps: Iterator[bytes]) -> AsyncGenerator[bytes, None]:
+async def _iterate_in_thread(steps: Iterator[bytes]) -> AsyncGenerator[bytes, None]:
     """Yield the iterator's items, computing each in a worker thread."""
     while (chunk := await asyncio.to_thread(next, steps, None)) is not None:
         yield chunk

@@ -16,16 +16,16 @@ else:
     from backports import zstd
 
 #: The fastest levels keep up with etcd. Each higher level is about 20% slower and saves only a few percent.
-LEVEL: Final = 1
+ZSTD_LEVEL: Final = 1
 #: The database size is a multiple of this value, so the remainder is the checksum.
-_PAGE: Final = 512
-_CHECKSUM: Final = 32
+_PAGE_BYTES: Final = 512
+_CHECKSUM_BYTES: Final = 32
 #: Limits the decompression window to 8 MiB, which bounds memory use for any input.
 _WINDOW_LOG: Final = 23
 #: Limits the output of one decompression call.
-_OUT: Final = 2 * 1024 * 1024
+_MAX_OUTPUT_BYTES: Final = 2 * 1024 * 1024
 
-_GOES_ON: Final = "the stored object goes on after the end of the snapshot"
+_TRAILING_DATA_MESSAGE: Final = "the stored object goes on after the end of the snapshot"
 
 
 class DamagedError(Exception):
@@ -43,18 +43,18 @@ class SnapshotCheck:
     def update(self, chunk: bytes) -> None:
         """Add a chunk. The last 32 bytes are not hashed yet, because they may be the checksum."""
         self.size += len(chunk)
-        if len(chunk) >= _CHECKSUM:
+        if len(chunk) >= _CHECKSUM_BYTES:
             self._database.update(self._last)
-            self._database.update(memoryview(chunk)[:-_CHECKSUM])
-            self._last = bytes(chunk[-_CHECKSUM:])
+            self._database.update(memoryview(chunk)[:-_CHECKSUM_BYTES])
+            self._last = bytes(chunk[-_CHECKSUM_BYTES:])
             return
         tail = self._last + chunk
-        self._database.update(tail[:-_CHECKSUM])
-        self._last = tail[-_CHECKSUM:]
+        self._database.update(tail[:-_CHECKSUM_BYTES])
+        self._last = tail[-_CHECKSUM_BYTES:]
 
     def finish(self) -> str:
         """Return the whole snapshot's SHA-256 in hex. Raises `DamagedError` if etcd's checksum does not match."""
-        if self.size <= _CHECKSUM or self.size % _PAGE != _CHECKSUM:
+        if self.size <= _CHECKSUM_BYTES or self.size % _PAGE_BYTES != _CHECKSUM_BYTES:
             raise DamagedError(f"{self.size} bytes are no whole snapshot of etcd: it was cut short")
         if self._database.digest() != self._last:
             raise DamagedError("the data is not what etcd sent: etcd's own checksum does not fit")
@@ -71,7 +71,7 @@ class Packer:
         self.size = 0
         self._sha256 = hashlib.sha256()
         options: dict[int, int] = {
-            zstd.CompressionParameter.compression_level: LEVEL,
+            zstd.CompressionParameter.compression_level: ZSTD_LEVEL,
             zstd.CompressionParameter.checksum_flag: 1,
         }
         self._compressor = zstd.ZstdCompressor(options=options)
@@ -111,17 +111,17 @@ class Unpacker:
         self.size += len(chunk)
         self._sha256.update(chunk)
         if self._decompressor.eof:
-            raise DamagedError(_GOES_ON)
+            raise DamagedError(_TRAILING_DATA_MESSAGE)
         while True:
             try:
-                unpacked = self._decompressor.decompress(chunk, max_length=_OUT)
+                unpacked = self._decompressor.decompress(chunk, max_length=_MAX_OUTPUT_BYTES)
             except zstd.ZstdError:
                 raise DamagedError("the stored object is not what was written: it cannot be decompressed") from None
             if unpacked:
                 self.snapshot.update(unpacked)
                 yield unpacked
             if self._decompressor.eof and self._decompressor.unused_data:
-                raise DamagedError(_GOES_ON)
+                raise DamagedError(_TRAILING_DATA_MESSAGE)
             if self._decompressor.eof or self._decompressor.needs_input:
                 return
             chunk = b""  # The decompressor buffers unconsumed input.

@@ -7,14 +7,14 @@ from pydantic import Field, WithJsonSchema
 from etcd_operator.api.base import ATOMIC, CIDR, SET, ApiModel, Rule
 
 #: Kubernetes syntax for label keys and values.
-_KEY = "^([a-z0-9]([-a-z0-9.]*[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$"
-_VALUE = "^([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?$"
-_LABELS = {
+_LABEL_KEY_PATTERN = "^([a-z0-9]([-a-z0-9.]*[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$"
+_LABEL_VALUE_PATTERN = "^([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?$"
+_LABELS_SCHEMA = {
     "type": "object",
     "maxProperties": 16,
-    "additionalProperties": {"type": "string", "maxLength": 63, "pattern": _VALUE},
+    "additionalProperties": {"type": "string", "maxLength": 63, "pattern": _LABEL_VALUE_PATTERN},
 }
-_LABEL = Annotated[str, Field(max_length=63, pattern=_VALUE)]
+_LABEL = Annotated[str, Field(max_length=63, pattern=_LABEL_VALUE_PATTERN)]
 
 
 class LabelRequirement(ApiModel):
@@ -28,7 +28,7 @@ class LabelRequirement(ApiModel):
         ),
     )
 
-    key: Annotated[str, Field(min_length=1, max_length=316, pattern=_KEY)]
+    key: Annotated[str, Field(min_length=1, max_length=316, pattern=_LABEL_KEY_PATTERN)]
     """Label key that the requirement applies to."""
     operator: Literal["In", "NotIn", "Exists", "DoesNotExist"]
     """Relationship between the key and the values: In, NotIn, Exists or DoesNotExist."""
@@ -39,7 +39,7 @@ class LabelRequirement(ApiModel):
 class LabelSelector(ApiModel):
     """A standard label selector. An empty selector matches everything."""
 
-    match_labels: Annotated[dict[str, str], WithJsonSchema(_LABELS)] | None = None
+    match_labels: Annotated[dict[str, str], WithJsonSchema(_LABELS_SCHEMA)] | None = None
     """Label keys and values that must all match."""
     match_expressions: (
         Annotated[tuple[LabelRequirement, ...], Field(max_length=16, json_schema_extra=ATOMIC)] | None

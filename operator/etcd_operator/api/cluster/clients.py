@@ -7,11 +7,11 @@ from pydantic import Field
 from etcd_operator.api.base import SET, ApiModel, Rule
 
 #: A DNS label, for RE2.
-_LABEL = "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$"
+_DNS_LABEL_PATTERN = "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$"
 #: Common names in the operator's certificates, and "ca", which would collide with the Secret `<cluster>-client-ca`.
 RESERVED_CLIENTS = ("root", "external-etcd-operator", "ca")
 
-_Namespace = Annotated[str, Field(min_length=1, max_length=63, pattern=_LABEL)]
+_Namespace = Annotated[str, Field(min_length=1, max_length=63, pattern=_DNS_LABEL_PATTERN)]
 
 
 class ClientAccess(ApiModel):
@@ -21,7 +21,7 @@ class ClientAccess(ApiModel):
         str,
         Field(min_length=1, max_length=63),
         Rule(
-            f"self.matches('{_LABEL}')",
+            f"self.matches('{_DNS_LABEL_PATTERN}')",
             "must be lower case letters, digits and hyphens, such as web: Secrets are named after it, and it is the"
             " certificate's common name",
         ),

@@ -12,13 +12,13 @@ from etcd_operator.api.units import Duration
 NEVER = "Never"
 
 
-def _duration_or_never(text: str) -> str:
+def _validate_duration_or_never(text: str) -> str:
     if text != NEVER:
         Duration(text)
     return text
 
 
-def _unless_never(text: str) -> timedelta | None:
+def _parse_duration_or_never(text: str) -> timedelta | None:
     return None if text == NEVER else timedelta(seconds=Duration(text).total_seconds())
 
 
@@ -33,7 +33,7 @@ class HealingSpec(ApiModel):
     replace_after: Annotated[
         str,
         Field(max_length=32),
-        AfterValidator(_duration_or_never),
+        AfterValidator(_validate_duration_or_never),
         Rule(
             f"self == '{NEVER}' || ({is_duration('self')} && duration(self) >= duration('10s'))",
             "must be a duration of at least 10s, such as 5m, or Never: less is no sign that a member stays away",
@@ -49,7 +49,7 @@ class HealingSpec(ApiModel):
     keep_old_data: Annotated[
         str,
         Field(max_length=32),
-        AfterValidator(_duration_or_never),
+        AfterValidator(_validate_duration_or_never),
         Rule(
             f"self == '{NEVER}' || ({is_duration('self')} && duration(self) >= duration('0s'))",
             "must be a duration such as 168h, 0s to delete it at once, or Never to keep it for good",
@@ -62,11 +62,11 @@ class HealingSpec(ApiModel):
     """
 
     @property
-    def kept_for(self) -> timedelta | None:
+    def retention_period(self) -> timedelta | None:
         """The value of `keepOldData`, or None for Never."""
-        return _unless_never(self.keep_old_data)
+        return _parse_duration_or_never(self.keep_old_data)
 
     @property
-    def patience(self) -> timedelta | None:
+    def grace_period(self) -> timedelta | None:
         """The value of `replaceAfter`, or None for Never."""
-        return _unless_never(self.replace_after)
+        return _parse_duration_or_never(self.replace_after)

@@ -15,7 +15,7 @@ _TLS = "TLS is set under spec.tls"
 _LOG = "the operator reads etcd's log to tell why a member fails; log-level may be set"
 
 #: Large enough for real configurations, and small enough to validate on every reconcile.
-MOST_OPTIONS = 64
+MAX_EXTRA_OPTIONS = 64
 
 #: Maps each key to the explanation in its validation message.
 OWNED_OPTIONS: dict[str, str] = {
@@ -60,7 +60,7 @@ OWNED_OPTIONS: dict[str, str] = {
 _BOOLEAN = {"type": "boolean"}
 _OBJECT = {"type": "object", "x-kubernetes-preserve-unknown-fields": True}
 #: Schemas of the keys that are not IntOrString. A value of another type gets a type error instead of the explanation.
-_SHAPES: dict[str, dict[str, Any]] = {
+_VALUE_SCHEMAS: dict[str, dict[str, Any]] = {
     "client-transport-security": _OBJECT,
     "peer-transport-security": _OBJECT,
     "discovery-config": _OBJECT,
@@ -80,14 +80,14 @@ def extra_schema() -> dict[str, Any]:
     """
     return {
         "type": "object",
-        "maxProperties": MOST_OPTIONS,
+        "maxProperties": MAX_EXTRA_OPTIONS,
         "x-kubernetes-preserve-unknown-fields": True,
-        "properties": {key: _refused(key) for key in sorted(OWNED_OPTIONS)},
+        "properties": {key: _forbidden_key_schema(key) for key in sorted(OWNED_OPTIONS)},
     }
 
 
-def _refused(key: str) -> dict[str, Any]:
+def _forbidden_key_schema(key: str) -> dict[str, Any]:
     explanation = OWNED_OPTIONS[key]
     rule = {"rule": "false", "message": f"is the operator's business: {explanation}"}
-    value_schema = _SHAPES.get(key, INT_OR_STRING)
+    value_schema = _VALUE_SCHEMAS.get(key, INT_OR_STRING)
     return {"description": f"Not accepted: {explanation}.", **value_schema, "x-kubernetes-validations": [rule]}

@@ -9,9 +9,9 @@ from etcd_operator.api.cel import is_duration
 from etcd_operator.api.cluster.resources import ResourceRequirements
 from etcd_operator.api.units import Duration
 
-_TEXTS = {"type": "object", "additionalProperties": {"type": "string"}}
+_STRING_MAP_SCHEMA = {"type": "object", "additionalProperties": {"type": "string"}}
 #: HAProxy fails to start with a timeout above 2^31 ms.
-_LONG_ENOUGH = Rule(
+_TIMEOUT_RULE = Rule(
     f"{is_duration('self')} && duration(self) >= duration('100ms') && duration(self) <= duration('596h')",
     "must be a duration between 100ms and 596h, such as 4s or 30m",
 )
@@ -20,11 +20,11 @@ _LONG_ENOUGH = Rule(
 class ProxyTimeouts(ApiModel):
     """Connection timeouts of the proxy."""
 
-    connect: Annotated[Duration, _LONG_ENOUGH] = Duration("4s")
+    connect: Annotated[Duration, _TIMEOUT_RULE] = Duration("4s")
     """Timeout for connecting to a member."""
-    client: Annotated[Duration, _LONG_ENOUGH] = Duration("30m")
+    client: Annotated[Duration, _TIMEOUT_RULE] = Duration("30m")
     """Client inactivity timeout. A watch without events can reach it, in which case etcd clients reconnect."""
-    server: Annotated[Duration, _LONG_ENOUGH] = Duration("30m")
+    server: Annotated[Duration, _TIMEOUT_RULE] = Duration("30m")
     """Member inactivity timeout on an established connection."""
 
 
@@ -53,7 +53,7 @@ class ProxyService(ApiModel):
     many are ready). Add other addresses that clients use to spec.tls.client.extraSANs. If the operator has no
     permission to read nodes, status lists none, and you must add all node addresses yourself.
     """
-    annotations: Annotated[dict[str, str], WithJsonSchema(_TEXTS)] = Field(default_factory=dict)
+    annotations: Annotated[dict[str, str], WithJsonSchema(_STRING_MAP_SCHEMA)] = Field(default_factory=dict)
     """Annotations to add to the Service, for example to configure a load balancer."""
     node_port: Annotated[int, Field(ge=1, le=65535)] | None = None
     """Node port for gRPC. If omitted, Kubernetes allocates one."""

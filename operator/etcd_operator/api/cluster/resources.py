@@ -8,7 +8,7 @@ from typing_extensions import TypedDict
 from etcd_operator.api.cel import is_quantity
 from etcd_operator.api.units import QUANTITY_SCHEMA
 
-_QUANTITIES = {
+_RESOURCE_LIST_SCHEMA = {
     "type": "object",
     "maxProperties": 8,
     "additionalProperties": {
@@ -24,9 +24,9 @@ _QUANTITIES = {
 class ResourceRequirements(TypedDict, total=False):
     """Resource requests and limits, which are copied unchanged to the container."""
 
-    requests: Annotated[dict[str, int | str], WithJsonSchema(_QUANTITIES)]
+    requests: Annotated[dict[str, int | str], WithJsonSchema(_RESOURCE_LIST_SCHEMA)]
     """Resources that the scheduler reserves for the container. If only limits are set, requests default to them."""
-    limits: Annotated[dict[str, int | str], WithJsonSchema(_QUANTITIES)]
+    limits: Annotated[dict[str, int | str], WithJsonSchema(_RESOURCE_LIST_SCHEMA)]
     """Maximum resources that the container can use. For etcd, allow memory of at least three times the database size,
     and avoid a CPU limit, because throttling can cause leader elections.
     """

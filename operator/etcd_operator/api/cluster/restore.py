@@ -37,7 +37,7 @@ class RestoreRequest(ApiModel):
     """Uncompressed size of the snapshot in bytes, if known."""
 
     @classmethod
-    def on(cls, annotations: Mapping[str, str]) -> Self | None:
+    def from_annotations(cls, annotations: Mapping[str, str]) -> Self | None:
         """Parse the request in an EtcdCluster's annotations. Return None if it is missing or invalid."""
         try:
             return cls.model_validate_json(annotations.get(RESTORE_ANNOTATION, ""))

@@ -26,7 +26,7 @@ from etcd_operator.api.cluster.resources import ResourceRequirements
 from etcd_operator.api.cluster.restore import BootstrapSpec
 from etcd_operator.api.cluster.status import EtcdClusterStatus
 from etcd_operator.api.cluster.tls import TLSSpec
-from etcd_operator.api.cluster.upgrades import patch_rules
+from etcd_operator.api.cluster.upgrades import minimum_patch_rules
 from etcd_operator.api.units import Quantity
 
 #: The latest etcd version that this release was tested with.
@@ -36,7 +36,7 @@ SUPPORTED_MINORS = ("3.5", "3.6", "3.7")
 
 #: A StatefulSet labels its pods with "<name>-<hash of up to 10 characters>", and a label value is limited to 63.
 #: The remainder is reserved for future name suffixes, because this limit can be raised but never lowered.
-LONGEST_NAME = 48
+MAX_CLUSTER_NAME_LENGTH = 48
 
 
 class ImageSpec(ApiModel):
@@ -98,16 +98,16 @@ class StorageSpec(ApiModel):
     """
 
 
-_TEXTS = {"type": "object", "additionalProperties": {"type": "string"}}
+_STRING_MAP_SCHEMA = {"type": "object", "additionalProperties": {"type": "string"}}
 
 
 @with_config(use_attribute_docstrings=True)
 class PodTemplateMetadata(TypedDict, total=False):
     """Labels and annotations for member pods."""
 
-    labels: Annotated[dict[str, str], WithJsonSchema(_TEXTS)]
+    labels: Annotated[dict[str, str], WithJsonSchema(_STRING_MAP_SCHEMA)]
     """Additional pod labels. They cannot override labels that the operator sets."""
-    annotations: Annotated[dict[str, str], WithJsonSchema(_TEXTS)]
+    annotations: Annotated[dict[str, str], WithJsonSchema(_STRING_MAP_SCHEMA)]
     """Additional pod annotations. They cannot override annotations that the operator sets."""
 
 
@@ -241,9 +241,10 @@ class EtcdCluster(ApiModel):
     )
     rules: ClassVar[tuple[Rule, ...]] = (
         Rule(
-            f"size(self.metadata.name) <= {LONGEST_NAME} && self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')",
+            f"size(self.metadata.name) <= {MAX_CLUSTER_NAME_LENGTH} && "
+            f"self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')",
             f"metadata.name must be lower case letters, digits and hyphens, begin with a letter and have at most"
-            f" {LONGEST_NAME} characters: Services, pods and their labels are named after it",
+            f" {MAX_CLUSTER_NAME_LENGTH} characters: Services, pods and their labels are named after it",
         ),
         Rule(
             "!has(oldSelf.status) || !has(oldSelf.status.bootstrap)"
@@ -279,7 +280,7 @@ class EtcdCluster(ApiModel):
             " when all members run it",
             field_path=".spec.version",
         ),
-        *patch_rules(),
+        *minimum_patch_rules(),
         Rule(
             "!has(self.spec.clients) || size(self.spec.clients) == 0 || self.spec.tls.client.mode != 'Off'",
             "must be empty while spec.tls.client.mode is Off: without TLS there are no certificates, and everybody who"

@@ -13,8 +13,8 @@ _DNS_NAME = "^([*][.])?[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0
 
 
 #: Switching between Managed and Provided rotates the CA. Switching to or from Off is not supported.
-_STAYS_ON_OR_OFF = "(self == 'Off') == (oldSelf == 'Off')"
-_NAMES_ITS_SECRET = Rule(
+_TLS_ENABLED_UNCHANGED = "(self == 'Off') == (oldSelf == 'Off')"
+_SECRET_REF_RULE = Rule(
     "(self.mode == 'Provided') == has(self.secretRef)", "secretRef is needed where mode is Provided, and only there"
 )
 
@@ -22,12 +22,12 @@ _NAMES_ITS_SECRET = Rule(
 class PeerTLS(ApiModel):
     """TLS between members."""
 
-    rules: ClassVar[tuple[Rule, ...]] = (_NAMES_ITS_SECRET,)
+    rules: ClassVar[tuple[Rule, ...]] = (_SECRET_REF_RULE,)
 
     mode: Annotated[
         Literal["Managed", "Provided", "Off"],
         Rule(
-            _STAYS_ON_OR_OFF,
+            _TLS_ENABLED_UNCHANGED,
             "is immutable: members with TLS and members without cannot talk to each other; create a new EtcdCluster"
             " instead",
         ),
@@ -48,12 +48,12 @@ class PeerTLS(ApiModel):
 class ClientTLS(ApiModel):
     """TLS between clients and members."""
 
-    rules: ClassVar[tuple[Rule, ...]] = (_NAMES_ITS_SECRET,)
+    rules: ClassVar[tuple[Rule, ...]] = (_SECRET_REF_RULE,)
 
     mode: Annotated[
         Literal["Managed", "Provided", "Off"],
         Rule(
-            _STAYS_ON_OR_OFF,
+            _TLS_ENABLED_UNCHANGED,
             "is immutable: clients with and without TLS cannot be told apart, so that a change would cut one of them"
             " off; create a new EtcdCluster instead",
         ),

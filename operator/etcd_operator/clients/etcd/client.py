@@ -37,23 +37,23 @@ from etcd_operator.core.etcd.model import (
 )
 
 #: Long enough to reuse a connection for all calls of one reconcile.
-IDLE = 3.0
+IDLE_TIMEOUT_SECONDS = 3.0
 
 #: For comparison, etcd's default limit for a request is 1.5 MiB.
-MAX_ANSWER = 16 * 1024 * 1024
+MAX_RESPONSE_BYTES = 16 * 1024 * 1024
 
-_OPTIONS: tuple[tuple[str, Any], ...] = (
+_CHANNEL_OPTIONS: tuple[tuple[str, Any], ...] = (
     ("grpc.enable_http_proxy", 0),  # Proxy environment variables must not apply to pod addresses.
     ("grpc.use_local_subchannel_pool", 1),  # Channels must not share reconnect backoff.
     ("grpc.initial_reconnect_backoff_ms", 100),
     ("grpc.max_reconnect_backoff_ms", 1000),
     ("grpc.enable_retries", 0),
     ("grpc.service_config_disable_resolution", 1),
-    ("grpc.max_receive_message_length", MAX_ANSWER),
+    ("grpc.max_receive_message_length", MAX_RESPONSE_BYTES),
 )
 
 #: After these errors, the next call opens a new connection to avoid the old one's reconnect backoff.
-_BROKEN = frozenset({"timeout", "refused", "unreachable", "tls", "unavailable"})
+_CONNECTION_ERROR_KINDS = frozenset({"timeout", "refused", "unreachable", "tls", "unavailable"})
 
 # Fields that etcd 3.6 added to StatusResponse and HashKVResponse (api/etcdserverpb/rpc.proto). The generated messages
 # are older, but protobuf preserves unknown fields, so we read them by number.
@@ -69,7 +69,7 @@ class _Connection:
     channel: Any
     calls: int = 0
     broken: bool = False
-    idle: asyncio.TimerHandle | None = field(default=None)
+    idle_timer: asyncio.TimerHandle | None = field(default=None)
 
 
 class EtcdClient:
@@ -80,7 +80,7 @@ class EtcdClient:
         idle: Seconds after which an unused connection is closed.
     """
 
-    def __init__(self, *, count: Callable[[str, str], None] = _no_count, idle: float = IDLE) -> None:
+    def __init__(self, *, count: Callable[[str, str], None] = _no_count, idle: float = IDLE_TIMEOUT_SECONDS) -> None:
         self._count = count
         self._idle = idle
         self._connections: dict[Endpoint, _Connection] = {}
@@ -267,13 +267,13 @@ class EtcdClient:
         connection.calls += 1
         result, error, outcome = None, None, "cancelled"
         try:
-            result, error = await _ask(
+            result, error = await _call_unary(
                 connection.channel, f"/etcdserverpb.{service}/{method}", request, response_type, timeout
             )
             outcome = error.kind if error else "ok"
         finally:
             connection.calls -= 1
-            connection.broken |= outcome in _BROKEN
+            connection.broken |= outcome in _CONNECTION_ERROR_KINDS
             self._rest(endpoint, connection)
             self._count(method, outcome)
         if error:
@@ -286,9 +286,9 @@ class EtcdClient:
         connection = self._connections.get(endpoint)
         if connection is None:
             connection = self._connections[endpoint] = _Connection(_open_channel(endpoint))
-        elif connection.idle is not None:
-            connection.idle.cancel()
-            connection.idle = None
+        elif connection.idle_timer is not None:
+            connection.idle_timer.cancel()
+            connection.idle_timer = None
         return connection
 
     def _rest(self, endpoint: Endpoint, connection: _Connection) -> None:
@@ -301,21 +301,21 @@ class EtcdClient:
             if not connection.calls:
                 self._close(connection)
         elif not connection.calls:
-            connection.idle = asyncio.get_running_loop().call_later(self._idle, self._drop, endpoint)
+            connection.idle_timer = asyncio.get_running_loop().call_later(self._idle, self._drop, endpoint)
 
     def _drop(self, endpoint: Endpoint) -> None:
         self._close(self._connections.pop(endpoint))
 
     def _close(self, connection: _Connection) -> None:
-        if connection.idle is not None:
-            connection.idle.cancel()
-            connection.idle = None
+        if connection.idle_timer is not None:
+            connection.idle_timer.cancel()
+            connection.idle_timer = None
         task = asyncio.ensure_future(_close_channel(connection.channel))
         self._closing.add(task)
         task.add_done_callback(self._closing.discard)
 
 
-async def _ask(
+async def _call_unary(
     channel: Any, path: str, request: Any, response_type: Any, timeout: float
 ) -> tuple[Any, EtcdError | None]:
     """Make one call and return (response, None) or (None, error).
@@ -346,7 +346,7 @@ async def _close_channel(channel: Any) -> None:
 
 
 def _open_channel(endpoint: Endpoint) -> Any:
-    options = list(_OPTIONS)
+    options = list(_CHANNEL_OPTIONS)
     target = _target(endpoint.address)
     if endpoint.tls is None:
         return grpc.aio.insecure_channel(target, options=options)

@@ -23,27 +23,29 @@ _REQUEST = b"GET /version HTTP/1.0\r\n\r\n"
 
 #: A member that rejects a certificate may reset the connection before we read its alert. A member that shuts down also
 #: resets it, but only once. This many resets, each after a complete handshake, count as a rejection.
-_TRIES = 3
+_MAX_ATTEMPTS = 3
 
 
-async def shake_hands(targets: Mapping[K, tuple[str, TLSIdentity]], *, timeout: float) -> dict[K, Handshake]:
+async def probe_tls(targets: Mapping[K, tuple[str, TLSIdentity]], *, timeout: float) -> dict[K, Handshake]:
     """Probe each `host:port` with its client identity for up to `timeout` seconds. Omit inconclusive results."""
-    results = await asyncio.gather(*(_with_one(address, identity, timeout) for address, identity in targets.values()))
+    results = await asyncio.gather(
+        *(_probe_address(address, identity, timeout) for address, identity in targets.values())
+    )
     return {key: result for key, result in zip(targets, results, strict=True) if result is not None}
 
 
-async def _with_one(address: str, identity: TLSIdentity, timeout: float) -> Handshake | None:
-    context = _context(identity)
+async def _probe_address(address: str, identity: TLSIdentity, timeout: float) -> Handshake | None:
+    context = _ssl_context(identity)
     with contextlib.suppress(OSError, EOFError, TimeoutError):  # ssl.SSLError is an OSError
         async with asyncio.timeout(timeout):
-            for attempt in range(_TRIES):
-                result, is_final = await _once(address, context)
-                if is_final or attempt == _TRIES - 1:
+            for attempt in range(_MAX_ATTEMPTS):
+                result, is_final = await _attempt_handshake(address, context)
+                if is_final or attempt == _MAX_ATTEMPTS - 1:
                     return result
     return None
 
 
-async def _once(address: str, context: ssl.SSLContext) -> tuple[Handshake | None, bool]:
+async def _attempt_handshake(address: str, context: ssl.SSLContext) -> tuple[Handshake | None, bool]:
     """Return the result of one handshake, and whether it is final or needs a retry to confirm it."""
     host, _, port = address.rpartition(":")
     reader, writer = await asyncio.open_connection(host.strip("[]"), int(port))
@@ -51,12 +53,12 @@ async def _once(address: str, context: ssl.SSLContext) -> tuple[Handshake | None
         # Start TLS separately. If a TLS open_connection() is canceled, asyncio performs a TLS shutdown. If the member
         # rejects us at that moment, SSL_shutdown() leaks the alert to the thread's next connection (observed).
         await writer.start_tls(context)
-        return await _seen(reader, writer)
+        return await _read_result(reader, writer)
     finally:
         writer.transport.abort()
 
 
-async def _seen(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> tuple[Handshake | None, bool]:
+async def _read_result(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> tuple[Handshake | None, bool]:
     certificate_der = writer.get_extra_info("ssl_object").getpeercert(binary_form=True)
     if not certificate_der:
         return None, True
@@ -72,7 +74,7 @@ async def _seen(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> t
     return Handshake(certificate=certificate, accepted=True) if answered else None, True
 
 
-def _context(identity: TLSIdentity) -> ssl.SSLContext:
+def _ssl_context(identity: TLSIdentity) -> ssl.SSLContext:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
     context.verify_mode = ssl.CERT_NONE

@@ -13,30 +13,30 @@ from typing import TypeVar
 
 from etcd_operator.clients.etcd.client import EtcdClient
 from etcd_operator.core.etcd.errors import EtcdError
-from etcd_operator.core.etcd.model import Answer, Endpoint, KeyHash, MemberList, MemberReport
+from etcd_operator.core.etcd.model import Endpoint, KeyHash, MemberList, MemberProbe, MemberReport
 
 T = TypeVar("T")
 
 #: Time limit for probing all members, including retries.
-BUDGET = 4.5
+PROBE_BUDGET_SECONDS = 4.5
 
 #: Hashing all keys may read gigabytes from disk.
-COMPARED_WITHIN = 60.0
+HASH_TIMEOUT_SECONDS = 60.0
 
 #: An election can finish within this time, so an older status is refreshed before its leader ID is used.
-_FRESH = 0.5
+_MAX_STATUS_AGE_SECONDS = 0.5
 
 #: Timeout per attempt for a member that is starting or shutting down.
-_BRIEFLY = 0.3
+_SHORT_TIMEOUT_SECONDS = 0.3
 
 #: etcd sends no notification when an election ends, so the probe polls.
-_ELECTION_PACE = 0.1
+_ELECTION_POLL_SECONDS = 0.1
 
 #: Part of the budget reserved for reading the local member list if the linearizable read fails.
-_LAST_WORD = 0.4
+_RESERVE_SECONDS = 0.4
 
 
-async def ask(
+async def probe_members(
     client: EtcdClient,
     endpoints: Mapping[str, Endpoint],
     *,
@@ -44,8 +44,8 @@ async def ask(
     leaving: Collection[str] = (),
     timeout: float = 2.0,
     election: float = 2.0,
-    budget: float = BUDGET,
-) -> dict[str, Answer]:
+    budget: float = PROBE_BUDGET_SECONDS,
+) -> dict[str, MemberProbe]:
     """Query each member's status and member list, and return the results by member name.
 
     Args:
@@ -58,11 +58,11 @@ async def ask(
     transitioning = {*starting, *leaving}
     answers = await asyncio.gather(
         *(
-            _ask_one(
+            _probe_member(
                 client,
                 endpoint,
-                _BRIEFLY if name in transitioning else timeout,
-                _BRIEFLY if name in leaving else election,
+                _SHORT_TIMEOUT_SECONDS if name in transitioning else timeout,
+                _SHORT_TIMEOUT_SECONDS if name in leaving else election,
                 budget,
             )
             for name, endpoint in endpoints.items()
@@ -71,14 +71,14 @@ async def ask(
     return dict(zip(endpoints, answers, strict=True))
 
 
-async def compare(client: EtcdClient, endpoints: Mapping[str, Endpoint], revision: int) -> dict[str, KeyHash]:
+async def fetch_key_hashes(client: EtcdClient, endpoints: Mapping[str, Endpoint], revision: int) -> dict[str, KeyHash]:
     """Return each member's key hash at `revision`, by name. Members that fail or time out are omitted.
 
     Raises:
         EtcdError: A member denied access. Waiting does not help in that case.
     """
     results = await asyncio.gather(
-        *(client.hash_kv(endpoint, revision, timeout=COMPARED_WITHIN) for endpoint in endpoints.values()),
+        *(client.hash_kv(endpoint, revision, timeout=HASH_TIMEOUT_SECONDS) for endpoint in endpoints.values()),
         return_exceptions=True,
     )
     for result in results:
@@ -89,7 +89,9 @@ async def compare(client: EtcdClient, endpoints: Mapping[str, Endpoint], revisio
     return {name: result for name, result in zip(endpoints, results, strict=True) if isinstance(result, KeyHash)}
 
 
-async def _ask_one(client: EtcdClient, endpoint: Endpoint, timeout: float, election: float, budget: float) -> Answer:
+async def _probe_member(
+    client: EtcdClient, endpoint: Endpoint, timeout: float, election: float, budget: float
+) -> MemberProbe:
     asked_at = datetime.now(UTC)
     started = asyncio.get_running_loop().time()
     deadline = started + budget
@@ -98,12 +100,12 @@ async def _ask_one(client: EtcdClient, endpoint: Endpoint, timeout: float, elect
         """Return the timeout for the next attempt, reserving `keep` seconds of the budget for later ones."""
         return min(timeout, max(deadline - keep - asyncio.get_running_loop().time(), 0.05))
 
-    def build_result(status: MemberReport | None, members: MemberList | None, error: EtcdError | None) -> Answer:
+    def build_result(status: MemberReport | None, members: MemberList | None, error: EtcdError | None) -> MemberProbe:
         confirmed = members is not None and error is None
-        return Answer(status=status, members=members, linearizable=confirmed, error=error, asked_at=asked_at)
+        return MemberProbe(status=status, members=members, linearizable=confirmed, error=error, asked_at=asked_at)
 
     try:
-        status = await _twice(lambda: client.status(endpoint, timeout=next_timeout()))
+        status = await _retry_once(lambda: client.status(endpoint, timeout=next_timeout()))
     except EtcdError as error:
         return build_result(None, None, error)
     if status.is_learner:
@@ -111,22 +113,22 @@ async def _ask_one(client: EtcdClient, endpoint: Endpoint, timeout: float, elect
 
     async def confirmed() -> MemberList:
         nonlocal status
-        if deadline - asyncio.get_running_loop().time() < budget - _FRESH:
-            status = await client.status(endpoint, timeout=next_timeout(keep=_LAST_WORD))
+        if deadline - asyncio.get_running_loop().time() < budget - _MAX_STATUS_AGE_SECONDS:
+            status = await client.status(endpoint, timeout=next_timeout(keep=_RESERVE_SECONDS))
         while not status.leader_id:
             if asyncio.get_running_loop().time() > started + election:
                 raise EtcdError("no_leader", "no leader")
-            await asyncio.sleep(_ELECTION_PACE)
-            status = await client.status(endpoint, timeout=next_timeout(keep=_LAST_WORD))
+            await asyncio.sleep(_ELECTION_POLL_SECONDS)
+            status = await client.status(endpoint, timeout=next_timeout(keep=_RESERVE_SECONDS))
         try:
-            return await client.members(endpoint, linearizable=True, timeout=next_timeout(keep=_LAST_WORD))
+            return await client.members(endpoint, linearizable=True, timeout=next_timeout(keep=_RESERVE_SECONDS))
         except EtcdError as error:
             if error.kind == "leader_changed":  # The retry needs the current leader ID.
-                status = await client.status(endpoint, timeout=next_timeout(keep=_LAST_WORD))
+                status = await client.status(endpoint, timeout=next_timeout(keep=_RESERVE_SECONDS))
             raise
 
     try:
-        member_list = await _twice(confirmed)  # This may update `status`, so it must run first.
+        member_list = await _retry_once(confirmed)  # This may update `status`, so it must run first.
         return build_result(status, member_list, None)
     except EtcdError as error:
         quorum_error = error
@@ -137,7 +139,7 @@ async def _ask_one(client: EtcdClient, endpoint: Endpoint, timeout: float, elect
     return build_result(status, local_list, quorum_error)
 
 
-async def _twice(attempt: Callable[[], Awaitable[T]]) -> T:
+async def _retry_once(attempt: Callable[[], Awaitable[T]]) -> T:
     """Retry once after a timeout, a broken connection or a leader change."""
     try:
         return await attempt()

@@ -19,10 +19,10 @@ from etcd_operator.core.etcd.errors import EtcdError, error_from
 from etcd_operator.core.etcd.model import Endpoint
 
 #: Large blocks amortize the cost of passing data between threads.
-BLOCK, AHEAD = 1024 * 1024, 2
+BLOCK_BYTES, MAX_QUEUED_BLOCKS = 1024 * 1024, 2
 
 _PATH = "/etcdserverpb.Maintenance/Snapshot"
-_PREFIX = 5
+_PREFIX_BYTES = 5
 _CODES = {str(code.value[0]): code.name for code in StatusCode}
 
 #: Snapshot data, and the number of database bytes that remain after it.
@@ -35,24 +35,24 @@ async def snapshot(endpoint: Endpoint) -> AsyncGenerator[Block, None]:
     Read promptly: etcd preserves the state from the start of the call, so concurrent writes use additional space.
     """
     call = _Call(endpoint)
-    call.begin()
+    call.start()
     try:
         while (item := await call.blocks.get()) is not None:
             if isinstance(item, EtcdError):
                 raise item
             yield item
     finally:
-        call.give_up()
+        call.cancel()
 
 
-class Messages:
+class MessageBuffer:
     """Reassembles gRPC messages from chunks that are split at arbitrary positions.
 
     The buffer has a fixed size, because resizing it took a third of the total time.
     """
 
     def __init__(self) -> None:
-        self._received = memoryview(bytearray(2 * BLOCK))
+        self._received = memoryview(bytearray(2 * BLOCK_BYTES))
         #: Number of buffered bytes. Must be zero at the end of the call.
         self.size = 0
 
@@ -65,7 +65,7 @@ class Messages:
     def take(self) -> Block | None:
         """Remove all complete messages and return their data, or None if there are none. Raises `DecodeError`."""
         blobs, remaining, start = [], 0, 0
-        while self.size >= (begin := start + _PREFIX):
+        while self.size >= (begin := start + _PREFIX_BYTES):
             end = begin + int.from_bytes(self._received[start + 1 : begin], "big")
             if end > self.size:
                 break
@@ -82,23 +82,23 @@ class _Call:
     """A Snapshot call in a worker thread. `blocks` receives the data, followed by None or an error."""
 
     def __init__(self, endpoint: Endpoint) -> None:
-        self.blocks: asyncio.Queue[Block | EtcdError | None] = asyncio.Queue(AHEAD)
+        self.blocks: asyncio.Queue[Block | EtcdError | None] = asyncio.Queue(MAX_QUEUED_BLOCKS)
         self._loop = asyncio.get_running_loop()
-        self._given_up = False
-        self._messages = Messages()
+        self._canceled = False
+        self._messages = MessageBuffer()
         self._headers: dict[str, str] = {}
-        self._curl = _request(endpoint)
+        self._curl = _build_request(endpoint)
         self._curl.setopt(pycurl.WRITEFUNCTION, self._receive)
-        self._curl.setopt(pycurl.HEADERFUNCTION, self._note)
+        self._curl.setopt(pycurl.HEADERFUNCTION, self._record_header)
         self._curl.setopt(pycurl.NOPROGRESS, 0)  # Checks for cancellation about once a second, even without data.
-        self._curl.setopt(pycurl.XFERINFOFUNCTION, lambda *_: self._given_up)
+        self._curl.setopt(pycurl.XFERINFOFUNCTION, lambda *_: self._canceled)
 
-    def begin(self) -> None:
+    def start(self) -> None:
         self._loop.run_in_executor(None, self._run)
 
-    def give_up(self) -> None:
+    def cancel(self) -> None:
         """Signal the thread to stop, and discard queued and future blocks."""
-        self._given_up = True
+        self._canceled = True
         while not self.blocks.empty():
             self.blocks.get_nowait()
 
@@ -106,7 +106,7 @@ class _Call:
         try:
             self._curl.perform()
             if rest := self._messages.take():
-                self._hand_over(rest)
+                self._enqueue(rest)
             failure = self._failure()
             if failure is None and self._messages.size:
                 failure = EtcdError("other", "what etcd sent ends within a message")
@@ -116,13 +116,13 @@ class _Call:
         except DecodeError as error:
             failure = EtcdError("other", "what etcd sent is no snapshot", detail=str(error))
         self._curl.close()
-        self._hand_over(failure)
+        self._enqueue(failure)
 
-    def _hand_over(self, item: Block | EtcdError | None) -> None:
+    def _enqueue(self, item: Block | EtcdError | None) -> None:
         """Pass an item to the event loop, blocking while the queue is full."""
 
         async def put() -> None:
-            if not self._given_up:
+            if not self._canceled:
                 await self.blocks.put(item)
 
         asyncio.run_coroutine_threadsafe(put(), self._loop).result()
@@ -130,10 +130,10 @@ class _Call:
     def _receive(self, chunk: bytes) -> None:
         """Handle a body chunk of at most 16 KiB (CURL_MAX_WRITE_SIZE)."""
         self._messages.add(chunk)
-        if self._messages.size >= BLOCK and (block := self._messages.take()):
-            self._hand_over(block)
+        if self._messages.size >= BLOCK_BYTES and (block := self._messages.take()):
+            self._enqueue(block)
 
-    def _note(self, line: bytes) -> None:
+    def _record_header(self, line: bytes) -> None:
         """Record a header or trailer line."""
         name, _, value = line.decode("latin-1").partition(":")
         self._headers[name.lower()] = value.strip()
@@ -144,12 +144,12 @@ class _Call:
         return None if code == "OK" else error_from(code, unquote(self._headers.get("grpc-message", "")))
 
 
-def _request(endpoint: Endpoint) -> pycurl.Curl:
+def _build_request(endpoint: Endpoint) -> pycurl.Curl:
     curl = pycurl.Curl()
     curl.setopt(pycurl.NOSIGNAL, 1)  # Required for use in a thread.
     curl.setopt(pycurl.PROXY, "")  # Proxy environment variables must not apply to pod addresses.
     curl.setopt(pycurl.HTTPHEADER, ["content-type: application/grpc", "te: trailers"])
-    curl.setopt(pycurl.POSTFIELDS, bytes(_PREFIX))  # a message without fields
+    curl.setopt(pycurl.POSTFIELDS, bytes(_PREFIX_BYTES))  # a message without fields
     if endpoint.tls is None:
         curl.setopt(pycurl.HTTP_VERSION, pycurl.CURL_HTTP_VERSION_2_PRIOR_KNOWLEDGE)
         curl.setopt(pycurl.URL, f"http://{endpoint.address}{_PATH}")

@@ -21,15 +21,15 @@ class AgentImage:
     def __init__(self, kube: Kube, *, given: str, namespace: str, pod: str) -> None:
         self._kube = kube
         self._own_pod = (namespace, pod)
-        self._found: str | None = given or None
+        self._image: str | None = given or None
 
     async def name(self) -> str:
         """Return the image, or "" if the operator cannot read its pod or does not run in one."""
-        if self._found is None:
-            self._found = await self._of_own_pod()
-        return self._found or ""
+        if self._image is None:
+            self._image = await self._read_from_pod()
+        return self._image or ""
 
-    async def _of_own_pod(self) -> str | None:
+    async def _read_from_pod(self) -> str | None:
         namespace, name = self._own_pod
         try:
             pod = await self._kube.get(PODS, namespace, name)

@@ -33,17 +33,17 @@ from etcd_operator.clients.kube.resources import Resource, resource_of
 from etcd_operator.core.kube.names import MANAGER, Manifest
 
 #: Timeouts per attempt. A client can be constructed with a shorter one.
-REQUEST_TIMEOUT = 10.0
-CONNECT_TIMEOUT = 3.0
+REQUEST_TIMEOUT_SECONDS = 10.0
+CONNECT_TIMEOUT_SECONDS = 3.0
 #: Delays before the second and third attempts. The work queue handles longer backoff without occupying a worker.
-RETRY_DELAYS = (0.1, 0.4)
+RETRY_DELAYS_SECONDS = (0.1, 0.4)
 #: If Retry-After is longer than this, the client raises the error instead of waiting.
-LONGEST_RETRY_AFTER = 2.0
+MAX_RETRY_AFTER_SECONDS = 2.0
 #: Objects per page. Pagination bounds the memory and time that one request needs.
 PAGE_SIZE = 500
 #: Limits for an untrusted server, which is one named in a user's kubeconfig.
-FOREIGN_BYTES = 16 * 1024 * 1024
-FOREIGN_PAGES = 20
+MAX_UNTRUSTED_BYTES = 16 * 1024 * 1024
+MAX_UNTRUSTED_PAGES = 20
 #: Accept header for listing only object metadata.
 METADATA_LIST = "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1"
 
@@ -65,19 +65,19 @@ class Kube:
         self,
         connection: Connection,
         *,
-        timeout: float = REQUEST_TIMEOUT,
-        retry_delays: tuple[float, ...] = RETRY_DELAYS,
+        timeout: float = REQUEST_TIMEOUT_SECONDS,
+        retry_delays: tuple[float, ...] = RETRY_DELAYS_SECONDS,
         observer: RequestObserver = lambda verb, code: None,
         may_write: WriteGuard = lambda: True,
     ) -> None:
         self._connection = connection
-        self._timeout = aiohttp.ClientTimeout(total=timeout, sock_connect=min(timeout, CONNECT_TIMEOUT))
+        self._timeout = aiohttp.ClientTimeout(total=timeout, sock_connect=min(timeout, CONNECT_TIMEOUT_SECONDS))
         self._retry_delays = retry_delays
         self._observer = observer
         #: Returns whether this process may still write. Check it before writes to other systems, too.
         self.may_write = may_write
         #: The Date header of the last response, and the local monotonic time when it arrived.
-        self._told_time: tuple[datetime, float] | None = None
+        self._clock_sample: tuple[datetime, float] | None = None
 
     async def close(self) -> None:
         await self._connection.close()
@@ -89,9 +89,9 @@ class Kube:
         The time is extrapolated from the last response, because the operator sends no requests in steady state.
         Without extrapolation, certificates of an idle cluster were not renewed (observed).
         """
-        if self._told_time is None:
+        if self._clock_sample is None:
             return None
-        then, at = self._told_time
+        then, at = self._clock_sample
         return then + timedelta(seconds=monotonic() - at)
 
     async def get(self, resource: Resource, namespace: str | None, name: str) -> Manifest | None:
@@ -164,7 +164,7 @@ class Kube:
                 "list", "GET", path, query={**query, **({"continue": token} if token else {})}, accept=accept
             )
             if self._connection.foreign:
-                _refuse_page(page, number, what=f"GET {path}")
+                _validate_page(page, number, request=f"GET {path}")
             for item in page.get("items") or ():
                 yield item
             token = (page.get("metadata") or {}).get("continue") or ""
@@ -321,7 +321,7 @@ class Kube:
                     reloaded = True
                     if await self._connection.reload():
                         continue
-                delay = _repeat_after(error, next(delays, None), repeatable=repeatable)
+                delay = _retry_delay(error, next(delays, None), repeatable=repeatable)
                 if delay is None:
                     raise
             await asyncio.sleep(delay)
@@ -340,9 +340,9 @@ class Kube:
                 _request_timeout=self._timeout,
             )
             untrusted = self._connection.foreign
-            content = await (_read_some(response.response, what=what) if untrusted else response.read())
-            if (date := _time_told(response.headers.get("Date"))) is not None:
-                self._told_time = date, monotonic()
+            content = await (_read_limited(response.response, request=what) if untrusted else response.read())
+            if (date := _parse_date_header(response.headers.get("Date"))) is not None:
+                self._clock_sample = date, monotonic()
             code = str(response.status)
             if response.status >= (300 if untrusted else 400):
                 raise error_from_response(
@@ -354,7 +354,7 @@ class Kube:
                 )
             result: Manifest = json.loads(content)
             if untrusted and not isinstance(result, dict):
-                raise _unusable(what, "it answered with no object")
+                raise _bad_response_error(what, "it answered with no object")
             return result
         except (aiohttp.ClientError, OSError, ValueError, RuntimeError) as error:
             # OSError includes TimeoutError. ValueError means a truncated response. RuntimeError means that another
@@ -374,7 +374,7 @@ class Kube:
         return str(error) or type(error).__name__
 
 
-def _time_told(date: str | None) -> datetime | None:
+def _parse_date_header(date: str | None) -> datetime | None:
     """Parse a `Date` header (RFC 9110, 6.6.1), which Go servers always send. Return None if missing or invalid."""
     try:
         return parsedate_to_datetime(date) if date else None
@@ -382,31 +382,31 @@ def _time_told(date: str | None) -> datetime | None:
         return None
 
 
-async def _read_some(response: aiohttp.ClientResponse, *, what: str) -> bytes:
+async def _read_limited(response: aiohttp.ClientResponse, *, request: str) -> bytes:
     """Read the response body. Raises `KubeError` if it exceeds `MAX_UNTRUSTED_BYTES`."""
     content = bytearray()
     async for chunk in response.content.iter_any():
         content += chunk
-        if len(content) > FOREIGN_BYTES:
+        if len(content) > MAX_UNTRUSTED_BYTES:
             response.close()
-            raise _unusable(what, f"its answer is larger than {FOREIGN_BYTES // 1024**2} MiB")
+            raise _bad_response_error(request, f"its answer is larger than {MAX_UNTRUSTED_BYTES // 1024**2} MiB")
     return bytes(content)
 
 
-def _refuse_page(page: Manifest, number: int, *, what: str) -> None:
+def _validate_page(page: Manifest, number: int, *, request: str) -> None:
     """Raise `KubeError` if the page is malformed or the list exceeds `MAX_UNTRUSTED_PAGES`."""
     items, metadata = page.get("items") or [], page.get("metadata") or {}
     if not (isinstance(items, list) and all(isinstance(item, dict) for item in items) and isinstance(metadata, dict)):
-        raise _unusable(what, "it answered with no list")
-    if number >= FOREIGN_PAGES and metadata.get("continue"):
-        raise _unusable(what, f"its list is longer than {FOREIGN_PAGES} pages")
+        raise _bad_response_error(request, "it answered with no list")
+    if number >= MAX_UNTRUSTED_PAGES and metadata.get("continue"):
+        raise _bad_response_error(request, f"its list is longer than {MAX_UNTRUSTED_PAGES} pages")
 
 
-def _unusable(request: str, message: str) -> KubeError:
+def _bad_response_error(request: str, message: str) -> KubeError:
     return KubeError(status=200, reason="Unusable", message=message, request=request)
 
 
-def _repeat_after(error: KubeError, delay: float | None, *, repeatable: bool) -> float | None:
+def _retry_delay(error: KubeError, delay: float | None, *, repeatable: bool) -> float | None:
     """Return the seconds to wait before retrying, or None to raise the error.
 
     The API server returns 429 before it processes a request, so even a create can be retried. After any other failure,
@@ -414,6 +414,6 @@ def _repeat_after(error: KubeError, delay: float | None, *, repeatable: bool) ->
     """
     if delay is None or not isinstance(error, Unavailable) or not (repeatable or error.status == 429):
         return None
-    if error.retry_after is not None and error.retry_after > LONGEST_RETRY_AFTER:
+    if error.retry_after is not None and error.retry_after > MAX_RETRY_AFTER_SECONDS:
         return None
     return max(error.retry_after or 0.0, delay * random.uniform(0.5, 1.5))

@@ -17,7 +17,7 @@ from etcd_operator.clients.kube.aio import (
 )
 
 #: Minimum interval between reloads of rejected credentials.
-RELOAD_INTERVAL = 5.0
+RELOAD_INTERVAL_SECONDS = 5.0
 
 
 class CredentialsError(Exception):
@@ -56,9 +56,9 @@ class Connection:
         return cls(configuration, environ=environ, origin=origin)
 
     @classmethod
-    def of_kubeconfig(cls, text: bytes, *, origin: str) -> "Connection":
+    def from_kubeconfig(cls, text: bytes, *, origin: str) -> "Connection":
         """Create a connection to another cluster from a self-contained kubeconfig. Raises `KubeconfigError`."""
-        configuration, rest = kubeconfig.configuration(text)
+        configuration, rest = kubeconfig.load_kubeconfig(text)
         return cls(configuration, environ=None, origin=origin, rest=rest, foreign=True)
 
     @property
@@ -76,7 +76,7 @@ class Connection:
 
         A failed reload keeps the old credentials, because the file may be partially written.
         """
-        if self._environ is None or time.monotonic() - self._loaded_at < RELOAD_INTERVAL:
+        if self._environ is None or time.monotonic() - self._loaded_at < RELOAD_INTERVAL_SECONDS:
             return False
         self._loaded_at = time.monotonic()
         try:

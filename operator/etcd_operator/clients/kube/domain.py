@@ -7,7 +7,7 @@ from pathlib import Path
 
 RESOLV_CONF = Path("/etc/resolv.conf")
 #: The kubeadm default. Used only if the search list contains no Service domain.
-USUAL = "cluster.local"
+DEFAULT_CLUSTER_DOMAIN = "cluster.local"
 
 
 def cluster_domain(resolv_conf: Path = RESOLV_CONF) -> str:
@@ -15,11 +15,11 @@ def cluster_domain(resolv_conf: Path = RESOLV_CONF) -> str:
     try:
         lines = resolv_conf.read_text().splitlines()
     except OSError:
-        return USUAL
-    return domain_in(lines) or USUAL
+        return DEFAULT_CLUSTER_DOMAIN
+    return parse_cluster_domain(lines) or DEFAULT_CLUSTER_DOMAIN
 
 
-def domain_in(lines: list[str]) -> str | None:
+def parse_cluster_domain(lines: list[str]) -> str | None:
     """Extract the cluster domain, or return None. Only the last `search` line counts (resolv.conf(5))."""
     search_list: list[str] = []
     for line in lines:

@@ -102,7 +102,7 @@ class Fenced(KubeError):
 
 #: Message prefix of the 500 that server-side apply returns when an object does not match its schema
 #: (apimachinery/pkg/util/managedfields/internal/structuredmerge.go).
-MISFIT = "failed to create typed patch object"
+SCHEMA_MISMATCH_PREFIX = "failed to create typed patch object"
 
 _BY_STATUS: Mapping[int, type[KubeError]] = {
     400: Invalid,
@@ -131,8 +131,11 @@ def error_from_response(
         payload = None
     if not isinstance(payload, dict) or payload.get("kind") != "Status":
         payload = {"message": body.decode(errors="replace").strip()[:200] if quoted else f"answered {status}"}
-    details, message = _details(payload.get("details")), str(payload.get("message") or "the API server gave no message")
-    if message.startswith(MISFIT):
+    details, message = (
+        _sanitize_details(payload.get("details")),
+        str(payload.get("message") or "the API server gave no message"),
+    )
+    if message.startswith(SCHEMA_MISMATCH_PREFIX):
         error_type = Invalid
     return error_type(
         status=status,
@@ -140,11 +143,11 @@ def error_from_response(
         message=message,
         details=details,
         request=request,
-        retry_after=_seconds(retry_after) or _seconds(details.get("retryAfterSeconds")),
+        retry_after=_parse_seconds(retry_after) or _parse_seconds(details.get("retryAfterSeconds")),
     )
 
 
-def _details(payload: object) -> Mapping[str, Any]:
+def _sanitize_details(payload: object) -> Mapping[str, Any]:
     """Drop malformed parts of `Status.details`, because an untrusted server can send anything."""
     if not isinstance(payload, dict):
         return {}
@@ -153,7 +156,7 @@ def _details(payload: object) -> Mapping[str, Any]:
     return {**payload, **({"causes": valid_causes} if "causes" in payload else {})}
 
 
-def _seconds(value: object) -> float | None:
+def _parse_seconds(value: object) -> float | None:
     try:
         seconds = float(str(value))
         return seconds if seconds > 0 and math.isfinite(seconds) else None

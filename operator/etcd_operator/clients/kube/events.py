@@ -21,15 +21,15 @@ from etcd_operator.clients.kube.errors import Conflict, Forbidden, KubeError
 from etcd_operator.core.kube.names import MANAGER, Manifest
 
 #: Bounds of the interval in which the same (object, reason, message) is suppressed.
-SHORTEST_PAUSE, LONGEST_PAUSE = 10.0, 600.0
+MIN_DEDUP_SECONDS, MAX_DEDUP_SECONDS = 10.0, 600.0
 #: When either limit is reached, the oldest entry is dropped.
-MOST_REMEMBERED = 4096
-MOST_WAITING = 1000
+MAX_RECENT_EVENTS = 4096
+MAX_QUEUED_EVENTS = 1000
 #: Long enough for an overloaded API server to recover. Events from an incident are the ones that users need most.
-RETRY_DELAYS = (0.2, 1.0, 3.0, 10.0, 15.0)
+RETRY_DELAYS_SECONDS = (0.2, 1.0, 3.0, 10.0, 15.0)
 #: The API server rejects longer messages and reasons.
-LONGEST_MESSAGE = 1024
-LONGEST_REASON = 128
+MAX_MESSAGE_LENGTH = 1024
+MAX_REASON_LENGTH = 128
 
 log = structlog.get_logger(__name__)
 
@@ -37,55 +37,55 @@ log = structlog.get_logger(__name__)
 class EventRecorder:
     """Posts Kubernetes Events from one event loop. `emit` never blocks or raises."""
 
-    def __init__(self, kube: Kube, *, instance: str, retry_delays: tuple[float, ...] = RETRY_DELAYS) -> None:
+    def __init__(self, kube: Kube, *, instance: str, retry_delays: tuple[float, ...] = RETRY_DELAYS_SECONDS) -> None:
         self._kube = kube
         self._retry_delays = retry_delays
         #: Name of the reporting operator pod.
         self._instance = instance[:128]
         #: For each event, when it was last emitted and for how many seconds duplicates are suppressed.
-        self._told: OrderedDict[tuple[str, str, str], tuple[float, float]] = OrderedDict()
-        self._waiting: asyncio.Queue[Manifest] = asyncio.Queue(MOST_WAITING)
+        self._recent: OrderedDict[tuple[str, str, str], tuple[float, float]] = OrderedDict()
+        self._queue: asyncio.Queue[Manifest] = asyncio.Queue(MAX_QUEUED_EVENTS)
         self._poster: asyncio.Task[None] | None = None
 
     def emit(self, involved: Manifest, type_: Literal["Normal", "Warning"], reason: str, message: str) -> None:
         """Queue an event about `involved`, which needs at least apiVersion, kind and metadata."""
-        message = message if len(message) <= LONGEST_MESSAGE else message[: LONGEST_MESSAGE - 1] + "…"
-        if self._told_lately((_identity(involved), reason, message)):
+        message = message if len(message) <= MAX_MESSAGE_LENGTH else message[: MAX_MESSAGE_LENGTH - 1] + "…"
+        if self._should_suppress((_identity(involved), reason, message)):
             return
         if self._poster is None or self._poster.done():
             # Use an empty context, so that the shared task does not inherit this reconcile's log fields.
             self._poster = asyncio.get_running_loop().create_task(
                 self._post_all(), name="event poster", context=contextvars.Context()
             )
-        if self._waiting.full():
-            self._waiting.get_nowait()
-            self._waiting.task_done()
-        self._waiting.put_nowait(self._manifest(involved, type_, reason[:LONGEST_REASON], message))
+        if self._queue.full():
+            self._queue.get_nowait()
+            self._queue.task_done()
+        self._queue.put_nowait(self._manifest(involved, type_, reason[:MAX_REASON_LENGTH], message))
 
     async def close(self, *, grace: float = 1.0) -> None:
         """Flush queued events for at most `grace` seconds, then stop."""
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(grace):
-                await self._waiting.join()
+                await self._queue.join()
         if self._poster is not None:
             self._poster.cancel()
             await asyncio.gather(self._poster, return_exceptions=True)
 
-    def _told_lately(self, key: tuple[str, str, str]) -> bool:
+    def _should_suppress(self, key: tuple[str, str, str]) -> bool:
         now = monotonic()
-        last, pause = self._told.get(key, (now, 0.0))
+        last, pause = self._recent.get(key, (now, 0.0))
         if now - last < pause:
             return True
-        is_repeat = key in self._told and now - last < LONGEST_PAUSE
-        self._told[key] = (now, min(2 * pause, LONGEST_PAUSE) if is_repeat else SHORTEST_PAUSE)
-        self._told.move_to_end(key)
-        if len(self._told) > MOST_REMEMBERED:
-            self._told.popitem(last=False)
+        is_repeat = key in self._recent and now - last < MAX_DEDUP_SECONDS
+        self._recent[key] = (now, min(2 * pause, MAX_DEDUP_SECONDS) if is_repeat else MIN_DEDUP_SECONDS)
+        self._recent.move_to_end(key)
+        if len(self._recent) > MAX_RECENT_EVENTS:
+            self._recent.popitem(last=False)
         return False
 
     async def _post_all(self) -> None:
         while True:
-            event = await self._waiting.get()
+            event = await self._queue.get()
             try:
                 await self._post(event)
             except Conflict:
@@ -98,7 +98,7 @@ class EventRecorder:
                     "event.dropped", about=subject, reason=event["reason"], message=event["message"], error=str(error)
                 )
             finally:
-                self._waiting.task_done()
+                self._queue.task_done()
 
     async def _post(self, event: Manifest) -> None:
         """Post one event, retrying transient errors. Raises `KubeError`."""

@@ -16,7 +16,7 @@ async def set_finalizers(kube: Kube, resource: Resource, metadata: Manifest, fin
     await kube.patch(resource, metadata["namespace"], metadata["name"], {"metadata": change}, kind="merge")
 
 
-async def keep_finalizer(kube: Kube, raw: Manifest, name: str, *, wanted: bool) -> bool:
+async def ensure_finalizer(kube: Kube, raw: Manifest, name: str, *, wanted: bool) -> bool:
     """Add or remove one finalizer, and return whether the object changed. Raises `Conflict`."""
     current = list(raw["metadata"].get("finalizers") or ())
     if wanted == (name in current):

@@ -17,21 +17,21 @@ import yaml
 from etcd_operator.clients.kube.aio import Configuration, RESTClientObject, RESTResponse
 from etcd_operator.clients.memory_file import memory_file
 
-_CLUSTER = frozenset({"server", "certificate-authority-data", "tls-server-name"})
-_USER = frozenset({"client-certificate-data", "client-key-data", "token"})
+_ALLOWED_CLUSTER_KEYS = frozenset({"server", "certificate-authority-data", "tls-server-name"})
+_ALLOWED_USER_KEYS = frozenset({"client-certificate-data", "client-key-data", "token"})
 #: Parser limits. Each key and each value is one YAML event. A kubeconfig without extensions is five levels deep.
-_LONGEST = 64 * 1024
-_MOST = 10_000
-_DEEPEST = 20
+_MAX_SIZE_BYTES = 64 * 1024
+_MAX_YAML_EVENTS = 10_000
+_MAX_YAML_DEPTH = 20
 #: A cluster has only a few API servers, so a binding needs few connections.
-_CONNECTIONS = 8
+_MAX_CONNECTIONS = 8
 
 
 class KubeconfigError(Exception):
     """The kubeconfig cannot be used. The message says what to change and contains no credentials."""
 
 
-class _Other:
+class _IgnoredNumber:
     """Placeholder for a YAML number. No supported field is numeric."""
 
 
@@ -39,21 +39,21 @@ class _Loader(yaml.CSafeLoader):
     """Constructs strings, booleans, maps and lists. It skips numbers, because very long ones are slow to parse."""
 
 
-_KNOWN = ("str", "null", "bool", "seq", "map")
+_ALLOWED_TAGS = ("str", "null", "bool", "seq", "map")
 _Loader.yaml_constructors = {
     tag: made
     for tag, made in yaml.SafeLoader.yaml_constructors.items()
-    if tag is None or tag.rpartition(":")[2] in _KNOWN
+    if tag is None or tag.rpartition(":")[2] in _ALLOWED_TAGS
 }
 _Loader.yaml_implicit_resolvers = {
     first: [(tag, pattern) for tag, pattern in resolvers if tag.rpartition(":")[2] not in ("timestamp", "merge")]
     for first, resolvers in yaml.SafeLoader.yaml_implicit_resolvers.items()
 }
 for _number in ("int", "float"):
-    _Loader.add_constructor(f"tag:yaml.org,2002:{_number}", lambda loader, node: _Other())
+    _Loader.add_constructor(f"tag:yaml.org,2002:{_number}", lambda loader, node: _IgnoredNumber())
 
 
-class ForeignClient(RESTClientObject):  # type: ignore[misc]
+class UntrustedServerClient(RESTClientObject):  # type: ignore[misc]
     """HTTP client for an untrusted server, without proxies, redirects or cookies."""
 
     pool_manager: aiohttp.ClientSession | None
@@ -90,42 +90,42 @@ class ForeignClient(RESTClientObject):  # type: ignore[misc]
         return RESTResponse(response)
 
 
-def configuration(text: bytes) -> tuple[Configuration, RESTClientObject]:
+def load_kubeconfig(text: bytes) -> tuple[Configuration, RESTClientObject]:
     """Return the configuration and HTTP client for the kubeconfig's current context. Raises `KubeconfigError`."""
-    cluster, user = _current(text)
-    config = Configuration(host=_text(cluster, "server").rstrip("/"))
-    config.connection_pool_maxsize = _CONNECTIONS
-    config.tls_server_name = _text(cluster, "tls-server-name") if cluster.get("tls-server-name") else None
-    config.ca_cert_data = _data(cluster, "certificate-authority-data").decode(errors="replace")
+    cluster, user = _resolve_current_context(text)
+    config = Configuration(host=_get_string(cluster, "server").rstrip("/"))
+    config.connection_pool_maxsize = _MAX_CONNECTIONS
+    config.tls_server_name = _get_string(cluster, "tls-server-name") if cluster.get("tls-server-name") else None
+    config.ca_cert_data = _get_base64(cluster, "certificate-authority-data").decode(errors="replace")
     if "token" in user:
-        config.api_key = {"BearerToken": _text(user, "token")}
+        config.api_key = {"BearerToken": _get_string(user, "token")}
         config.api_key_prefix = {"BearerToken": "Bearer"}
     try:
         with ExitStack() as stack:
             if "client-certificate-data" in user:
-                if b"ENCRYPTED" in _data(user, "client-key-data"):  # ssl would prompt for the passphrase.
+                if b"ENCRYPTED" in _get_base64(user, "client-key-data"):  # ssl would prompt for the passphrase.
                     raise KubeconfigError("its client-key-data is encrypted")
-                config.cert_file = stack.enter_context(memory_file(_data(user, "client-certificate-data")))
-                config.key_file = stack.enter_context(memory_file(_data(user, "client-key-data")))
-            client = ForeignClient(config)  # Only the constructor reads the files.
+                config.cert_file = stack.enter_context(memory_file(_get_base64(user, "client-certificate-data")))
+                config.key_file = stack.enter_context(memory_file(_get_base64(user, "client-key-data")))
+            client = UntrustedServerClient(config)  # Only the constructor reads the files.
     except (OSError, ValueError) as error:  # ssl.SSLError is an OSError
         raise KubeconfigError(f"its certificates cannot be read: {error}") from error
     return config, client
 
 
-def _current(text: bytes) -> tuple[dict[str, Any], dict[str, Any]]:
-    config = _read(text)
+def _resolve_current_context(text: bytes) -> tuple[dict[str, Any], dict[str, Any]]:
+    config = _parse_yaml(text)
     if not isinstance(config, Mapping):
         raise KubeconfigError("it is no kubeconfig")
-    context = _named(config, "contexts", config.get("current-context"), "context")
-    cluster = _named(config, "clusters", context.get("cluster"), "cluster")
-    user = _named(config, "users", context.get("user"), "user")
-    for section, allowed, kind in ((cluster, _CLUSTER, "cluster"), (user, _USER, "user")):
+    context = _find_entry(config, "contexts", config.get("current-context"), "context")
+    cluster = _find_entry(config, "clusters", context.get("cluster"), "cluster")
+    user = _find_entry(config, "users", context.get("user"), "user")
+    for section, allowed, kind in ((cluster, _ALLOWED_CLUSTER_KEYS, "cluster"), (user, _ALLOWED_USER_KEYS, "user")):
         unknown = sorted(str(key) for key, value in section.items() if key not in allowed and value)
         if unknown:
             names = ", ".join(sorted(allowed))
             raise KubeconfigError(f"its {kind} says {unknown[0]}, which the operator does not follow, but only {names}")
-    if not _text(cluster, "server").startswith("https://"):
+    if not _get_string(cluster, "server").startswith("https://"):
         raise KubeconfigError("its server is no https:// address")
     if "certificate-authority-data" not in cluster:
         raise KubeconfigError("its cluster has no certificate-authority-data")
@@ -134,9 +134,9 @@ def _current(text: bytes) -> tuple[dict[str, Any], dict[str, Any]]:
     return cluster, user
 
 
-def _read(text: bytes) -> Any:
+def _parse_yaml(text: bytes) -> Any:
     """Parse YAML, or return None if it is invalid or too complex. Reject aliases, which can expand exponentially."""
-    if len(text) > _LONGEST:
+    if len(text) > _MAX_SIZE_BYTES:
         raise KubeconfigError("it is larger than 64 KiB")
     depth = 0
     try:
@@ -144,21 +144,21 @@ def _read(text: bytes) -> Any:
             depth += isinstance(event, yaml.CollectionStartEvent) - isinstance(event, yaml.CollectionEndEvent)
             if isinstance(event, yaml.NodeEvent) and event.anchor is not None:
                 raise KubeconfigError("it has YAML anchors or aliases: write out what they stand for")
-            if depth > _DEEPEST or number > _MOST:
+            if depth > _MAX_YAML_DEPTH or number > _MAX_YAML_EVENTS:
                 return None
         return yaml.load(text, Loader=_Loader)
     except (yaml.YAMLError, ValueError):
         return None
 
 
-def _text(section: Mapping[str, Any], key: str) -> str:
+def _get_string(section: Mapping[str, Any], key: str) -> str:
     value = section.get(key)
     if not isinstance(value, str):
         raise KubeconfigError(f"its {key} is no text")
     return value
 
 
-def _named(config: Mapping[str, Any], list_key: str, name: object, field: str) -> dict[str, Any]:
+def _find_entry(config: Mapping[str, Any], list_key: str, name: object, field: str) -> dict[str, Any]:
     entries = config.get(list_key)
     for entry in entries if isinstance(entries, list) else ():
         if isinstance(entry, Mapping) and entry.get("name") == name and isinstance(entry.get(field), Mapping):
@@ -167,8 +167,8 @@ def _named(config: Mapping[str, Any], list_key: str, name: object, field: str) -
     raise KubeconfigError(f"its {list_key} have no {description}")
 
 
-def _data(section: Mapping[str, Any], key: str) -> bytes:
+def _get_base64(section: Mapping[str, Any], key: str) -> bytes:
     try:
-        return base64.b64decode(_text(section, key), validate=True)
+        return base64.b64decode(_get_string(section, key), validate=True)
     except ValueError as error:
         raise KubeconfigError(f"its {key} is no base64") from error

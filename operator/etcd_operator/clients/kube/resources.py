@@ -42,7 +42,7 @@ def _core(kind: str, plural: str, *, namespaced: bool = True) -> Resource:
     return Resource(group="", version="v1", plural=plural, kind=kind, namespaced=namespaced)
 
 
-def _own(kind: str, plural: str) -> Resource:
+def _custom(kind: str, plural: str) -> Resource:
     return Resource(group=GROUP, version=VERSION, plural=plural, kind=kind)
 
 
@@ -72,11 +72,11 @@ CRDS = Resource(
     namespaced=False,
 )
 
-ETCDCLUSTERS = _own("EtcdCluster", "etcdclusters")
-ETCDBACKUPS = _own("EtcdBackup", "etcdbackups")
-ETCDBACKUPSCHEDULES = _own("EtcdBackupSchedule", "etcdbackupschedules")
-ETCDRESTORES = _own("EtcdRestore", "etcdrestores")
-APISERVERBINDINGS = _own("ApiServerBinding", "apiserverbindings")
+ETCDCLUSTERS = _custom("EtcdCluster", "etcdclusters")
+ETCDBACKUPS = _custom("EtcdBackup", "etcdbackups")
+ETCDBACKUPSCHEDULES = _custom("EtcdBackupSchedule", "etcdbackupschedules")
+ETCDRESTORES = _custom("EtcdRestore", "etcdrestores")
+APISERVERBINDINGS = _custom("ApiServerBinding", "apiserverbindings")
 
 #: The operator's own kinds by name.
 OWN_KINDS: Mapping[str, Resource] = {

@@ -6,23 +6,23 @@ If the store is unreachable, the user can unblock the deletion by setting the po
 from datetime import datetime, timedelta
 
 from etcd_operator.clients.kube import EventRecorder, Forbidden, Kube, Manifest
-from etcd_operator.clients.kube.finalizers import keep_finalizer
+from etcd_operator.clients.kube.finalizers import ensure_finalizer
 from etcd_operator.clients.kube.resources import JOBS
 from etcd_operator.controllers.backup import plan
 from etcd_operator.controllers.backup.observe import Observer
-from etcd_operator.controllers.backup.resources import removing_job
+from etcd_operator.controllers.backup.resources import build_remove_job
 from etcd_operator.controllers.backup.state import Observation
 from etcd_operator.core.backup.identity import owns_stored_backup
-from etcd_operator.core.kube.names import OWNS_STORED_BACKUP, STORED_BACKUP
+from etcd_operator.core.kube.names import OWNS_STORED_BACKUP, STORED_BACKUP_FINALIZER
 
 #: Poll intervals while a Job runs or terminates, and while the deletion is blocked.
-SOON, LATER = 2.0, 30.0
+JOB_POLL_SECONDS, BLOCKED_DELETE_POLL_SECONDS = 2.0, 30.0
 #: A failed Job is retried after half of the time that the deletion has taken so far, within these bounds.
-AGAIN_AT_LEAST, AGAIN_AT_MOST = timedelta(seconds=LATER), timedelta(minutes=30)
-_GIVE_UP = "set spec.deletionPolicy: Retain to leave it there"
+MIN_RETRY_DELAY, MAX_RETRY_DELAY = timedelta(seconds=BLOCKED_DELETE_POLL_SECONDS), timedelta(minutes=30)
+_RETAIN_HINT = "set spec.deletionPolicy: Retain to leave it there"
 
 
-class Removal:
+class BackupFinalizer:
     """Deletes the stored backup, then removes the finalizer."""
 
     def __init__(self, kube: Kube, events: EventRecorder, observer: Observer) -> None:
@@ -30,12 +30,12 @@ class Removal:
         self._events = events
         self._observer = observer
 
-    async def go_on(self, observed: Observation) -> float | None:
+    async def finalize(self, observed: Observation) -> float | None:
         """Run the next deletion step. Return the seconds until the following step, or None when finished."""
-        if STORED_BACKUP not in observed.backup.metadata.finalizers:
+        if STORED_BACKUP_FINALIZER not in observed.backup.metadata.finalizers:
             return None
         if observed.backup.spec.deletion_policy == "Retain" or observed.job_state == "Complete":
-            await self._let_go(observed)
+            await self._remove_finalizer(observed)
             return None
         if not owns_stored_backup(observed.backup):
             message = (
@@ -44,63 +44,63 @@ class Removal:
                 f"set annotation {OWNS_STORED_BACKUP} to its UID before you delete it."
             )
             self._events.emit(observed.raw, "Warning", "StoredBackupKept", message)
-            await self._let_go(observed)
+            await self._remove_finalizer(observed)
             return None
-        save_job = await self._observer.job(observed, "save")
+        save_job = await self._observer.get_job(observed, "save")
         if save_job is not None:  # The save Job could write the backup again after its deletion.
-            return await self._stop(save_job)
+            return await self._delete_job(save_job)
         if observed.job is None:
-            return await self._begin(observed)
+            return await self._create_job(observed)
         if observed.job_state == "Failed":
-            self._complain(observed, observed.problem or observed.job_problem)
+            self._emit_warning(observed, observed.problem or observed.job_problem)
             # Keep the failed Job until the retry is due. Deleting it triggers an immediate reconcile.
-            delay = (_again_at(observed) - observed.at).total_seconds()
-            return delay if delay > 0 else await self._stop(observed.job)
-        return SOON
+            delay = (_retry_time(observed) - observed.at).total_seconds()
+            return delay if delay > 0 else await self._delete_job(observed.job)
+        return JOB_POLL_SECONDS
 
-    async def _begin(self, observed: Observation) -> float | None:
-        if plan.no_claim(observed):
-            await self._let_go(observed)  # The backup was deleted with its volume.
+    async def _create_job(self, observed: Observation) -> float | None:
+        if plan.check_claim(observed):
+            await self._remove_finalizer(observed)  # The backup was deleted with its volume.
             return None
-        if problem := plan.unreadable_id(observed) or plan.no_image(observed):
-            self._complain(observed, problem.message)
-            return LATER
-        job = removing_job(observed.backup, image=observed.image)
+        if problem := plan.check_backup_id(observed) or plan.check_image(observed):
+            self._emit_warning(observed, problem.message)
+            return BLOCKED_DELETE_POLL_SECONDS
+        job = build_remove_job(observed.backup, image=observed.image)
         try:
             await self._kube.create(job)
         except Forbidden as error:
             if error.namespace_terminating:
-                await self._let_go(observed)
+                await self._remove_finalizer(observed)
                 return None
-            self._complain(observed, error.message)
-            return LATER
+            self._emit_warning(observed, error.message)
+            return BLOCKED_DELETE_POLL_SECONDS
         # Check Secrets last. They may be missing because the namespace is terminating, which only the create reveals.
-        if problem := plan.no_secret(observed):
-            self._complain(observed, f"{problem.message}; Job {job['metadata']['name']} waits for it")
-            return SOON
+        if problem := plan.check_secrets(observed):
+            self._emit_warning(observed, f"{problem.message}; Job {job['metadata']['name']} waits for it")
+            return JOB_POLL_SECONDS
         # `kubectl delete` blocks silently, and the Job retries an unreachable store for minutes, so explain the wait.
-        message = f"Job {job['metadata']['name']} deletes what is stored, and then the EtcdBackup goes; {_GIVE_UP}"
+        message = f"Job {job['metadata']['name']} deletes what is stored, and then the EtcdBackup goes; {_RETAIN_HINT}"
         self._events.emit(observed.raw, "Normal", "DeletingStored", message)
-        return SOON
+        return JOB_POLL_SECONDS
 
-    async def _stop(self, job: Manifest) -> float:
+    async def _delete_job(self, job: Manifest) -> float:
         """Delete a Job in the foreground, so that it exists until its pods are gone."""
         metadata = job["metadata"]
         if not metadata.get("deletionTimestamp"):
             await self._kube.delete(JOBS, metadata["namespace"], metadata["name"], propagation="Foreground")
-        return SOON
+        return JOB_POLL_SECONDS
 
-    async def _let_go(self, observed: Observation) -> None:
-        await keep_finalizer(self._kube, observed.raw, STORED_BACKUP, wanted=False)
+    async def _remove_finalizer(self, observed: Observation) -> None:
+        await ensure_finalizer(self._kube, observed.raw, STORED_BACKUP_FINALIZER, wanted=False)
 
-    def _complain(self, observed: Observation, cause: str) -> None:
+    def _emit_warning(self, observed: Observation, cause: str) -> None:
         self._events.emit(
-            observed.raw, "Warning", "NotDeleted", f"the stored backup is still there: {cause}; {_GIVE_UP}"
+            observed.raw, "Warning", "NotDeleted", f"the stored backup is still there: {cause}; {_RETAIN_HINT}"
         )
 
 
-def _again_at(observed: Observation) -> datetime:
+def _retry_time(observed: Observation) -> datetime:
     """Return when to retry a failed deletion."""
     failed_at, deleted_at = observed.job_ended_at, observed.backup.metadata.deletion_timestamp
     elapsed = failed_at - deleted_at if deleted_at else timedelta()
-    return failed_at + min(max(elapsed / 2, AGAIN_AT_LEAST), AGAIN_AT_MOST)
+    return failed_at + min(max(elapsed / 2, MIN_RETRY_DELAY), MAX_RETRY_DELAY)

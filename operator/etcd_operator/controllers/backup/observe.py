@@ -15,18 +15,18 @@ from etcd_operator.clients.kube import Kube, Manifest
 from etcd_operator.clients.kube.agent_image import AgentImage
 from etcd_operator.clients.kube.resources import ETCDBACKUPS, ETCDCLUSTERS, JOBS, PODS, PVCS, SECRETS
 from etcd_operator.controllers.backup.resources import job_name
-from etcd_operator.controllers.backup.state import HowFar, Observation, saves
+from etcd_operator.controllers.backup.state import BackupProgress, Observation, is_saving
 from etcd_operator.core.backup.store_access import store_access
 from etcd_operator.core.helper.protocol import PROGRESS_PORT
 
 #: Set by Kubernetes on a Job's pods.
-_JOB_NAME = "batch.kubernetes.io/job-name"
+_JOB_NAME_LABEL = "batch.kubernetes.io/job-name"
 
 #: Limits of a progress request. The timeout covers both connecting and reading.
-PATIENCE, LONGEST = 1.0, 1024
+PROGRESS_TIMEOUT_SECONDS, MAX_PROGRESS_BYTES = 1.0, 1024
 #: New progress changes the status, which triggers another reconcile. Without this cache, progress requests and status
 #: writes would alternate in a tight loop.
-HOLDS = 1.0
+PROGRESS_TTL_SECONDS = 1.0
 
 
 class Observer:
@@ -35,9 +35,9 @@ class Observer:
     def __init__(self, kube: Kube, images: AgentImage) -> None:
         self._kube = kube
         self._images = images
-        self._progresses = Progresses()
+        self._progress_cache = ProgressCache()
 
-    async def seen(self, namespace: str, name: str) -> Observation | None:
+    async def observe(self, namespace: str, name: str) -> Observation | None:
         """Read the EtcdBackup and, if it has work left, its Job. Return None if the EtcdBackup does not exist."""
         raw = await self._kube.get(ETCDBACKUPS, namespace, name)
         if raw is None:
@@ -45,25 +45,25 @@ class Observer:
         observed = Observation(backup=EtcdBackup.model_validate(raw), raw=raw, at=datetime.now(UTC))
         if observed.backup.metadata.deletion_timestamp:
             return await self._with_job(observed, "remove")
-        return observed if observed.ended else await self._with_job(observed, "save")
+        return observed if observed.is_finished else await self._with_job(observed, "save")
 
-    async def job(self, observed: Observation, purpose: str) -> Manifest | None:
+    async def get_job(self, observed: Observation, purpose: str) -> Manifest | None:
         """Return the backup's "save" or "remove" Job, or None if it does not exist."""
         return await self._kube.get(JOBS, observed.backup.metadata.namespace, job_name(observed.backup, purpose))
 
     async def _with_job(self, observed: Observation, purpose: str) -> Observation:
         """Add the Job, its pods and its progress to the observation. If there is no Job, add its prerequisites."""
         namespace = observed.backup.metadata.namespace
-        job = await self.job(observed, purpose)
+        job = await self.get_job(observed, purpose)
         if job is None:
-            return await self._with_needs(replace(observed, job=None, pods=(), progress=None))
-        pods = await self._kube.list(PODS, namespace, labels={_JOB_NAME: job["metadata"]["name"]})
+            return await self._with_prerequisites(replace(observed, job=None, pods=(), progress=None))
+        pods = await self._kube.list(PODS, namespace, labels={_JOB_NAME_LABEL: job["metadata"]["name"]})
         pods.sort(key=lambda pod: (str(pod["metadata"]["creationTimestamp"]), str(pod["metadata"]["name"])))
-        address = _saving_at(pods[-1]) if pods else ""
-        progress = await self._progresses.at(address) if address else None
+        address = _progress_address(pods[-1]) if pods else ""
+        progress = await self._progress_cache.get(address) if address else None
         return replace(observed, job=job, pods=tuple(pods), progress=progress)
 
-    async def _with_needs(self, observed: Observation) -> Observation:
+    async def _with_prerequisites(self, observed: Observation) -> Observation:
         namespace, spec = observed.backup.metadata.namespace, observed.backup.spec
         names = tuple(store_access(spec.store, observed.backup.metadata.name).secrets)
         image = await self._images.name()
@@ -76,7 +76,7 @@ class Observer:
             observed,
             image=image,
             cluster=EtcdCluster.model_validate(cluster) if cluster else None,
-            claim=claim is not None,
+            claim_exists=claim is not None,
             secrets={
                 name: frozenset(secret.get("data") or ()) if secret else None
                 for name, secret in zip(names, secrets, strict=True)
@@ -88,35 +88,37 @@ async def _nothing() -> Manifest | None:
     return None
 
 
-def _saving_at(pod: Manifest) -> str:
+def _progress_address(pod: Manifest) -> str:
     """Return the pod's IP if it is saving a backup, otherwise an empty string."""
-    return str(pod["status"].get("podIP") or "") if saves(pod) else ""
+    return str(pod["status"].get("podIP") or "") if is_saving(pod) else ""
 
 
-class Progresses:
+class ProgressCache:
     """Queries each running backup at most once per `PROGRESS_TTL_SECONDS`."""
 
     def __init__(self) -> None:
-        self._told: dict[str, tuple[float, HowFar | None]] = {}
+        self._entries: dict[str, tuple[float, BackupProgress | None]] = {}
 
-    async def at(self, address: str) -> HowFar | None:
+    async def get(self, address: str) -> BackupProgress | None:
         """Return the latest progress of the pod at this IP address, or None if it is unknown."""
         now = monotonic()
-        self._told = {pod: entry for pod, entry in self._told.items() if now - entry[0] < HOLDS}
-        if address not in self._told:
-            self._told[address] = (now, await how_far(address))
-        return self._told[address][1]
+        self._entries = {pod: entry for pod, entry in self._entries.items() if now - entry[0] < PROGRESS_TTL_SECONDS}
+        if address not in self._entries:
+            self._entries[address] = (now, await fetch_progress(address))
+        return self._entries[address][1]
 
 
-async def how_far(address: str, port: int = PROGRESS_PORT) -> HowFar | None:
+async def fetch_progress(address: str, port: int = PROGRESS_PORT) -> BackupProgress | None:
     """Query a backup pod for its progress. Return None if it is unreachable or its response is invalid."""
     try:
-        async with asyncio.timeout(PATIENCE):
+        async with asyncio.timeout(PROGRESS_TIMEOUT_SECONDS):
             reader, writer = await asyncio.open_connection(address, port)
             try:
-                response = json.loads(await reader.read(LONGEST))
+                response = json.loads(await reader.read(MAX_PROGRESS_BYTES))
             finally:
                 writer.close()
-        return HowFar(phase=str(response["phase"])[:20], done=int(response["done"]), total=int(response["total"]))
+        return BackupProgress(
+            phase=str(response["phase"])[:20], done=int(response["done"]), total=int(response["total"])
+        )
     except (OSError, ValueError, KeyError, TypeError):  # TimeoutError is an OSError
         return None

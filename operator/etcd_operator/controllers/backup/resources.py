@@ -12,28 +12,28 @@ from etcd_operator.core.backup.identity import stored_backup_id
 from etcd_operator.core.backup.restore_history import former_cluster_ids
 from etcd_operator.core.backup.store_access import AGENT_USER, StoreAccess, store_access
 from etcd_operator.core.helper.pod import loopback_tls, placement
-from etcd_operator.core.helper.protocol import FINAL, PROGRESS_PORT, TASK_VARIABLE, UID_VARIABLE
+from etcd_operator.core.helper.protocol import EXIT_PERMANENT, PROGRESS_PORT, TASK_VARIABLE, UID_VARIABLE
 from etcd_operator.core.kube.names import CLIENT_OF, MANAGED_BY_LABEL, MANAGER, WORKS_FOR, Manifest, Names
 from etcd_operator.core.kube.pod_security import restricted_container, restricted_pod
 
 CONTAINER = "backup"
 #: Retries after a pod fails. Kubernetes waits 10 s before the first retry and doubles the delay each time.
-TRIES_AGAIN = 5
-LONGEST = 6 * 3600
+JOB_BACKOFF_LIMIT = 5
+JOB_DEADLINE_SECONDS = 6 * 3600
 #: A finished Job is kept only for its logs. The result is in the EtcdBackup's status.
-KEPT = 3600
+JOB_TTL_SECONDS = 3600
 
 _CERTIFICATE_PATH = "/etcd-client"
 
-COMPARING = "compare"
+COMPARE_CONTAINER = "compare"
 #: The test restore containers that run the operator's image. Each is named after its program.
-PROGRAMS = ("fetch", COMPARING)
+VERIFY_CONTAINERS = ("fetch", COMPARE_CONTAINER)
 
-_FOLDER = "/trial"
-_MOUNT = {"name": "trial", "mountPath": _FOLDER}
-_VOLUME = {"name": "trial", "emptyDir": {}}
-_PEER = "http://localhost:2380"
-_CLIENT = "https://127.0.0.1:2379"
+_VERIFY_DIR = "/trial"
+_VERIFY_MOUNT = {"name": "trial", "mountPath": _VERIFY_DIR}
+_VERIFY_VOLUME = {"name": "trial", "emptyDir": {}}
+_PEER_URL = "http://localhost:2380"
+_CLIENT_URL = "https://127.0.0.1:2379"
 
 
 def job_name(backup: EtcdBackup, purpose: str) -> str:
@@ -41,7 +41,7 @@ def job_name(backup: EtcdBackup, purpose: str) -> str:
     return f"{backup.metadata.name[:40].rstrip('.-')}-{backup.metadata.uid[:8]}-{purpose}"
 
 
-def saving_job(backup: EtcdBackup, cluster: EtcdCluster, *, image: str) -> Manifest:
+def build_save_job(backup: EtcdBackup, cluster: EtcdCluster, *, image: str) -> Manifest:
     """Build the Job that saves a snapshot of the cluster to the store."""
     access = store_access(backup.spec.store, backup.metadata.name)
     names = Names(name=cluster.metadata.name, namespace=cluster.metadata.namespace, domain="")
@@ -54,7 +54,7 @@ def saving_job(backup: EtcdBackup, cluster: EtcdCluster, *, image: str) -> Manif
         "cluster_id": cluster.status.cluster_id,
         "namespace": backup.metadata.namespace,
         "former_cluster_ids": sorted(former_cluster_ids(cluster.status.restore_history or ())),
-        "endpoints": {_member(url): url.partition("://")[2] for url in members},
+        "endpoints": {_member_name(url): url.partition("://")[2] for url in members},
         "certificate": _CERTIFICATE_PATH if tls else "",
         "verify": backup.spec.verify,
     }
@@ -67,12 +67,12 @@ def saving_job(backup: EtcdBackup, cluster: EtcdCluster, *, image: str) -> Manif
         pod["spec"]["volumes"].append({"name": "etcd-client", "secret": {"secretName": names.client_access}})
     pod["spec"] |= placement(cluster.spec)
     if backup.spec.verify == "Restore":
-        add_trial_restore(pod["spec"], cluster)
-        job["spec"]["podFailurePolicy"]["rules"] = _failure_rules(CONTAINER, *PROGRAMS)
+        add_test_restore(pod["spec"], cluster)
+        job["spec"]["podFailurePolicy"]["rules"] = _failure_rules(CONTAINER, *VERIFY_CONTAINERS)
     return job
 
 
-def lookup_job(backup: EtcdBackup, cluster: EtcdCluster | None, *, image: str) -> Manifest:
+def build_lookup_job(backup: EtcdBackup, cluster: EtcdCluster | None, *, image: str) -> Manifest:
     """Build the Job that finds and verifies the stored backup of a recreated EtcdBackup. It does not contact etcd."""
     task = {
         "name": backup.metadata.name,
@@ -89,7 +89,7 @@ def lookup_job(backup: EtcdBackup, cluster: EtcdCluster | None, *, image: str) -
     return job
 
 
-def removing_job(backup: EtcdBackup, *, image: str) -> Manifest:
+def build_remove_job(backup: EtcdBackup, *, image: str) -> Manifest:
     """Build the Job that deletes the backup from the store."""
     access = store_access(backup.spec.store, backup.metadata.name)
     return _job(backup, access, "remove", image=image, env={UID_VARIABLE: stored_backup_id(backup)})
@@ -111,14 +111,14 @@ def _job(backup: EtcdBackup, access: StoreAccess, purpose: str, *, image: str, e
             "ownerReferences": [{**owner, "controller": True}],
         },
         "spec": {
-            "backoffLimit": TRIES_AGAIN,
-            "activeDeadlineSeconds": LONGEST,
-            "ttlSecondsAfterFinished": KEPT,
+            "backoffLimit": JOB_BACKOFF_LIMIT,
+            "activeDeadlineSeconds": JOB_DEADLINE_SECONDS,
+            "ttlSecondsAfterFinished": JOB_TTL_SECONDS,
             "podReplacementPolicy": "Failed",  # Two pods must never write the same object at once.
             "podFailurePolicy": {"rules": _failure_rules(CONTAINER)},
             "template": {
                 "metadata": {"labels": {**labels, **access.labels}, "annotations": dict(annotations)},
-                "spec": _pod(access, purpose, image=image, env=env),
+                "spec": _pod_spec(access, purpose, image=image, env=env),
             },
         },
     }
@@ -128,14 +128,17 @@ def _failure_rules(*containers: str) -> list[Manifest]:
     """Fail the Job on a permanent error in these containers. Do not count a disrupted pod as an attempt."""
     return [
         *(
-            {"action": "FailJob", "onExitCodes": {"containerName": container, "operator": "In", "values": [FINAL]}}
+            {
+                "action": "FailJob",
+                "onExitCodes": {"containerName": container, "operator": "In", "values": [EXIT_PERMANENT]},
+            }
             for container in containers
         ),
         {"action": "Ignore", "onPodConditions": [{"type": "DisruptionTarget", "status": "True"}]},
     ]
 
 
-def _pod(access: StoreAccess, purpose: str, *, image: str, env: dict[str, str]) -> Manifest:
+def _pod_spec(access: StoreAccess, purpose: str, *, image: str, env: dict[str, str]) -> Manifest:
     container: dict[str, Any] = {
         "name": CONTAINER,
         "image": image,
@@ -161,12 +164,12 @@ def _pod(access: StoreAccess, purpose: str, *, image: str, env: dict[str, str]) 
     }
 
 
-def _member(url: str) -> str:
+def _member_name(url: str) -> str:
     """Return the first DNS label of a member's URL, which is the member's name."""
     return url.partition("://")[2].partition(".")[0]
 
 
-def add_trial_restore(pod: Manifest, cluster: EtcdCluster) -> None:
+def add_test_restore(pod: Manifest, cluster: EtcdCluster) -> None:
     """Add a test restore (`spec.verify: Restore`) to a pod spec whose only container saves the backup.
 
     The containers run in order: save the backup, download it, restore it into an emptyDir with the cluster's own
@@ -176,40 +179,49 @@ def add_trial_restore(pod: Manifest, cluster: EtcdCluster) -> None:
     fetch_container = {
         **save_container,
         "name": "fetch",
-        "command": [*_program("restore.fetch"), f"{_FOLDER}/snapshot.db"],
+        "command": [*_agent_command("restore.fetch"), f"{_VERIFY_DIR}/snapshot.db"],
         "ports": [],
     }
-    fetch_container["volumeMounts"] = [*save_container["volumeMounts"], _MOUNT]
+    fetch_container["volumeMounts"] = [*save_container["volumeMounts"], _VERIFY_MOUNT]
     compare_container = {
         **fetch_container,
-        "name": COMPARING,
-        "command": [*_program("backup.compare"), f"{_FOLDER}/tls"],
+        "name": COMPARE_CONTAINER,
+        "command": [*_agent_command("backup.compare"), f"{_VERIFY_DIR}/tls"],
     }
-    restore = ["/usr/local/bin/etcdutl", "snapshot", "restore", f"{_FOLDER}/snapshot.db", f"--data-dir={_FOLDER}/data"]
-    restore += [f"--initial-cluster=default={_PEER}", f"--initial-advertise-peer-urls={_PEER}"]
-    serve = ["/usr/local/bin/etcd", f"--data-dir={_FOLDER}/data", "--unsafe-no-fsync", "--log-level=warn"]
-    serve += [
-        f"--listen-client-urls={_CLIENT}",
-        f"--advertise-client-urls={_CLIENT}",
-        "--listen-peer-urls=http://127.0.0.1:2380",
-        *loopback_tls(f"{_FOLDER}/tls"),
+    restore = [
+        "/usr/local/bin/etcdutl",
+        "snapshot",
+        "restore",
+        f"{_VERIFY_DIR}/snapshot.db",
+        f"--data-dir={_VERIFY_DIR}/data",
     ]
-    serve += [f"--initial-cluster=default={_PEER}", f"--initial-advertise-peer-urls={_PEER}"]
+    restore += [f"--initial-cluster=default={_PEER_URL}", f"--initial-advertise-peer-urls={_PEER_URL}"]
+    serve = ["/usr/local/bin/etcd", f"--data-dir={_VERIFY_DIR}/data", "--unsafe-no-fsync", "--log-level=warn"]
+    serve += [
+        f"--listen-client-urls={_CLIENT_URL}",
+        f"--advertise-client-urls={_CLIENT_URL}",
+        "--listen-peer-urls=http://127.0.0.1:2380",
+        *loopback_tls(f"{_VERIFY_DIR}/tls"),
+    ]
+    serve += [f"--initial-cluster=default={_PEER_URL}", f"--initial-advertise-peer-urls={_PEER_URL}"]
     pod["initContainers"] = [
         save_container,
         fetch_container,
-        _etcd(cluster, "restore", restore),
-        {**_etcd(cluster, "etcd", serve), "restartPolicy": "Always"},  # A sidecar: runs during the comparison.
+        _etcd_container(cluster, "restore", restore),
+        {
+            **_etcd_container(cluster, "etcd", serve),
+            "restartPolicy": "Always",
+        },  # A sidecar: runs during the comparison.
     ]
     pod["containers"] = [compare_container]
-    pod["volumes"] = [*pod["volumes"], _VOLUME]
+    pod["volumes"] = [*pod["volumes"], _VERIFY_VOLUME]
 
 
-def _program(name: str) -> list[str]:
+def _agent_command(name: str) -> list[str]:
     return ["python3", "-m", f"etcd_operator.agent.{name}"]
 
 
-def _etcd(cluster: EtcdCluster, name: str, command: list[str]) -> Manifest:
+def _etcd_container(cluster: EtcdCluster, name: str, command: list[str]) -> Manifest:
     image = cluster.spec.image
     return {
         "name": name,
@@ -219,5 +231,5 @@ def _etcd(cluster: EtcdCluster, name: str, command: list[str]) -> Manifest:
         "resources": dict(cluster.spec.resources),
         "securityContext": restricted_container(),
         "terminationMessagePolicy": "FallbackToLogsOnError",
-        "volumeMounts": [_MOUNT],
+        "volumeMounts": [_VERIFY_MOUNT],
     }

@@ -11,13 +11,13 @@ from etcd_operator.controllers.backup.resources import CONTAINER
 from etcd_operator.core.backup.identity import stored_backup_id
 from etcd_operator.core.kube.names import Manifest
 
-ENDED = ("Complete", "Failed")
+TERMINAL_STATES = ("Complete", "Failed")
 #: A node counts as lost when a pod's deletion is overdue by this long. The Job does not replace a terminating pod.
-LOST_AFTER = timedelta(minutes=5)
+NODE_LOST_TIMEOUT = timedelta(minutes=5)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class HowFar:
+class BackupProgress:
     """Progress of a running backup: its phase, the snapshot bytes processed in that phase, and the total bytes."""
 
     phase: str
@@ -39,43 +39,47 @@ class Observation:
     #: Keys of each Secret that the store references. None for a missing Secret.
     secrets: Mapping[str, frozenset[str] | None] = field(default_factory=dict)
     #: Whether the claim of a volume store exists.
-    claim: bool = True
+    claim_exists: bool = True
     #: The Job, and its pods from the oldest to the newest.
     job: Manifest | None = None
     pods: tuple[Manifest, ...] = ()
-    progress: HowFar | None = None
+    progress: BackupProgress | None = None
 
     @property
-    def ended(self) -> bool:
+    def is_finished(self) -> bool:
         """Whether the backup is in a terminal state."""
-        return self.backup.status.state in ENDED
+        return self.backup.status.state in TERMINAL_STATES
 
     @property
     def job_state(self) -> Literal["None", "Running", "Complete", "Failed"]:
         """The Job's state according to its conditions, or "None" if there is no Job."""
         if self.job is None:
             return "None"
-        condition = self._job_ended
+        condition = self._terminal_job_condition
         return "Running" if condition is None else "Complete" if condition["type"] == "Complete" else "Failed"
 
     @property
-    def _job_ended(self) -> Manifest | None:
+    def _terminal_job_condition(self) -> Manifest | None:
         conditions: list[Manifest] = ((self.job or {}).get("status") or {}).get("conditions") or []
         return next(
-            (condition for condition in conditions if condition["status"] == "True" and condition["type"] in ENDED),
+            (
+                condition
+                for condition in conditions
+                if condition["status"] == "True" and condition["type"] in TERMINAL_STATES
+            ),
             None,
         )
 
     @property
     def job_ended_at(self) -> datetime:
         """When the Job completed or failed. Defaults to the observation time."""
-        timestamp = (self._job_ended or {}).get("lastTransitionTime")
+        timestamp = (self._terminal_job_condition or {}).get("lastTransitionTime")
         return datetime.fromisoformat(timestamp) if timestamp else self.at
 
     @property
     def job_problem(self) -> str:
         """Why the Job failed according to Kubernetes, or "" if it did not. A fallback for when no pod has an error."""
-        condition = self._job_ended if self.job_state == "Failed" else None
+        condition = self._terminal_job_condition if self.job_state == "Failed" else None
         return f"{condition.get('message') or 'its Job failed'} ({condition.get('reason')})" if condition else ""
 
     @property
@@ -85,77 +89,86 @@ class Observation:
         deleted_at = pod and pod["metadata"].get("deletionTimestamp")
         if not pod or not deleted_at or pod["status"].get("phase") in ("Succeeded", "Failed"):
             return ""
-        return str(pod["spec"].get("nodeName", "")) if self.at - datetime.fromisoformat(deleted_at) > LOST_AFTER else ""
+        return (
+            str(pod["spec"].get("nodeName", ""))
+            if self.at - datetime.fromisoformat(deleted_at) > NODE_LOST_TIMEOUT
+            else ""
+        )
 
     @property
-    def last_words(self) -> tuple[dict[str, Any], ...]:
+    def termination_messages(self) -> tuple[dict[str, Any], ...]:
         """The parsed termination messages of the finished pods, oldest first."""
-        return tuple(message for pod in self.pods if (message := _words(pod)) is not None)
+        return tuple(message for pod in self.pods if (message := _termination_message(pod)) is not None)
 
     @property
     def result(self) -> dict[str, Any] | None:
         """The backup manifest, or None until a finished pod reports success."""
-        return next((message["done"] for message in reversed(self.last_words) if message.get("done")), None)
+        return next((message["done"] for message in reversed(self.termination_messages) if message.get("done")), None)
 
     @property
-    def stored(self) -> dict[str, Any] | None:
+    def stored_manifest(self) -> dict[str, Any] | None:
         """The backup manifest once the backup is fully stored, regardless of its test restore. Otherwise None."""
-        return next((manifest for pod in reversed(self.pods) if (manifest := _stored(pod))), None)
+        return next((manifest for pod in reversed(self.pods) if (manifest := _stored_manifest(pod))), None)
 
     @property
     def backup_id(self) -> str:
         """The ID of the stored backup that the Job reported, or else the ID that the object records."""
-        manifest = self.result or self.stored or {}
+        manifest = self.result or self.stored_manifest or {}
         return str(manifest.get("backup") or stored_backup_id(self.backup))
 
     @property
-    def refused(self) -> bool:
+    def failed_permanently(self) -> bool:
         """Whether the last attempt failed in a way that a retry cannot fix, such as a test restore with wrong keys."""
-        last: dict[str, Any] = next((message for message in reversed(self.last_words) if message.get("error")), {})
-        return bool(last.get("final")) or (self._job_ended or {}).get("reason") == "PodFailurePolicy"
+        last: dict[str, Any] = next(
+            (message for message in reversed(self.termination_messages) if message.get("error")), {}
+        )
+        return bool(last.get("final")) or (self._terminal_job_condition or {}).get("reason") == "PodFailurePolicy"
 
     @property
     def problem(self) -> str:
         """The error of the last failed attempt, or "" if none failed."""
-        return next((str(message["error"]) for message in reversed(self.last_words) if message.get("error")), "")
+        return next(
+            (str(message["error"]) for message in reversed(self.termination_messages) if message.get("error")), ""
+        )
 
 
-def stage(pod: Manifest) -> str:
+def last_started_container(pod: Manifest) -> str:
     """Return the name of the last container that started, or "" if none has. It may have terminated since."""
     started_states = ("running", "terminated")
     return next(
         (
             container["name"]
-            for container in containers(pod)
+            for container in container_statuses(pod)
             if any(key in (container.get("state") or {}) for key in started_states)
         ),
         "",
     )
 
 
-def saves(pod: Manifest) -> bool:
+def is_saving(pod: Manifest) -> bool:
     """Return whether the container that saves the backup is running."""
     return any(
-        container["name"] == CONTAINER and "running" in (container.get("state") or {}) for container in containers(pod)
+        container["name"] == CONTAINER and "running" in (container.get("state") or {})
+        for container in container_statuses(pod)
     )
 
 
-def containers(pod: Manifest) -> list[Manifest]:
+def container_statuses(pod: Manifest) -> list[Manifest]:
     """Return the statuses of all containers, including init containers, in reverse start order."""
     status = pod.get("status") or {}
     return [*(status.get("containerStatuses") or ()), *reversed(status.get("initContainerStatuses") or ())]
 
 
-def _stored(pod: Manifest) -> dict[str, Any] | None:
+def _stored_manifest(pod: Manifest) -> dict[str, Any] | None:
     """Return the manifest from the save container if it succeeded. Later containers may still be running."""
-    for container in containers(pod):
+    for container in container_statuses(pod):
         terminated = (container.get("state") or {}).get("terminated") or {}
         if container["name"] == CONTAINER and terminated.get("exitCode") == 0:
-            return (_parsed(str(terminated.get("message") or "")) or {}).get("done")
+            return (_parse_message(str(terminated.get("message") or "")) or {}).get("done")
     return None
 
 
-def _parsed(message: str) -> dict[str, Any] | None:
+def _parse_message(message: str) -> dict[str, Any] | None:
     """Parse an agent's termination message. Return None if it is not a JSON object."""
     try:
         payload = json.loads(message)
@@ -164,13 +177,15 @@ def _parsed(message: str) -> dict[str, Any] | None:
     return payload if isinstance(payload, dict) else None
 
 
-def _words(pod: Manifest) -> dict[str, Any] | None:
+def _termination_message(pod: Manifest) -> dict[str, Any] | None:
     """Return the agent's termination message, or else the error that Kubernetes reports. None while the pod runs."""
     status = pod.get("status") or {}
     if status.get("phase") not in ("Succeeded", "Failed"):
         return None
     terminations = [
-        payload for container in containers(pod) if (payload := (container.get("state") or {}).get("terminated"))
+        payload
+        for container in container_statuses(pod)
+        if (payload := (container.get("state") or {}).get("terminated"))
     ]
     # In a failed pod, use the container that failed. The containers after it never ran.
     failed = (
@@ -178,7 +193,7 @@ def _words(pod: Manifest) -> dict[str, Any] | None:
     )
     last: Manifest = next(iter(failed or terminations), {})
     message = str(last.get("message") or "")
-    payload = _parsed(message)
+    payload = _parse_message(message)
     if payload is not None and ("error" in payload or status["phase"] == "Succeeded"):
         return payload
     if status["phase"] == "Succeeded":

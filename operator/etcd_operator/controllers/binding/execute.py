@@ -3,12 +3,12 @@
 import base64
 
 from etcd_operator.clients.kube import Kube, Manifest, Unavailable
-from etcd_operator.clients.kube.finalizers import keep_finalizer
+from etcd_operator.clients.kube.finalizers import ensure_finalizer
 from etcd_operator.clients.kube.resources import CONFIGMAPS, PODS, SECRETS, resource_of
 from etcd_operator.controllers.binding.observe.control_plane import ControlPlanes
-from etcd_operator.controllers.binding.plan.kubeadm import DropAgent, DropSecret, StartAgent
+from etcd_operator.controllers.binding.plan.kubeadm import DeleteAgent, DeleteAgentSecret, StartAgent
 from etcd_operator.controllers.binding.resources import KUBE_SYSTEM, agent_name, agent_pod, agent_secret
-from etcd_operator.controllers.binding.state.client_config import Wiring, annotations, is_elsewhere
+from etcd_operator.controllers.binding.state.client_config import EtcdClientConfig, annotations, is_cross_namespace
 from etcd_operator.controllers.binding.state.observation import Observation
 from etcd_operator.core.kube.compare import is_satisfied
 from etcd_operator.core.kube.names import GROUP, MANAGED_BY_LABEL, MANAGER
@@ -16,31 +16,31 @@ from etcd_operator.core.kube.names import GROUP, MANAGED_BY_LABEL, MANAGER
 #: Blocks deletion until the API server's original arguments are restored (`spec.onDelete: Restore`).
 FINALIZER = f"{GROUP}/binding"
 #: Annotation on a client Secret copy: the name of its binding.
-BINDING = f"{GROUP}/binding"
+COPY_BINDING_ANNOTATION = f"{GROUP}/binding"
 #: Annotation on a client Secret copy: the source EtcdCluster as namespace/name.
-SOURCE = f"{GROUP}/copied-from"
+COPY_SOURCE_ANNOTATION = f"{GROUP}/copied-from"
 
 
-class NotOursError(Exception):
+class SecretConflictError(Exception):
     """The name of the Secret copy is taken by an unowned Secret or by a copy from another EtcdCluster."""
 
 
-class Hands:
+class Executor:
     """Performs a binding's writes in the operator's own cluster."""
 
     def __init__(self, kube: Kube) -> None:
         self._kube = kube
 
-    async def keep_finalizer(self, observed: Observation) -> bool:
+    async def sync_finalizer(self, observed: Observation) -> bool:
         """Keep the finalizer only while `spec.onDelete` is Restore. Return whether the object changed."""
         needs_finalizer = observed.binding.spec.on_delete == "Restore"
-        return await keep_finalizer(self._kube, observed.raw, FINALIZER, wanted=needs_finalizer)
+        return await ensure_finalizer(self._kube, observed.raw, FINALIZER, wanted=needs_finalizer)
 
-    async def drop_finalizer(self, observed: Observation) -> None:
+    async def remove_finalizer(self, observed: Observation) -> None:
         """Allow the binding's deletion to complete."""
-        await keep_finalizer(self._kube, observed.raw, FINALIZER, wanted=False)
+        await ensure_finalizer(self._kube, observed.raw, FINALIZER, wanted=False)
 
-    async def keep_copy(self, observed: Observation, desired: Wiring) -> bool:
+    async def sync_secret_copy(self, observed: Observation, desired: EtcdClientConfig) -> bool:
         """Copy a cross-namespace client Secret into the binding's namespace. Return whether the copy changed.
 
         The copy outlives the binding, because the API server's pods cannot start without it. It is never overwritten
@@ -49,24 +49,27 @@ class Hands:
         Raises:
             SecretConflictError: A different Secret has the name of the copy.
         """
-        if not is_elsewhere(observed) or desired.secret is None:
+        if not is_cross_namespace(observed) or desired.secret is None:
             return False
-        copy_annotations = annotations(observed.copy or {})
-        if observed.copy is not None and copy_annotations.get(BINDING) != observed.binding.metadata.name:
-            raise NotOursError(f"Secret {desired.secret} is not the operator's: delete or rename it")
-        source = copy_annotations.get(SOURCE, _source(observed))
+        copy_annotations = annotations(observed.secret_copy or {})
+        if (
+            observed.secret_copy is not None
+            and copy_annotations.get(COPY_BINDING_ANNOTATION) != observed.binding.metadata.name
+        ):
+            raise SecretConflictError(f"Secret {desired.secret} is not the operator's: delete or rename it")
+        source = copy_annotations.get(COPY_SOURCE_ANNOTATION, _source(observed))
         if source != _source(observed):
-            raise NotOursError(
+            raise SecretConflictError(
                 f"Secret {desired.secret} holds the certificate for EtcdCluster {source}, which an API server may still"
                 " use: give this binding another name, or delete that Secret once nothing mounts it"
             )
-        manifest = _copy(observed, desired.secret)
-        if is_satisfied(manifest, observed.copy):
+        manifest = _secret_copy(observed, desired.secret)
+        if is_satisfied(manifest, observed.secret_copy):
             return False
         await self._kube.apply(manifest)
         return True
 
-    async def patch(self, observed: Observation, patch: Manifest) -> None:
+    async def patch_workload(self, observed: Observation, patch: Manifest) -> None:
         """Patch the workload. Raises `Conflict` if it changed since it was read."""
         assert observed.workload is not None
         metadata = observed.workload["metadata"]
@@ -80,7 +83,7 @@ def _source(observed: Observation) -> str:
     return f"{reference.namespace}/{reference.name}"
 
 
-def _copy(observed: Observation, name: str) -> Manifest:
+def _secret_copy(observed: Observation, name: str) -> Manifest:
     metadata = observed.binding.metadata
     return {
         "apiVersion": "v1",
@@ -89,47 +92,47 @@ def _copy(observed: Observation, name: str) -> Manifest:
             "name": name,
             "namespace": metadata.namespace,
             "labels": {MANAGED_BY_LABEL: MANAGER},
-            "annotations": {SOURCE: _source(observed), BINDING: metadata.name},
+            "annotations": {COPY_SOURCE_ANNOTATION: _source(observed), COPY_BINDING_ANNOTATION: metadata.name},
         },
         "type": "Opaque",
-        "data": {key: base64.b64encode(value).decode() for key, value in observed.access.items()},
+        "data": {key: base64.b64encode(value).decode() for key, value in observed.client_secret_data.items()},
     }
 
 
-class NodeHands:
+class NodeExecutor:
     """Performs a binding's writes in the target kubeadm cluster."""
 
     def __init__(self, planes: ControlPlanes) -> None:
         self._planes = planes
 
-    async def carry_out(self, seen: Observation, step: StartAgent | DropAgent | DropSecret) -> None:
+    async def execute(self, observed: Observation, step: StartAgent | DeleteAgent | DeleteAgentSecret) -> None:
         """Execute one step. Raises `Conflict` on a concurrent write, or another `KubeError`."""
-        kube = self._kube(seen)
+        kube = self._kube(observed)
         match step:
-            case StartAgent(node=node, plan=task, files=files):
-                assert seen.control_plane is not None
+            case StartAgent(node=node, task=task, files=files):
+                assert observed.control_plane is not None
                 # Only a Secret with our labels is overwritten. Creating one fails if the name is taken.
-                write = kube.apply if agent_name(node) in seen.control_plane.secrets else kube.create
+                write = kube.apply if agent_name(node) in observed.control_plane.secrets else kube.create
                 await write(agent_secret(node, task, files))
-                await kube.create(agent_pod(node, task, files, binding=seen.identity, image=seen.agent_image))
-            case DropAgent(pod=pod):
+                await kube.create(agent_pod(node, task, files, binding=observed.identity, image=observed.agent_image))
+            case DeleteAgent(pod=pod):
                 metadata = pod["metadata"]
                 await kube.delete(PODS, KUBE_SYSTEM, metadata["name"], uid=metadata["uid"])
-            case DropSecret(name=name):
+            case DeleteAgentSecret(name=name):
                 await kube.delete(SECRETS, KUBE_SYSTEM, name)
 
-    async def configure(self, seen: Observation, patch: Manifest) -> None:
+    async def patch_kubeadm_config(self, observed: Observation, patch: Manifest) -> None:
         """Patch the kubeadm-config ConfigMap. Raises `Conflict` if it changed since it was read."""
-        assert seen.control_plane is not None
-        assert seen.control_plane.configuration is not None
-        name = seen.control_plane.configuration["metadata"]["name"]
-        await self._kube(seen).patch(CONFIGMAPS, KUBE_SYSTEM, name, patch, kind="merge")
+        assert observed.control_plane is not None
+        assert observed.control_plane.configuration is not None
+        name = observed.control_plane.configuration["metadata"]["name"]
+        await self._kube(observed).patch(CONFIGMAPS, KUBE_SYSTEM, name, patch, kind="merge")
 
     def _kube(self, observed: Observation) -> Kube:
         """Return the client that made the observation. Raises `Unavailable` if the kubeconfig has changed since."""
         assert observed.control_plane is not None
         metadata = observed.binding.metadata
-        kube = self._planes.client_of(metadata.namespace, metadata.name, observed.control_plane.access)
+        kube = self._planes.cached_client(metadata.namespace, metadata.name, observed.control_plane.kubeconfig_version)
         if kube is None:
             raise Unavailable(status=0, reason="KubeconfigChanged", message="another kubeconfig is read now")
         return kube

@@ -7,19 +7,19 @@ same manifest. The completed pod is kept as a record of the last task applied to
 import base64
 from collections.abc import Mapping
 
-from etcd_operator.core.apiserver.task import BOUND_BY, KUBERNETES, PLAN_FILE, Plan
+from etcd_operator.core.apiserver.task import BOUND_BY, KUBERNETES_DIR, PLAN_FILE, Plan
 from etcd_operator.core.kube.names import GROUP, MANAGED_BY_LABEL, MANAGER, Manifest
 
 KUBE_SYSTEM = "kube-system"
 AGENT_LABELS = {MANAGED_BY_LABEL: MANAGER, "app.kubernetes.io/component": "etcd-wiring"}
 CONTAINER = "wiring"
 #: Agent pod annotations: the digest of its task, and the identity of its binding (`BindingSummary.identity`).
-PLAN_DIGEST = f"{GROUP}/plan"
-BINDING = f"{GROUP}/binding"
+TASK_DIGEST_ANNOTATION = f"{GROUP}/plan"
+AGENT_BINDING_ANNOTATION = f"{GROUP}/binding"
 #: Agent pod annotation with the requested image. An admission webhook may rewrite the image in the container spec.
-IMAGE = f"{GROUP}/image"
+AGENT_IMAGE_ANNOTATION = f"{GROUP}/image"
 
-_PLAN_FOLDER = "/plan"
+_TASK_DIR = "/plan"
 
 
 def agent_name(node: str) -> str:
@@ -46,7 +46,7 @@ def agent_pod(node: str, task: Plan, files: Mapping[str, bytes], *, binding: str
     an agent is always there to revert a manifest that was just replaced.
     """
     digest = task.digest(files)
-    annotations = {PLAN_DIGEST: digest, BINDING: binding, IMAGE: image}
+    annotations = {TASK_DIGEST_ANNOTATION: digest, AGENT_BINDING_ANNOTATION: binding, AGENT_IMAGE_ANNOTATION: image}
     if bound_by := task.annotations.get(BOUND_BY):
         annotations[BOUND_BY] = bound_by
     return {
@@ -70,7 +70,7 @@ def agent_pod(node: str, task: Plan, files: Mapping[str, bytes], *, binding: str
             "enableServiceLinks": False,
             "containers": [_container(image, digest)],
             "volumes": [
-                {"name": "kubernetes", "hostPath": {"path": KUBERNETES, "type": "Directory"}},
+                {"name": "kubernetes", "hostPath": {"path": KUBERNETES_DIR, "type": "Directory"}},
                 {"name": "plan", "secret": {"secretName": agent_name(node), "defaultMode": 0o400}},
             ],
         },
@@ -82,7 +82,7 @@ def _container(image: str, digest: str) -> Manifest:
         "name": CONTAINER,
         "image": image,
         "imagePullPolicy": "IfNotPresent",
-        "command": ["python3", "-m", "etcd_operator.agent.apiserver.main", _PLAN_FOLDER, f"--digest={digest}"],
+        "command": ["python3", "-m", "etcd_operator.agent.apiserver.main", _TASK_DIR, f"--digest={digest}"],
         "resources": {"requests": {"cpu": "10m", "memory": "64Mi"}, "limits": {"memory": "256Mi"}},
         "securityContext": {
             "runAsUser": 0,
@@ -94,7 +94,7 @@ def _container(image: str, digest: str) -> Manifest:
         },
         "terminationMessagePolicy": "FallbackToLogsOnError",
         "volumeMounts": [
-            {"name": "kubernetes", "mountPath": KUBERNETES},
-            {"name": "plan", "mountPath": _PLAN_FOLDER, "readOnly": True},
+            {"name": "kubernetes", "mountPath": KUBERNETES_DIR},
+            {"name": "plan", "mountPath": _TASK_DIR, "readOnly": True},
         ],
     }

@@ -8,9 +8,9 @@ from datetime import datetime
 from typing import Any
 
 from etcd_operator.api import ApiServerBindingStatus, InstanceStatus
-from etcd_operator.controllers.binding.plan.problem import Obstacle, cluster_name, target_name
-from etcd_operator.controllers.binding.plan.rules import COMPARED, holds_claim
-from etcd_operator.controllers.binding.state.client_config import AUTHORITY, Wiring, was_given
+from etcd_operator.controllers.binding.plan.problem import Problem, cluster_name, target_name
+from etcd_operator.controllers.binding.plan.rules import COMPARISON_REASONS, holds_prefix_claim
+from etcd_operator.controllers.binding.state.client_config import CA_DIGEST_ANNOTATION, EtcdClientConfig, was_applied
 from etcd_operator.controllers.binding.state.observation import Observation
 from etcd_operator.core.apiserver import arguments
 from etcd_operator.core.apiserver.arguments import UnreadableArgumentsError
@@ -21,43 +21,43 @@ from etcd_operator.core.pki.digests import certificate_digest
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Verdict:
+class BindingReport:
     """The Bound condition and the summary for the STATUS column. `degraded` means that the user needs to act."""
 
     bound: Status
     reason: str
     summary: str
     message: str
-    needs_person: bool = False
+    degraded: bool = False
 
 
-def verdict(
+def evaluate_binding(
     observed: Observation,
-    desired: Wiring | None,
-    problem: Obstacle | None,
+    desired: EtcdClientConfig | None,
+    problem: Problem | None,
     instances: tuple[InstanceStatus, ...],
     *,
     pending: bool,
     note: str = "",
-) -> Verdict:
+) -> BindingReport:
     """Determine the binding's state.
 
     `pending` means that this reconcile wrote something or is about to. `note` describes what it waits for, if known.
     """
-    ready, total = _count(observed, instances)
+    ready, total = _count_instances(observed, instances)
     if problem is not None:
         # With TargetTaken, the instances are bound by the other binding.
         bound = bool(desired and total and ready == total) and problem.reason != "TargetTaken"
         bound_status: Status = "Unknown" if observed.unreachable else "True" if bound else "False"
-        return Verdict(
+        return BindingReport(
             bound=bound_status,
             reason=problem.reason,
             summary=problem.summary,
             message=problem.message,
-            needs_person=not problem.waits,
+            degraded=not problem.transient,
         )
     if observed.binding.spec.target.manual is not None:
-        return Verdict(
+        return BindingReport(
             bound="Unknown",
             reason="Manual",
             summary="Set status.arguments by hand",
@@ -66,70 +66,74 @@ def verdict(
         )
     if not pending and ready == total and all(instance.bound for instance in instances):
         running = f"all {total} instances use" if total else "it runs no instance; each will use"
-        return Verdict(bound="True", reason="Bound", summary="Bound", message=f"{running} {cluster_name(observed)}")
-    if pending and desired and observed.workload is not None and _is_looked_at(observed, desired):
-        return Verdict(
+        return BindingReport(
+            bound="True", reason="Bound", summary="Bound", message=f"{running} {cluster_name(observed)}"
+        )
+    if pending and desired and observed.workload is not None and _is_checking(observed, desired):
+        return BindingReport(
             bound="False",
             reason="Checking",
             summary="Checking",
             message=f"{target_name(observed.binding)} is left as it is until {cluster_name(observed)} was looked at",
         )
-    return Verdict(
+    return BindingReport(
         bound="False",
         reason="RollingOut",
         summary=f"Rolling out: {ready} of {total}",
         message=f"{ready} of {total} instances are ready and use {cluster_name(observed)}"
-        f"{f'; {note}' if note else _why_not(observed, instances)}",
+        f"{f'; {note}' if note else _rollout_detail(observed, instances)}",
     )
 
 
-def _is_looked_at(observed: Observation, desired: Wiring) -> bool:
+def _is_checking(observed: Observation, desired: EtcdClientConfig) -> bool:
     """Return whether the configuration is not applied yet. It is applied once the status publishes the arguments."""
     previous = observed.binding.status
     is_published = previous.arguments == desired.arguments and all(
         condition.reason != "Checking" for condition in previous.conditions
     )
-    return not is_published and not was_given(observed, desired)
+    return not is_published and not was_applied(observed, desired)
 
 
-def instances(observed: Observation, desired: Wiring | None) -> tuple[InstanceStatus, ...]:
+def instance_statuses(observed: Observation, desired: EtcdClientConfig | None) -> tuple[InstanceStatus, ...]:
     """Return the status of each API server pod that is not terminating, sorted by name."""
     active_pods = [pod for pod in observed.pods if not pod["metadata"].get("deletionTimestamp")]
     return tuple(sorted((_instance(observed, pod, desired) for pod in active_pods), key=lambda instance: instance.name))
 
 
-def status(
-    seen: Observation,
-    wanted: Wiring | None,
-    told: Verdict,
+def build_status(
+    observed: Observation,
+    desired: EtcdClientConfig | None,
+    report: BindingReport,
     pods: tuple[InstanceStatus, ...],
     *,
     allowed: bool,
-    settled: bool = True,
+    converged: bool = True,
 ) -> ApiServerBindingStatus:
     """Build the status. `allowed` means that no problem blocks it, and `converged` that no node is pending."""
-    ready, total = _count(seen, pods)
+    ready, total = _count_instances(observed, pods)
     degraded = (
-        ConditionState("Degraded", "True", told.reason, told.message)
-        if told.needs_person
+        ConditionState("Degraded", "True", report.reason, report.message)
+        if report.degraded
         else ConditionState("Degraded", "False", "AsExpected", "nothing needs a person")
     )
     return ApiServerBindingStatus(
-        observed_generation=seen.binding.metadata.generation,
-        target=target_name(seen.binding),
-        summary=told.summary,
-        ready=None if seen.workload is None and seen.control_plane is None else f"{ready}/{total}",
-        secret_name=wanted.secret if wanted else None,
-        authority=wanted.authority if wanted and told.bound == "True" else seen.binding.status.authority,
-        certificate=_certificate(seen) if settled and told.reason == "Bound" else seen.binding.status.certificate,
-        cluster_uid=_cluster_uid(seen, allowed=allowed),
-        arguments=_arguments(seen, wanted, allowed=allowed),
+        observed_generation=observed.binding.metadata.generation,
+        target=target_name(observed.binding),
+        summary=report.summary,
+        ready=None if observed.workload is None and observed.control_plane is None else f"{ready}/{total}",
+        secret_name=desired.secret if desired else None,
+        authority=desired.ca_digest if desired and report.bound == "True" else observed.binding.status.authority,
+        certificate=_certificate(observed)
+        if converged and report.reason == "Bound"
+        else observed.binding.status.certificate,
+        cluster_uid=_cluster_uid(observed, allowed=allowed),
+        arguments=_arguments(observed, desired, allowed=allowed),
         instances=pods,
         conditions=conditions(
-            [ConditionState("Bound", told.bound, told.reason, told.message), degraded],
-            seen.binding.status.conditions,
-            generation=seen.binding.metadata.generation,
-            at=seen.at,
+            [ConditionState("Bound", report.bound, report.reason, report.message), degraded],
+            observed.binding.status.conditions,
+            generation=observed.binding.metadata.generation,
+            at=observed.at,
         ),
     )
 
@@ -141,22 +145,26 @@ def has_changed(new: ApiServerBindingStatus, observed: Observation) -> bool:
 
 def _without_revisions(raw_status: dict[str, Any]) -> dict[str, Any]:
     stable_conditions = [
-        {key: value for key, value in condition.items() if key != "message" or condition["reason"] not in COMPARED}
+        {
+            key: value
+            for key, value in condition.items()
+            if key != "message" or condition["reason"] not in COMPARISON_REASONS
+        }
         for condition in raw_status.get("conditions") or ()
     ]
     return {**raw_status, "conditions": stable_conditions}
 
 
-def _arguments(observed: Observation, desired: Wiring | None, *, allowed: bool) -> tuple[str, ...]:
+def _arguments(observed: Observation, desired: EtcdClientConfig | None, *, allowed: bool) -> tuple[str, ...]:
     """Publish the desired arguments if allowed. Otherwise, keep the old ones while an API server may use them."""
     if desired and allowed:
         return desired.arguments
-    return observed.binding.status.arguments if holds_claim(observed) else ()
+    return observed.binding.status.arguments if holds_prefix_claim(observed) else ()
 
 
 def _certificate(observed: Observation) -> str | None:
     """Return the digest of the certificate on the nodes. None for pods, which mount the current Secret."""
-    return certificate_digest(observed.access) if observed.control_plane else None
+    return certificate_digest(observed.client_secret_data) if observed.control_plane else None
 
 
 def _cluster_uid(observed: Observation, *, allowed: bool) -> str | None:
@@ -165,14 +173,14 @@ def _cluster_uid(observed: Observation, *, allowed: bool) -> str | None:
     return observed.binding.status.cluster_uid or observed_uid
 
 
-def _instance(observed: Observation, pod: Manifest, desired: Wiring | None) -> InstanceStatus:
+def _instance(observed: Observation, pod: Manifest, desired: EtcdClientConfig | None) -> InstanceStatus:
     container = observed.container_of(pod)
     try:
         flags = arguments.flags(container) if container else {}
     except UnreadableArgumentsError:
         flags = {}
-    ca_digest = (pod["metadata"].get("annotations") or {}).get(AUTHORITY, "")
-    is_bound = desired is not None and ca_digest == desired.authority
+    ca_digest = (pod["metadata"].get("annotations") or {}).get(CA_DIGEST_ANNOTATION, "")
+    is_bound = desired is not None and ca_digest == desired.ca_digest
     is_bound = is_bound and all(flags.get(flag) == value for flag, value in (desired.flags if desired else {}).items())
     started = pod.get("status", {}).get("startTime")
     return InstanceStatus(
@@ -185,13 +193,13 @@ def _instance(observed: Observation, pod: Manifest, desired: Wiring | None) -> I
     )
 
 
-def _count(observed: Observation, pods: tuple[InstanceStatus, ...]) -> tuple[int, int]:
+def _count_instances(observed: Observation, pods: tuple[InstanceStatus, ...]) -> tuple[int, int]:
     """Return the number of ready and bound instances, and the desired number of instances."""
     replicas = observed.workload["spec"].get("replicas", 1) if observed.workload else len(observed.nodes)
     return sum(instance.ready and instance.bound for instance in pods), int(replicas)
 
 
-def _why_not(observed: Observation, pods: tuple[InstanceStatus, ...]) -> str:
+def _rollout_detail(observed: Observation, pods: tuple[InstanceStatus, ...]) -> str:
     """Return a message suffix about the first bound pod that is not ready, or else about the outdated pods."""
     for instance in pods:
         if instance.bound and not instance.ready:
@@ -204,10 +212,14 @@ def _why_not(observed: Observation, pods: tuple[InstanceStatus, ...]) -> str:
                     )
             return f"; {instance.name} is not ready yet"
     outdated_pods = [instance.name for instance in pods if not instance.bound]
-    return f"; with other arguments run {', '.join(outdated_pods)}{_held_up(observed, pods)}" if outdated_pods else ""
+    return (
+        f"; with other arguments run {', '.join(outdated_pods)}{_stuck_rollout_hint(observed, pods)}"
+        if outdated_pods
+        else ""
+    )
 
 
-def _held_up(observed: Observation, pods: tuple[InstanceStatus, ...]) -> str:
+def _stuck_rollout_hint(observed: Observation, pods: tuple[InstanceStatus, ...]) -> str:
     """Return a message suffix that names the pods to delete to unblock a StatefulSet rollout, or "".
 
     Unless its policy is Parallel, a StatefulSet replaces no pod until all are ready (k8s.io/kubernetes,

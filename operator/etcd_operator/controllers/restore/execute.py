@@ -6,35 +6,35 @@ from dataclasses import replace
 from etcd_operator.api import RESTORE_ANNOTATION, SAFETY_SNAPSHOT_LABEL, EtcdBackup, RestoreRequest, RestoreSource
 from etcd_operator.clients.kube import Conflict, Kube, Manifest, NotFound
 from etcd_operator.clients.kube.annotations import ensure_annotation
-from etcd_operator.clients.kube.finalizers import keep_finalizer
+from etcd_operator.clients.kube.finalizers import ensure_finalizer
 from etcd_operator.clients.kube.resources import ETCDCLUSTERS
 from etcd_operator.controllers.restore.plan import TakeSnapshot
 from etcd_operator.controllers.restore.state import Observation
-from etcd_operator.core.backup.restorable import as_damaged
+from etcd_operator.core.backup.restorable import damaged_backup_status
 from etcd_operator.core.kube.conditions import as_json, status_manifest
-from etcd_operator.core.kube.names import FINISHED_REQUEST, GROUP, MADE_BY, RESTORE_FINALIZER
+from etcd_operator.core.kube.names import CREATED_BY_RESTORE, FINISHED_REQUEST, GROUP, RESTORE_FINALIZER
 
 
-class Hands:
+class Executor:
     """Performs the Kubernetes writes of a restore."""
 
     def __init__(self, kube: Kube) -> None:
         self._kube = kube
 
-    async def keep_finalizer(self, observed: Observation, *, wanted: bool) -> bool:
+    async def set_finalizer(self, observed: Observation, *, wanted: bool) -> bool:
         """Add or remove the finalizer that ensures the request is withdrawn. Return whether the object changed."""
-        return await keep_finalizer(self._kube, observed.raw, RESTORE_FINALIZER, wanted=wanted)
+        return await ensure_finalizer(self._kube, observed.raw, RESTORE_FINALIZER, wanted=wanted)
 
     async def mark_finished(self, observed: Observation) -> Observation:
         """Record on the EtcdRestore that its request has finished, and return the updated observation."""
         raw = await ensure_annotation(self._kube, observed.raw, FINISHED_REQUEST, observed.restore.request_id)
         return replace(observed, raw=raw)
 
-    async def ask(self, seen: Observation, request: RestoreRequest) -> None:
+    async def submit_request(self, observed: Observation, request: RestoreRequest) -> None:
         """Annotate the EtcdCluster with the request. Raises `Conflict` if it changed, possibly by another request."""
-        await self._annotate(seen, request.model_dump_json(by_alias=True, exclude_none=True))
+        await self._annotate(observed, request.model_dump_json(by_alias=True, exclude_none=True))
 
-    async def withdraw(self, observed: Observation) -> None:
+    async def withdraw_request(self, observed: Observation) -> None:
         """Remove the request. Raises `Conflict` if the EtcdCluster changed, because the cutover may have started."""
         await self._annotate(observed, None)
 
@@ -49,9 +49,9 @@ class Hands:
         assert isinstance(observed.source, RestoreSource)
         await self._create(safety_snapshot(observed, observed.source, step.name))
 
-    async def give_up_backup(self, observed: Observation, backup: Manifest) -> None:
+    async def mark_backup_damaged(self, observed: Observation, backup: Manifest) -> None:
         """Mark an EtcdBackup as damaged, so that schedules do not count it as good and restores do not use it."""
-        new_status = as_damaged(EtcdBackup.model_validate(backup), observed.damage, observed.at)
+        new_status = damaged_backup_status(EtcdBackup.model_validate(backup), observed.damage, observed.at)
         with contextlib.suppress(NotFound):
             await self._kube.apply_status(status_manifest(backup, as_json(new_status)))
 
@@ -96,7 +96,7 @@ def new_cluster(observed: Observation, source: RestoreSource) -> Manifest:
         "metadata": {
             "name": desired.name,
             "namespace": observed.restore.metadata.namespace,
-            "annotations": {MADE_BY: observed.restore.request_id},
+            "annotations": {CREATED_BY_RESTORE: observed.restore.request_id},
         },
         "spec": {**desired.spec, "bootstrap": {"from": {"location": location}}},
     }

@@ -8,30 +8,37 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 from datetime import timedelta
 
-from etcd_operator.api import DEFAULT_VERSION, RESTORE_OVER, Condition, EtcdCluster, RestoreRequest, RestoreSource
+from etcd_operator.api import (
+    DEFAULT_VERSION,
+    FINISHED_RESTORE_STATES,
+    Condition,
+    EtcdCluster,
+    RestoreRequest,
+    RestoreSource,
+)
 from etcd_operator.controllers.restore.state import (
     ALREADY_FINISHED,
     CANNOT_BEGIN,
     CANNOT_ROLL_BACK,
-    OVERTAKEN,
+    RESTORE_SUPERSEDED,
     ROLLBACK_SKIPPED,
     Observation,
-    Snapshot,
+    SafetySnapshot,
     is_marked_finished,
 )
-from etcd_operator.core.backup.restorable import Obstacle, request_for, version_problem
+from etcd_operator.core.backup.restorable import RestoreProblem, request_for, version_problem
 from etcd_operator.core.backup.restore_history import ABANDONED_SUFFIX, request_key
 from etcd_operator.core.etcd.options import minor
 from etcd_operator.core.kube.names import COPIED_DATA, NO_SPACE, RECORD_UNREADABLE
 
 #: A cluster counts as down after clients have been unable to write for this long.
-UNAVAILABLE = timedelta(seconds=30)
+CLUSTER_DOWN_THRESHOLD = timedelta(seconds=30)
 #: How long a safety snapshot can stall before the restore is Degraded. The backup itself waits 20 s for a quorum.
-BEGINS_WITHIN = timedelta(seconds=45)
+SNAPSHOT_GRACE_PERIOD = timedelta(seconds=45)
 
 
 @dataclass(frozen=True, slots=True)
-class Follow:
+class ReportProgress:
     """Take no action, and report the EtcdCluster's progress."""
 
 
@@ -43,11 +50,11 @@ class TakeSnapshot:
 
 
 @dataclass(frozen=True, slots=True)
-class Ask:
+class SubmitRequest:
     """Request a restore or rollback. `snapshot_error` explains why a requested safety snapshot is missing."""
 
     request: RestoreRequest
-    without: str = ""
+    snapshot_error: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,23 +65,23 @@ class CreateCluster:
 
 
 @dataclass(frozen=True, slots=True)
-class Withdraw:
+class WithdrawRequest:
     """Remove the request from the EtcdCluster."""
 
 
-Move = Follow | TakeSnapshot | Ask | CreateCluster | Withdraw | Obstacle
-Rule = Callable[[Observation], Move | None]
+RestoreStep = ReportProgress | TakeSnapshot | SubmitRequest | CreateCluster | WithdrawRequest | RestoreProblem
+Rule = Callable[[Observation], RestoreStep | None]
 
 
-def move(observed: Observation) -> Move:
+def plan_next_step(observed: Observation) -> RestoreStep:
     """Return the next step, or the problem that blocks it."""
-    for rule in _NEW if observed.restore.spec.new_cluster else _IN_PLACE:
+    for rule in _NEW_CLUSTER_RULES if observed.restore.spec.new_cluster else _IN_PLACE_RULES:
         if step := rule(observed):
             return step
-    return Follow()
+    return ReportProgress()
 
 
-def _skip_finished_request(observed: Observation) -> Move | None:
+def _skip_finished_request(observed: Observation) -> RestoreStep | None:
     """Skip a request that finished before this object was created."""
     outcome = _recorded_outcome(observed)
     if not outcome or _has_started(observed):
@@ -87,7 +94,7 @@ def _skip_finished_request(observed: Observation) -> Move | None:
     if observed.restore.spec.rollback:
         reason = ROLLBACK_SKIPPED
         message += " To request a rollback, recreate this object without spec.rollback, then set spec.rollback to true."
-    return Obstacle(
+    return RestoreProblem(
         reason=reason, summary=f"Skipped: {outcome} earlier; use a new name to run it again", message=message
     )
 
@@ -108,58 +115,61 @@ def _recorded_outcome(observed: Observation) -> str:
 def _has_started(observed: Observation) -> bool:
     """Return whether this object has submitted its request or reported an outcome."""
     status = observed.restore.status
-    if observed.request or status.completed_at or status.state in RESTORE_OVER:
+    if observed.request or status.completed_at or status.state in FINISHED_RESTORE_STATES:
         return True
     if observed.restore.spec.new_cluster:
         return status.state is not None and observed.cluster is not None and observed.cluster.status.restore is not None
     return status.state == "RollingBack"
 
 
-def _without_cluster(observed: Observation) -> Move | None:
+def _check_cluster_exists(observed: Observation) -> RestoreStep | None:
     if observed.cluster is not None:
         return None
     name = observed.cluster_name
     message = f"there is no EtcdCluster {name} in this namespace; create it, or have spec.newCluster create one"
-    return Obstacle(reason="ClusterNotFound", summary=f"No EtcdCluster {name}", message=message)
+    return RestoreProblem(reason="ClusterNotFound", summary=f"No EtcdCluster {name}", message=message)
 
 
-def _cluster_blocked(observed: Observation) -> Move | None:
+def _check_cluster_blocked(observed: Observation) -> RestoreStep | None:
     """Wait while the cluster cannot use its records. Its restore status and history may be outdated then."""
     if observed.request and observed.request.rollback != observed.restore.spec.rollback:
         return None  # A canceled request must be withdrawn before the cluster resumes.
     for condition in observed.cluster.status.conditions if observed.cluster else ():
         if condition.reason in (RECORD_UNREADABLE, COPIED_DATA):
             summary = f"EtcdCluster {observed.cluster_name} is blocked: {condition.reason}"
-            return Obstacle(reason=condition.reason, summary=summary, message=condition.message)
+            return RestoreProblem(reason=condition.reason, summary=summary, message=condition.message)
     return None
 
 
-def _turn_of_another(observed: Observation) -> Move | None:
+def _wait_for_other_restore(observed: Observation) -> RestoreStep | None:
     """Run one restore at a time. The annotation holds one request, and overlapping restores would surprise users."""
-    if not observed.holder or (observed.request and not observed.restore.spec.rollback):
+    if not observed.blocking_restore or (observed.request and not observed.restore.spec.rollback):
         return None
     message = (
-        f"EtcdCluster {observed.cluster_name} is being restored by {observed.holder}; delete this one if that is enough"
+        f"EtcdCluster {observed.cluster_name} is being restored by "
+        f"{observed.blocking_restore}; delete this one if that is enough"
     )
-    return Obstacle(reason="OtherRestore", summary=f"Waiting for {observed.holder}", message=message, waits=True)
+    return RestoreProblem(
+        reason="OtherRestore", summary=f"Waiting for {observed.blocking_restore}", message=message, transient=True
+    )
 
 
-def _way_back(observed: Observation) -> Move | None:
+def _plan_rollback(observed: Observation) -> RestoreStep | None:
     """Request or cancel a rollback. The EtcdCluster decides whether it is possible, as a cutover may be in progress.
 
     Canceling a rollback before its cutover preserves the writes made since the restore.
     """
     if not observed.restore.spec.rollback:
-        return Withdraw() if observed.request and observed.request.rollback else None
+        return WithdrawRequest() if observed.request and observed.request.rollback else None
     if observed.request and observed.request.rollback:
-        return _refused(observed) or Follow()
-    if observed.request or observed.progress or observed.restore.status.state in RESTORE_OVER:
-        return Ask(RestoreRequest(id=observed.id, rollback=True))
+        return _check_rollback_rejected(observed) or ReportProgress()
+    if observed.request or observed.progress or observed.restore.status.state in FINISHED_RESTORE_STATES:
+        return SubmitRequest(RestoreRequest(id=observed.id, rollback=True))
     message = "nothing was restored, and nothing is while spec.rollback is true"
-    return Obstacle(reason="Withdrawn", summary="Withdrawn: nothing was restored", message=message)
+    return RestoreProblem(reason="Withdrawn", summary="Withdrawn: nothing was restored", message=message)
 
 
-def _refused(observed: Observation) -> Move | None:
+def _check_rollback_rejected(observed: Observation) -> RestoreStep | None:
     """Report a rollback that the EtcdCluster rejected. A failure that was already reported belongs to the restore."""
     reported_messages = " ".join(condition.message for condition in observed.restore.status.conditions)
     if (
@@ -173,18 +183,18 @@ def _refused(observed: Observation) -> Move | None:
         message += (
             f"; EtcdBackup {observed.snapshot.name} has what there was before, and another EtcdRestore brings it back"
         )
-    return Obstacle(reason=CANNOT_ROLL_BACK, summary="Cannot be rolled back", message=message)
+    return RestoreProblem(reason=CANNOT_ROLL_BACK, summary="Cannot be rolled back", message=message)
 
 
-def _under_way(observed: Observation) -> Move | None:
-    return Follow() if observed.progress or observed.request else None
+def _report_progress(observed: Observation) -> RestoreStep | None:
+    return ReportProgress() if observed.progress or observed.request else None
 
 
-def _without_backup(observed: Observation) -> Move | None:
-    return observed.source if isinstance(observed.source, Obstacle) else None
+def _check_source(observed: Observation) -> RestoreStep | None:
+    return observed.source if isinstance(observed.source, RestoreProblem) else None
 
 
-def _not_founded(observed: Observation) -> Move | None:
+def _wait_for_bootstrap(observed: Observation) -> RestoreStep | None:
     """Wait for bootstrap. Until then, the cluster has no data to preserve and no members to contact."""
     assert observed.cluster is not None
     if observed.cluster.status.bootstrap:
@@ -192,39 +202,41 @@ def _not_founded(observed: Observation) -> Move | None:
     message = f"EtcdCluster {observed.cluster_name} has no etcd yet; the restore begins when it is founded"
     if observed.cluster.spec.bootstrap.from_:
         message += "; that is with the backup of its own spec.bootstrap.from, which can still be corrected"
-    return Obstacle(reason="NotFounded", summary="Waiting for the etcd", message=message, waits=True)
+    return RestoreProblem(reason="NotFounded", summary="Waiting for the etcd", message=message, transient=True)
 
 
-def _other_version(observed: Observation) -> Move | None:
+def _check_version(observed: Observation) -> RestoreStep | None:
     """Reject an incompatible backup. etcd reads data from its own minor version or the previous one."""
     backup_version = observed.source.etcd_version if isinstance(observed.source, RestoreSource) else None
     try:
         # If the backup's version is unknown here, the program that downloads the backup determines it.
-        problem = version_problem(backup_version or "", _version(observed))
+        problem = version_problem(backup_version or "", _target_version(observed))
     except ValueError:  # spec.newCluster is not validated yet. The API server rejects an invalid version later.
         return None
     if not problem:
         return None
-    return Obstacle(reason="OtherVersion", summary=f"Backup of etcd {minor(backup_version or '')}", message=problem)
+    return RestoreProblem(
+        reason="OtherVersion", summary=f"Backup of etcd {minor(backup_version or '')}", message=problem
+    )
 
 
-def _version(observed: Observation) -> str:
+def _target_version(observed: Observation) -> str:
     if new_cluster := observed.restore.spec.new_cluster:
         return str(new_cluster.spec.get("version") or DEFAULT_VERSION)
     assert observed.cluster is not None
     return observed.cluster.status.version or observed.cluster.spec.version
 
 
-def _not_told(observed: Observation) -> Move | None:
+def _record_source(observed: Observation) -> RestoreStep | None:
     """Wait until the status records the selected backup, so that the selection cannot change."""
     if observed.restore.status.source:
         return None
     assert isinstance(observed.source, RestoreSource)
     message = f"backup {observed.source.location.name} was chosen"
-    return Obstacle(reason="BackupChosen", summary="Begins", message=message, waits=True)
+    return RestoreProblem(reason="BackupChosen", summary="Begins", message=message, transient=True)
 
 
-def _safety_snapshot(observed: Observation) -> Move | None:
+def _ensure_safety_snapshot(observed: Observation) -> RestoreStep | None:
     """Back up the current data before the restore. Wait while it is unknown whether that is possible."""
     assert observed.cluster is not None
     if not observed.restore.spec.safety_snapshot:
@@ -236,97 +248,110 @@ def _safety_snapshot(observed: Observation) -> Move | None:
         case "Good":
             return None
         case "Running":
-            return _awaited(observed, observed.snapshot)
+            return _wait_for_snapshot(observed, observed.snapshot)
         case "Failed" if _is_down(observed, observed.cluster):
             return None
         case "Failed":
             retry_hint = f"delete EtcdBackup {name} to try again"
-            message = f"what the etcd has now could not be backed up: {name}: {detail}; {retry_hint}, or {_GO_ON}"
-            return Obstacle(reason="SnapshotFailed", summary="The safety snapshot failed", message=message)
+            message = (
+                f"what the etcd has now could not be backed up: {name}: {detail}; "
+                f"{retry_hint}, or {_SKIP_SNAPSHOT_HINT}"
+            )
+            return RestoreProblem(reason="SnapshotFailed", summary="The safety snapshot failed", message=message)
 
 
-def _awaited(observed: Observation, snapshot: Snapshot) -> Obstacle:
+def _wait_for_snapshot(observed: Observation, snapshot: SafetySnapshot) -> RestoreProblem:
     """Wait for a running snapshot. If it stalls, report the cause and how to skip it."""
-    problem = snapshotting(snapshot.name, snapshot.message)
-    if snapshot.idle is None:
+    problem = snapshot_in_progress(snapshot.name, snapshot.message)
+    if snapshot.stall is None:
         return problem
-    since, cause = snapshot.idle
-    if (remaining_seconds := (since + BEGINS_WITHIN - observed.at).total_seconds()) > 0:
-        return replace(problem, again=remaining_seconds)
+    since, cause = snapshot.stall
+    if (remaining_seconds := (since + SNAPSHOT_GRACE_PERIOD - observed.at).total_seconds()) > 0:
+        return replace(problem, requeue_after=remaining_seconds)
     return replace(
-        problem, waits=False, message=f"EtcdBackup {snapshot.name} gets nowhere: {cause}; mend that, or {_GO_ON}"
+        problem,
+        transient=False,
+        message=f"EtcdBackup {snapshot.name} gets nowhere: {cause}; mend that, or {_SKIP_SNAPSHOT_HINT}",
     )
 
 
-def snapshotting(name: str, progress: str) -> Obstacle:
+def snapshot_in_progress(name: str, progress: str) -> RestoreProblem:
     """Return the problem that reports a running safety snapshot and its progress."""
     message = f"what the etcd has now is backed up first, as {name}: {progress}"
-    return Obstacle(reason="Snapshotting", summary=f"Safety snapshot: {progress}", message=message, waits=True)
+    return RestoreProblem(
+        reason="Snapshotting", summary=f"Safety snapshot: {progress}", message=message, transient=True
+    )
 
 
-_GO_ON = "set spec.safetySnapshot: false to restore without it (its volumes keep their data all the same)"
+_SKIP_SNAPSHOT_HINT = "set spec.safetySnapshot: false to restore without it (its volumes keep their data all the same)"
 
 
-def _begin_snapshot(observed: Observation, cluster: EtcdCluster) -> Move | None:
+def _begin_snapshot(observed: Observation, cluster: EtcdCluster) -> RestoreStep | None:
     """Start the snapshot if the data is readable. Without a quorum, one responding member is enough."""
-    available = _available(cluster)
+    available = _available_condition(cluster)
     readable = available is not None and (available.status == "True" or available.reason == NO_SPACE)
     any_member_responds = any(member.version for member in cluster.status.members)
     if readable or (any_member_responds and _is_down(observed, cluster)):
         return TakeSnapshot(observed.snapshot_name)
     if _is_down(observed, cluster):
         return None
-    message = f"whether EtcdCluster {cluster.metadata.name} can still be backed up is not known yet; {_GO_ON}"
-    return Obstacle(
-        reason="AvailabilityUnknown", summary="Waiting for the etcd to answer", message=message, waits=True, again=5.0
+    message = (
+        f"whether EtcdCluster {cluster.metadata.name} can still be backed up is not known yet; {_SKIP_SNAPSHOT_HINT}"
+    )
+    return RestoreProblem(
+        reason="AvailabilityUnknown",
+        summary="Waiting for the etcd to answer",
+        message=message,
+        transient=True,
+        requeue_after=5.0,
     )
 
 
 def _is_down(observed: Observation, cluster: EtcdCluster) -> bool:
     """Return whether writes have been unavailable for `CLUSTER_DOWN_THRESHOLD`, except due to a full database."""
-    available = _available(cluster)
+    available = _available_condition(cluster)
     if available is None or available.status != "False" or available.reason == NO_SPACE:
         return False
-    return observed.at - available.last_transition_time >= UNAVAILABLE
+    return observed.at - available.last_transition_time >= CLUSTER_DOWN_THRESHOLD
 
 
-def _available(cluster: EtcdCluster) -> Condition | None:
+def _available_condition(cluster: EtcdCluster) -> Condition | None:
     return next((condition for condition in cluster.status.conditions if condition.type == "Available"), None)
 
 
-def _ask(observed: Observation) -> Move | None:
+def _submit_request(observed: Observation) -> RestoreStep | None:
     assert isinstance(observed.source, RestoreSource)
-    return Ask(request_for(observed.source, request=observed.id), without=_why_no_snapshot(observed))
+    return SubmitRequest(request_for(observed.source, request=observed.id), snapshot_error=_snapshot_error(observed))
 
 
-def _why_no_snapshot(observed: Observation) -> str:
+def _snapshot_error(observed: Observation) -> str:
     """Return why the safety snapshot is missing, or "" if it exists or was not requested."""
     if not observed.restore.spec.safety_snapshot or (observed.snapshot and observed.snapshot.state == "Good"):
         return ""
     return observed.snapshot.message if observed.snapshot else "no member of the etcd answers"
 
 
-def _cluster_of_another(observed: Observation) -> Move | None:
+def _check_name_conflict(observed: Observation) -> RestoreStep | None:
     """Reject an existing EtcdCluster that this restore did not create."""
-    if observed.cluster is None or observed.made_cluster:
+    if observed.cluster is None or observed.has_created_cluster:
         return None
     name = observed.cluster_name
     message = f"EtcdCluster {name} exists already; name another one, or restore it in place with spec.clusterRef"
     if not observed.cluster.status.bootstrap:
         message = f"EtcdCluster {name} exists already, but has no etcd yet: delete it, and this restore makes it anew"
-    return Obstacle(reason="NameTaken", summary=f"EtcdCluster {name} exists", message=message)
+    return RestoreProblem(reason="NameTaken", summary=f"EtcdCluster {name} exists", message=message)
 
 
-def _made_and_gone(observed: Observation) -> Move | None:
+def _check_cluster_deleted(observed: Observation) -> RestoreStep | None:
     if observed.cluster is not None or observed.restore.status.state in (None, "Waiting"):
         return None
     message = f"EtcdCluster {observed.cluster_name} was deleted; create another EtcdRestore to have it again"
-    return Obstacle(
+    return RestoreProblem(
         reason="ClusterDeleted", summary=f"EtcdCluster {observed.cluster_name} was deleted", message=message
     )
 
 
-def _cannot_begin(observed: Observation) -> Move | None:
+def _check_bootstrap_failed(observed: Observation) -> RestoreStep | None:
     """Report a failed bootstrap without ending the restore, because the user can still correct the EtcdCluster."""
     if (
         observed.cluster is None
@@ -337,47 +362,47 @@ def _cannot_begin(observed: Observation) -> Move | None:
         return None
     detail, name = observed.progress.message, observed.cluster_name
     message = f"{detail}; correct that in EtcdCluster {name}, or delete it and create another EtcdRestore"
-    return Obstacle(reason=CANNOT_BEGIN, summary=f"Cannot begin: {detail.partition('; ')[0]}", message=message)
+    return RestoreProblem(reason=CANNOT_BEGIN, summary=f"Cannot begin: {detail.partition('; ')[0]}", message=message)
 
 
-def _overtaken(observed: Observation) -> Move | None:
+def _check_superseded(observed: Observation) -> RestoreStep | None:
     """Detect a later restore. The EtcdCluster reports only its last restore, which has a cluster ID after cutover."""
     progress = observed.cluster.status.restore if observed.cluster else None
     if progress is None or progress.id == observed.id or progress.cluster_id is None:
         return None
     message = f"another restore took its place before all members of EtcdCluster {observed.cluster_name} had its data"
-    return Obstacle(reason=OVERTAKEN, summary="Failed: another restore took its place", message=message)
+    return RestoreProblem(reason=RESTORE_SUPERSEDED, summary="Failed: another restore took its place", message=message)
 
 
-def _create(observed: Observation) -> Move | None:
+def _create_cluster(observed: Observation) -> RestoreStep | None:
     assert isinstance(observed.source, RestoreSource)
     return CreateCluster(observed.source) if observed.cluster is None else None
 
 
-_IN_PLACE: tuple[Rule, ...] = (
+_IN_PLACE_RULES: tuple[Rule, ...] = (
     _skip_finished_request,
-    _without_cluster,
-    _cluster_blocked,
-    _turn_of_another,
-    _way_back,
-    _under_way,
-    _without_backup,
-    _not_founded,
-    _other_version,
-    _not_told,
-    _safety_snapshot,
-    _ask,
+    _check_cluster_exists,
+    _check_cluster_blocked,
+    _wait_for_other_restore,
+    _plan_rollback,
+    _report_progress,
+    _check_source,
+    _wait_for_bootstrap,
+    _check_version,
+    _record_source,
+    _ensure_safety_snapshot,
+    _submit_request,
 )
-_NEW: tuple[Rule, ...] = (
+_NEW_CLUSTER_RULES: tuple[Rule, ...] = (
     _skip_finished_request,
-    _cluster_of_another,
-    _made_and_gone,
-    _cluster_blocked,
-    _cannot_begin,
-    _overtaken,
-    _under_way,
-    _without_backup,
-    _other_version,
-    _not_told,
-    _create,
+    _check_name_conflict,
+    _check_cluster_deleted,
+    _check_cluster_blocked,
+    _check_bootstrap_failed,
+    _check_superseded,
+    _report_progress,
+    _check_source,
+    _check_version,
+    _record_source,
+    _create_cluster,
 )

@@ -7,7 +7,7 @@ from datetime import datetime
 from typing import Literal
 
 from etcd_operator.api import (
-    RESTORE_OVER,
+    FINISHED_RESTORE_STATES,
     EtcdBackup,
     EtcdCluster,
     EtcdRestore,
@@ -15,9 +15,9 @@ from etcd_operator.api import (
     RestoreRequest,
     RestoreSource,
 )
-from etcd_operator.core.backup.restorable import Obstacle, failure_of
-from etcd_operator.core.helper.protocol import damaged
-from etcd_operator.core.kube.names import FINISHED_REQUEST, MADE_BY, Manifest
+from etcd_operator.core.backup.restorable import RestoreProblem, backup_failure_message
+from etcd_operator.core.helper.protocol import damaged_message_prefix
+from etcd_operator.core.kube.names import CREATED_BY_RESTORE, FINISHED_REQUEST, Manifest
 
 #: Condition reason of an EtcdRestore that was recreated after its request had finished.
 ALREADY_FINISHED = "AlreadyFinished"
@@ -28,18 +28,18 @@ CANNOT_ROLL_BACK = "CannotRollBack"
 #: Condition reason when the new EtcdCluster cannot bootstrap until the user corrects it.
 CANNOT_BEGIN = "CannotBegin"
 #: Condition reason when another restore replaced the data of the new EtcdCluster before this one finished.
-OVERTAKEN = "AnotherRestore"
+RESTORE_SUPERSEDED = "AnotherRestore"
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Snapshot:
+class SafetySnapshot:
     """The EtcdBackup of the pre-restore data. `message` gives its progress or the cause of its failure."""
 
     name: str
     state: Literal["Running", "Good", "Failed"]
     message: str
     #: While the backup makes no progress: when it was requested, and the cause that it reports. Otherwise None.
-    idle: tuple[datetime, str] | None = None
+    stall: tuple[datetime, str] | None = None
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -52,12 +52,12 @@ class Observation:
     #: The EtcdCluster named by clusterRef or newCluster. None if it does not exist.
     cluster: EtcdCluster | None
     #: The backup to restore, or why it is unavailable.
-    source: RestoreSource | Obstacle
-    snapshot: Snapshot | None = None
+    source: RestoreSource | RestoreProblem
+    snapshot: SafetySnapshot | None = None
     #: The source EtcdBackup, if this restore found its data damaged but its status is still Complete.
-    condemned: Manifest | None = None
+    damaged_backup: Manifest | None = None
     #: Description of another restore that the EtcdCluster is processing. Empty if there is none.
-    holder: str = ""
+    blocking_restore: str = ""
 
     @property
     def id(self) -> str:
@@ -71,14 +71,17 @@ class Observation:
         return spec.new_cluster.name if spec.new_cluster else spec.cluster_ref.name if spec.cluster_ref else ""
 
     @property
-    def made_cluster(self) -> bool:
+    def has_created_cluster(self) -> bool:
         """Whether the EtcdCluster exists and this restore created it."""
-        return self.cluster is not None and self.cluster.metadata.annotations.get(MADE_BY) == self.restore.request_id
+        return (
+            self.cluster is not None
+            and self.cluster.metadata.annotations.get(CREATED_BY_RESTORE) == self.restore.request_id
+        )
 
     @property
     def request(self) -> RestoreRequest | None:
         """This restore's request on the EtcdCluster, or None if there is none."""
-        request = request_on(self.cluster)
+        request = read_restore_request(self.cluster)
         return request if request and request.id == self.id else None
 
     @property
@@ -98,7 +101,7 @@ class Observation:
             return ""
         return (
             progress.message.partition(";")[0]
-            if progress.message.startswith(damaged(self.source.location.name))
+            if progress.message.startswith(damaged_message_prefix(self.source.location.name))
             else ""
         )
 
@@ -110,19 +113,21 @@ class Observation:
         return f"{self.restore.metadata.name}-before-{digest}"
 
 
-def snapshot_of(backup: EtcdBackup) -> Snapshot:
+def summarize_snapshot(backup: EtcdBackup) -> SafetySnapshot:
     """Summarize the EtcdBackup of a safety snapshot."""
     name = backup.metadata.name
     match backup.status.state:
         case "Complete":
-            return Snapshot(name=name, state="Good", message="")
+            return SafetySnapshot(name=name, state="Good", message="")
         case "Failed":
-            return Snapshot(name=name, state="Failed", message=failure_of(backup))
+            return SafetySnapshot(name=name, state="Failed", message=backup_failure_message(backup))
         case _:
-            return Snapshot(name=name, state="Running", message=backup.status.summary or "begins", idle=_idle(backup))
+            return SafetySnapshot(
+                name=name, state="Running", message=backup.status.summary or "begins", stall=_detect_stall(backup)
+            )
 
 
-def _idle(backup: EtcdBackup) -> tuple[datetime, str] | None:
+def _detect_stall(backup: EtcdBackup) -> tuple[datetime, str] | None:
     condition = next((entry for entry in backup.status.conditions if entry.type == "Complete"), None)
     if condition is None or not (backup.status.state == "Waiting" or condition.reason in ("Starting", "TryingAgain")):
         return None
@@ -131,15 +136,17 @@ def _idle(backup: EtcdBackup) -> tuple[datetime, str] | None:
     return condition.last_transition_time, condition.message
 
 
-def nothing_good_yet(schedule: str) -> Obstacle:
+def no_backup_problem(schedule: str) -> RestoreProblem:
     """Return the problem for a schedule that has no good backup yet."""
     message = f"EtcdBackupSchedule {schedule} has no good backup yet; the restore begins with the first"
-    return Obstacle(reason="NoBackupYet", summary=f"Waiting for a backup of {schedule}", message=message, waits=True)
+    return RestoreProblem(
+        reason="NoBackupYet", summary=f"Waiting for a backup of {schedule}", message=message, transient=True
+    )
 
 
-def is_over(restore: EtcdRestore) -> bool:
+def is_finished(restore: EtcdRestore) -> bool:
     """Return whether the status is final, regardless of later changes to the EtcdCluster."""
-    if restore.status.state not in RESTORE_OVER:
+    if restore.status.state not in FINISHED_RESTORE_STATES:
         return False
     if any(condition.reason == ROLLBACK_SKIPPED for condition in restore.status.conditions):
         return True
@@ -156,32 +163,32 @@ def is_marked_finished(restore: EtcdRestore) -> bool:
     return restore.metadata.annotations.get(FINISHED_REQUEST) == restore.request_id
 
 
-def request_on(cluster: EtcdCluster | None) -> RestoreRequest | None:
+def read_restore_request(cluster: EtcdCluster | None) -> RestoreRequest | None:
     """Return the restore request on the EtcdCluster, or None if it is absent or unreadable."""
-    return RestoreRequest.on(cluster.metadata.annotations) if cluster else None
+    return RestoreRequest.from_annotations(cluster.metadata.annotations) if cluster else None
 
 
-def others_of(cluster: EtcdCluster, own_id: str) -> tuple[str, ...]:
+def other_restore_ids(cluster: EtcdCluster, own_id: str) -> tuple[str, ...]:
     """Return the IDs of other restores that are requested or in progress on the EtcdCluster."""
-    request, progress = request_on(cluster), cluster.status.restore
+    request, progress = read_restore_request(cluster), cluster.status.restore
     # After the cutover, a restore without a request does not block others. Without a quorum it would never finish.
     in_progress = progress is not None and progress.state in ("Stopping", "RollingBack") and progress.cluster_id is None
     request_ids = (request.id if request else "", progress.id if progress and in_progress else "")
     return tuple(request_id for request_id in dict.fromkeys(request_ids) if request_id and request_id != own_id)
 
 
-def holder(cluster: EtcdCluster, other_ids: tuple[str, ...], names: Mapping[str, str]) -> str:
+def describe_blocking_restore(cluster: EtcdCluster, other_ids: tuple[str, ...], names: Mapping[str, str]) -> str:
     """Describe the restore that must finish first, or return "" if there is none.
 
     `names` maps request IDs to the names of existing EtcdRestores. An EtcdRestore blocks others until it has reported
     its outcome and withdrawn its request, because a later restore would overwrite that outcome. A request without an
     EtcdRestore blocks others until it finishes.
     """
-    request, progress = request_on(cluster), cluster.status.restore
+    request, progress = read_restore_request(cluster), cluster.status.restore
     for other_id in other_ids:
         if other_id in names:
             return f"EtcdRestore {names[other_id]}"
-        terminal_states = ("RolledBack", "Failed") if request and request.rollback else RESTORE_OVER
+        terminal_states = ("RolledBack", "Failed") if request and request.rollback else FINISHED_RESTORE_STATES
         if not (progress and progress.id == other_id and progress.state in terminal_states):
             return f"request {other_id}"
     return ""

@@ -32,14 +32,14 @@ ETCD_FLAGS = frozenset(
     }
 )
 #: StringSlice flags, whose values accumulate when repeated (`Set` in pflag's string_slice.go).
-LISTS = frozenset({"etcd-servers", "etcd-servers-overrides"})
+LIST_FLAGS = frozenset({"etcd-servers", "etcd-servers-overrides"})
 PROGRAM = "kube-apiserver"
 #: kube-apiserver's default for --etcd-prefix.
 DEFAULT_PREFIX = "/registry"
 
 _SHELLS = frozenset({"sh", "ash", "bash", "dash", "ksh", "zsh"})
 #: Matches an item that combines an etcd flag or the program name with other arguments.
-_LINE = re.compile(rf"\s[\"']?--etcd[-_]|^--etcd[-_][^=\s]*\s|^(?!-)(?:.*[\s/])?{PROGRAM}\s", re.DOTALL)
+_COMBINED_ARGUMENTS = re.compile(rf"\s[\"']?--etcd[-_]|^--etcd[-_][^=\s]*\s|^(?!-)(?:.*[\s/])?{PROGRAM}\s", re.DOTALL)
 
 
 class UnreadableArgumentsError(Exception):
@@ -57,11 +57,11 @@ class _Flag:
     value: str
     start: int
     end: int
-    spelled: str
+    spelling: str
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class _Line:
+class _CommandLine:
     """The parsed `command` and `args`. `end` is the index after kube-apiserver's flags, where new ones are inserted."""
 
     words: list[str]
@@ -76,8 +76,8 @@ def flags(container: Manifest) -> dict[str, str]:
     value is "true", like a boolean in pflag. Raises `UnreadableArgumentsError`.
     """
     values: dict[str, str] = {}
-    for flag in _read(container).flags:
-        before = values.get(flag.name) if flag.name in LISTS else None
+    for flag in _parse(container).flags:
+        before = values.get(flag.name) if flag.name in LIST_FLAGS else None
         values[flag.name] = ",".join(filter(None, (before, flag.value)))
     return values
 
@@ -95,18 +95,18 @@ def split_servers(value: str) -> tuple[str, ...]:
     return tuple(server.strip() for server in value.split(",") if server.strip())
 
 
-def current(container: Manifest) -> tuple[str, str]:
+def servers_and_prefix(container: Manifest) -> tuple[str, str]:
     """Return the value of --etcd-servers and the normalized prefix. Raises `UnreadableArgumentsError`."""
     values = flags(container)
-    return values.get("etcd-servers", ""), normal_prefix(values.get("etcd-prefix", DEFAULT_PREFIX))
+    return values.get("etcd-servers", ""), normalize_prefix(values.get("etcd-prefix", DEFAULT_PREFIX))
 
 
-def normal_prefix(prefix: str) -> str:
+def normalize_prefix(prefix: str) -> str:
     """Normalize a key prefix as kube-apiserver does (`path.Join` in etcd3/store.go of k8s.io/apiserver)."""
     return posixpath.normpath(f"/{prefix.strip('/')}")
 
 
-def changed(container: Manifest, desired: Mapping[str, str | None]) -> Manifest:
+def with_etcd_flags(container: Manifest, desired: Mapping[str, str | None]) -> Manifest:
     """Return the container with each desired flag set exactly once, or removed if its value is None.
 
     The first occurrence keeps its position and style. Missing flags go after the last flag, in `args` unless only
@@ -118,16 +118,18 @@ def changed(container: Manifest, desired: Mapping[str, str | None]) -> Manifest:
     """
     if unknown := sorted(set(desired) - ETCD_FLAGS):
         raise ValueError(f"no etcd flags of {PROGRAM}: {', '.join(unknown)}")
-    line = _read(container)
+    line = _parse(container)
     old = {field: list(container.get(field) or ()) for field in ("command", "args")}
-    new = _changed(line, desired, in_command=len(old["command"]), in_args=len(old["args"]))
+    new = _rewrite_words(line, desired, in_command=len(old["command"]), in_args=len(old["args"]))
     if new == old:
         return container
     rest = {field: value for field, value in container.items() if field not in old}
     return {**rest, **{field: words for field, words in new.items() if words}}
 
 
-def _changed(line: _Line, desired: Mapping[str, str | None], *, in_command: int, in_args: int) -> dict[str, list[str]]:
+def _rewrite_words(
+    line: _CommandLine, desired: Mapping[str, str | None], *, in_command: int, in_args: int
+) -> dict[str, list[str]]:
     """Return the new `command` and `args`."""
     changes: dict[int, list[str]] = {}
     handled_names: set[str] = set()
@@ -138,7 +140,7 @@ def _changed(line: _Line, desired: Mapping[str, str | None], *, in_command: int,
         if value is None or flag.name in handled_names:
             changes |= {index: [] for index in range(flag.start, flag.end)}
         elif flag.end - flag.start == 1:
-            changes[flag.start] = [f"{flag.spelled}={value}"]
+            changes[flag.start] = [f"{flag.spelling}={value}"]
         else:
             changes[flag.start + 1] = [value]
         handled_names.add(flag.name)
@@ -154,12 +156,12 @@ def _changed(line: _Line, desired: Mapping[str, str | None], *, in_command: int,
     return new
 
 
-def _read(container: Manifest) -> _Line:
+def _parse(container: Manifest) -> _CommandLine:
     """Locate the etcd flags in the container's command line. Raises `UnreadableArgumentsError`."""
     command = list(container.get("command") or ())
     words = [*command, *(container.get("args") or ())]
-    _refuse_lines(container, words)
-    begin = _begin(words, 1 if command else 0)
+    _reject_combined_arguments(container, words)
+    begin = _first_flag_index(words, 1 if command else 0)
     index, end, occurrences = begin, len(words), []
     while index < end:
         word = words[index]
@@ -173,23 +175,23 @@ def _read(container: Manifest) -> _Line:
                 container, f"takes an argument from its environment ({spelling}), which may be any flag: write it out"
             )
         width = 1 if equals or not _has_value(container, spelling, next_word) else 2
-        if _is_etcd(spelling):
+        if _is_etcd_flag(spelling):
             value = value if equals else str(next_word) if width == 2 else "true"
             occurrences.append(
-                _Flag(name=_name(spelling), value=value, start=index, end=index + width, spelled=spelling)
+                _Flag(name=_name(spelling), value=value, start=index, end=index + width, spelling=spelling)
             )
         index += width
-    _refuse_behind(container, words[end + 1 :])
-    return _Line(words=words, flags=occurrences, end=end)
+    _reject_trailing_flags(container, words[end + 1 :])
+    return _CommandLine(words=words, flags=occurrences, end=end)
 
 
-def _begin(words: list[str], default: int) -> int:
+def _first_flag_index(words: list[str], default: int) -> int:
     """Return the index after the program name, which skips the flags of a wrapper such as `tini --`.
 
     After an etcd flag, a word that looks like the program name is only a value.
     """
     for index, word in enumerate(words):
-        if _is_etcd(word):
+        if _is_etcd_flag(word):
             break
         if not word.startswith("-") and word.rpartition("/")[2] == PROGRAM:
             return index + 1
@@ -201,7 +203,7 @@ def _has_value(container: Manifest, word: str, next_word: str | None) -> bool:
 
     pflag would accept another flag as the value. For a known etcd flag, that is reported as a mistake.
     """
-    if _is_etcd(word) and _name(word) in ETCD_FLAGS:
+    if _is_etcd_flag(word) and _name(word) in ETCD_FLAGS:
         if next_word is None or next_word.startswith("--"):
             raise UnreadableArgumentsError(
                 container, f"gives {word} without a value: write {word}=VALUE, or take it out"
@@ -223,7 +225,7 @@ def _runs_shell_command(words: list[str]) -> bool:
     return False
 
 
-def _refuse_lines(container: Manifest, words: list[str]) -> None:
+def _reject_combined_arguments(container: Manifest, words: list[str]) -> None:
     """Reject shell commands and items with several arguments. The error omits their text, which may be secret."""
     remedy = "each flag in an item of its own, such as --etcd-servers=https://etcd:2379"
     if _runs_shell_command(words):
@@ -233,13 +235,13 @@ def _refuse_lines(container: Manifest, words: list[str]) -> None:
         )
     for field in ("command", "args"):
         for index, word in enumerate(container.get(field) or ()):
-            if _LINE.search(word):
+            if _COMBINED_ARGUMENTS.search(word):
                 raise UnreadableArgumentsError(
                     container, f"has several arguments in one item, {field}[{index}]: write {remedy}"
                 )
 
 
-def _refuse_behind(container: Manifest, words: list[str]) -> None:
+def _reject_trailing_flags(container: Manifest, words: list[str]) -> None:
     """Reject flags after `--`. Either they are not parsed as flags, or the `--` belongs to a wrapper."""
     for word in words:
         if word.startswith("-"):
@@ -250,7 +252,7 @@ def _refuse_behind(container: Manifest, words: list[str]) -> None:
             )
 
 
-def _is_etcd(word: str) -> bool:
+def _is_etcd_flag(word: str) -> bool:
     return word.startswith(("--etcd-", "--etcd_"))
 
 

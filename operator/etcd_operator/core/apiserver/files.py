@@ -29,7 +29,7 @@ def file_source(pod: Manifest, container: Manifest, path: str) -> FileSource | N
     relative = posixpath.normpath(posixpath.join(mount.get("subPath", ""), relative))
     volume: Manifest = next((item for item in pod.get("volumes", ()) if item["name"] == mount["name"]), {})
     for source in (volume, *volume.get("projected", {}).get("sources", ())):
-        result = _in_source(source, relative)
+        result = _find_in_source(source, relative)
         if result:
             return result
     return None
@@ -43,7 +43,7 @@ def relative_path(folder: str, path: str) -> str | None:
     return "" if relative == "." else relative
 
 
-def _in_source(source: Manifest, path: str) -> FileSource | None:
+def _find_in_source(source: Manifest, path: str) -> FileSource | None:
     secret, config_map = source.get("secret"), source.get("configMap")
     reference = secret or config_map
     if reference is None:

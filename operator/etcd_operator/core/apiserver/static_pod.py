@@ -15,8 +15,8 @@ from etcd_operator.core.kube.names import Manifest
 
 #: Strings that need no quotes in YAML 1.1 or 1.2. PyYAML would leave `1e3` and `y` unquoted, and the kubelet would not
 #: read them as strings.
-_PLAIN = re.compile(r"(?:--)?[/A-Za-z][-\w./:=,]*", re.ASCII)
-_WORDS = frozenset({"y", "n", "yes", "no", "on", "off", "true", "false", "null", "nan", "inf"})
+_PLAIN_SCALAR = re.compile(r"(?:--)?[/A-Za-z][-\w./:=,]*", re.ASCII)
+_YAML_KEYWORDS = frozenset({"y", "n", "yes", "no", "on", "off", "true", "false", "null", "nan", "inf"})
 
 #: kube-apiserver's default readiness endpoint.
 DEFAULT_HOST = "127.0.0.1"
@@ -55,12 +55,12 @@ class _Dumper(yaml.SafeDumper):
         return True
 
 
-def _string(dumper: yaml.SafeDumper, text: str) -> yaml.ScalarNode:
-    plain = _PLAIN.fullmatch(text) and text.lower() not in _WORDS
+def _represent_string(dumper: yaml.SafeDumper, text: str) -> yaml.ScalarNode:
+    plain = _PLAIN_SCALAR.fullmatch(text) and text.lower() not in _YAML_KEYWORDS
     return dumper.represent_scalar("tag:yaml.org,2002:str", text, style=None if plain else '"')
 
 
-_Dumper.add_representer(str, _string)
+_Dumper.add_representer(str, _represent_string)
 
 
 def read(text: bytes) -> Manifest:
@@ -92,13 +92,13 @@ def container(pod: Manifest, name: str) -> Manifest:
     return result
 
 
-def changed(pod: Manifest, plan: Plan) -> Manifest:
+def apply_plan(pod: Manifest, plan: Plan) -> Manifest:
     """Return the pod with the plan's flags and annotations, or the same object if nothing changes.
 
     Raises `ManifestError` and `UnreadableArgumentsError`.
     """
     api_server = container(pod, plan.container)
-    desired = arguments.changed(api_server, plan.flags)
+    desired = arguments.with_etcd_flags(api_server, plan.flags)
     metadata = dict(pod.get("metadata") or {})
     annotations = dict(metadata.get("annotations") or {})
     for name, value in plan.annotations.items():

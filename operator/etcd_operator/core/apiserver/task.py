@@ -12,25 +12,25 @@ from etcd_operator.core.apiserver.arguments import ETCD_FLAGS, PROGRAM
 from etcd_operator.core.kube.names import GROUP
 
 #: The agent mounts this host directory at the same path.
-KUBERNETES = "/etc/kubernetes"
-MANIFEST = f"{KUBERNETES}/manifests/kube-apiserver.yaml"
+KUBERNETES_DIR = "/etc/kubernetes"
+STATIC_POD_PATH = f"{KUBERNETES_DIR}/manifests/kube-apiserver.yaml"
 #: Holds the certificate files. kubeadm mounts /etc/kubernetes/pki into the API server's container.
-PKI_FOLDER = f"{KUBERNETES}/pki/external-etcd"
+PKI_FOLDER = f"{KUBERNETES_DIR}/pki/external-etcd"
 #: Holds the rollback manifest. It is outside the manifests directory, where the kubelet would run it.
-SAVED_FOLDER = f"{KUBERNETES}/external-etcd"
+SAVED_FOLDER = f"{KUBERNETES_DIR}/external-etcd"
 
 #: Stored next to the certificate files in the plan directory.
 PLAN_FILE = "plan.json"
 #: File names by flag, in write order. The certificate is last, because kube-apiserver rereads the key pair for each
 #: handshake.
-FILES = {"etcd-cafile": "ca.crt", "etcd-keyfile": "tls.key", "etcd-certfile": "tls.crt"}
+TLS_FILES_BY_FLAG = {"etcd-cafile": "ca.crt", "etcd-keyfile": "tls.key", "etcd-certfile": "tls.crt"}
 
 #: Annotations on a configured API server: its original etcd flags, and the binding that set the current ones.
-ORIGINAL = f"{GROUP}/original-etcd-arguments"
+ORIGINAL_ARGUMENTS_ANNOTATION = f"{GROUP}/original-etcd-arguments"
 BOUND_BY = f"{GROUP}/bound-by"
 
 #: Leaves a margin below the kubelet's limit of 4096 (MaxContainerTerminationMessageLength).
-LONGEST_RESULT = 4000
+MAX_RESULT_BYTES = 4000
 
 Reason = Literal[
     "",
@@ -51,7 +51,7 @@ Reason = Literal[
 ]
 
 
-class _Told(BaseModel):
+class _Message(BaseModel):
     model_config = ConfigDict(frozen=True, extra="forbid", alias_generator=to_camel, populate_by_name=True)
 
     def to_json(self) -> str:
@@ -63,7 +63,7 @@ class PlanInvalidError(Exception):
     """The plan cannot be executed. The message contains none of the plan's values."""
 
 
-class Plan(_Told):
+class Plan(_Message):
     """Desired etcd settings of a node's static pod.
 
     Attributes:
@@ -90,14 +90,14 @@ class Plan(_Told):
 
     @field_validator("flags")
     @classmethod
-    def _of_etcd(cls, flags: dict[str, str | None]) -> dict[str, str | None]:
+    def _validate_flags(cls, flags: dict[str, str | None]) -> dict[str, str | None]:
         if not flags.keys() <= ETCD_FLAGS:
             raise ValueError(f"only etcd's flags of {PROGRAM} can be set")
         return flags
 
     def digest(self, files: Mapping[str, bytes]) -> str:
         """Hash the desired settings and certificate files. The previous and original flags are excluded."""
-        annotations = {name: value for name, value in self.annotations.items() if name != ORIGINAL}
+        annotations = {name: value for name, value in self.annotations.items() if name != ORIGINAL_ARGUMENTS_ANNOTATION}
         file_hashes = {name: hashlib.sha256(value).hexdigest() for name, value in files.items()}
         payload = json.dumps([self.flags, annotations, self.container, file_hashes], sort_keys=True)
         return hashlib.sha256(payload.encode()).hexdigest()[:16]
@@ -112,14 +112,14 @@ class Plan(_Told):
             raise PlanInvalidError(f"the plan cannot be read: {details}") from None
 
 
-class Amount(_Told):
+class KeyCount(_Message):
     """The number of keys under the API server's prefix at one revision."""
 
     keys: int
     revision: int
 
 
-class Result(_Told):
+class Result(_Message):
     """Outcome of one run of the node agent.
 
     Attributes:
@@ -132,8 +132,8 @@ class Result(_Told):
     result: Literal["Applied", "Unchanged", "RolledBack", "Refused"]
     reason: Reason = ""
     message: str = ""
-    before: Amount | None = None
-    wanted: Amount | None = None
+    before: KeyCount | None = None
+    wanted: KeyCount | None = None
 
     @property
     def succeeded(self) -> bool:
@@ -143,9 +143,9 @@ class Result(_Told):
     def to_json(self) -> str:
         """Serialize the result, truncating the message to fit `MAX_RESULT_BYTES`."""
         text, message = super().to_json(), self.message
-        while len(text.encode()) > LONGEST_RESULT and message:
+        while len(text.encode()) > MAX_RESULT_BYTES and message:
             message = message[: len(message) * 9 // 10]
-            text = _Told.to_json(self.model_copy(update={"message": f"{message}…"}))
+            text = _Message.to_json(self.model_copy(update={"message": f"{message}…"}))
         return text
 
     @classmethod

@@ -9,9 +9,9 @@ from collections.abc import Mapping
 from dataclasses import asdict, dataclass, field, fields
 from typing import Any, Final
 
-FORMAT: Final = 1
+MANIFEST_FORMAT_VERSION: Final = 1
 #: Holds the SHA-256 of the other fields, which detects corruption in the store.
-DIGEST: Final = "digest"
+DIGEST_FIELD: Final = "digest"
 
 
 class UnreadableManifestError(Exception):
@@ -63,21 +63,23 @@ class BackupManifest:
     corrupt: bool = False
     verified: str = "None"
     failed: str = ""
-    format: int = field(default=FORMAT)
+    format: int = field(default=MANIFEST_FORMAT_VERSION)
 
     def to_json(self) -> str:
         """Serialize the manifest with a digest of its fields."""
         data = asdict(self)
-        return json.dumps({**data, DIGEST: _digest(data)}, indent=1)
+        return json.dumps({**data, DIGEST_FIELD: _digest(data)}, indent=1)
 
     @classmethod
     def parse(cls, text: bytes | str) -> "BackupManifest":
         """Parse a stored manifest, ignoring unknown fields. Raises `UnreadableManifestError`."""
         try:
             data: dict[str, Any] = json.loads(text)
-            if data["format"] != FORMAT:
-                raise UnreadableManifestError(f"the backup has format {data['format']}; this release reads {FORMAT}")
-            if data.pop(DIGEST, None) not in (None, _digest(data)):  # Early releases wrote no digest.
+            if data["format"] != MANIFEST_FORMAT_VERSION:
+                raise UnreadableManifestError(
+                    f"the backup has format {data['format']}; this release reads {MANIFEST_FORMAT_VERSION}"
+                )
+            if data.pop(DIGEST_FIELD, None) not in (None, _digest(data)):  # Early releases wrote no digest.
                 raise UnreadableManifestError("the backup's manifest is damaged: its digest does not fit")
             values = {item.name: data[item.name] for item in fields(cls) if item.name in data}
             values["members"] = tuple(map(str, data["members"]))

@@ -12,7 +12,7 @@ from etcd_operator.core.kube.conditions import ConditionState, conditions
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Obstacle:
+class RestoreProblem:
     """A reason why a restore cannot proceed.
 
     Attributes:
@@ -23,19 +23,21 @@ class Obstacle:
     reason: str
     summary: str
     message: str
-    waits: bool = False
-    again: float | None = None
+    transient: bool = False
+    requeue_after: float | None = None
 
 
-def source_of(backup: EtcdBackup) -> RestoreSource | Obstacle:
+def restore_source_of(backup: EtcdBackup) -> RestoreSource | RestoreProblem:
     """Return the backup as a restore source, or the reason why it cannot be restored."""
     name, status = backup.metadata.name, backup.status
     if status.state == "Failed":
-        message = f"EtcdBackup {name} failed: {failure_of(backup)}; choose another one"
-        return Obstacle(reason="BackupFailed", summary=f"EtcdBackup {name} failed", message=message)
+        message = f"EtcdBackup {name} failed: {backup_failure_message(backup)}; choose another one"
+        return RestoreProblem(reason="BackupFailed", summary=f"EtcdBackup {name} failed", message=message)
     if status.state != "Complete":
         message = f"EtcdBackup {name} is not complete yet"
-        return Obstacle(reason="BackupRuns", summary=f"Waiting for EtcdBackup {name}", message=message, waits=True)
+        return RestoreProblem(
+            reason="BackupRuns", summary=f"Waiting for EtcdBackup {name}", message=message, transient=True
+        )
     return RestoreSource(
         location=backup.location,
         time=status.started_at or backup.metadata.creation_timestamp,
@@ -47,19 +49,19 @@ def source_of(backup: EtcdBackup) -> RestoreSource | Obstacle:
     )
 
 
-def not_there(kind: str, name: str) -> Obstacle:
+def not_found_problem(kind: str, name: str) -> RestoreProblem:
     """Return the problem for a reference to a missing object."""
     message = f"there is no {kind} {name} in this namespace; a backup that lies in a store is named by from.location"
-    return Obstacle(reason=f"{kind}NotFound", summary=f"No {kind} {name}", message=message)
+    return RestoreProblem(reason=f"{kind}NotFound", summary=f"No {kind} {name}", message=message)
 
 
-def failure_of(backup: EtcdBackup) -> str:
+def backup_failure_message(backup: EtcdBackup) -> str:
     """Return the message of the backup's Failed condition."""
     conditions = backup.status.conditions
     return next((item.message for item in conditions if item.type == "Failed" and item.status == "True"), "unknown why")
 
 
-def as_damaged(backup: EtcdBackup, cause: str, at: datetime) -> EtcdBackupStatus:
+def damaged_backup_status(backup: EtcdBackup, cause: str, at: datetime) -> EtcdBackupStatus:
     """Return a Failed status for a completed backup whose stored data is damaged.
 
     The other status fields are preserved, because a schedule uses them to identify the backup's etcd cluster.

@@ -12,8 +12,8 @@ from etcd_operator.api import AzureStore, GCSStore, S3Store, Store, VolumeStore
 from etcd_operator.core.helper.protocol import NAME_VARIABLE, STORE_VARIABLE, data_name
 from etcd_operator.core.kube.names import Manifest
 
-_CREDENTIALS, _AUTHORITY, _BACKUPS = "store-credentials", "store-ca", "backups"
-_CREDENTIALS_PATH, _AUTHORITY_PATH, _BACKUPS_PATH = "/store/credentials", "/store/ca", "/backups"
+_CREDENTIALS_VOLUME, _CA_VOLUME, _BACKUPS_VOLUME = "store-credentials", "store-ca", "backups"
+_CREDENTIALS_PATH, _CA_PATH, _BACKUPS_PATH = "/store/credentials", "/store/ca", "/backups"
 
 #: azure-workload-identity gives a pod the identity of its ServiceAccount only if the pod has this label.
 _AZURE_IDENTITY = {"azure.workload.identity/use": "true"}
@@ -54,7 +54,7 @@ def _access(store: Store) -> StoreAccess:
     return _volume(store.volume)
 
 
-def place(store: Store, name: str, uid: str) -> str:
+def backup_url(store: Store, name: str, uid: str) -> str:
     """Return the location of a backup's data for display, such as s3://bucket/prefix/name.1a2b3c4d.db.zst."""
     file = data_name(name, uid)
     if store.s3:
@@ -75,16 +75,16 @@ def _s3(s3: S3Store) -> StoreAccess:
         config["endpoint"] = f"{scheme}://{'' if s3.path_style else f'{s3.bucket}.'}{host}"
     keys = ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY")
     secrets: dict[str, tuple[str, ...]] = {s3.credentials_ref.name: keys} if s3.credentials_ref else {}
-    env = _from_secret(s3.credentials_ref.name, keys, ("AWS_SESSION_TOKEN",)) if s3.credentials_ref else []
+    env = _env_from_secret(s3.credentials_ref.name, keys, ("AWS_SESSION_TOKEN",)) if s3.credentials_ref else []
     settings: dict[str, Any] = {"kind": "s3", "bucket": s3.bucket, "prefix": s3.prefix, "config": config}
     mounts: list[Manifest] = []
     volumes: list[Manifest] = []
     if s3.ca_ref:
-        settings["ca"] = f"{_AUTHORITY_PATH}/ca.crt"
+        settings["ca"] = f"{_CA_PATH}/ca.crt"
         secrets |= {s3.ca_ref.name: (*secrets.get(s3.ca_ref.name, ()), "ca.crt")}
-        mounts, volumes = secret_files(_AUTHORITY, _AUTHORITY_PATH, s3.ca_ref.name)
+        mounts, volumes = secret_files(_CA_VOLUME, _CA_PATH, s3.ca_ref.name)
     return StoreAccess(
-        env=(_told(settings), *env),
+        env=(_store_variable(settings), *env),
         mounts=tuple(mounts),
         volumes=tuple(volumes),
         service_account=s3.service_account_name,
@@ -95,11 +95,11 @@ def _s3(s3: S3Store) -> StoreAccess:
 def _gcs(gcs: GCSStore) -> StoreAccess:
     settings: dict[str, Any] = {"kind": "gcs", "bucket": gcs.bucket, "prefix": gcs.prefix, "config": {}}
     if gcs.credentials_ref is None:
-        return StoreAccess(env=(_told(settings),), service_account=gcs.service_account_name)
+        return StoreAccess(env=(_store_variable(settings),), service_account=gcs.service_account_name)
     settings["config"] = {"service_account": f"{_CREDENTIALS_PATH}/credentials.json"}
-    mounts, volumes = secret_files(_CREDENTIALS, _CREDENTIALS_PATH, gcs.credentials_ref.name)
+    mounts, volumes = secret_files(_CREDENTIALS_VOLUME, _CREDENTIALS_PATH, gcs.credentials_ref.name)
     return StoreAccess(
-        env=(_told(settings),),
+        env=(_store_variable(settings),),
         mounts=tuple(mounts),
         volumes=tuple(volumes),
         service_account=gcs.service_account_name,
@@ -111,9 +111,9 @@ def _azure(azure: AzureStore) -> StoreAccess:
     config = {"account_name": azure.account, **({"endpoint": azure.endpoint} if azure.endpoint else {})}
     settings = {"kind": "azure", "bucket": azure.container, "prefix": azure.prefix, "config": config}
     keys = ("AZURE_STORAGE_ACCOUNT_KEY", "AZURE_CLIENT_ID", "AZURE_CLIENT_SECRET", "AZURE_TENANT_ID")
-    env = _from_secret(azure.credentials_ref.name, (), keys) if azure.credentials_ref else []
+    env = _env_from_secret(azure.credentials_ref.name, (), keys) if azure.credentials_ref else []
     return StoreAccess(
-        env=(_told(settings), *env),
+        env=(_store_variable(settings), *env),
         service_account=azure.service_account_name,
         labels=_AZURE_IDENTITY if azure.service_account_name else {},
         secrets={azure.credentials_ref.name: ()} if azure.credentials_ref else {},
@@ -123,17 +123,17 @@ def _azure(azure: AzureStore) -> StoreAccess:
 def _volume(volume: VolumeStore) -> StoreAccess:
     folder = f"{_BACKUPS_PATH}/{volume.path}".rstrip("/")
     return StoreAccess(
-        env=(_told({"kind": "volume", "folder": folder}),),
-        mounts=({"name": _BACKUPS, "mountPath": _BACKUPS_PATH},),
-        volumes=({"name": _BACKUPS, "persistentVolumeClaim": {"claimName": volume.claim_name}},),
+        env=(_store_variable({"kind": "volume", "folder": folder}),),
+        mounts=({"name": _BACKUPS_VOLUME, "mountPath": _BACKUPS_PATH},),
+        volumes=({"name": _BACKUPS_VOLUME, "persistentVolumeClaim": {"claimName": volume.claim_name}},),
     )
 
 
-def _told(store: dict[str, Any]) -> Manifest:
+def _store_variable(store: dict[str, Any]) -> Manifest:
     return {"name": STORE_VARIABLE, "value": json.dumps(store, sort_keys=True)}
 
 
-def _from_secret(secret: str, required: tuple[str, ...], optional: tuple[str, ...]) -> list[Manifest]:
+def _env_from_secret(secret: str, required: tuple[str, ...], optional: tuple[str, ...]) -> list[Manifest]:
     """Return an environment variable with the same name for each Secret key."""
     return [
         {"name": key, "valueFrom": {"secretKeyRef": {"name": secret, "key": key, "optional": key in optional}}}

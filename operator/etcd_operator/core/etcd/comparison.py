@@ -4,7 +4,7 @@ from dataclasses import dataclass
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Content:
+class KeyspaceSummary:
     """Summary of the keys under a prefix at one revision, excluding keys with a lease.
 
     `digest` covers the keys, without the prefix, and their values in order.
@@ -20,9 +20,9 @@ class Comparison:
     """The content of an API server's current etcd (`before`) and its target etcd, or the problem in reading them."""
 
     servers: str
-    before: Content | None = None
-    wanted: Content | None = None
+    before: KeyspaceSummary | None = None
+    target: KeyspaceSummary | None = None
     same_etcd: bool = False
     #: Whether the current etcd received writes while it was read.
-    moving: bool = False
+    has_concurrent_writes: bool = False
     problem: str = ""

@@ -9,7 +9,13 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Literal
 
-from etcd_operator.core.etcd.options import FEATURE_GATES, MANY_LEARNERS, file_value, gates, minor_number
+from etcd_operator.core.etcd.options import (
+    FEATURE_GATES,
+    MULTIPLE_LEARNERS_VERSION,
+    file_value,
+    minor_number,
+    parse_feature_gates,
+)
 
 CLIENT_PORT, PEER_PORT, METRICS_PORT, HTTP_PORT = 2379, 2380, 2381, 2382
 
@@ -20,10 +26,10 @@ TLS_ROOT = "/tls"
 MAX_LEARNERS = 7
 
 #: kube-apiserver needs progress notifications on idle watches for consistent reads from cache. kubeadm sets this too.
-WATCH_PROGRESS = "5s"
+WATCH_PROGRESS_INTERVAL = "5s"
 
 #: Go listens on both IPv4 and IPv6 for this address, and it also works if IPv6 is disabled.
-_EVERYWHERE = "0.0.0.0"
+_ANY_ADDRESS = "0.0.0.0"
 _LOOPBACK = "127.0.0.1"
 
 
@@ -72,9 +78,9 @@ def member_file(
         **_user_settings(options),
         **_defaults_and_extra(version, options.extra),
     }
-    if minor_number(version) >= MANY_LEARNERS:
+    if minor_number(version) >= MULTIPLE_LEARNERS_VERSION:
         settings["max-learners"] = MAX_LEARNERS
-    return _text(settings, comment=_FUSE_COMMENT if is_guard else ())
+    return _render(settings, comment=_BOOTSTRAP_GUARD_COMMENT if is_guard else ())
 
 
 def recovery_file(
@@ -92,7 +98,7 @@ def recovery_file(
         "data-dir": data_dir,
         "listen-peer-urls": f"http://{_LOOPBACK}:{PEER_PORT}",
         "listen-client-urls": f"http://{_LOOPBACK}:{CLIENT_PORT}",
-        "listen-metrics-urls": f"http://{_EVERYWHERE}:{METRICS_PORT}",
+        "listen-metrics-urls": f"http://{_ANY_ADDRESS}:{METRICS_PORT}",
         "initial-advertise-peer-urls": peer_url,
         "advertise-client-urls": client_url,
         "initial-cluster": f"{name}={peer_url}",
@@ -102,16 +108,16 @@ def recovery_file(
         **_user_settings(options),
         **_defaults_and_extra(version, options.extra),
     }
-    if minor_number(version) >= MANY_LEARNERS:
+    if minor_number(version) >= MULTIPLE_LEARNERS_VERSION:
         settings["max-learners"] = MAX_LEARNERS
-    return _text(settings)
+    return _render(settings)
 
 
-def _text(settings: Mapping[str, Any], comment: Sequence[str] = ()) -> str:
+def _render(settings: Mapping[str, Any], comment: Sequence[str] = ()) -> str:
     return "\n".join([*comment, *(f"{key}: {_yaml(value)}" for key, value in settings.items())]) + "\n"
 
 
-_FUSE_COMMENT = (
+_BOOTSTRAP_GUARD_COMMENT = (
     "# Only this member is listed, on purpose: a restart on its own data ignores the list, and on an emptied",
     "# directory etcd exits instead of rejoining under an identity whose votes and entries are lost.",
 )
@@ -125,10 +131,10 @@ def _yaml(value: Any) -> str:
 def _urls(peer_url: str, client_url: str, *, tls_peer: bool, tls_client: bool) -> dict[str, str]:
     peer, client = ("https" if tls_peer else "http"), ("https" if tls_client else "http")
     return {
-        "listen-peer-urls": f"{peer}://{_EVERYWHERE}:{PEER_PORT}",
-        "listen-client-urls": f"{client}://{_EVERYWHERE}:{CLIENT_PORT}",
-        "listen-client-http-urls": f"{client}://{_EVERYWHERE}:{HTTP_PORT}",
-        "listen-metrics-urls": f"http://{_EVERYWHERE}:{METRICS_PORT}",
+        "listen-peer-urls": f"{peer}://{_ANY_ADDRESS}:{PEER_PORT}",
+        "listen-client-urls": f"{client}://{_ANY_ADDRESS}:{CLIENT_PORT}",
+        "listen-client-http-urls": f"{client}://{_ANY_ADDRESS}:{HTTP_PORT}",
+        "listen-metrics-urls": f"http://{_ANY_ADDRESS}:{METRICS_PORT}",
         "initial-advertise-peer-urls": peer_url,
         "advertise-client-urls": client_url,
     }
@@ -141,15 +147,15 @@ def _security(version: str, *, tls_peer: bool, tls_client: bool) -> dict[str, di
     """
     settings: dict[str, dict[str, Any]] = {}
     if tls_client:
-        settings["client-transport-security"] = _files("server")
+        settings["client-transport-security"] = _tls_files("server")
     if tls_peer:
-        settings["peer-transport-security"] = _files("peer")
+        settings["peer-transport-security"] = _tls_files("peer")
         if minor_number(version) >= (3, 6):
             settings["peer-transport-security"]["skip-client-san-verification"] = True
     return settings
 
 
-def _files(side: str) -> dict[str, Any]:
+def _tls_files(side: str) -> dict[str, Any]:
     folder = f"{TLS_ROOT}/{side}"
     return {
         "cert-file": f"{folder}/tls.crt",
@@ -180,13 +186,13 @@ def _defaults_and_extra(version: str, extra: Mapping[str, Any]) -> dict[str, Any
     """
     defaults: dict[str, Any]
     if minor_number(version) >= (3, 6):
-        all_gates = {"CompactHashCheck": "true"} | gates(extra.get(FEATURE_GATES, ""))
-        defaults = {"watch-progress-notify-interval": WATCH_PROGRESS}
+        all_gates = {"CompactHashCheck": "true"} | parse_feature_gates(extra.get(FEATURE_GATES, ""))
+        defaults = {"watch-progress-notify-interval": WATCH_PROGRESS_INTERVAL}
         extra = {**extra, FEATURE_GATES: ",".join(f"{gate}={value}" for gate, value in sorted(all_gates.items()))}
     else:
         defaults = {
             "experimental-compact-hash-check-enabled": True,
-            "experimental-watch-progress-notify-interval": WATCH_PROGRESS,
+            "experimental-watch-progress-notify-interval": WATCH_PROGRESS_INTERVAL,
         }
     settings = {**defaults, **extra}
     return {key: file_value(version, key, value) for key, value in sorted(settings.items())}

@@ -32,7 +32,7 @@ Kind = Literal[
 ]
 
 #: Substrings of etcd's error messages. The first match wins.
-SENTENCES: tuple[tuple[str, Kind], ...] = (
+SERVER_ERROR_PATTERNS: tuple[tuple[str, Kind], ...] = (
     ("which is in sync with leader", "learner_not_ready"),
     ("can only promote a learner member", "not_a_learner"),
     ("too many learner members", "too_many_learners"),
@@ -61,7 +61,7 @@ SENTENCES: tuple[tuple[str, Kind], ...] = (
 )
 
 #: Substrings of connection errors from gRPC core and libcurl.
-CONNECTION: tuple[tuple[str, Kind], ...] = (
+CONNECTION_ERROR_PATTERNS: tuple[tuple[str, Kind], ...] = (
     ("Connection refused", "refused"),
     ("handshake failed", "tls"),
     ("TSI_", "tls"),  # includes a rejected client certificate, which TLS 1.3 reports after the handshake
@@ -80,7 +80,7 @@ CONNECTION: tuple[tuple[str, Kind], ...] = (
     ("Timeout occurred", "timeout"),
 )
 
-PLAIN_WORDS: dict[Kind, str] = {
+MESSAGES_BY_KIND: dict[Kind, str] = {
     "timeout": "no answer",
     "refused": "connection refused: nothing listens there",
     "unreachable": "no route to that address",
@@ -140,12 +140,12 @@ class EtcdError(Exception):
 
 def error_from(code: str, detail: str) -> EtcdError:
     """Build the error for a gRPC status. `code` is the status name, such as `UNAVAILABLE`."""
-    kind = _kind(code, detail)
-    message = PLAIN_WORDS.get(kind)
+    kind = _classify(code, detail)
+    message = MESSAGES_BY_KIND.get(kind)
     if kind == "timeout":
         message = "no answer in time"
     elif kind == "tls":
-        message = _tls_words(detail)
+        message = _describe_tls_error(detail)
     elif kind == "auth" and detail:
         message = f"{message}: {detail.removeprefix('etcdserver: ')}"
     elif message is None:
@@ -153,8 +153,8 @@ def error_from(code: str, detail: str) -> EtcdError:
     return EtcdError(kind, message, detail=detail)
 
 
-def _kind(code: str, detail: str) -> Kind:
-    for text, kind in SENTENCES:
+def _classify(code: str, detail: str) -> Kind:
+    for text, kind in SERVER_ERROR_PATTERNS:
         if text in detail:
             return kind
     if code == "DEADLINE_EXCEEDED":
@@ -162,13 +162,13 @@ def _kind(code: str, detail: str) -> Kind:
     if code in ("UNAUTHENTICATED", "PERMISSION_DENIED"):
         return "auth"
     if code in ("UNAVAILABLE", "INTERNAL", "UNKNOWN"):
-        for text, kind in CONNECTION:
+        for text, kind in CONNECTION_ERROR_PATTERNS:
             if text in detail:
                 return kind
     return "unavailable" if code in ("UNAVAILABLE", "CANCELLED") else "other"
 
 
-def _tls_words(detail: str) -> str:
+def _describe_tls_error(detail: str) -> str:
     """Explain a TLS failure from gRPC's or libcurl's text, as observed with grpcio 1.85 and pycurl 7.49."""
     untrusted_server = "the member's certificate has expired or is not signed by the expected authority"
     name_mismatch = "the member's certificate does not carry its name"
@@ -182,4 +182,4 @@ def _tls_words(detail: str) -> str:
         (" alert ", rejected_client),
         ("WRONG_VERSION_NUMBER", "the member does not speak TLS there"),
     )
-    return next((message for text, message in reasons if text in detail), PLAIN_WORDS["tls"])
+    return next((message for text, message in reasons if text in detail), MESSAGES_BY_KIND["tls"])

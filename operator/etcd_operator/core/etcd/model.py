@@ -19,7 +19,7 @@ def hex_id(number: int) -> str:
     return f"{number:x}"
 
 
-def bracketed(host: str) -> str:
+def bracket_ipv6(host: str) -> str:
     """Format a host for `host:port`, with an IPv6 address in brackets."""
     return f"[{host}]" if ":" in host else host
 
@@ -124,13 +124,13 @@ class MemberReport:
         alarms = []
         for error in self.errors:
             if kind := _ALARM.search(error):
-                id_match = _ALARM_OF.search(error)
+                id_match = _ALARM_MEMBER_ID.search(error)
                 kind_name = kind[1] if kind[1] in AlarmKind.__members__ else "OTHER"
                 alarms.append(Alarm(member_id=int(id_match[1]) if id_match else 0, kind=AlarmKind(kind_name)))
         return tuple(alarms)
 
 
-_ALARM, _ALARM_OF = re.compile(r"\balarm:\s*(\w+)"), re.compile(r"\bmemberID:\s*(\d+)")
+_ALARM, _ALARM_MEMBER_ID = re.compile(r"\balarm:\s*(\w+)"), re.compile(r"\bmemberID:\s*(\d+)")
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -190,7 +190,7 @@ class KeyHash:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Answer:
+class MemberProbe:
     """The result of probing one member.
 
     Attributes:

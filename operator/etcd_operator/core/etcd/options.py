@@ -16,14 +16,14 @@ from typing import Any
 from etcd_operator.api.cluster.owned_options import OWNED_OPTIONS
 
 #: The first minor version that allows more than one learner (max-learners).
-MANY_LEARNERS = (3, 6)
+MULTIPLE_LEARNERS_VERSION = (3, 6)
 FEATURE_GATES = "feature-gates"
 #: Keeps the message readable and limits the slow search for spelling suggestions.
-MOST_TOLD = 5
+MAX_REPORTED_PROBLEMS = 5
 SOCKET_OPTIONS = frozenset({"reuse-port", "reuse-address"})  # client/pkg/transport/sockopt.go
 
 #: Renames other than dropping the `experimental-` prefix.
-_RENAMED = {"experimental-snapshot-catch-up-entries": "snapshot-catchup-entries"}
+_RENAMED_KEYS = {"experimental-snapshot-catch-up-entries": "snapshot-catchup-entries"}
 
 _NANOSECONDS = {"ns": 1, "us": 10**3, "µs": 10**3, "ms": 10**6, "s": 10**9, "m": 60 * 10**9, "h": 3600 * 10**9}
 #: Every repetition is bounded, so the time to match does not depend on the length of the input.
@@ -36,7 +36,7 @@ _MAX_INT64 = 2**63 - 1
 MAX_KEY_LENGTH = 100
 MAX_VALUE_LENGTH = 2048
 
-_WANTED = {
+_TYPE_DESCRIPTIONS = {
     "string": "a string",
     "boolean": "true or false",
     "integer": "a whole number, 0 or more",
@@ -64,11 +64,11 @@ def version_number(version: str) -> tuple[int, ...]:
 
 def check_extra(version: str, extra: Mapping[str, Any]) -> list[str]:
     """Validate `spec.options.extra` for an etcd version. Return up to `MAX_REPORTED_PROBLEMS` error messages."""
-    versions = _data()["versions"]
+    versions = _load_catalog()["versions"]
     if minor(version) not in versions:
         return [f"etcd {version} is not supported; supported are {', '.join(sorted(versions))}"]
     problems = (_problem(minor(version), key, value) for key, value in sorted(extra.items()))
-    return list(islice(filter(None, problems), MOST_TOLD))
+    return list(islice(filter(None, problems), MAX_REPORTED_PROBLEMS))
 
 
 def file_value(version: str, key: str, value: Any) -> Any:
@@ -97,9 +97,9 @@ def _problem(release: str, key: str, value: Any) -> str | None:
         return f"{path}: etcd {release} calls this {successor}"
     kind = _keys(release).get(key)
     if kind is None:
-        return _unknown(release, key)
-    if not _fits(kind, value):
-        return f"{path} must be {_WANTED[kind]}"
+        return _unknown_key_message(release, key)
+    if not _matches_type(kind, value):
+        return f"{path} must be {_TYPE_DESCRIPTIONS[kind]}"
     if key == FEATURE_GATES:
         return _gates_problem(release, value)
     if key == "socket-options" and (unknown := sorted(set(value) - SOCKET_OPTIONS)):
@@ -112,22 +112,22 @@ def _successor(release: str, key: str) -> str | None:
 
     etcd 3.6 accepts some old names but fails to start if both names are set, so only the new name is allowed.
     """
-    gate = _data()["gate_of_key"].get(key)
+    gate = _load_catalog()["gate_of_key"].get(key)
     if gate and gate in _gates(release):
         return f'{FEATURE_GATES}: "{gate}=true"'
-    renamed = _RENAMED.get(key, key.removeprefix("experimental-"))
+    renamed = _RENAMED_KEYS.get(key, key.removeprefix("experimental-"))
     return renamed if renamed != key and renamed in _keys(release) else None
 
 
-def _unknown(release: str, key: str) -> str:
+def _unknown_key_message(release: str, key: str) -> str:
     path = f"spec.options.extra.{key}"
-    older = [old for old, new in _RENAMED.items() if new == key] + [f"experimental-{key}"]
+    older = [old for old, new in _RENAMED_KEYS.items() if new == key] + [f"experimental-{key}"]
     for name in older:
         if name in _keys(release):
             return f"{path}: etcd {release} calls this {name}"
     if key == FEATURE_GATES:
         return f"{path}: etcd {release} has no feature gates; its settings begin with experimental-"
-    other_releases = [other for other in sorted(_data()["versions"]) if key in _keys(other)]
+    other_releases = [other for other in sorted(_load_catalog()["versions"]) if key in _keys(other)]
     if other_releases:
         return f"{path}: etcd {release} has no such setting; etcd {' and '.join(other_releases)} had it"
     known = [name for name in _keys(release) if name not in OWNED_OPTIONS and not _successor(release, name)]
@@ -135,7 +135,7 @@ def _unknown(release: str, key: str) -> str:
     return f"{path}: etcd {release} has no such setting" + (f"; did you mean {matches[0]}?" if matches else "")
 
 
-def _fits(kind: str, value: Any) -> bool:
+def _matches_type(kind: str, value: Any) -> bool:
     match kind:
         case "string":
             return isinstance(value, str)
@@ -153,14 +153,14 @@ def _fits(kind: str, value: Any) -> bool:
         return False
 
 
-def gates(text: str) -> dict[str, str]:
+def parse_feature_gates(text: str) -> dict[str, str]:
     """Parse feature gates such as `A=true,B=false`, preserving their order."""
     pairs = (part.strip().partition("=") for part in text.split(",") if part.strip())
     return {name.strip(): value.strip() for name, _, value in pairs}
 
 
 def _gates_problem(release: str, text: str) -> str | None:
-    for name, value in gates(text).items():
+    for name, value in parse_feature_gates(text).items():
         if name not in (*_gates(release), "AllAlpha", "AllBeta"):
             matches = difflib.get_close_matches(name, _gates(release), n=1)
             hint = f"; did you mean {matches[0]}?" if matches else ""
@@ -171,17 +171,17 @@ def _gates_problem(release: str, text: str) -> str | None:
 
 
 @cache
-def _data() -> dict[str, Any]:
+def _load_catalog() -> dict[str, Any]:
     text = resources.files(__package__).joinpath("options.json").read_text()
     data: dict[str, Any] = json.loads(text)
     return data
 
 
 def _keys(release: str) -> dict[str, str]:
-    keys: dict[str, str] = _data()["versions"][release]["keys"]
+    keys: dict[str, str] = _load_catalog()["versions"][release]["keys"]
     return keys
 
 
 def _gates(release: str) -> list[str]:
-    names: list[str] = _data()["versions"][release]["gates"]
+    names: list[str] = _load_catalog()["versions"][release]["gates"]
     return names

@@ -4,7 +4,7 @@ from etcd_operator.api import EtcdClusterSpec
 from etcd_operator.core.kube.names import Manifest
 
 #: Fields of `spec.podTemplate.spec` that determine where the cluster's pods can run.
-_AS_THE_MEMBERS = ("nodeSelector", "tolerations", "priorityClassName", "runtimeClassName", "imagePullSecrets")
+_INHERITED_FIELDS = ("nodeSelector", "tolerations", "priorityClassName", "runtimeClassName", "imagePullSecrets")
 
 
 def loopback_tls(folder: str) -> tuple[str, ...]:
@@ -24,4 +24,4 @@ def placement(spec: EtcdClusterSpec) -> Manifest:
     """Return the pod spec fields that let a helper pod run wherever the members can."""
     overlay = spec.pod_template.spec
     pull_secrets = [{"name": secret.name} for secret in spec.image.pull_secrets]
-    return {"imagePullSecrets": pull_secrets, **{key: overlay[key] for key in _AS_THE_MEMBERS if overlay.get(key)}}
+    return {"imagePullSecrets": pull_secrets, **{key: overlay[key] for key in _INHERITED_FIELDS if overlay.get(key)}}

@@ -16,15 +16,15 @@ UID_VARIABLE: Final = "BACKUP_UID"
 RELAY_VARIABLE: Final = "BACKUP_RELAY"
 
 #: A Job retries only after the first of these exit codes.
-AGAIN: Final = 1
-FINAL: Final = 3
+EXIT_RETRYABLE: Final = 1
+EXIT_PERMANENT: Final = 3
 
 #: See `agent.common.progress`.
 PROGRESS_PORT: Final = 8082
 RELAY_PORT: Final = 8083
 
 
-def damaged(backup: str) -> str:
+def damaged_message_prefix(backup: str) -> str:
     """Return the start of the error message for corrupt backup data.
 
     The operator matches this text to distinguish permanent damage from an unavailable store.

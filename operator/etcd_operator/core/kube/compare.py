@@ -30,7 +30,7 @@ KEY_DEFAULTS = {"protocol": "TCP"}
 #: Under these keys the API server rewrites quantities to its canonical form ("1024Mi" becomes "1Gi").
 QUANTITY_PARENTS = {"requests", "limits", "storage", "sizeLimit", "divisor"}
 #: Write-only: the API server moves `stringData` into `data`.
-UNREADABLE = {"stringData"}
+WRITE_ONLY_FIELDS = {"stringData"}
 
 _QUANTITY = re.compile(r"^([+-]?[0-9.]+)(e[+-]?\d+|E[+-]?\d+|[KMGTPE]i|[numkMGTPE]?)$")
 _SCALE = {"n": Decimal("1e-9"), "u": Decimal("1e-6"), "m": Decimal("1e-3"), "": Decimal(1), "k": Decimal(10**3)}
@@ -61,10 +61,10 @@ def differences(desired: Manifest, live: Manifest) -> tuple[str, ...]:
 
     The hash annotation is excluded. If only the hash differs, the live object has a field that is no longer desired.
     """
-    return tuple(path for path in _differing(live, desired, "", "") if path != f"metadata.annotations.{DIGEST}")
+    return tuple(path for path in _differing_paths(live, desired, "", "") if path != f"metadata.annotations.{DIGEST}")
 
 
-def _differing(live: Any, desired: Any, key: str, path: str) -> Iterator[str]:
+def _differing_paths(live: Any, desired: Any, key: str, path: str) -> Iterator[str]:
     if _contains(live, desired, key=key):
         return
     if not isinstance(desired, dict) or not isinstance(live, dict):
@@ -72,8 +72,8 @@ def _differing(live: Any, desired: Any, key: str, path: str) -> Iterator[str]:
         return
     quantity_key = key if key in QUANTITY_PARENTS else ""
     for name, value in desired.items():
-        if name not in UNREADABLE:
-            yield from _differing(live.get(name), value, quantity_key or name, f"{path}.{name}".lstrip("."))
+        if name not in WRITE_ONLY_FIELDS:
+            yield from _differing_paths(live.get(name), value, quantity_key or name, f"{path}.{name}".lstrip("."))
 
 
 def _contains(live: Any, desired: Any, *, key: str) -> bool:
@@ -84,7 +84,7 @@ def _contains(live: Any, desired: Any, *, key: str) -> bool:
         return all(
             _contains(live.get(name), value, key=quantity_key or name)
             for name, value in desired.items()
-            if name not in UNREADABLE
+            if name not in WRITE_ONLY_FIELDS
         )
     if isinstance(desired, list):
         return _contains_list(live, desired, key=key)

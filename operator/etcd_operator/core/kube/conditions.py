@@ -12,7 +12,7 @@ from etcd_operator.core.kube.names import Manifest
 Status = Literal["True", "False", "Unknown"]
 
 #: The Kubernetes API convention's limit for a condition message.
-_LONGEST = 32768
+_MAX_MESSAGE_CHARS = 32768
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,7 +35,7 @@ def conditions(
             type=condition.type,
             status=condition.status,
             reason=condition.reason,
-            message=condition.message[:_LONGEST],
+            message=condition.message[:_MAX_MESSAGE_CHARS],
             last_transition_time=transition_times.get((condition.type, condition.status), at),
             observed_generation=generation,
         )
@@ -49,13 +49,13 @@ def as_json(status: ApiModel) -> dict[str, Any]:
     return {key: value for key, value in full.items() if value not in ([], {})}
 
 
-def has_changed(raw: Manifest, status: ApiModel, *, riding: Collection[str] = ()) -> bool:
+def has_changed(raw: Manifest, status: ApiModel, *, ignore: Collection[str] = ()) -> bool:
     """Return whether the status differs from the stored one and must be written.
 
     `ignore` lists API field names, such as `observedAt`, whose changes alone do not cause a write.
     """
     new, old = as_json(status), raw.get("status") or {}
-    return {key: new[key] for key in new if key not in riding} != {key: old[key] for key in old if key not in riding}
+    return {key: new[key] for key in new if key not in ignore} != {key: old[key] for key in old if key not in ignore}
 
 
 def status_manifest(raw: Manifest, status: Manifest) -> Manifest:

@@ -20,11 +20,11 @@ SERVING_LABEL = f"{GROUP}/serving"
 POD_NAME = "statefulset.kubernetes.io/pod-name"
 
 #: On StatefulSet and ConfigMap: the bootstrap ID. On PersistentVolumeClaims: the member's data directory ID.
-INCARNATION = f"{GROUP}/incarnation"
+DIRECTORY_ID_ANNOTATION = f"{GROUP}/incarnation"
 #: On StatefulSet and ConfigMap: the applied spec. See `ClusterRecord`.
 APPLIED_SPEC = f"{GROUP}/applied-spec"
 #: On StatefulSet and ConfigMap: each member's data directory ID and, once known, its member ID. See `MemberRecord`.
-ROSTER = f"{GROUP}/roster"
+MEMBER_RECORDS_ANNOTATION = f"{GROUP}/roster"
 #: On StatefulSet and ConfigMap: the other specs that members still run during a rolling restart, by revision.
 REVISIONS = f"{GROUP}/revisions"
 #: On StatefulSet and ConfigMap: the revision whose rollout was stopped because a pod was not created, and the cause.
@@ -47,13 +47,13 @@ RESTORE = f"{GROUP}/restore"
 #: On StatefulSet and ConfigMap: the last restore that reached cutover.
 RESTORED = f"{GROUP}/restored"
 #: On staging pods: the data directory ID and the UID of the claim.
-FILLS = f"{GROUP}/fills"
+STAGING_TARGET = f"{GROUP}/fills"
 #: On the relay pod: the ID of the data directory being staged.
-RELAYS = f"{GROUP}/relays"
+RELAY_TARGET = f"{GROUP}/relays"
 #: On StatefulSet, ConfigMap and PersistentVolumeClaims: the restore history, see `restore_history`.
 RESTORES = f"{GROUP}/restores"
 #: On an EtcdCluster that an EtcdRestore created: the request ID of that EtcdRestore.
-MADE_BY = f"{GROUP}/made-by-restore"
+CREATED_BY_RESTORE = f"{GROUP}/made-by-restore"
 #: On a finished EtcdRestore: its request ID. Unlike the status, an annotation survives an export and import.
 FINISHED_REQUEST = f"{GROUP}/finished-request"
 #: On a finished EtcdBackup: `NAMESPACE/NAME/ID` of its stored backup, see `core.backup.identity`.
@@ -78,16 +78,16 @@ ABANDONED = f"{GROUP}/abandoned"
 #: On PersistentVolumeClaims: the retained data directories of former members, and when their retention began.
 OLD_DATA = f"{GROUP}/old-data"
 #: On a cleanup pod: the comma-separated directories that it deletes.
-CLEANS = f"{GROUP}/cleans"
+CLEANUP_TARGETS = f"{GROUP}/cleans"
 #: On pods: the cluster ID and data directory ID when the bootstrap guard was written. Setting it makes the kubelet
 #: refresh the mounted file, and permanently records which member the pod ran as. It is not in the pod template,
 #: because any change there would make the running pods outdated.
 FILES_REFRESHED = f"{GROUP}/files-refreshed"
 #: On the StatefulSet: when the operator last triggered a sync by the StatefulSet controller.
-NUDGED_AT = f"{GROUP}/nudged-at"
+SYNC_REQUESTED_AT = f"{GROUP}/nudged-at"
 #: On pods: a digest of the CA bundle that etcd trusts. etcd reads the bundle only at startup.
-PEER_AUTHORITY = f"{GROUP}/peer-authority"
-CLIENT_AUTHORITY = f"{GROUP}/client-authority"
+PEER_CA_DIGEST = f"{GROUP}/peer-authority"
+CLIENT_CA_DIGEST = f"{GROUP}/client-authority"
 #: On an EtcdCluster: a new value requests a CA rotation. On the CA Secret: the value of the last rotation started.
 ROTATE_PEER = f"{GROUP}/rotate-peer"
 ROTATE_CLIENT = f"{GROUP}/rotate-client"
@@ -112,15 +112,15 @@ ACCEPTS_CLIENTS = f"{GROUP}/accept-clients-from"
 #: Separates the values in that label. A namespace name cannot contain it.
 ACCEPTS_SEPARATOR = "_"
 #: Blocks the deletion of an EtcdCluster until its cross-namespace Secret copies are deleted.
-CLIENTS_ELSEWHERE = f"{GROUP}/clients-elsewhere"
+CLIENT_COPIES_FINALIZER = f"{GROUP}/clients-elsewhere"
 #: On helper Jobs and pods of the other kinds: the object in the same namespace that they serve, as `EtcdBackup/name`.
 WORKS_FOR = f"{GROUP}/works-for"
 #: Blocks the deletion of an EtcdBackup until its stored data is deleted.
-STORED_BACKUP = f"{GROUP}/stored-backup"
+STORED_BACKUP_FINALIZER = f"{GROUP}/stored-backup"
 #: Reason of an EtcdBackup's Complete condition: the backup may lack the most recent writes.
 WITHOUT_QUORUM = "SavedWithoutQuorum"
 #: Complete reason: the stored backup's checksums match, but the test restore could not run.
-UNTRIED = "SavedUntried"
+RESTORE_NOT_TESTED = "SavedUntried"
 #: Complete reason: etcd reported that the members' data is inconsistent.
 CORRUPT = "SavedCorrupt"
 #: Reason of an EtcdCluster's Available condition: etcd is out of space and serves only reads.
@@ -144,7 +144,7 @@ METRICS_PORT = 2381
 HTTP_PORT = 2382
 
 #: The API rejects larger clusters, whose replication cost outweighs the added fault tolerance (etcd's FAQ).
-MOST_MEMBERS = 7
+MAX_MEMBERS = 7
 
 
 #: Blocks the deletion of an EtcdRestore until its request is removed from the EtcdCluster.
@@ -186,11 +186,11 @@ class Names:
         return f"{self.name}-config"
 
     @property
-    def peer_authority(self) -> str:
+    def peer_ca(self) -> str:
         return f"{self.name}-peer-ca"
 
     @property
-    def client_authority(self) -> str:
+    def client_ca(self) -> str:
         return f"{self.name}-client-ca"
 
     @property
@@ -216,7 +216,7 @@ class Names:
     def client_of_secret(self, secret: str) -> str | None:
         """The inverse of `client_secret`, or None for any other Secret."""
         client = secret.removeprefix(f"{self.client_access}-")
-        return client if client != secret and secret != self.client_authority else None
+        return client if client != secret and secret != self.client_ca else None
 
     @property
     def members_service(self) -> str:
@@ -303,11 +303,11 @@ class Names:
         """The quorum recovery pod. Its name cannot collide with a StatefulSet's pod."""
         return f"{member}-recovery"
 
-    def cleaning_pod(self, member: str) -> str:
+    def cleanup_pod(self, member: str) -> str:
         """The pod that deletes old data from a member's volume."""
         return f"{member}-cleaning"
 
-    def filling_pod(self, member: str) -> str:
+    def staging_pod(self, member: str) -> str:
         """The pod that stages restored data on a member's volume."""
         return f"{member}-restore"
 

@@ -4,7 +4,7 @@ import hashlib
 from collections.abc import Mapping
 
 
-def authority_digest(ca_bundle: bytes) -> str:
+def ca_bundle_digest(ca_bundle: bytes) -> str:
     """Hash a ca.crt, to detect a process that started with an outdated CA bundle."""
     return hashlib.sha256(ca_bundle).hexdigest()[:16]
 

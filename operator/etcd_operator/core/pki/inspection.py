@@ -35,8 +35,8 @@ class CertInfo:
     key_id: str
     authority_key_id: str
     fingerprint: str
-    is_authority: bool
-    limited: bool
+    is_ca: bool
+    has_name_constraints: bool
     server: bool
     client: bool
 
@@ -70,8 +70,8 @@ def inspect(cert_pem: bytes) -> CertInfo:
         key_id=key_id.digest.hex() if key_id else "",
         authority_key_id=(authority_key_id.key_identifier or b"").hex() if authority_key_id else "",
         fingerprint=certificate.fingerprint(hashes.SHA256()).hex(),
-        is_authority=bool(constraints and constraints.ca),
-        limited=x509.NameConstraints in extensions,
+        is_ca=bool(constraints and constraints.ca),
+        has_name_constraints=x509.NameConstraints in extensions,
         server=bool(usages and ExtendedKeyUsageOID.SERVER_AUTH in usages),
         client=bool(usages and ExtendedKeyUsageOID.CLIENT_AUTH in usages),
     )

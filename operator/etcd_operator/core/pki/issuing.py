@@ -16,17 +16,17 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 from etcd_operator.core.pki.inspection import PKIError, load_certificate, load_key
 
 #: Certificates are backdated by this much, because node clocks differ.
-BACKDATED = timedelta(minutes=5)
+CLOCK_SKEW_ALLOWANCE = timedelta(minutes=5)
 
 #: RFC 5280, ub-common-name. Longer names are truncated.
-LONGEST_COMMON_NAME = 64
+MAX_COMMON_NAME_CHARS = 64
 
 #: The lifetime is long because etcd and kube-apiserver read a CA only at startup, so a rotation requires restarts.
-AUTHORITY_LIFETIME = timedelta(days=3650)
+DEFAULT_CA_LIFETIME = timedelta(days=3650)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Authority:
+class CAKeyPair:
     """A CA certificate and its private key."""
 
     cert_pem: bytes
@@ -47,23 +47,23 @@ class Leaf:
         return "Leaf(...)"
 
 
-def new_authority(common_name: str, now: datetime, lifetime: timedelta = AUTHORITY_LIFETIME) -> Authority:
+def generate_ca(common_name: str, now: datetime, lifetime: timedelta = DEFAULT_CA_LIFETIME) -> CAKeyPair:
     """Create a self-signed CA that cannot sign intermediate CAs. `now` must be timezone-aware."""
     key = ec.generate_private_key(ec.SECP256R1())
     subject = _name(common_name)
     identifier = x509.SubjectKeyIdentifier.from_public_key(key.public_key())
     certificate = (
-        _builder(key, subject, issuer=subject, not_before=now - BACKDATED, not_after=now + lifetime)
+        _builder(key, subject, issuer=subject, not_before=now - CLOCK_SKEW_ALLOWANCE, not_after=now + lifetime)
         .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
         .add_extension(_key_usage(signs_certificates=True), critical=True)
         .add_extension(identifier, critical=False)
         .sign(key, hashes.SHA256())
     )
-    return Authority(cert_pem=_pem(certificate), key_pem=_key_pem(key))
+    return CAKeyPair(cert_pem=_pem(certificate), key_pem=_key_pem(key))
 
 
 def issue(
-    ca: Authority,
+    ca: CAKeyPair,
     *,
     common_name: str,
     now: datetime,
@@ -84,12 +84,14 @@ def issue(
         raise PKIError(f"the authority expired at {signer.not_valid_after_utc:%Y-%m-%d %H:%M} UTC")
     key = ec.generate_private_key(ec.SECP256R1())
     builder = (
-        _builder(key, _name(common_name), issuer=signer.subject, not_before=now - BACKDATED, not_after=not_after)
+        _builder(
+            key, _name(common_name), issuer=signer.subject, not_before=now - CLOCK_SKEW_ALLOWANCE, not_after=not_after
+        )
         .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
         .add_extension(_key_usage(signs_certificates=False), critical=True)
         .add_extension(x509.ExtendedKeyUsage(_usages(server=server, client=client)), critical=False)
         .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
-        .add_extension(_authority_identifier(signer), critical=False)
+        .add_extension(_issuer_key_identifier(signer), critical=False)
     )
     if names := _alternative_names(dns_names, ip_addresses):
         builder = builder.add_extension(x509.SubjectAlternativeName(names), critical=False)
@@ -111,7 +113,7 @@ def _builder(
 
 
 def _name(common_name: str) -> x509.Name:
-    return x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, common_name[:LONGEST_COMMON_NAME])])
+    return x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, common_name[:MAX_COMMON_NAME_CHARS])])
 
 
 def _usages(*, server: bool, client: bool) -> list[x509.ObjectIdentifier]:
@@ -136,7 +138,7 @@ def _key_usage(*, signs_certificates: bool) -> x509.KeyUsage:
     )
 
 
-def _authority_identifier(signer: x509.Certificate) -> x509.AuthorityKeyIdentifier:
+def _issuer_key_identifier(signer: x509.Certificate) -> x509.AuthorityKeyIdentifier:
     """Use the CA's subject key identifier, which a user-provided CA can derive in any way, or else hash its key."""
     try:
         key_id = signer.extensions.get_extension_for_class(x509.SubjectKeyIdentifier).value

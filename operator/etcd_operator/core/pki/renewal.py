@@ -8,7 +8,7 @@ from etcd_operator.core.pki.inspection import CertInfo, inspect, signed_by
 
 
 def needs_renewal(
-    info: CertInfo, *, names_wanted: Collection[str], now: datetime, renew_before: timedelta, authority: bytes
+    info: CertInfo, *, desired_names: Collection[str], now: datetime, renew_before: timedelta, ca: bytes
 ) -> str | None:
     """Return a user-facing reason to reissue the certificate, or None if there is none.
 
@@ -21,13 +21,13 @@ def needs_renewal(
         ca: PEM certificate of the current signing CA, against which the signature is verified.
     """
     due = info.not_after - min(renew_before, (info.not_after - info.not_before) / 2)
-    if now >= due and info.not_after < inspect(authority).not_after:
+    if now >= due and info.not_after < inspect(ca).not_after:
         return f"{'expired' if now >= info.not_after else 'expires'} at {info.not_after:%Y-%m-%d %H:%M} UTC"
     if now < info.not_before:
         return f"not valid before {info.not_before:%Y-%m-%d %H:%M} UTC"
-    if not signed_by(info.pem, authority):
+    if not signed_by(info.pem, ca):
         return "signed by another authority"
-    actual, desired = _normal(info.names), _normal(names_wanted)
+    actual, desired = _normalize_names(info.names), _normalize_names(desired_names)
     if missing := sorted(desired - actual):
         return f"does not name {', '.join(missing)}"
     if surplus := sorted(actual - desired):
@@ -35,7 +35,7 @@ def needs_renewal(
     return None
 
 
-def _normal(names: Iterable[str]) -> frozenset[str]:
+def _normalize_names(names: Iterable[str]) -> frozenset[str]:
     """Canonicalize IP addresses and lowercase DNS names for comparison."""
     return frozenset(_address(name) or name.lower() for name in names)
 

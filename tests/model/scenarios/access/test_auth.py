@@ -6,8 +6,8 @@ from typing import Any
 import pytest
 
 from etcd_operator.core.etcd.errors import EtcdError, error_from
-from model.scenarios.builders import go_on_until, spec
-from model.scenarios.builders_restore import check_at, saved
+from model.scenarios.builders import run_until, spec
+from model.scenarios.builders_restore import assert_restore_result, writes_in_backup
 from model.simulator.etcd_client import ModelClient
 from model.simulator.world import World
 
@@ -26,7 +26,7 @@ def start(world: World, *, auth: bool = False, **fields: Any) -> None:
     world.settle()
     if auth:
         commit(world, "auth enable")
-    world.operator.story.clear()
+    world.operator.events.clear()
 
 
 def commit(world: World, entry: str) -> None:
@@ -39,7 +39,7 @@ def run(world: World, rounds: int, *, seconds: float = 1.0) -> list[str]:
     writes = []
     for _ in range(rounds):
         world.tick(seconds)
-        writes += world.round()
+        writes += world.reconcile()
     return writes
 
 
@@ -49,7 +49,7 @@ def condition(world: World, type_: str) -> dict[str, str]:
 
 
 def count_events(world: World, reason: str) -> int:
-    return sum(f" {reason}: " in event for event in world.operator.story)
+    return sum(f" {reason}: " in event for event in world.operator.events)
 
 
 def fail(monkeypatch: pytest.MonkeyPatch, method: str, error: EtcdError) -> None:
@@ -79,13 +79,13 @@ def exceed_quota(world: World) -> None:
 
 def corrupt_member(world: World) -> None:
     follower = next(process for process in world.etcd.processes.values() if process not in world.etcd.leaders.values())
-    follower.data.differs = True
+    follower.data.diverged = True
     commit(world, f"alarm CORRUPT {follower.data.member_id}")
 
 
 def restore_backup(world: World) -> None:
     world.back_up("old")
-    world.ask_restore("one", "old")
+    world.request_restore("one", "old")
 
 
 @pytest.mark.sampled(every=3)
@@ -102,10 +102,10 @@ def test_backup_with_auth_enabled_is_restored_and_rolled_back(world: World) -> N
     start(world, tls=True, auth=True)
     restore_backup(world)
     world.settle()
-    check_at(world, "Done", has=saved(world))
-    world.ask_restore("one", rollback=True)
+    assert_restore_result(world, "Done", has=writes_in_backup(world))
+    world.request_restore("one", rollback=True)
     world.settle()
-    check_at(world, "RolledBack", has=saved(world))
+    assert_restore_result(world, "RolledBack", has=writes_in_backup(world))
     assert all(process.data.applied.auth_enabled for process in world.etcd.processes.values())
 
 
@@ -114,11 +114,11 @@ def test_quorum_is_recovered_with_auth_enabled(world: World) -> None:
     start(world, tls=True, auth=True)
     world.lose_claim("a-0")
     world.lose_claim("a-1")
-    go_on_until(world, lambda: world.told("QuorumLost"))
+    run_until(world, lambda: world.has_condition_reason("QuorumLost"))
     world.apply(spec(tls=True, recovery={"forceFrom": "a-2", "acceptDataLoss": True}))
-    go_on_until(world, lambda: not world.damaged)
+    run_until(world, lambda: not world.damaged)
     world.settle()
-    assert world.problem_at_rest() is None
+    assert world.steady_state_problem() is None
 
 
 @pytest.mark.slow
@@ -152,10 +152,10 @@ def test_restore_that_enables_auth_without_client_tls_is_reported_and_can_be_rol
     start(world, auth=True)
     restore_backup(world)
     commit(world, "auth disable")
-    go_on_until(world, lambda: world.told("EtcdAccessDenied"))
+    run_until(world, lambda: world.has_condition_reason("EtcdAccessDenied"))
     assert "auth disable" in world.restore["message"]
 
-    world.ask_restore("one", rollback=True)
+    world.request_restore("one", rollback=True)
     world.settle()
     assert world.restore["state"] == "RolledBack"
 
@@ -179,7 +179,7 @@ def test_denied_request_is_reported_until_it_succeeds(
     start(world)
     fail(monkeypatch, method, DENIED)
     change(world)
-    go_on_until(world, lambda: world.told("EtcdAccessDenied"))
+    run_until(world, lambda: world.has_condition_reason("EtcdAccessDenied"))
     run(world, 3)  # A deleted pod is recreated first, which briefly withdraws the request.
     warnings = count_events(world, "EtcdAccessDenied")
     run(world, 12)
@@ -199,7 +199,7 @@ def test_restore_reports_denied_hash_requests(world: World, monkeypatch: pytest.
     start(world)
     fail(monkeypatch, "hash_kv", DENIED)
     restore_backup(world)
-    go_on_until(world, lambda: world.told("EtcdAccessDenied"))
+    run_until(world, lambda: world.has_condition_reason("EtcdAccessDenied"))
     assert "permission denied" in world.restore["message"]
 
     monkeypatch.undo()
@@ -236,9 +236,9 @@ def test_repeated_failure_is_reported_until_the_request_is_no_longer_needed(
 def test_event_is_recorded_once_if_only_the_response_was_lost(world: World) -> None:
     start(world)
     scale_up(world)
-    assert world.round({1: "fail after"}) == ["member_add"]
+    assert world.reconcile({1: "fail after"}) == ["member_add"]
     world.settle()
-    assert sum("adding a-3" in event for event in world.operator.story) == 1
+    assert sum("adding a-3" in event for event in world.operator.events) == 1
 
 
 def test_failed_defragmentation_is_reported_with_its_cause(world: World, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -9,7 +9,7 @@ import pytest
 from etcd_operator.api import ClientAccess, EtcdClusterSpec
 from etcd_operator.core.etcd.model import TLSIdentity
 from etcd_operator.core.kube.views import secret_data
-from etcd_operator.core.pki import new_authority, split_bundle
+from etcd_operator.core.pki import generate_ca, split_bundle
 from model.simulator.etcd import Process
 from model.simulator.operator import Operator
 from model.simulator.tls import is_trusted
@@ -17,30 +17,30 @@ from model.simulator.world import World
 
 GRACE = 5.0
 #: A lower bound for a rotation with three members.
-MANY = 15
+MIN_ROTATION_WRITES = 15
 SECRETS = {"peer": ("a-peer",), "client": ("a-server", "a-client")}
 
 
-class Onlooker:
+class TrustChecker:
     """A client that reloads its Secret as late as allowed, and asserts that all handshakes would succeed."""
 
     def __init__(self, world: World, secret: str = "a-client") -> None:
         self.world = world
         self.secret = secret
         self.read_at = world.now
-        self.who = self._read()
+        self.identity = self._read()
 
     def _read(self) -> TLSIdentity:
         data = secret_data(self.world.store.get("Secret", self.secret))
         return TLSIdentity(ca=data["ca.crt"], cert=data["tls.crt"], key=data["tls.key"])
 
-    def look(self) -> None:
+    def check(self) -> None:
         if (self.world.now - self.read_at).total_seconds() >= GRACE - 1:
-            self.who, self.read_at = self._read(), self.world.now
+            self.identity, self.read_at = self._read(), self.world.now
         processes = list(self.world.etcd.processes.values())
         for one in processes:
-            assert is_trusted(one.shows_clients, self.who.ca), f"the client refuses {one.name}"
-            assert is_trusted(self.who.cert or b"", one.trusts_clients_of), f"{one.name} refuses the client"
+            assert is_trusted(one.shows_clients, self.identity.ca), f"the client refuses {one.name}"
+            assert is_trusted(self.identity.cert or b"", one.trusts_clients_of), f"{one.name} refuses the client"
             for other in processes:
                 assert is_trusted(one.shows_peers, other.trusts_peers_of), f"{other.name} refuses {one.name}"
 
@@ -50,11 +50,11 @@ def spec(members: int = 3, **tls: str) -> EtcdClusterSpec:
     return EtcdClusterSpec.model_validate({"members": members, "tls": {"client": client, **tls}})
 
 
-def ask(world: World, side: str, value: str = "now") -> None:
+def request_rotation(world: World, side: str, value: str = "now") -> None:
     world.edit("EtcdCluster", "a", {"metadata": {"annotations": {f"externaletcd.io/rotate-{side}": value}}})
 
 
-def authority(world: World, side: str) -> bytes:
+def ca_certificate(world: World, side: str) -> bytes:
     return secret_data(world.store.get("Secret", f"a-{side}-ca"))["tls.crt"]
 
 
@@ -71,19 +71,19 @@ def rotate(
     world: World, *, rounds: int = 160, between: Callable[[int], None] = lambda number: None, secret: str = "a-client"
 ) -> None:
     """Run until the rotation finishes, checking trust after every step."""
-    checker, quiet = Onlooker(world, secret), 0
+    checker, quiet = TrustChecker(world, secret), 0
     for number in range(rounds):
-        quiet = 0 if world.round() else quiet + 1
-        checker.look()
+        quiet = 0 if world.reconcile() else quiet + 1
+        checker.check()
         world.tick()
-        checker.look()
+        checker.check()
         between(number)
-        if quiet > GRACE and world.told("AsSpecified"):
+        if quiet > GRACE and world.has_condition_reason("AsSpecified"):
             return
 
 
 def check_rotated(world: World, side: str, before: bytes) -> None:
-    now = authority(world, side)
+    now = ca_certificate(world, side)
     assert now != before
     assert set(secret_data(world.store.get("Secret", f"a-{side}-ca"))) == {"tls.crt", "tls.key"}
     for name in SECRETS[side]:
@@ -96,11 +96,11 @@ def check_rotated(world: World, side: str, before: bytes) -> None:
 
 @pytest.mark.parametrize("side", ["peer", "client"])
 def test_no_handshake_fails_during_rotation(world: World, side: str) -> None:
-    before = authority(world, side)
-    ask(world, side)
+    before = ca_certificate(world, side)
+    request_rotation(world, side)
     rotate(world)
     check_rotated(world, side, before)
-    assert world.told("AsSpecified")
+    assert world.has_condition_reason("AsSpecified")
     assert world.operator.kube.writes == []
 
 
@@ -110,18 +110,18 @@ def test_cross_namespace_client_stays_trusted_during_rotation(world: World) -> N
     world.store.create({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "shop", "labels": labels}})
     world.apply(spec().model_copy(update={"clients": (ClientAccess(name="web", namespaces=("shop",)),)}))
     world.settle()
-    before, copy = authority(world, "client"), "ns.a-client-web"
-    ask(world, "client")
+    before, copy = ca_certificate(world, "client"), "ns.a-client-web"
+    request_rotation(world, "client")
     rotate(world, secret=copy)
     check_rotated(world, "client", before)
-    assert split_bundle(secret_data(world.store.get("Secret", copy))["ca.crt"]) == (authority(world, "client"),)
+    assert split_bundle(secret_data(world.store.get("Secret", copy))["ca.crt"]) == (ca_certificate(world, "client"),)
 
 
 @pytest.mark.slow
 def test_peer_and_client_cas_rotate_sequentially(world: World) -> None:
-    before = {side: authority(world, side) for side in ("peer", "client")}
-    ask(world, "peer")
-    ask(world, "client")
+    before = {side: ca_certificate(world, side) for side in ("peer", "client")}
+    request_rotation(world, "peer")
+    request_rotation(world, "client")
 
     def one_at_a_time(number: int) -> None:
         under_way = [
@@ -137,16 +137,16 @@ def test_peer_and_client_cas_rotate_sequentially(world: World) -> None:
 @pytest.mark.sampled(every=2)
 @pytest.mark.parametrize("side", ["peer", "client"])
 def test_rotation_request_runs_once(world: World, side: str) -> None:
-    ask(world, side)
+    request_rotation(world, side)
     world.settle()
-    once = authority(world, side)
+    once = ca_certificate(world, side)
     world.operator.restart()
     world.edit("EtcdCluster", "a", {"metadata": {"labels": {"team": "a"}}})
     world.settle()
-    assert authority(world, side) == once
-    ask(world, side, "again")
+    assert ca_certificate(world, side) == once
+    request_rotation(world, side, "again")
     world.settle()
-    assert authority(world, side) != once
+    assert ca_certificate(world, side) != once
 
 
 @pytest.mark.slow
@@ -154,8 +154,8 @@ def test_rotation_request_runs_once(world: World, side: str) -> None:
     ("side", "members", "at"), [("peer", 5, 0), ("client", 5, 6), ("peer", 1, 12), ("peer", 5, 25), ("client", 1, 35)]
 )
 def test_members_stay_trusted_when_scaling_during_rotation(world: World, side: str, at: int, members: int) -> None:
-    before = authority(world, side)
-    ask(world, side)
+    before = ca_certificate(world, side)
+    request_rotation(world, side)
     rotate(world, rounds=260, between=lambda number: world.apply(spec(members)) if number == at else None)
     check_rotated(world, side, before)
     assert len(world.etcd.processes) == members
@@ -168,25 +168,25 @@ def test_rotation_survives_a_crash_after_every_write(side: str) -> None:
     world = World()
     world.apply(spec())
     world.settle()
-    before = authority(world, side)
-    ask(world, side)
-    checker, writes = Onlooker(world), 0
+    before = ca_certificate(world, side)
+    request_rotation(world, side)
+    checker, writes = TrustChecker(world), 0
     for _ in range(160):
-        writes += len(world.round({1: "crash after"}))
-        checker.look()
+        writes += len(world.reconcile({1: "crash after"}))
+        checker.check()
         world.tick()
-        checker.look()
+        checker.check()
     world.settle()
     check_rotated(world, side, before)
     world.close()
-    assert writes > MANY
+    assert writes > MIN_ROTATION_WRITES
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize(("side", "pod"), [("peer", "a-0"), ("client", "a-2")])
 def test_rotation_survives_repeated_pod_deletion(world: World, side: str, pod: str) -> None:
-    before = authority(world, side)
-    ask(world, side)
+    before = ca_certificate(world, side)
+    request_rotation(world, side)
     rotate(world, rounds=300, between=lambda number: world.delete("Pod", pod) if number % 40 == 13 else None)
     world.settle()
     check_rotated(world, side, before)
@@ -195,7 +195,11 @@ def test_rotation_survives_repeated_pod_deletion(world: World, side: str, pod: s
 @pytest.mark.slow
 def test_rotation_survives_a_member_hanging_after_restart(world: World) -> None:
     """No spec change can fix the member. It needs a restart on its existing data."""
-    before, old, members = authority(world, "client"), list(world.etcd.processes.values()), world.roster.members
+    before, old, members = (
+        ca_certificate(world, "client"),
+        list(world.etcd.processes.values()),
+        world.membership.members,
+    )
     hung: list[Process] = []
 
     def hang_once(number: int) -> None:
@@ -203,16 +207,16 @@ def test_rotation_survives_a_member_hanging_after_restart(world: World) -> None:
             new[0].frozen = new[0].passes_liveness = True
             hung.append(new[0])
 
-    ask(world, "client")
+    request_rotation(world, "client")
     rotate(world, rounds=600, between=hang_once)
     check_rotated(world, "client", before)
     assert hung
     assert hung[0] not in world.etcd.processes.values()
-    assert world.roster.members == members
+    assert world.membership.members == members
 
 
 def test_ca_near_expiry_is_rotated_automatically(world: World) -> None:
-    before = {side: authority(world, side) for side in ("peer", "client")}
+    before = {side: ca_certificate(world, side) for side in ("peer", "client")}
     world.now = world.now.replace(year=world.now.year + 9, month=3)
     world.settle()
     for side in before:
@@ -221,7 +225,7 @@ def test_ca_near_expiry_is_rotated_automatically(world: World) -> None:
 
 @pytest.mark.slow
 def test_ca_switches_from_managed_to_provided_and_back(world: World) -> None:
-    own, before = new_authority("ours", world.now), authority(world, "client")
+    own, before = generate_ca("ours", world.now), ca_certificate(world, "client")
     data = {"tls.crt": own.cert_pem, "tls.key": own.key_pem}
     encoded = {key: base64.b64encode(value).decode() for key, value in data.items()}
     world.store.create({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "our-ca"}, "data": encoded})
@@ -229,7 +233,7 @@ def test_ca_switches_from_managed_to_provided_and_back(world: World) -> None:
     world.apply(EtcdClusterSpec.model_validate({"members": 3, "tls": {"client": client}}))
     rotate(world)
     check_rotated(world, "client", before)
-    assert authority(world, "client") == own.cert_pem
+    assert ca_certificate(world, "client") == own.cert_pem
     world.apply(spec())
     rotate(world)
     check_rotated(world, "client", own.cert_pem)
@@ -247,7 +251,7 @@ def test_fast_operator_clock_does_not_shorten_grace_period(world: World, monkeyp
         world.operator.kube.server_time = world.now
 
     sync_server_time(0)
-    before = authority(world, "client")
-    ask(world, "client")
+    before = ca_certificate(world, "client")
+    request_rotation(world, "client")
     rotate(world, rounds=300, between=sync_server_time)
     check_rotated(world, "client", before)

@@ -14,11 +14,11 @@ import model.simulator.etcd
 import model.simulator.tls
 from etcd_operator.api import EtcdClusterSpec
 from etcd_operator.core.kube.views import secret_data
-from etcd_operator.core.pki import inspect, new_authority, signed_by, split_bundle
+from etcd_operator.core.pki import generate_ca, inspect, signed_by, split_bundle
 from model.simulator.etcd import Etcd, Process
 from model.simulator.world import World
 
-LONG = timedelta(days=3660)
+PAST_CA_EXPIRY = timedelta(days=3660)
 Clock = Callable[[], datetime]
 
 
@@ -32,7 +32,7 @@ class Connections:
 
     def __init__(self, clock: Clock) -> None:
         self.clock = clock
-        self._standing: dict[frozenset[int], tuple[Process, Process]] = {}
+        self._established: dict[frozenset[int], tuple[Process, Process]] = {}
 
     def is_trusted(self, certificate: bytes, ca_bundle: bytes) -> bool:
         if not (certificate or ca_bundle):
@@ -50,9 +50,9 @@ class Connections:
     def _connected(self, one: Process, other: Process) -> bool:
         pair = frozenset((id(one), id(other)))
         agree = self.is_trusted(one.shows_peers, other.trusts_peers_of)
-        if pair not in self._standing and agree and self.is_trusted(other.shows_peers, one.trusts_peers_of):
-            self._standing[pair] = (one, other)
-        return pair in self._standing
+        if pair not in self._established and agree and self.is_trusted(other.shows_peers, one.trusts_peers_of):
+            self._established[pair] = (one, other)
+        return pair in self._established
 
 
 @pytest.fixture
@@ -70,17 +70,17 @@ def spec(**more: Any) -> EtcdClusterSpec:
     return EtcdClusterSpec.model_validate({"members": 3, "tls": {"client": {"rotationGrace": "5s"}}, **more})
 
 
-def ask(world: World, side: str) -> None:
+def request_rotation(world: World, side: str) -> None:
     world.edit("EtcdCluster", "a", {"metadata": {"annotations": {f"externaletcd.io/rotate-{side}": "now"}}})
 
 
-def pass_by(world: World, time: timedelta) -> None:
+def simulate_downtime(world: World, time: timedelta) -> None:
     """Advance the clock without reconciling, then restart the operator."""
     world.now += time
     world.operator.restart()
 
 
-def check_back(world: World) -> None:
+def assert_recovered(world: World) -> None:
     """Assert that the cluster accepts writes, both before and after a member restarts."""
     world.settle()
     assert world.write()
@@ -92,8 +92,8 @@ def check_back(world: World) -> None:
 def test_cluster_recovers_after_both_cas_expire(world: World) -> None:
     world.apply(spec())
     world.settle()
-    pass_by(world, LONG)
-    check_back(world)
+    simulate_downtime(world, PAST_CA_EXPIRY)
+    assert_recovered(world)
 
 
 @pytest.mark.parametrize(("expired", "other"), [("peer", "client"), ("client", "peer")])
@@ -101,10 +101,10 @@ def test_cluster_recovers_after_one_ca_expires(world: World, expired: str, other
     world.apply(spec())
     world.settle()
     world.now += timedelta(days=400)
-    ask(world, other)
+    request_rotation(world, other)
     world.settle()
-    pass_by(world, LONG - timedelta(days=400))
-    check_back(world)
+    simulate_downtime(world, PAST_CA_EXPIRY - timedelta(days=400))
+    assert_recovered(world)
 
 
 @pytest.mark.sampled(every=7)
@@ -113,18 +113,18 @@ def test_cluster_recovers_after_one_ca_expires(world: World, expired: str, other
 def test_cluster_recovers_if_ca_expires_during_rotation(world: World, side: str, rounds: int) -> None:
     world.apply(spec())
     world.settle()
-    ask(world, side)
+    request_rotation(world, side)
     for _ in range(rounds):
-        world.round()
+        world.reconcile()
         world.tick()
-    pass_by(world, LONG)
-    check_back(world)
+    simulate_downtime(world, PAST_CA_EXPIRY)
+    assert_recovered(world)
 
 
 def test_cluster_recovers_after_expired_provided_ca_is_renewed(world: World) -> None:
     def provide_ca(days: int) -> None:
         world.delete("Secret", "our-ca")
-        created = new_authority("ours", world.now, timedelta(days=days))
+        created = generate_ca("ours", world.now, timedelta(days=days))
         content = {"tls.crt": created.cert_pem, "tls.key": created.key_pem}
         data = {key: base64.b64encode(value).decode() for key, value in content.items()}
         world.store.create({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "our-ca"}, "data": data})
@@ -133,14 +133,14 @@ def test_cluster_recovers_after_expired_provided_ca_is_renewed(world: World) -> 
     provide_ca(100)
     world.apply(spec(tls={"client": {"mode": "Provided", "secretRef": {"name": "our-ca"}, "rotationGrace": "5s"}}))
     world.settle()
-    pass_by(world, timedelta(days=101))
+    simulate_downtime(world, timedelta(days=101))
     for _ in range(10):
         world.tick()
-        world.round()
-    assert world.told("AuthorityRefused")
+        world.reconcile()
+    assert world.has_condition_reason("AuthorityRefused")
     provide_ca(100)
     world.operator.restart()
-    check_back(world)
+    assert_recovered(world)
 
 
 def test_fast_operator_clock_does_not_replace_the_ca(world: World) -> None:
@@ -149,14 +149,14 @@ def test_fast_operator_clock_does_not_replace_the_ca(world: World) -> None:
     before = secret_data(world.store.get("Secret", "a-peer-ca"))
     server_time = world.now
     world.operator.restart()
-    world.now += LONG
+    world.now += PAST_CA_EXPIRY
     for _ in range(20):
         world.operator.kube.server_time = server_time
-        world.round()
+        world.reconcile()
     assert secret_data(world.store.get("Secret", "a-peer-ca")) == before
     world.now = server_time
     world.operator.restart()
-    check_back(world)
+    assert_recovered(world)
 
 
 def test_in_memory_members_are_not_restarted_after_ca_expiry(world: World) -> None:
@@ -164,8 +164,8 @@ def test_in_memory_members_are_not_restarted_after_ca_expiry(world: World) -> No
     world.apply(spec(storage={"medium": "Memory", "size": "256Mi"}))
     world.settle()
     pods = {pod["metadata"]["uid"] for pod in world.store.all("Pod")}
-    pass_by(world, LONG)
+    simulate_downtime(world, PAST_CA_EXPIRY)
     for _ in range(60):
         world.tick()
-        world.round()
+        world.reconcile()
     assert {pod["metadata"]["uid"] for pod in world.store.all("Pod")} == pods

@@ -6,7 +6,7 @@ from typing import cast
 import pytest
 
 from etcd_operator.api import EtcdClusterSpec
-from etcd_operator.core.kube.names import ACCEPTS_CLIENTS, CLIENTS_ELSEWHERE
+from etcd_operator.core.kube.names import ACCEPTS_CLIENTS, CLIENT_COPIES_FINALIZER
 from etcd_operator.core.kube.views import secret_data
 from model.simulator.operator import Fault
 from model.simulator.world import World
@@ -24,20 +24,20 @@ def spec(clients: object = CLIENTS) -> EtcdClusterSpec:
 def world() -> Iterator[World]:
     created = World()
     created.store.create({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "shop"}})
-    agree(created)
+    set_opt_in(created)
     created.apply(spec())
     yield created
     created.close()
 
 
-def agree(world: World, *, agrees: bool = True) -> None:
+def set_opt_in(world: World, *, agrees: bool = True) -> None:
     value = "ns" if agrees else None
     world.store.patch("Namespace", "shop", {"metadata": {"labels": {ACCEPTS_CLIENTS: value}}})
 
 
-def is_held(world: World) -> bool:
+def has_client_finalizer(world: World) -> bool:
     assert world.cluster is not None
-    return CLIENTS_ELSEWHERE in (world.cluster["metadata"].get("finalizers") or [])
+    return CLIENT_COPIES_FINALIZER in (world.cluster["metadata"].get("finalizers") or [])
 
 
 def has_copy(world: World) -> bool:
@@ -47,10 +47,10 @@ def has_copy(world: World) -> bool:
 def run(world: World, fault: Fault, at: int) -> None:
     """Reconcile until steady state, with the fault at write number `at`. 0 injects no fault."""
     for _ in range(6):
-        writes = world.round({at: fault} if at > 0 else {})
+        writes = world.reconcile({at: fault} if at > 0 else {})
         at -= len(writes)
         world.tick()
-        assert is_held(world) or not has_copy(world) if world.cluster else not has_copy(world)
+        assert has_client_finalizer(world) or not has_copy(world) if world.cluster else not has_copy(world)
     if world.cluster:
         world.settle()
 
@@ -58,9 +58,9 @@ def run(world: World, fault: Fault, at: int) -> None:
 def test_client_secret_is_copied_to_another_namespace_once(world: World) -> None:
     world.settle()
     assert secret_data(world.store.get("Secret", COPY)) == secret_data(world.store.get("Secret", "a-client-web"))
-    assert is_held(world)
+    assert has_client_finalizer(world)
     world.operator.restart()
-    assert [world.round() for _ in range(3)] == [[], [], []]
+    assert [world.reconcile() for _ in range(3)] == [[], [], []]
 
 
 @pytest.mark.sampled(every=5)
@@ -68,13 +68,13 @@ def test_client_secret_is_copied_to_another_namespace_once(world: World) -> None
 @pytest.mark.parametrize("at", [1, 2, 3])
 def test_opt_out_and_opt_in_survive_any_fault(world: World, fault: Fault, at: int) -> None:
     world.settle()
-    agree(world, agrees=False)
+    set_opt_in(world, agrees=False)
     run(world, fault, at)
-    assert (has_copy(world), is_held(world)) == (False, False)
-    assert world.told("ClientsNotServed")
-    agree(world)
+    assert (has_copy(world), has_client_finalizer(world)) == (False, False)
+    assert world.has_condition_reason("ClientsNotServed")
+    set_opt_in(world)
     run(world, fault, at)
-    assert (has_copy(world), is_held(world)) == (True, True)
+    assert (has_copy(world), has_client_finalizer(world)) == (True, True)
 
 
 @pytest.mark.sampled(every=5)
@@ -84,7 +84,7 @@ def test_removing_a_client_deletes_its_secret_and_the_copy(world: World, fault: 
     world.settle()
     world.apply(spec([]))
     run(world, fault, at)
-    assert (has_copy(world), is_held(world)) == (False, False)
+    assert (has_copy(world), has_client_finalizer(world)) == (False, False)
     assert world.store.get("Secret", "a-client-web") is None
 
 
@@ -102,11 +102,11 @@ def test_deleting_the_cluster_deletes_secret_copies(world: World, fault: Fault, 
 
 def test_cluster_deleted_before_first_copy_leaves_no_copy(world: World) -> None:
     for _ in range(60):
-        if is_held(world):
+        if has_client_finalizer(world):
             break
-        world.round()
+        world.reconcile()
         world.tick()
-    assert is_held(world)
+    assert has_client_finalizer(world)
     world.delete("EtcdCluster", "a")
     run(world, "crash after", 0)
     assert world.cluster is None

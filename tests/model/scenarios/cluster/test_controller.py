@@ -9,7 +9,7 @@ import pytest
 
 from etcd_operator.api import EtcdClusterSpec
 from etcd_operator.clients.kube import Forbidden, Invalid
-from etcd_operator.controllers.cluster.execute.executor import act
+from etcd_operator.controllers.cluster.execute.executor import execute_steps
 from etcd_operator.core.etcd.errors import EtcdError, error_from
 from etcd_operator.core.etcd.model import Endpoint, MemberReport
 from etcd_operator.core.kube.names import Manifest
@@ -29,7 +29,7 @@ def world() -> Iterator[World]:
 
 def test_steady_state_makes_no_kubernetes_requests(world: World) -> None:
     world.settle()
-    assert world.round() == []
+    assert world.reconcile() == []
     assert world.operator.kube.reads == 0
 
 
@@ -37,7 +37,7 @@ def test_hung_member_is_detected_without_a_watch_event(world: World) -> None:
     world.settle()
     world.etcd.processes["a-1"].frozen = True
     world.etcd.step()
-    assert world.round() == ["apply status"]
+    assert world.reconcile() == ["apply status"]
     assert condition(world, "Degraded")["reason"] == "MembersUnhealthy"
     assert condition(world, "Available")["status"] == "True"
 
@@ -46,7 +46,7 @@ def test_unresponsive_cluster_is_detected_without_a_watch_event(world: World) ->
     world.settle()
     for process in world.etcd.processes.values():
         process.frozen = True
-    world.round()
+    world.reconcile()
     assert (condition(world, "Available")["status"], condition(world, "Available")["reason"]) == ("Unknown", "NoAnswer")
 
 
@@ -56,7 +56,7 @@ def test_cached_objects_are_refreshed_before_acting(world: World) -> None:
     for pod in ("a-0", "a-1", "a-2"):
         world.delete("Pod", pod)
     world.kubernetes.run()
-    world.round(watch_lags=True)
+    world.reconcile(watch_lags=True)
     assert world.operator.kube.reads > 0
 
 
@@ -79,7 +79,7 @@ def test_rejected_write_is_reported_until_it_succeeds(
 
     monkeypatch.setattr(world.store, "apply", refuse)
     for _ in range(6):
-        world.round()
+        world.reconcile()
         world.tick()
     assert condition(world, "Progressing")["reason"] == reason
     monkeypatch.undo()
@@ -104,14 +104,14 @@ def test_rejected_service_does_not_block_healing_or_rollout(world: World, monkey
     refuse_service(world, monkeypatch)
     world.apply(EtcdClusterSpec.model_validate({"options": {"snapshotCount": 5000}}))
     world.edit("Service", "a", {"spec": {"type": "NodePort"}})  # The drift forces a write.
-    former = set(world.roster.members)
+    former = set(world.membership.members)
     world.lose_claim("a-1")
     for _ in range(200):
-        world.round()
+        world.reconcile()
         world.tick()
     assert "already allocated" in condition(world, "Progressing")["message"]
-    assert world.problem_at_rest() is None
-    assert len(former - set(world.roster.members)) == 1
+    assert world.steady_state_problem() is None
+    assert len(former - set(world.membership.members)) == 1
 
 
 @pytest.mark.slow
@@ -124,7 +124,7 @@ def test_rejected_service_does_not_hide_rolling_restart_progress(world: World, m
     degraded_reasons: list[str] = []
     progress: list[str] = []
     for _ in range(100):
-        world.round()
+        world.reconcile()
         world.tick()
         degraded_reasons.append(condition(world, "Degraded")["reason"])
         progress.append(condition(world, "Progressing")["reason"])
@@ -142,32 +142,32 @@ def test_operator_stops_writing_in_a_terminating_namespace(world: World, monkeyp
 
     monkeypatch.setattr(world.store, "apply", refuse)
     world.delete("Service", "a-peers")
-    assert world.round() == ["apply Service"]
+    assert world.reconcile() == ["apply Service"]
     for gone in ("a", "a-config"):
         world.delete("Service" if gone == "a" else "ConfigMap", gone)
-        assert world.round() == []
+        assert world.reconcile() == []
 
 
 def test_lifecycle_events_are_recorded_once(world: World) -> None:
     world.settle()
-    reasons = [recorded.split(":")[0] for recorded in world.operator.story]
+    reasons = [recorded.split(":")[0] for recorded in world.operator.events]
     assert reasons.count("Normal Bootstrapped") == 1
     assert reasons.count("Normal Available") == 1
-    assert not [recorded for recorded in world.operator.story if recorded.startswith("Warning")]
-    recorded = len(world.operator.story)
+    assert not [recorded for recorded in world.operator.events if recorded.startswith("Warning")]
+    recorded = len(world.operator.events)
     world.operator.restart()
     world.settle()
-    assert len(world.operator.story) == recorded
+    assert len(world.operator.events) == recorded
 
 
 def test_event_is_recorded_for_a_change_that_timed_out_but_succeeded(world: World) -> None:
     world.settle()
     world.wipe("a-1")
     for _ in range(20):
-        world.round({1: "fail after"})
+        world.reconcile({1: "fail after"})
         world.tick()
     world.settle()
-    reasons = [event.split(":")[0] for event in world.operator.story]
+    reasons = [event.split(":")[0] for event in world.operator.events]
     for reason in ("RemovingMember", "AddingMember", "PromotingMember"):
         assert f"Normal {reason}" in reasons, reasons
 
@@ -181,7 +181,7 @@ def silent_when_told(monkeypatch: pytest.MonkeyPatch) -> pytest.MonkeyPatch:
     async def tracking_execute(*arguments: Any) -> None:
         acting.set(True)
         try:
-            await act(*arguments)
+            await execute_steps(*arguments)
         finally:
             acting.set(False)
 
@@ -190,25 +190,25 @@ def silent_when_told(monkeypatch: pytest.MonkeyPatch) -> pytest.MonkeyPatch:
             raise EtcdError("timeout", "no answer in time")
         return await original_status(self, endpoint, **limits)
 
-    monkeypatch.setattr("etcd_operator.controllers.cluster.controller.reconciler.act", tracking_execute)
+    monkeypatch.setattr("etcd_operator.controllers.cluster.controller.reconciler.execute_steps", tracking_execute)
     monkeypatch.setattr(ModelClient, "status", status)
     return monkeypatch
 
 
-def told(world: World, word: str) -> int:
-    return sum(word in event for event in world.operator.story)
+def count_events(world: World, word: str) -> int:
+    return sum(word in event for event in world.operator.events)
 
 
 def test_no_event_is_recorded_for_an_unsent_request(world: World, silent_when_told: pytest.MonkeyPatch) -> None:
     world.settle()
     world.wipe("a-1")
     for _ in range(20):
-        world.round()
+        world.reconcile()
         world.tick()
-    assert told(world, "RemovingMember") == 0
+    assert count_events(world, "RemovingMember") == 0
     silent_when_told.undo()
     world.settle()
-    assert told(world, "RemovingMember") == 1
+    assert count_events(world, "RemovingMember") == 1
 
 
 def test_webhook_mutation_does_not_cause_a_write_loop(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -222,12 +222,12 @@ def test_webhook_mutation_does_not_cause_a_write_loop(world: World, monkeypatch:
 
     monkeypatch.setattr(world.store, "apply", rewrite)
     world.settle()
-    assert [world.round() for _ in range(3)] == [[], [], []]
+    assert [world.reconcile() for _ in range(3)] == [[], [], []]
     world.operator.restart()
-    assert "apply PodDisruptionBudget" in world.round()
+    assert "apply PodDisruptionBudget" in world.reconcile()
     world.settle()
     world.edit("PodDisruptionBudget", "a", {"spec": {"maxUnavailable": 3}})
-    assert "apply PodDisruptionBudget" in world.round()
+    assert "apply PodDisruptionBudget" in world.reconcile()
     world.settle()
 
 
@@ -250,10 +250,10 @@ def test_failed_defragmentation_is_retried_after_a_delay(world: World, monkeypat
     monkeypatch.setattr(Etcd, "report", full)
     monkeypatch.setattr(ModelClient, "defragment", defragment, raising=False)
     for _ in range(60):
-        world.round()
+        world.reconcile()
         world.tick()
     assert len(tries) == 1
     assert "raise spec.storage.size" in condition(world, "Available")["message"]
     world.tick(600)
-    world.round()
+    world.reconcile()
     assert len(tries) == 2

@@ -7,8 +7,8 @@ import pytest
 
 from etcd_operator.api import EtcdClusterSpec
 from etcd_operator.core.kube.names import Manifest
-from model.scenarios.builders import die_at
-from model.simulator.operator import Fault, writes_to_meet
+from model.scenarios.builders import inject_fault_at
+from model.simulator.operator import Fault, fault_positions
 from model.simulator.world import CLAIM, World
 
 SPEC = {
@@ -34,26 +34,26 @@ def node_of(world: World, pod: str) -> str:
 
 
 def ids(world: World) -> dict[str, int]:
-    return {member.name: member.id for member in world.roster.members.values()}
+    return {member.name: member.id for member in world.membership.members.values()}
 
 
-def live(world: World, seconds: int) -> None:
+def run_seconds(world: World, seconds: int) -> None:
     for _ in range(seconds):
-        world.round()
+        world.reconcile()
         world.tick()
 
 
 def test_member_on_failed_node_is_replaced_on_another_node(world: World) -> None:
     before, node = ids(world), node_of(world, "a-1")
     world.kubernetes.fail_node(node)
-    live(world, 8)
+    run_seconds(world, 8)
     assert ids(world) == before
-    live(world, 20)
-    assert world.problem_at_rest() is None
+    run_seconds(world, 20)
+    assert world.steady_state_problem() is None
     now = ids(world)
     assert {name for name in now if now[name] != before[name]} == {"a-1"}
     assert node_of(world, "a-1") != node
-    assert len(world.kubernetes.nodes.kept) == 1, "the old volume is kept"
+    assert len(world.kubernetes.nodes.retained_volumes) == 1, "the old volume is kept"
     world.kubernetes.recover_node(node)
     world.settle()
     assert ids(world) == now
@@ -62,16 +62,16 @@ def test_member_on_failed_node_is_replaced_on_another_node(world: World) -> None
 def test_member_is_kept_if_its_node_recovers_in_time(world: World) -> None:
     before, node = ids(world), node_of(world, "a-1")
     world.kubernetes.fail_node(node)
-    live(world, 8)
+    run_seconds(world, 8)
     world.kubernetes.recover_node(node)
-    live(world, 20)
+    run_seconds(world, 20)
     assert ids(world) == before
 
 
 def test_member_on_deleted_node_is_replaced_immediately(world: World) -> None:
     before = ids(world)
     world.lose_node("a-1")
-    live(world, 5)
+    run_seconds(world, 5)
     assert ids(world).get("a-1") != before["a-1"]
     world.settle()
     assert {name for name, member in ids(world).items() if member != before[name]} == {"a-1"}
@@ -81,7 +81,7 @@ def test_no_member_is_replaced_without_quorum(world: World) -> None:
     before = ids(world)
     for pod in ("a-1", "a-2"):
         world.kubernetes.fail_node(node_of(world, pod))
-    live(world, 60)
+    run_seconds(world, 60)
     assert ids(world) == before
     world.settle()
     assert ids(world) == before
@@ -90,11 +90,11 @@ def test_no_member_is_replaced_without_quorum(world: World) -> None:
 def test_operator_downtime_does_not_count_toward_grace_period(world: World) -> None:
     before, node = ids(world), node_of(world, "a-1")
     world.kubernetes.fail_node(node)
-    live(world, 4)
+    run_seconds(world, 4)
     for _ in range(60):
         world.tick()
     world.operator.restart()
-    live(world, 4)
+    run_seconds(world, 4)
     assert ids(world) == before
 
 
@@ -103,7 +103,7 @@ def test_member_is_replaced_despite_repeated_operator_restarts(world: World) -> 
     world.kubernetes.fail_node(node)
     for _ in range(30):
         world.operator.restart()
-        live(world, 1)
+        run_seconds(world, 1)
     assert ids(world)["a-1"] != before["a-1"]
 
 
@@ -112,7 +112,7 @@ def test_member_is_replaced_despite_repeated_operator_restarts(world: World) -> 
 @pytest.mark.parametrize("story", ["away", "gone"])
 def test_replacement_survives_a_fault_at_any_write(fault: Fault, story: str) -> None:
     """Run the scenario once for each write, with the fault at that write."""
-    for nth in writes_to_meet(fault):
+    for nth in fault_positions(fault):
         world = World()
         world.apply(EtcdClusterSpec.model_validate(SPEC))
         world.settle()
@@ -120,9 +120,9 @@ def test_replacement_survives_a_fault_at_any_write(fault: Fault, story: str) -> 
         world.kubernetes.fail_node(node)
         if story == "gone":
             world.lose_node("a-1")
-        reached = die_at(world, nth, fault)
-        live(world, 30)
-        assert world.problem_at_rest() is None, (nth, world.problem_at_rest())
+        reached = inject_fault_at(world, nth, fault)
+        run_seconds(world, 30)
+        assert world.steady_state_problem() is None, (nth, world.steady_state_problem())
         assert {name for name, member in ids(world).items() if member != before[name]} == {"a-1"}
         world.settle()
         world.close()
@@ -145,8 +145,8 @@ def replace_on_its_volume(world: World, member: str) -> None:
     for _ in range(60):
         if process := world.etcd.processes.get(member):
             process.frozen = ids(world).get(member, before) == before
-        live(world, 1)
-        if ids(world).get(member, before) != before and world.problem_at_rest() is None:
+        run_seconds(world, 1)
+        if ids(world).get(member, before) != before and world.steady_state_problem() is None:
             break
     assert directories(world, member) == 2
 
@@ -155,14 +155,14 @@ def test_initial_member_on_deleted_node_starts_on_another_node() -> None:
     """Clients have no access until the bootstrap is recorded, so the lost volume has no client data."""
     world = World()
     world.apply(EtcdClusterSpec.model_validate(SPEC))
-    live(world, 4)
+    run_seconds(world, 4)
     assert node_of(world, "a-0")
-    assert not world.told("AsSpecified")
+    assert not world.has_condition_reason("AsSpecified")
     world.lose_node("a-0")
     world.store.delete("Pod", "a-0")
-    live(world, 60)
-    assert world.problem_at_rest() is None
-    assert len(world.kubernetes.nodes.kept) == 1, "the old volume is kept all the same"
+    run_seconds(world, 60)
+    assert world.steady_state_problem() is None
+    assert len(world.kubernetes.nodes.retained_volumes) == 1, "the old volume is kept all the same"
     world.close()
 
 
@@ -172,15 +172,15 @@ def test_member_that_hangs_during_rollout_is_restarted(world: World) -> None:
     world.apply(EtcdClusterSpec.model_validate({**SPEC, "options": {"snapshotCount": 5000}}))
     hung = None
     for _ in range(200):
-        live(world, 1)
+        run_seconds(world, 1)
         new = [process for process in world.etcd.processes.values() if id(process) not in old]
         if hung is None and new:
             hung = new[0]
             hung.frozen = hung.passes_liveness = True
-        if hung is not None and world.problem_at_rest() is None:
+        if hung is not None and world.steady_state_problem() is None:
             break
     assert hung is not None
-    assert world.problem_at_rest() is None
+    assert world.steady_state_problem() is None
     assert hung not in world.etcd.processes.values()
     assert ids(world) == before
     assert all(directories(world, member) == 1 for member in before)
@@ -195,13 +195,13 @@ def test_node_failure_is_healed_during_a_stuck_rollout(world: World) -> None:
     before, old = ids(world), list(world.etcd.processes.values())
     world.apply(EtcdClusterSpec.model_validate({**spec, "options": {"snapshotCount": 5000}}))
     while not (new := [member for member in world.etcd.processes.values() if member not in old]):
-        live(world, 1)
+        run_seconds(world, 1)
     new[0].frozen = new[0].passes_liveness = True
-    live(world, 55)
+    run_seconds(world, 55)
     world.kubernetes.fail_node(node_of(world, "a-3"))
     world.delete("Pod", "a-3")
-    live(world, 90)
-    assert world.problem_at_rest() is None
+    run_seconds(world, 90)
+    assert world.steady_state_problem() is None
     assert {name for name, member in ids(world).items() if member != before[name]} == {"a-3"}
 
 
@@ -227,13 +227,13 @@ def test_old_data_is_kept_if_retention_is_unlimited(world: World) -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("fault", ["crash after", "fail before", "fail after", "between"])
 def test_cleanup_survives_a_fault_at_any_write(fault: Fault) -> None:
-    for nth in writes_to_meet(fault):
+    for nth in fault_positions(fault):
         world = World()
         world.apply(EtcdClusterSpec.model_validate(SPEC))
         world.settle()
         replace_on_its_volume(world, "a-1")
         world.apply(EtcdClusterSpec.model_validate({**SPEC, "healing": {"keepOldData": "0s"}}))
-        reached = die_at(world, nth, fault)
+        reached = inject_fault_at(world, nth, fault)
         world.settle()
         assert directories(world, "a-1") == 1
         world.close()
@@ -249,11 +249,11 @@ def test_node_failure_during_cleanup_does_not_block_healing(world: World) -> Non
     for _ in range(10):
         if world.store.get("Pod", "a-1-cleaning") is not None:
             break
-        world.round()
+        world.reconcile()
     before, node = ids(world), node_of(world, "a-1")
     world.kubernetes.fail_node(node)
-    live(world, 40)
-    assert world.problem_at_rest() is None
+    run_seconds(world, 40)
+    assert world.steady_state_problem() is None
     assert ids(world)["a-1"] != before["a-1"]
     assert node_of(world, "a-1") != node
 
@@ -269,7 +269,7 @@ def test_cleanup_pod_rejected_by_kubelet_is_retried_after_a_delay(world: World) 
     writes = list[str]()
     with mock.patch.object(world.kubernetes, "clean", reject):
         for _ in range(60):
-            writes += world.round()
+            writes += world.reconcile()
             world.tick()
     assert writes.count("apply Pod") == 1
     world.tick(660)
@@ -290,8 +290,8 @@ def test_scaling_completes_with_members_down(members: int, away: tuple[str, ...]
         if (stuck := world.store.get("Pod", pod)) is not None and members > 3:
             world.store.remove(stuck)  # kubectl delete pod --force
     world.apply(EtcdClusterSpec.model_validate({**SPEC, "members": members}))
-    live(world, 120)
-    assert world.problem_at_rest() is None
+    run_seconds(world, 120)
+    assert world.steady_state_problem() is None
     assert set(ids(world)) == {f"a-{ordinal}" for ordinal in range(members)}
     world.close()
 
@@ -304,8 +304,8 @@ def test_single_member_with_deleted_claim_keeps_its_data() -> None:
     world.lose_claim("a-0", with_pod=False)
     changed = {**SPEC, "options": {"snapshotCount": 5000}}
     world.apply(EtcdClusterSpec.model_validate({**changed, "members": 1}))
-    live(world, 20)
-    assert world.told("VolumeDeleted")
+    run_seconds(world, 20)
+    assert world.has_condition_reason("VolumeDeleted")
     world.apply(EtcdClusterSpec.model_validate(changed))
     world.settle()
     written = {f"put {value}" for value in world.acknowledged}

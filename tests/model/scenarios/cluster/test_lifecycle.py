@@ -5,10 +5,10 @@ from datetime import timedelta
 
 import pytest
 
-from etcd_operator.controllers.cluster.state.desired.volume_sizes import requested
-from etcd_operator.core.kube.names import CLUSTER_ID, INCARNATION, MEMBER_STATE, Manifest
+from etcd_operator.controllers.cluster.state.desired.volume_sizes import claim_requested_size
+from etcd_operator.core.kube.names import CLUSTER_ID, DIRECTORY_ID_ANNOTATION, MEMBER_STATE, Manifest
 from etcd_operator.core.kube.views import secret_data
-from model.scenarios.builders import MEMORY, go_on_until, larger, spec
+from model.scenarios.builders import MEMORY, request_larger_volumes, run_until, spec
 from model.simulator import kubernetes
 from model.simulator.store import Propagation
 from model.simulator.world import CLAIM, World
@@ -25,7 +25,7 @@ def is_recorded(world: World) -> bool:
     return bool(((world.cluster or {}).get("status") or {}).get("bootstrap"))
 
 
-def has_directories(world: World) -> int:
+def count_directories(world: World) -> int:
     return sum(len(volume.directories) for volume in world.kubernetes.nodes.volumes.values())
 
 
@@ -35,11 +35,11 @@ def test_operator_stops_writing_after_bootstrap(world: World, members: int, tls:
     world.apply(spec(members, tls=tls))
     world.settle()
     assert world.size == members
-    assert has_directories(world) == members
+    assert count_directories(world) == members
     world.operator.restart()
-    assert [world.round() for _ in range(3)] == [[], [], []]
+    assert [world.reconcile() for _ in range(3)] == [[], [], []]
     world.tick(3600)
-    assert [world.round() for _ in range(3)] == [[], [], []]
+    assert [world.reconcile() for _ in range(3)] == [[], [], []]
 
 
 @pytest.mark.parametrize("members", [1, 3])
@@ -47,7 +47,7 @@ def test_bootstrap_survives_a_member_killed_at_its_first_write(world: World, mem
     world.etcd.kill_at_first_write = True
     world.apply(spec(members))
     for _ in range(8):
-        world.round()
+        world.reconcile()
         world.tick()
     world.etcd.kill_at_first_write = False
     world.settle()
@@ -55,11 +55,11 @@ def test_bootstrap_survives_a_member_killed_at_its_first_write(world: World, mem
 
 
 def test_spec_change_during_bootstrap_restarts_it(world: World) -> None:
-    world.kubernetes.nodes.unplaced.add("a-2")
+    world.kubernetes.nodes.unschedulable.add("a-2")
     world.apply(spec(3))
-    go_on_until(world, lambda: len(world.etcd.processes) == 2)
+    run_until(world, lambda: len(world.etcd.processes) == 2)
     world.apply(spec(5))
-    world.round()
+    world.reconcile()
     world.settle()
     assert world.size == 5
 
@@ -67,15 +67,15 @@ def test_spec_change_during_bootstrap_restarts_it(world: World) -> None:
 def test_spec_change_after_bootstrap_reaches_every_member(world: World) -> None:
     world.apply(spec(3))
     world.settle()
-    before = world.recorded
+    before = world.cluster_id
     world.apply(spec(5, version="3.7.2", options={"snapshotCount": 5}))
     world.settle()
-    assert world.recorded == before
+    assert world.cluster_id == before
     files = (world.store.get("ConfigMap", "a-config") or {})["data"]
     assert len(files) == 5
     assert all("snapshot-count: 5" in text for text in files.values())
     assert "pending" not in (world.cluster or {})["status"]
-    assert has_directories(world) == 5
+    assert count_directories(world) == 5
 
 
 @pytest.mark.sampled(every=5)
@@ -86,7 +86,7 @@ def test_running_cluster_is_scaled(world: World, before: int, after: int, policy
     world.settle()
     world.apply(spec(after, storage={"deletionPolicy": policy}))
     world.settle()
-    assert len(world.roster.voters) == after
+    assert len(world.membership.voters) == after
     assert len(world.store.all(CLAIM)) == (after if policy == "Delete" else max(before, after))
 
 
@@ -95,14 +95,14 @@ def test_volume_expansion_replaces_members_only_if_necessary(world: World, expan
     world.apply(spec(3))
     world.settle()
     pods = {pod["metadata"]["uid"] for pod in world.store.all("Pod")}
-    ids = set(world.roster.members)
-    larger(world, expandable=expandable)
+    ids = set(world.membership.members)
+    request_larger_volumes(world, expandable=expandable)
     world.settle()
-    sizes = {str(requested(claim)) for claim in [*world.store.all(CLAIM), *templates(world)]}
+    sizes = {str(claim_requested_size(claim)) for claim in [*world.store.all(CLAIM), *templates(world)]}
     assert sizes == {"9Gi"}
     assert len(pods & {pod["metadata"]["uid"] for pod in world.store.all("Pod")}) == (3 if expandable else 0)
-    assert len(ids & set(world.roster.members)) == (3 if expandable else 0)
-    assert has_directories(world) == 3
+    assert len(ids & set(world.membership.members)) == (3 if expandable else 0)
+    assert count_directories(world) == 3
 
 
 def test_single_member_volume_is_replaced_only_after_scale_up(world: World) -> None:
@@ -110,10 +110,10 @@ def test_single_member_volume_is_replaced_only_after_scale_up(world: World) -> N
     world.settle()
     world.apply(spec(1, storage={"size": "9Gi"}))
     world.settle()
-    assert world.told("VolumesNotGrown")
+    assert world.has_condition_reason("VolumesNotGrown")
     world.apply(spec(3, storage={"size": "9Gi"}))
     world.settle()
-    assert {str(requested(claim)) for claim in world.store.all(CLAIM)} == {"9Gi"}
+    assert {str(claim_requested_size(claim)) for claim in world.store.all(CLAIM)} == {"9Gi"}
 
 
 @pytest.mark.slow
@@ -122,35 +122,35 @@ def test_volumes_expand_during_restart_and_scale_up(world: World) -> None:
     world.settle()
     world.apply(spec(5, storage={"size": "9Gi"}, options={"snapshotCount": 5}))
     world.settle()
-    assert {str(requested(claim)) for claim in world.store.all(CLAIM)} == {"9Gi"}
+    assert {str(claim_requested_size(claim)) for claim in world.store.all(CLAIM)} == {"9Gi"}
 
 
 def test_in_memory_member_keeps_its_id_after_container_restart(world: World) -> None:
     world.apply(spec(3, storage=MEMORY))
     world.settle()
-    ids = set(world.roster.members)
+    ids = set(world.membership.members)
     world.kubernetes.crash("a-1")
     world.settle()
-    assert set(world.roster.members) == ids
+    assert set(world.membership.members) == ids
 
 
 def test_in_memory_data_loss_is_reported_until_cluster_is_recreated(world: World) -> None:
     world.apply(spec(3, storage=MEMORY))
     world.settle()
-    before = world.recorded
+    before = world.cluster_id
     for pod in ("a-0", "a-1", "a-2"):
         world.delete("Pod", pod)
     for _ in range(30):
-        world.round()
+        world.reconcile()
         world.tick()
-    assert world.told("DataLost")
-    assert world.recorded == before
-    assert not world.kubernetes.behind("a")
+    assert world.has_condition_reason("DataLost")
+    assert world.cluster_id == before
+    assert not world.kubernetes.service_backends("a")
     world.delete("EtcdCluster", "a")
     world.settle()
     world.apply(spec(3, storage=MEMORY))
     world.settle()
-    assert world.recorded != before
+    assert world.cluster_id != before
 
 
 def templates(world: World) -> list[Manifest]:
@@ -160,28 +160,28 @@ def templates(world: World) -> list[Manifest]:
 
 def test_bootstrap_is_not_recorded_until_all_members_start(world: World) -> None:
     """Two of three members have quorum and list the third, but the bootstrap guard would lock it out permanently."""
-    world.kubernetes.nodes.unplaced.add("a-2")
+    world.kubernetes.nodes.unschedulable.add("a-2")
     world.apply(spec(3))
     for _ in range(20):
-        world.round()
+        world.reconcile()
         world.tick()
     assert len(world.etcd.processes) == 2
     assert not is_recorded(world)
     world.settle()
-    assert has_directories(world) == 3
+    assert count_directories(world) == 3
 
 
 @pytest.mark.parametrize("members", [1, 3, 5])
 def test_recreated_cluster_serves_retained_data(world: World, members: int) -> None:
     world.apply(spec(3, tls=True))
     world.settle()
-    before, writes = world.recorded, set(world.acknowledged)
+    before, writes = world.cluster_id, set(world.acknowledged)
     world.delete("EtcdCluster", "a")
     world.settle()
     assert {item["kind"] for item in world.store.all()} == {CLAIM, "PersistentVolume", "Node"}
     world.apply(spec(members, tls=True))
     world.settle()
-    assert world.recorded == before
+    assert world.cluster_id == before
     assert writes
     assert writes < world.acknowledged
 
@@ -189,11 +189,11 @@ def test_recreated_cluster_serves_retained_data(world: World, members: int) -> N
 def test_data_is_adopted_after_all_pods_crash_right_after_bootstrap(world: World) -> None:
     """Clients must not write until a claim records the cluster ID, because only claims outlive the EtcdCluster."""
     world.apply(spec(3))
-    go_on_until(world, lambda: is_recorded(world))
+    run_until(world, lambda: is_recorded(world))
     for pod in ("a-0", "a-1", "a-2"):
         world.kubernetes.crash(pod)
     for _ in range(8):
-        world.round()
+        world.reconcile()
     for _ in range(15):
         world.tick()
     world.delete("EtcdCluster", "a")
@@ -205,34 +205,34 @@ def test_data_is_adopted_after_all_pods_crash_right_after_bootstrap(world: World
 def test_deletion_policy_delete_removes_volumes(world: World) -> None:
     world.apply(spec(3, storage={"deletionPolicy": "Delete"}))
     world.settle()
-    first = world.recorded
+    first = world.cluster_id
     world.delete("EtcdCluster", "a")
     world.settle()
     assert {item["kind"] for item in world.store.all()} == {"Node"}
     world.apply(spec(3))
     world.settle()
-    assert world.recorded != first
+    assert world.cluster_id != first
 
 
 def test_cluster_is_recovered_from_claims_alone(world: World) -> None:
     world.apply(spec(3))
     world.settle()
-    before = world.recorded
+    before = world.cluster_id
     world.edit("EtcdCluster", "a", {"status": None})
     world.delete("ConfigMap", "a-config")
     world.delete("StatefulSet", "a")
     world.settle()
-    assert world.recorded == before
+    assert world.cluster_id == before
 
 
 @pytest.mark.parametrize("propagation", ["Background", "Foreground", "Orphan"])
 def test_deleted_stateful_set_is_recreated_with_the_same_data(world: World, propagation: Propagation) -> None:
     world.apply(spec(3, tls=True))
     world.settle()
-    before = world.recorded
+    before = world.cluster_id
     world.delete("StatefulSet", "a", propagation)
     world.settle()
-    assert world.recorded == before
+    assert world.cluster_id == before
 
 
 @pytest.mark.parametrize("replicas", [0, 1, 5])
@@ -248,11 +248,11 @@ def test_external_scaling_is_reverted(world: World, replicas: int) -> None:
 
 def test_abandoned_bootstrap_is_never_recorded(world: World) -> None:
     """The next StatefulSet adopts the orphaned pods, which still run the abandoned cluster."""
-    world.kubernetes.nodes.unplaced.add("a-2")
+    world.kubernetes.nodes.unschedulable.add("a-2")
     world.apply(spec(3))
-    go_on_until(world, lambda: len(world.etcd.processes) == 2)
+    run_until(world, lambda: len(world.etcd.processes) == 2)
     world.apply(spec(3, options={"snapshotCount": 5}))
-    world.round()
+    world.reconcile()
     world.delete("StatefulSet", "a", "Orphan")
     world.settle()
     for pod in ("a-0", "a-1", "a-2"):
@@ -293,7 +293,7 @@ def test_new_member_does_not_get_a_removed_id_from_a_lagging_peer(world: World) 
     world.etcd.processes["a-0"].lagging = True
     world.wipe("a-2")
     for _ in range(30):
-        world.round()
+        world.reconcile()
         world.tick()
     world.etcd.processes["a-0"].lagging = False
     world.settle()
@@ -313,10 +313,10 @@ def test_wiped_members_do_not_bootstrap_a_new_cluster(world: World) -> None:
     assert (world.cluster or {})["status"]["summary"].startswith("Quorum lost")
 
 
-def refused(world: World) -> str:
+def expect_record_conflict(world: World) -> str:
     """Assert that conflicting records prevent all members from starting, and return the condition's message."""
     for _ in range(10):
-        world.round()
+        world.reconcile()
         world.tick()
     assert world.etcd.processes == {}
     conditions = {item["type"]: item for item in (world.cluster or {})["status"]["conditions"]}
@@ -334,11 +334,11 @@ def test_claims_of_removed_members_block_bootstrap(world: World) -> None:
     world.settle()
     world.lose_claim("a-0")
     world.apply(spec(3))
-    message = refused(world)
+    message = expect_record_conflict(world)
     assert "data-a-1, data-a-2 hold what removed members" in message
     world.lose_claim("a-1")
     world.lose_claim("a-2")
-    go_on_until(world, lambda: world.told("Bootstrapping"))
+    run_until(world, lambda: world.has_condition_reason("Bootstrapping"))
 
 
 def test_volumes_of_two_clusters_are_never_served_together(world: World) -> None:
@@ -348,10 +348,14 @@ def test_volumes_of_two_clusters_are_never_served_together(world: World) -> None
     world.settle()
     claim = world.store.get(CLAIM, "data-a-2")
     assert claim is not None
-    claim["metadata"]["annotations"] |= {CLUSTER_ID: "deadbeef", INCARNATION: "other", MEMBER_STATE: "member"}
+    claim["metadata"]["annotations"] |= {
+        CLUSTER_ID: "deadbeef",
+        DIRECTORY_ID_ANNOTATION: "other",
+        MEMBER_STATE: "member",
+    }
     world.check = lambda: None  # type: ignore[method-assign] # two clusters are recorded here, on purpose
     world.apply(spec(3))
-    message = refused(world)
+    message = expect_record_conflict(world)
     assert "deadbeef" in message
 
 
@@ -380,20 +384,20 @@ def test_lost_ca_is_reported_and_members_keep_serving(world: World, name: str) -
 def test_cluster_recovers_after_all_secrets_are_deleted(world: World) -> None:
     world.apply(spec(3, tls=True))
     world.settle()
-    before = world.recorded
+    before = world.cluster_id
     world.operator.restart()
     for secret in world.store.all("Secret"):
         world.delete("Secret", secret["metadata"]["name"])
     world.settle()
-    assert world.recorded == before
+    assert world.cluster_id == before
 
 
 @pytest.mark.parametrize("members", [3, 5])
 def test_cluster_is_recovered_from_status_alone(world: World, members: int) -> None:
     """The objects are deleted while only the status has the cluster ID."""
     world.apply(spec(3))
-    go_on_until(world, lambda: is_recorded(world))
-    before = world.recorded
+    run_until(world, lambda: is_recorded(world))
+    before = world.cluster_id
     world.delete("ConfigMap", "a-config")
     world.delete("StatefulSet", "a")
     world.apply(spec(members))
@@ -401,22 +405,22 @@ def test_cluster_is_recovered_from_status_alone(world: World, members: int) -> N
     for pod in ("a-0", "a-1", "a-2"):
         world.delete("Pod", pod)
     world.settle()
-    assert world.recorded == before
-    assert has_directories(world) == members
+    assert world.cluster_id == before
+    assert count_directories(world) == members
 
 
 def test_unlabeled_claims_are_adopted(world: World) -> None:
     """Labels can be missing after an external volume restore or a manual edit."""
     world.apply(spec(3))
     world.settle()
-    before = world.recorded
+    before = world.cluster_id
     world.delete("EtcdCluster", "a")
     for member in ("a-0", "a-1", "a-2"):
         world.edit(CLAIM, f"data-{member}", {"metadata": {"labels": None}})
     world.settle()
     world.apply(spec(3))
     world.settle()
-    assert world.recorded == before
+    assert world.cluster_id == before
 
 
 @pytest.mark.sampled(every=3)
@@ -424,9 +428,9 @@ def test_unlabeled_claims_are_adopted(world: World) -> None:
 @pytest.mark.parametrize("running", [2, 3])
 def test_bootstrap_survives_ca_loss(world: World, gone: list[str], running: int) -> None:
     """The operator creates a new CA, which the running members do not trust."""
-    world.kubernetes.nodes.unplaced |= {"a-2"} if running == 2 else set()
+    world.kubernetes.nodes.unschedulable |= {"a-2"} if running == 2 else set()
     world.apply(spec(3, tls=True))
-    go_on_until(world, lambda: len(world.etcd.processes) == running)
+    run_until(world, lambda: len(world.etcd.processes) == running)
     world.operator.restart()
     for name in gone:
         world.delete("Secret", name)
@@ -435,14 +439,14 @@ def test_bootstrap_survives_ca_loss(world: World, gone: list[str], running: int)
 
 def test_outdated_stateful_set_is_replaced_before_bootstrap_is_recorded(world: World) -> None:
     """Pending pods of an outdated StatefulSet can bootstrap from the new ConfigMap."""
-    world.kubernetes.nodes.unplaced.add("a-0")
+    world.kubernetes.nodes.unschedulable.add("a-0")
     world.apply(spec(1))
     for _ in range(6):
-        world.round()
+        world.reconcile()
         world.tick()
     world.apply(spec(1, storage={"size": "9Gi"}))
-    world.round()
-    world.kubernetes.nodes.unplaced.clear()
+    world.reconcile()
+    world.kubernetes.nodes.unschedulable.clear()
     world.tick()
     assert list(world.etcd.processes) == ["a-0"]
     world.settle()

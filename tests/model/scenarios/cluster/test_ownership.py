@@ -66,7 +66,7 @@ def test_derived_names_are_the_objects_that_the_operator_creates(world: World) -
 
 def test_pending_foreign_claim_survives_a_restarted_bootstrap(world: World) -> None:
     world.store.add_foreign(CLAIM, "data-a-4", phase="Pending")
-    world.kubernetes.nodes.unplaced.add("a-0")
+    world.kubernetes.nodes.unschedulable.add("a-0")
     world.apply(spec())
     run_for(world, 5)
     world.apply(spec(5))
@@ -75,7 +75,7 @@ def test_pending_foreign_claim_survives_a_restarted_bootstrap(world: World) -> N
     world.apply(spec(1))
     run_for(world, 1)
     world.settle()
-    assert world.problem_at_rest() is None
+    assert world.steady_state_problem() is None
 
 
 @pytest.mark.sampled(every=3)
@@ -86,20 +86,20 @@ def test_taken_name_blocks_scale_up_but_not_healing_or_restore(world: World, kin
     world.apply(spec(storage=DELETE))
     world.settle()
     world.back_up("old")
-    original_voters = world.roster.voters
+    original_voters = world.membership.voters
     world.apply(spec(5, storage={**DELETE, "size": "9Gi"}))
     world.lose_claim("a-2")
     run_for(world, 40)
-    assert len(world.roster.voters) == len(world.roster.members) == 3
-    assert world.roster.voters != original_voters
+    assert len(world.membership.voters) == len(world.membership.members) == 3
+    assert world.membership.voters != original_voters
     assert_degraded(world, "NameTaken", name)
-    world.ask_restore("one", "old")
+    world.request_restore("one", "old")
     run_for(world, 40)
     assert world.restore["state"] == "Done"
     world.store.remove_foreign()
     run_for(world, 10)
     world.settle()
-    assert len(world.roster.voters) == 5
+    assert len(world.membership.voters) == 5
 
 
 def test_foreign_pod_is_not_adopted_while_the_members_are_stopped(world: World) -> None:
@@ -116,7 +116,7 @@ def test_in_memory_cluster_ignores_foreign_claims(world: World) -> None:
     world.store.add_foreign(CLAIM, "data-a-0")
     world.apply(spec(storage=MEMORY))
     world.settle()
-    assert world.problem_at_rest() is None
+    assert world.steady_state_problem() is None
 
 
 def test_claim_of_a_removed_member_of_another_etcd_is_not_owned_or_resized(world: World) -> None:

@@ -8,7 +8,7 @@ import pytest
 
 from etcd_operator.clients.kube.errors import Forbidden, KubeError, Unavailable
 from etcd_operator.core.kube import names as n
-from model.scenarios.builders import MEMORY, condition, go_on_until, larger, run, settled, spec
+from model.scenarios.builders import MEMORY, condition, request_larger_volumes, run, run_until, spec, steady_cluster
 from model.simulator.world import World
 
 POLICY = Forbidden(status=403, reason="Forbidden", message="denied by a policy")
@@ -26,7 +26,7 @@ def annotate(world: World, key: str, value: str = "now") -> None:
 
 def restore(world: World) -> None:
     world.back_up("old")
-    world.ask_restore("r", "old")
+    world.request_restore("r", "old")
 
 
 def reject_new_revisions(world: World) -> None:
@@ -41,7 +41,7 @@ DISRUPTIONS: dict[str, tuple[dict[str, Any], Callable[[World], None]]] = {
     "CA rotation": ({"members": 1, "tls": True}, lambda world: annotate(world, n.ROTATE_PEER)),
     "upgrade": ({"members": 1, "version": "3.6.16"}, lambda world: world.apply(spec(1))),
     "in memory": ({"storage": MEMORY}, lambda world: annotate(world, n.RESTART)),
-    "volume replacement": ({}, lambda world: larger(world, expandable=False)),
+    "volume replacement": ({}, lambda world: request_larger_volumes(world, expandable=False)),
     "deleted PVC": ({}, lambda world: world.lose_claim("a-1", with_pod=False)),
     "restore": ({"members": 1}, restore),
 }
@@ -58,38 +58,38 @@ DISRUPTIONS: dict[str, tuple[dict[str, Any], Callable[[World], None]]] = {
 )
 def test_members_keep_running_until_their_pods_can_be_replaced(disruption: str, write: str, error: KubeError) -> None:
     fields, start = DISRUPTIONS[disruption]
-    with closing(settled(**fields)) as world:
+    with closing(steady_cluster(**fields)) as world:
         pods = pod_uids(world)
-        voters = set(world.roster.voters)
+        voters = set(world.membership.voters)
         world.operator.kube.denied[write] = error
         start(world)
         assert "move_leader" not in run(world, 15)
         assert pod_uids(world) == pods
-        assert set(world.roster.voters) == voters
+        assert set(world.membership.voters) == voters
         assert condition(world, "Available")["status"] == "True"
         assert condition(world, "Degraded")["status"] == "True"
         assert condition(world, "Progressing")["status"] == "False"
         assert error.message in condition(world, "Progressing")["message"]
 
         world.operator.kube.denied.clear()
-        go_on_until(world, lambda: pod_uids(world) != pods)
+        run_until(world, lambda: pod_uids(world) != pods)
 
 
 def test_policy_that_appears_just_before_the_deletion_is_noticed() -> None:
-    with closing(settled(members=1)) as world:
+    with closing(steady_cluster(members=1)) as world:
         annotate(world, n.RESTART)
         assert "apply StatefulSet" in run(world, 2)
         world.operator.kube.denied["create Pod"] = POLICY
         assert "delete Pod" not in run(world, 5)
         annotate(world, n.SKIP_ADMISSION_CHECK, "true")
-        assert "delete Pod" in world.round()
+        assert "delete Pod" in world.reconcile()
 
 
 @pytest.mark.parametrize("write", ["delete PersistentVolumeClaim", "create StatefulSet"])
 def test_volume_replacement_does_not_start_if_it_cannot_finish(write: str) -> None:
-    with closing(settled()) as world:
+    with closing(steady_cluster()) as world:
         world.operator.kube.denied[write] = POLICY
-        larger(world, expandable=False)
+        request_larger_volumes(world, expandable=False)
         assert "member_remove" not in run(world, 10)
         assert POLICY.message in condition(world, "Degraded")["message"]
 
@@ -98,12 +98,12 @@ def test_volume_replacement_does_not_start_if_it_cannot_finish(write: str) -> No
 @pytest.mark.parametrize("disruption", ["spec change", "restart", "upgrade", "in memory"])
 def test_member_returns_to_the_last_working_template(disruption: str) -> None:
     fields, start = DISRUPTIONS[disruption]
-    with closing(settled(**fields)) as world:
+    with closing(steady_cluster(**fields)) as world:
         reject_new_revisions(world)
         start(world)
-        go_on_until(world, lambda: world.told("RolloutReverted"))
+        run_until(world, lambda: world.has_condition_reason("RolloutReverted"))
         run(world, 12)
-        assert len(world.etcd.processes) == len(world.roster.voters) == world.size
+        assert len(world.etcd.processes) == len(world.membership.voters) == world.size
         assert condition(world, "Degraded")["reason"] == "RolloutReverted"
 
         world.operator.restart()
@@ -117,7 +117,7 @@ def test_member_returns_to_the_last_working_template(disruption: str) -> None:
 
 
 def test_brief_rejection_does_not_revert_the_rollout() -> None:
-    with closing(settled(members=1)) as world:
+    with closing(steady_cluster(members=1)) as world:
         reject_new_revisions(world)
         annotate(world, n.RESTART)
         run(world, 20)
@@ -128,10 +128,10 @@ def test_brief_rejection_does_not_revert_the_rollout() -> None:
 
 
 def test_restoring_the_spec_clears_a_reverted_rollout() -> None:
-    with closing(settled(members=1)) as world:
+    with closing(steady_cluster(members=1)) as world:
         reject_new_revisions(world)
         world.apply(spec(1, resources=RESOURCES))
-        go_on_until(world, lambda: world.told("RolloutReverted"))
+        run_until(world, lambda: world.has_condition_reason("RolloutReverted"))
         world.apply(spec(1))
         world.settle()
-        assert not world.told("RolloutReverted")
+        assert not world.has_condition_reason("RolloutReverted")

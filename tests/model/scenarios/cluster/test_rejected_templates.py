@@ -23,9 +23,9 @@ def world() -> Iterator[World]:
     created.close()
 
 
-def live(world: World, seconds: int) -> None:
+def run_seconds(world: World, seconds: int) -> None:
     for _ in range(seconds):
-        world.round()
+        world.reconcile()
         world.tick()
 
 
@@ -41,9 +41,9 @@ def test_member_is_replaced_while_the_pod_template_is_rejected(world: World) -> 
 
     with mock.patch.object(StoreKube, "apply", validating_apply):
         world.apply(EtcdClusterSpec.model_validate({"resources": {"requests": {"memory": "2Gi"}, "limits": LIMIT}}))
-        live(world, 10)
-        assert world.told("InvalidSpec")
-        before = set(world.roster.members)
+        run_seconds(world, 10)
+        assert world.has_condition_reason("InvalidSpec")
+        before = set(world.membership.members)
         world.lose_node("a-1")
-        live(world, 20)
-        assert len(before & set(world.roster.members)) == 2, "another member took its place"
+        run_seconds(world, 20)
+        assert len(before & set(world.membership.members)) == 2, "another member took its place"

@@ -8,8 +8,8 @@ from itertools import cycle, product
 import pytest
 
 from etcd_operator.clients.kube.errors import Forbidden, Invalid, KubeError, Unavailable
-from model.scenarios.builders import condition, go_on_until, run, settled, spec
-from model.scenarios.builders_restore import backed_up
+from model.scenarios.builders import condition, run, run_until, spec, steady_cluster
+from model.scenarios.builders_restore import cluster_with_backup
 from model.simulator.world import World
 
 DAY_SECONDS = 24 * 3600
@@ -41,9 +41,9 @@ IsFinished = Callable[[], bool]
 
 
 def start_healing(world: World) -> IsFinished:
-    before = set(world.roster.voters)
+    before = set(world.membership.voters)
     world.lose_node("a-1")
-    return lambda: len(world.roster.voters) == 3 and set(world.roster.voters) != before
+    return lambda: len(world.membership.voters) == 3 and set(world.membership.voters) != before
 
 
 def start_renewal(world: World) -> IsFinished:
@@ -59,7 +59,7 @@ def start_renewal(world: World) -> IsFinished:
 
 def start_restore(world: World) -> IsFinished:
     world.back_up("old")
-    world.ask_restore("r", "old")
+    world.request_restore("r", "old")
     return lambda: world.restore.get("state") == "Done"
 
 
@@ -84,7 +84,7 @@ OPERATIONS = {
 @contextmanager
 def cluster_with_drift() -> Iterator[World]:
     """A cluster in which every kind of object needs a write that is not urgent."""
-    with closing(settled(tls=True)) as world:
+    with closing(steady_cluster(tls=True)) as world:
         world.delete("PodDisruptionBudget", "a")
         for kind in ("ConfigMap", "NetworkPolicy", "Secret", "Service", "StatefulSet"):
             for found in world.store.all(kind):
@@ -111,7 +111,7 @@ def test_operation_finishes_or_names_the_denial_that_it_depends_on(name: str, wr
         assert {each for each in attempted if " " in each} <= set(WRITES), "WRITES must list every kind of write"
         if not is_finished():
             assert write in operation.required_writes
-            assert any(event.startswith("Warning") and error.message in event for event in world.operator.story)
+            assert any(event.startswith("Warning") and error.message in event for event in world.operator.events)
             assert world.write(), "the cluster must keep serving"
             if write != "apply status":
                 assert error.message in condition(world, "Progressing")["message"]
@@ -127,20 +127,20 @@ def test_operation_finishes_or_names_the_denial_that_it_depends_on(name: str, wr
 @pytest.mark.sampled(every=3)
 @pytest.mark.parametrize("denial", DENIALS)
 def test_member_is_replaced_while_the_disruption_budget_is_denied(denial: str) -> None:
-    with closing(settled()) as world:
+    with closing(steady_cluster()) as world:
         world.delete("PodDisruptionBudget", "a")
         world.operator.kube.denied["apply PodDisruptionBudget"] = DENIALS[denial]
-        go_on_until(world, start_healing(world))
+        run_until(world, start_healing(world))
         run(world, 3)
         assert "PodDisruptionBudget a" in condition(world, "Degraded")["message"]
         assert DENIALS[denial].message in condition(world, "Degraded")["message"]
 
 
 def test_member_is_replaced_while_certificate_renewal_is_denied() -> None:
-    with closing(settled(tls=True)) as world:
+    with closing(steady_cluster(tls=True)) as world:
         world.operator.kube.denied["apply Secret"] = QUOTA
         start_renewal(world)
-        go_on_until(world, start_healing(world))
+        run_until(world, start_healing(world))
 
 
 def test_no_pod_is_created_while_its_certificates_are_denied() -> None:
@@ -151,18 +151,18 @@ def test_no_pod_is_created_while_its_certificates_are_denied() -> None:
 
 
 def test_denied_cleanup_pod_does_not_block_a_restore() -> None:
-    with closing(backed_up(healing={"keepOldData": "1h"})) as world:
-        world.spoil("a-1")
+    with closing(cluster_with_backup(healing={"keepOldData": "1h"})) as world:
+        world.corrupt("a-1")
         world.settle()
         world.tick(DAY_SECONDS)
         world.operator.kube.denied["apply Pod"] = QUOTA
         assert "apply Pod" in run(world, 3)
-        world.ask_restore("r", "old")
+        world.request_restore("r", "old")
         assert "apply ConfigMap" in run(world, 3), "the restore is recorded, which ends the cleanup"
 
 
 def test_no_member_is_removed_while_the_disruption_budget_cannot_be_lowered() -> None:
-    with closing(settled(members=5)) as world:
+    with closing(steady_cluster(members=5)) as world:
         world.edit("PodDisruptionBudget", "a", {"spec": {"maxUnavailable": 2}})
         world.operator.kube.denied["apply PodDisruptionBudget"] = QUOTA
         world.apply(spec(3))
@@ -170,7 +170,7 @@ def test_no_member_is_removed_while_the_disruption_budget_cannot_be_lowered() ->
 
 
 def test_rejected_write_is_retried_with_backoff_and_a_stable_status() -> None:
-    with closing(settled(members=1)) as world:
+    with closing(steady_cluster(members=1)) as world:
         world.edit("Service", "a", {"spec": {"type": "NodePort"}})
         world.operator.kube.denied["apply Service"] = QUOTA
         writes = run(world, 40)
@@ -179,11 +179,11 @@ def test_rejected_write_is_retried_with_backoff_and_a_stable_status() -> None:
 
 
 def test_rejection_is_cleared_when_the_write_is_no_longer_needed() -> None:
-    with closing(settled(members=1)) as world:
+    with closing(steady_cluster(members=1)) as world:
         world.edit("Service", "a", {"spec": {"type": "NodePort"}})
         world.operator.kube.denied["apply Service"] = QUOTA
-        world.round()
+        world.reconcile()
         assert condition(world, "Degraded")["status"] == "True"
         world.edit("Service", "a", {"spec": {"type": "ClusterIP"}})
-        world.round()
+        world.reconcile()
         assert condition(world, "Degraded")["status"] == "False"

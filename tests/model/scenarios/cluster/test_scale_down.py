@@ -36,8 +36,8 @@ def test_quorum_survives_a_member_hanging_between_removals(
     follower = next(member for name, member in sorted(world.etcd.processes.items()) if member is not leader)
     monkeypatch.setattr(world.operator.kube, "_meanwhile", lambda: setattr(follower, "frozen", True))
     world.apply(spec(after))
-    assert world.round({1: "between"})[0] == "member_remove"
+    assert world.reconcile({1: "between"})[0] == "member_remove"
     for _ in range(10):
         world.tick()
-        world.round()
-    assert any(world.etcd.is_ready(member) for member in world.etcd.processes.values()), world.operator.story[-8:]
+        world.reconcile()
+    assert any(world.etcd.is_ready(member) for member in world.etcd.processes.values()), world.operator.events[-8:]

@@ -13,7 +13,7 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, pr
 from etcd_operator.api import EtcdClusterSpec
 from etcd_operator.core.kube.names import RESTART
 from model.profiles import machine_settings
-from model.simulator.kubernetes import MACHINES
+from model.simulator.kubernetes import NODE_NAMES
 from model.simulator.operator import Fault
 from model.simulator.store import Propagation
 from model.simulator.world import World
@@ -48,7 +48,7 @@ EDITS: dict[str, dict[str, Any]] = {
 }
 
 #: External changes to managed objects, as (kind, name, merge patch).
-STRAY: dict[str, tuple[str, str, dict[str, Any]]] = {
+EXTERNAL_EDITS: dict[str, tuple[str, str, dict[str, Any]]] = {
     "scale down": ("StatefulSet", "a", {"spec": {"replicas": 0}}),
     "scale up": ("StatefulSet", "a", {"spec": {"replicas": 5}}),
     "image": ("StatefulSet", "a", {"spec": {"template": {"spec": {"priorityClassName": "high"}}}}),
@@ -81,7 +81,7 @@ class ClusterMachine(RuleBasedStateMachine):
     def teardown(self) -> None:
         try:
             if self.world.cluster is not None:
-                self._mend_spec()
+                self._fix_spec()
                 self.world.settle()
         finally:
             self.world.close()
@@ -92,29 +92,29 @@ class ClusterMachine(RuleBasedStateMachine):
         rounds=st.sampled_from([0, 2, 3, 4, 5, 14]),
         hitch=st.sampled_from(["", "", "a member has no room", "a founder is killed"]),
     )
-    def found(self, members: int, tls: bool, rounds: int, hitch: str) -> None:
+    def create_cluster(self, members: int, tls: bool, rounds: int, hitch: str) -> None:
         self.world.etcd.kill_at_first_write = hitch == "a founder is killed"
         if hitch == "a member has no room":
-            self.world.kubernetes.nodes.unplaced.add(f"a-{max(members, self.fewest) - 1}")
+            self.world.kubernetes.nodes.unschedulable.add(f"a-{max(members, self.fewest) - 1}")
         mode = {"mode": "Managed" if tls else "Off"}
         client = {**mode, "rotationGrace": "5s"}
         self.base: dict[str, Any] = {"tls": {"peer": mode, "client": client}, "storage": self.storage}
-        self.asked = 0
+        self.request_count = 0
         self._apply(members)
         for _ in range(rounds):
-            self.world.round()
+            self.world.reconcile()
             self.world.tick()
 
     # --- the operator ------------------------------------------------------------------------------------------------
 
     @rule(faults=st.dictionaries(st.integers(1, 6), FAULTS, max_size=2), watch_lags=st.booleans())
-    def round(self, faults: dict[int, Fault], watch_lags: bool) -> None:
-        self.world.round(faults, watch_lags=watch_lags)
+    def reconcile(self, faults: dict[int, Fault], watch_lags: bool) -> None:
+        self.world.reconcile(faults, watch_lags=watch_lags)
 
     @rule(rounds=st.integers(1, 6))
-    def rounds(self, rounds: int) -> None:
+    def reconcile_repeatedly(self, rounds: int) -> None:
         for _ in range(rounds):
-            self.world.round()
+            self.world.reconcile()
             self.world.tick()
 
     @rule()
@@ -153,40 +153,42 @@ class ClusterMachine(RuleBasedStateMachine):
             process.lagging = lagging
 
     @rule(pod=PODS, room=st.booleans())
-    def a_pod_finds_no_room_or_does(self, pod: str, room: bool) -> None:
-        (self.world.kubernetes.nodes.unplaced.discard if room else self.world.kubernetes.nodes.unplaced.add)(pod)
+    def set_pod_schedulable(self, pod: str, room: bool) -> None:
+        (self.world.kubernetes.nodes.unschedulable.discard if room else self.world.kubernetes.nodes.unschedulable.add)(
+            pod
+        )
 
     @rule(expandable=st.booleans())
-    def volumes_can_grow_or_cannot(self, expandable: bool) -> None:
+    def set_volumes_expandable(self, expandable: bool) -> None:
         self.world.store.expandable = expandable
 
     @rule()
-    def the_next_founder_is_killed_at_its_first_write(self) -> None:
+    def kill_next_member_at_first_write(self) -> None:
         self.world.etcd.kill_at_first_write = True
 
     @rule(calls=st.integers(1, 4))
-    def etcd_asks_to_wait_with_changes_of_members(self, calls: int) -> None:
-        self.world.etcd.unsettled = calls
+    def reject_membership_changes(self, calls: int) -> None:
+        self.world.etcd.changes_to_reject = calls
 
-    @precondition(lambda self: not self.world.damaged and len(self.world.roster.voters) >= 3)
+    @precondition(lambda self: not self.world.damaged and len(self.world.membership.voters) >= 3)
     @rule(pod=PODS)
     def a_disk_is_emptied(self, pod: str) -> None:
         self.world.wipe(pod)
 
-    @precondition(lambda self: not self.world.damaged and len(self.world.roster.voters) >= 3)
+    @precondition(lambda self: not self.world.damaged and len(self.world.membership.voters) >= 3)
     @rule(pod=PODS)
-    def a_claim_is_deleted_by_a_stray_hand(self, pod: str) -> None:
+    def delete_claim(self, pod: str) -> None:
         self.world.lose_claim(pod)
 
     @precondition(lambda self: not self.storage)  # A node failure would erase in-memory data but keep the pod.
-    @rule(node=st.sampled_from(MACHINES[:4]), up=st.booleans())
+    @rule(node=st.sampled_from(NODE_NAMES[:4]), up=st.booleans())
     def a_node_dies_or_comes_back(self, node: str, up: bool) -> None:
         (self.world.kubernetes.recover_node if up else self.world.kubernetes.fail_node)(node)
 
-    @precondition(lambda self: not self.storage and not self.world.damaged and len(self.world.roster.voters) >= 3)
+    @precondition(lambda self: not self.storage and not self.world.damaged and len(self.world.membership.voters) >= 3)
     @rule(pod=PODS)
     def a_node_is_lost_for_good(self, pod: str) -> None:
-        if sum(self.world.store.get("Node", node) is None for node in MACHINES) < 3:
+        if sum(self.world.store.get("Node", node) is None for node in NODE_NAMES) < 3:
             self.world.lose_node(pod)
 
     # --- people ------------------------------------------------------------------------------------------------------
@@ -199,19 +201,19 @@ class ClusterMachine(RuleBasedStateMachine):
     @precondition(lambda self: self.world.cluster is not None)
     @rule(side=st.sampled_from(["peer", "client"]))
     def a_rotation_is_asked_for(self, side: str) -> None:
-        self.asked += 1
-        request = {f"externaletcd.io/rotate-{side}": str(self.asked)}
+        self.request_count += 1
+        request = {f"externaletcd.io/rotate-{side}": str(self.request_count)}
         self.world.edit("EtcdCluster", "a", {"metadata": {"annotations": request}})
 
     @precondition(lambda self: self.world.cluster is not None)
     @rule()
     def a_restart_is_asked_for(self) -> None:
-        self.asked += 1
-        self.world.edit("EtcdCluster", "a", {"metadata": {"annotations": {RESTART: str(self.asked)}}})
+        self.request_count += 1
+        self.world.edit("EtcdCluster", "a", {"metadata": {"annotations": {RESTART: str(self.request_count)}}})
 
-    @rule(edit=st.sampled_from(sorted(STRAY)))
-    def a_stray_hand_edits(self, edit: str) -> None:
-        self.world.edit(*STRAY[edit])
+    @rule(edit=st.sampled_from(sorted(EXTERNAL_EDITS)))
+    def edit_managed_object(self, edit: str) -> None:
+        self.world.edit(*EXTERNAL_EDITS[edit])
 
     @precondition(lambda self: self.world.cluster is not None and not self.storage)
     @rule()
@@ -259,15 +261,15 @@ class ClusterMachine(RuleBasedStateMachine):
 
     @precondition(lambda self: self.world.cluster is not None)
     @rule()
-    def all_comes_to_rest(self) -> None:
-        self._mend_spec()
+    def reach_steady_state(self) -> None:
+        self._fix_spec()
         self.world.settle()
 
     @invariant()
     def holds(self) -> None:
         self.world.check()
 
-    def _mend_spec(self) -> None:
+    def _fix_spec(self) -> None:
         """Unpause the cluster and remove invalid options, so that it can converge."""
         self._edit({"paused": False, "options": {"extra": {}}})
 
@@ -277,16 +279,16 @@ class ClusterMachine(RuleBasedStateMachine):
     def _edit(self, patch: dict[str, Any]) -> None:
         if self.world.cluster is not None and not self.world.cluster["metadata"].get("deletionTimestamp"):
             full = self.world.spec.model_dump(by_alias=True, exclude_none=True, mode="json")
-            edited = EtcdClusterSpec.model_validate(_laid_over(full, patch))
+            edited = EtcdClusterSpec.model_validate(_merge(full, patch))
             # The API server would reject any other edit.
             if edited.storage.size >= self.world.spec.storage.size and edited.members >= self.fewest:
                 self.world.apply(edited)
 
 
-def _laid_over(base: Any, patch: Any) -> Any:
+def _merge(base: Any, patch: Any) -> Any:
     if not isinstance(base, dict) or not isinstance(patch, dict) or not patch:
         return patch
-    return {**base, **{name: _laid_over(base.get(name), value) for name, value in patch.items()}}
+    return {**base, **{name: _merge(base.get(name), value) for name, value in patch.items()}}
 
 
 class MemoryMachine(ClusterMachine):
@@ -313,18 +315,18 @@ class RestoreMachine(ClusterMachine):
     def a_backup_is_made(self, name: str) -> None:
         self.world.back_up(name)
 
-    @precondition(lambda self: self.world.cluster is not None and bool(self.world.kubernetes.backups.kept))
+    @precondition(lambda self: self.world.cluster is not None and bool(self.world.kubernetes.backups.by_name))
     @rule(request=st.sampled_from(["one", "two", "three"]), name=st.sampled_from(["old", "new"]), back=st.booleans())
     def a_restore_is_asked_for(self, request: str, name: str, back: bool) -> None:
-        self.world.ask_restore(request, name, rollback=back)
+        self.world.request_restore(request, name, rollback=back)
 
     @rule()
     def the_restore_is_withdrawn(self) -> None:
         self.world.withdraw_restore()
 
     @rule(away=st.booleans())
-    def the_store_of_backups_is_away_or_back(self, away: bool) -> None:
-        self.world.kubernetes.backups.away = away
+    def set_backup_store_unreachable(self, away: bool) -> None:
+        self.world.kubernetes.backups.unreachable = away
 
 
 TestClusterMachine = ClusterMachine.TestCase

@@ -14,7 +14,7 @@ from etcd_operator.controllers.cluster.state.records.formats import (
 )
 from etcd_operator.core.kube import names as n
 from model.scenarios.builders import condition, run_for, spec
-from model.scenarios.builders_restore import backed_up
+from model.scenarios.builders_restore import cluster_with_backup
 from model.simulator.world import CLAIM, World
 
 CONFIG_MAP = ("ConfigMap", "a-config")
@@ -25,7 +25,7 @@ UNREADABLE = "v2:{?}"
 
 @pytest.fixture
 def world() -> Iterator[World]:
-    created = backed_up()
+    created = cluster_with_backup()
     yield created
     created.close()
 
@@ -49,20 +49,20 @@ def assert_reported(world: World, target: tuple[str, str], key: str) -> None:
 @pytest.mark.parametrize("change", [{"state": "Verifying"}, {"newField": 1}, {"since": "yesterday"}], ids=str)
 def test_unreadable_restore_record_blocks_rollback_but_not_healing(world: World, change: dict[str, object]) -> None:
     before_restore = set(world.acknowledged)
-    world.ask_restore("one", "old")
+    world.request_restore("one", "old")
     world.settle()
     valid = read(world, CONFIG_MAP, n.RESTORED)
     assert valid
     unreadable = json.dumps(json.loads(valid) | change)
     write(world, CONFIG_MAP, n.RESTORED, unreadable)
-    cluster_id, voters = world.recorded, world.roster.voters
+    cluster_id, voters = world.cluster_id, world.membership.voters
 
-    world.ask_restore("one", rollback=True)
+    world.request_restore("one", rollback=True)
     world.lose_claim("a-2")
     run_for(world, 30)
-    assert world.recorded == cluster_id
-    assert len(world.roster.voters) == 3
-    assert world.roster.voters != voters
+    assert world.cluster_id == cluster_id
+    assert len(world.membership.voters) == 3
+    assert world.membership.voters != voters
     assert (read(world, CONFIG_MAP, n.RESTORED), read(world, STATEFUL_SET, n.RESTORED)) == (unreadable, valid)
     assert_reported(world, CONFIG_MAP, n.RESTORED)
 
@@ -76,7 +76,7 @@ def test_unreadable_restore_record_blocks_rollback_but_not_healing(world: World,
 def test_every_unreadable_record_is_preserved_reported_and_blocks_a_restore(
     world: World, target: tuple[str, str]
 ) -> None:
-    world.ask_restore("one", "old")
+    world.request_restore("one", "old")
     for key in VOLUME_RECORDS if target == FIRST_CLAIM else {**CONFIGURATION_RECORDS, **OPERATION_RECORDS}:
         valid = read(world, target, key)
         write(world, target, key, UNREADABLE)
@@ -94,7 +94,7 @@ def test_every_unreadable_record_is_preserved_reported_and_blocks_a_restore(
 
 
 def test_stopped_members_do_not_start_while_the_restore_record_is_unreadable(world: World) -> None:
-    world.ask_restore("one", "old")
+    world.request_restore("one", "old")
     while world.etcd.processes:
         assert world.restore.get("state") != "Done"
         run_for(world, 1)
@@ -103,7 +103,9 @@ def test_stopped_members_do_not_start_while_the_restore_record_is_unreadable(wor
     assert condition(world, "Progressing")["reason"] == "RecordUnreadable"
 
 
-@pytest.mark.parametrize(("key", "value"), [(n.MEMBER_STATE, "voter"), (n.ETCD_VERSION, "next"), (n.INCARNATION, None)])
+@pytest.mark.parametrize(
+    ("key", "value"), [(n.MEMBER_STATE, "voter"), (n.ETCD_VERSION, "next"), (n.DIRECTORY_ID_ANNOTATION, None)]
+)
 def test_no_cluster_starts_on_claims_with_unreadable_records(world: World, key: str, value: str | None) -> None:
     world.delete("EtcdCluster", "a")
     world.settle()
@@ -117,6 +119,6 @@ def test_no_cluster_starts_on_claims_with_unreadable_records(world: World, key: 
 def test_unreadable_status_is_preserved_and_reported_in_an_event(world: World) -> None:
     world.edit("EtcdCluster", "a", {"status": {"restore": {"id": "one", "state": "Unheard"}}})
     with pytest.raises(ValidationError):
-        world.round()
+        world.reconcile()
     assert world.restore["state"] == "Unheard"
-    assert world.operator.story[-1].startswith("Warning RecordUnreadable: Cannot read status.restore.")
+    assert world.operator.events[-1].startswith("Warning RecordUnreadable: Cannot read status.restore.")

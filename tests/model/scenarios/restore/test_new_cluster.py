@@ -2,7 +2,14 @@
 
 import pytest
 
-from model.scenarios.builders_restore import backed_up, check_at, directories, saved, spec, stumble
+from model.scenarios.builders_restore import (
+    assert_restore_result,
+    cluster_with_backup,
+    directories,
+    run_with_faults,
+    spec,
+    writes_in_backup,
+)
 from model.simulator.operator import KEY, Fault
 from model.simulator.world import World
 
@@ -13,41 +20,41 @@ def from_backup(name: str) -> dict[str, object]:
 
 @pytest.mark.parametrize("fault", ["crash after", "fail before"])
 def test_bootstrap_succeeds_after_backup_name_is_corrected(fault: Fault) -> None:
-    world = backed_up()
-    backups = world.kubernetes.backups.kept
-    old = saved(world)
+    world = cluster_with_backup()
+    backups = world.kubernetes.backups.by_name
+    old = writes_in_backup(world)
     world.close()
     world = World()
-    world.kubernetes.backups.kept = backups
+    world.kubernetes.backups.by_name = backups
     world.apply(spec(bootstrap=from_backup("typo")))
     for _ in range(20):
-        world.round()
+        world.reconcile()
         world.tick()
     assert world.restore["state"] == "Failed"
-    assert not world.recorded
+    assert not world.cluster_id
     assert not world.etcd.processes
     world.apply(spec(bootstrap=from_backup("old")))
-    stumble(world, fault, 1, rounds=30)
+    run_with_faults(world, fault, 1, rounds=30)
     world.settle()
-    check_at(world, "Done", has=old)
+    assert_restore_result(world, "Done", has=old)
     assert directories(world) == [1, 1, 1]
     world.close()
 
 
 def test_bootstrap_retries_until_backup_is_in_the_store() -> None:
-    other = backed_up()
-    backup, old = other.kubernetes.backups.kept["old"], saved(other)
+    other = cluster_with_backup()
+    backup, old = other.kubernetes.backups.by_name["old"], writes_in_backup(other)
     other.close()
     world = World()
     world.apply(spec(bootstrap=from_backup("old")))
     for _ in range(20):
-        world.round()
+        world.reconcile()
         world.tick()
     assert world.restore["state"] == "Failed"
-    world.kubernetes.backups.kept["old"] = backup
+    world.kubernetes.backups.by_name["old"] = backup
     world.tick(5 * 60)
     world.settle()
-    check_at(world, "Done", has=old)
+    assert_restore_result(world, "Done", has=old)
     world.close()
 
 
@@ -58,11 +65,11 @@ def condition(world: World, type_: str) -> tuple[str, str]:
 
 
 def test_bootstrap_waits_for_referenced_backup_to_complete() -> None:
-    world = backed_up()
-    backups, old = world.kubernetes.backups.kept, saved(world)
+    world = cluster_with_backup()
+    backups, old = world.kubernetes.backups.by_name, writes_in_backup(world)
     world.close()
     world = World()
-    world.kubernetes.backups.kept = backups
+    world.kubernetes.backups.by_name = backups
     world.apply(spec(bootstrap={"from": {"backupRef": {"name": "old"}}}))
     failed = {"type": "Failed", "status": "True", "reason": "Failed", "message": "no such bucket"}
     stages: list[tuple[dict[str, object] | None, str, tuple[str, str]]] = [
@@ -76,9 +83,9 @@ def test_bootstrap_waits_for_referenced_backup_to_complete() -> None:
     ]
     for status, words, degraded in stages:
         if status is not None:
-            world.tell_backup("old", **status)
+            world.set_backup_status("old", **status)
         for _ in range(15):
-            world.round()
+            world.reconcile()
             world.tick()
         assert words in world.restore["message"]
         assert (world.cluster or {})["status"]["summary"].startswith(
@@ -86,55 +93,55 @@ def test_bootstrap_waits_for_referenced_backup_to_complete() -> None:
         )
         assert condition(world, "Degraded") == degraded
         assert not world.etcd.processes
-        assert world.operator.followers("EtcdBackup", "old") == [KEY]
-    world.tell_backup("old", state="Complete", revision=backups["old"].revision)
+        assert world.operator.dependents("EtcdBackup", "old") == [KEY]
+    world.set_backup_status("old", state="Complete", revision=backups["old"].revision)
     world.settle()
-    check_at(world, "Done", has=old)
-    assert not world.operator.followers("EtcdBackup", "old")
+    assert_restore_result(world, "Done", has=old)
+    assert not world.operator.dependents("EtcdBackup", "old")
     world.close()
 
 
-def applied_again(world: World, **more: object) -> None:
+def recreate_cluster(world: World, **more: object) -> None:
     """Delete the EtcdCluster, keep its volumes, and create another with the same name."""
     world.delete("EtcdCluster", "a")
     for _ in range(10):
-        world.round()
+        world.reconcile()
         world.tick()
     world.apply(spec(**more))
     world.settle()
 
 
 def warnings(world: World) -> int:
-    return sum(event.startswith("Warning BackupNotRestored") for event in world.operator.story)
+    return sum(event.startswith("Warning BackupNotRestored") for event in world.operator.events)
 
 
 def test_retained_volumes_override_bootstrap_backup_with_a_warning() -> None:
-    world = backed_up()
-    now, late = world.recorded, set(world.acknowledged)
-    applied_again(world, bootstrap=from_backup("old"))
-    check_at(world, "Failed", has=late)
+    world = cluster_with_backup()
+    now, late = world.cluster_id, set(world.acknowledged)
+    recreate_cluster(world, bootstrap=from_backup("old"))
+    assert_restore_result(world, "Failed", has=late)
     assert "volumes of a former EtcdCluster of this name were kept" in world.restore["message"]
     assert "EtcdRestore with clusterRef" in world.restore["message"]
-    assert (world.recorded, warnings(world)) == (now, 1)
+    assert (world.cluster_id, warnings(world)) == (now, 1)
     world.operator.restart()
     world.settle()
     assert (world.restore["state"], warnings(world)) == ("Failed", 1)
-    world.ask_restore("one", "old")
+    world.request_restore("one", "old")
     world.settle()
-    check_at(world, "Done", has=saved(world), lacks=late - saved(world))
+    assert_restore_result(world, "Done", has=writes_in_backup(world), lacks=late - writes_in_backup(world))
     world.close()
 
 
 def test_recreated_cluster_warns_only_about_a_different_backup() -> None:
-    world = backed_up()
-    backups = world.kubernetes.backups.kept
+    world = cluster_with_backup()
+    backups = world.kubernetes.backups.by_name
     world.close()
     world = World()
-    world.kubernetes.backups.kept = backups
+    world.kubernetes.backups.by_name = backups
     world.apply(spec(bootstrap=from_backup("old")))
     world.settle()
-    applied_again(world, bootstrap=from_backup("old"))
+    recreate_cluster(world, bootstrap=from_backup("old"))
     assert (world.restore, warnings(world)) == ({}, 0)
-    applied_again(world, bootstrap=from_backup("newer"))
+    recreate_cluster(world, bootstrap=from_backup("newer"))
     assert (world.restore["state"], warnings(world)) == ("Failed", 1)
     world.close()

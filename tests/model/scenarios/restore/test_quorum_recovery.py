@@ -5,7 +5,7 @@ from collections.abc import Callable
 import pytest
 
 from etcd_operator.api import EtcdClusterSpec
-from model.scenarios.builders import TLS_OFF, go_on_until
+from model.scenarios.builders import TLS_OFF, run_until
 from model.scenarios.cluster.test_healing import node_of
 from model.simulator.etcd import Data
 from model.simulator.operator import Fault
@@ -26,23 +26,23 @@ def lose_volumes(world: World) -> None:
 
 def lose_nodes(world: World) -> None:
     """Make two of three members unschedulable. Their volumes and Raft state remain."""
-    world.kubernetes.nodes.unplaced |= {"a-0", "a-1"}
+    world.kubernetes.nodes.unschedulable |= {"a-0", "a-1"}
     world.delete("Pod", "a-0")
     world.delete("Pod", "a-1")
 
 
-def lost(lose: Callable[[World], None]) -> World:
+def cluster_without_quorum(lose: Callable[[World], None]) -> World:
     """Return a cluster whose status reports a lost quorum."""
     world = World()
     world.apply(spec())
     world.settle()
     assert world.acknowledged
     lose(world)
-    go_on_until(world, lambda: "quorumLost" in (world.cluster or {})["status"])
+    run_until(world, lambda: "quorumLost" in (world.cluster or {})["status"])
     return world
 
 
-def forgetful(world: World) -> set[str]:
+def rewind_commit_index(world: World) -> set[str]:
     """Simulate a-2 crashing before it stored its last commit index, and return the writes in its log."""
     data = world.etcd.processes["a-2"].data
     data.commit -= 1
@@ -54,48 +54,48 @@ def puts(data: Data) -> set[str]:
     return {entry for entry in data.entries if entry.startswith("put ")}
 
 
-def check_kept(world: World, writes: set[str]) -> None:
+def assert_all_members_have(world: World, writes: set[str]) -> None:
     assert any(entry.startswith("put ") for entry in writes)
     assert len(world.etcd.processes) == 3
     for process in world.etcd.processes.values():
         assert process.data.entries >= writes
 
 
-def ask(world: World) -> None:
+def request_recovery(world: World) -> None:
     world.apply(spec(forceFrom="a-2", acceptDataLoss=True))
 
 
 @pytest.mark.parametrize("lose", [lose_volumes, lose_nodes])
 def test_recovery_does_not_start_automatically(lose: Callable[[World], None]) -> None:
-    world = lost(lose)
+    world = cluster_without_quorum(lose)
     world.operator.restart()
     for _ in range(30):
         world.tick(10)
-        world.round()
-    assert world.told("QuorumLost")
-    assert not world.forced
+        world.reconcile()
+    assert world.has_condition_reason("QuorumLost")
+    assert not world.forced_members
     world.close()
 
 
 @pytest.mark.parametrize("lose", [lose_volumes, lose_nodes])
 def test_recovery_keeps_surviving_writes_and_runs_once(lose: Callable[[World], None]) -> None:
-    world = lost(lose)
-    before, writes = world.recorded, forgetful(world)
-    ask(world)
-    go_on_until(world, lambda: bool(world.forced))
+    world = cluster_without_quorum(lose)
+    before, writes = world.cluster_id, rewind_commit_index(world)
+    request_recovery(world)
+    run_until(world, lambda: bool(world.forced_members))
     world.settle()
-    assert world.recorded != before
+    assert world.cluster_id != before
     assert all(10**9 < process.data.revision < 10**14 for process in world.etcd.processes.values())
-    check_kept(world, writes)
-    assert len(set(world.forced)) == 1
-    times = len(world.forced)
+    assert_all_members_have(world, writes)
+    assert len(set(world.forced_members)) == 1
+    times = len(world.forced_members)
     lose(world)
     for _ in range(40):
         world.tick(10)
-        world.round()
-    assert world.told("QuorumLost")
-    assert world.told("RecoveryRefused")
-    assert len(world.forced) == times
+        world.reconcile()
+    assert world.has_condition_reason("QuorumLost")
+    assert world.has_condition_reason("RecoveryRefused")
+    assert len(world.forced_members) == times
     world.close()
 
 
@@ -104,14 +104,14 @@ def test_recovery_keeps_surviving_writes_and_runs_once(lose: Callable[[World], N
 @pytest.mark.parametrize("fault", FAULTS)
 def test_recovery_survives_a_fault_at_any_write(fault: Fault, nth: int) -> None:
     """Every other reconcile has a fault at its first or second write."""
-    world = lost(lose_volumes)
-    before, writes = world.recorded, forgetful(world)
-    ask(world)
-    stumble(world, fault, nth, rounds=60)
+    world = cluster_without_quorum(lose_volumes)
+    before, writes = world.cluster_id, rewind_commit_index(world)
+    request_recovery(world)
+    run_with_faults(world, fault, nth, rounds=60)
     world.settle()
-    assert world.recorded != before
-    assert len(set(world.forced)) == 1
-    check_kept(world, writes)
+    assert world.cluster_id != before
+    assert len(set(world.forced_members)) == 1
+    assert_all_members_have(world, writes)
     world.close()
 
 
@@ -120,72 +120,72 @@ def test_recovery_survives_a_fault_at_any_write(fault: Fault, nth: int) -> None:
 @pytest.mark.parametrize("back", range(1, 12))
 def test_members_returning_during_recovery_do_not_form_a_second_quorum(fault: Fault, back: int) -> None:
     """The old members still have their data. They must either belong to the current cluster or be replaced."""
-    world = lost(lose_nodes)
-    before, writes = world.recorded, forgetful(world)
-    ask(world)
-    stumble(world, fault, 1, rounds=back)
-    world.kubernetes.nodes.unplaced.clear()
-    stumble(world, fault, 1, rounds=10)
+    world = cluster_without_quorum(lose_nodes)
+    before, writes = world.cluster_id, rewind_commit_index(world)
+    request_recovery(world)
+    run_with_faults(world, fault, 1, rounds=back)
+    world.kubernetes.nodes.unschedulable.clear()
+    run_with_faults(world, fault, 1, rounds=10)
     world.settle()
-    assert (world.recorded != before) == bool(world.forced)
-    check_kept(world, writes)
+    assert (world.cluster_id != before) == bool(world.forced_members)
+    assert_all_members_have(world, writes)
     world.close()
 
 
-def stumble(world: World, fault: Fault, nth: int, *, rounds: int) -> None:
+def run_with_faults(world: World, fault: Fault, nth: int, *, rounds: int) -> None:
     """Inject the fault at the nth write of every other reconcile."""
     for _ in range(rounds):
-        world.round({nth: fault})
+        world.reconcile({nth: fault})
         world.tick()
-        world.round()
+        world.reconcile()
         world.tick()
 
 
-def turned_to_another() -> World:
+def redirected_recovery() -> World:
     """Start a recovery whose pod is unschedulable, then select another member."""
-    world = lost(lose_nodes)
-    world.kubernetes.nodes.unplaced.add("a-2-recovery")
-    ask(world)
-    go_on_until(world, lambda: world.store.get("Pod", "a-2-recovery") is not None)
+    world = cluster_without_quorum(lose_nodes)
+    world.kubernetes.nodes.unschedulable.add("a-2-recovery")
+    request_recovery(world)
+    run_until(world, lambda: world.store.get("Pod", "a-2-recovery") is not None)
     world.apply(spec(forceFrom="a-1", acceptDataLoss=True))
-    go_on_until(world, lambda: "Stopping" in world.recovery())
+    run_until(world, lambda: "Stopping" in world.recovery())
     return world
 
 
 def test_stuck_recovery_can_switch_to_another_member() -> None:
-    world = turned_to_another()
-    world.kubernetes.nodes.unplaced.clear()
+    world = redirected_recovery()
+    world.kubernetes.nodes.unschedulable.clear()
     world.settle()
-    assert len(world.forced) == 1
+    assert len(world.forced_members) == 1
     assert len(world.etcd.processes) == 3
     world.close()
 
 
 def test_recovery_cannot_be_canceled_after_members_are_dropped() -> None:
     """The member records and claim annotations list only one member, so the others could never start again."""
-    world = turned_to_another()
+    world = redirected_recovery()
     world.apply(spec())
-    world.kubernetes.nodes.unplaced.clear()
+    world.kubernetes.nodes.unschedulable.clear()
     world.settle()
-    assert len(world.forced) == 1
+    assert len(world.forced_members) == 1
     assert len(world.etcd.processes) == 3
     world.close()
 
 
 def test_dropped_members_stay_removed_after_objects_are_deleted() -> None:
     """Their volumes hold an older state of the same cluster, under removed member IDs."""
-    world = lost(lose_nodes)
-    writes = forgetful(world)
-    ask(world)
-    go_on_until(world, lambda: "Rebuilt" in world.recovery())
+    world = cluster_without_quorum(lose_nodes)
+    writes = rewind_commit_index(world)
+    request_recovery(world)
+    run_until(world, lambda: "Rebuilt" in world.recovery())
     for _ in range(3):
         world.tick()
-        world.round()
+        world.reconcile()
     world.delete("ConfigMap", "a-config")
     world.delete("StatefulSet", "a")
-    world.kubernetes.nodes.unplaced.clear()
+    world.kubernetes.nodes.unschedulable.clear()
     world.settle()
-    check_kept(world, writes)
+    assert_all_members_have(world, writes)
     world.close()
 
 
@@ -197,26 +197,26 @@ def test_data_retained_by_recovery_delays_volume_replacement() -> None:
     def directory_counts(world: World) -> list[int]:
         return sorted(len(volume.directories) for volume in world.kubernetes.nodes.volumes.values())
 
-    world = lost(lose_nodes)
-    ask(world)
-    go_on_until(world, lambda: bool(world.forced))
-    world.kubernetes.nodes.unplaced.clear()
+    world = cluster_without_quorum(lose_nodes)
+    request_recovery(world)
+    run_until(world, lambda: bool(world.forced_members))
+    world.kubernetes.nodes.unschedulable.clear()
     world.settle()
     assert directory_counts(world) == [2, 2, 2]
     world.store.expandable = False
     world.apply(expanded_spec())
     for _ in range(60):
-        world.round()
+        world.reconcile()
         world.tick(2)
     assert directory_counts(world) == [2, 2, 2]
-    assert world.told("VolumesNotGrown")
+    assert world.has_condition_reason("VolumesNotGrown")
     world.apply(expanded_spec(healing={"keepOldData": "0s"}))
     world.settle()
     assert directory_counts(world) == [1, 1, 1]
     world.close()
 
 
-def of_five(world: World, member: str, **recovery: object) -> None:
+def request_five_member_recovery(world: World, member: str, **recovery: object) -> None:
     spec = {"members": 5, "tls": TLS_OFF, "recovery": {"forceFrom": member, **recovery}}
     world.apply(EtcdClusterSpec.model_validate(spec))
 
@@ -238,20 +238,20 @@ def two_left_of_five() -> tuple[World, Data, set[str]]:
     assert writes > puts(behind.data)
     for member in ("a-0", "a-1", "a-2"):
         world.lose_claim(member)
-    go_on_until(world, lambda: "quorumLost" in (world.cluster or {})["status"])
+    run_until(world, lambda: "quorumLost" in (world.cluster or {})["status"])
     return world, ahead.data, writes
 
 
-def check_all_kept(world: World, ahead: Data, writes: set[str]) -> None:
+def assert_recovered_from(world: World, ahead: Data, writes: set[str]) -> None:
     world.settle()
-    assert set(world.forced) == {ahead.member_id}
+    assert set(world.forced_members) == {ahead.member_id}
     assert len(world.etcd.processes) == 5
     assert all(process.data.entries >= writes for process in world.etcd.processes.values())
-    assert not world.told("RecoveryRefused")
+    assert not world.has_condition_reason("RecoveryRefused")
     world.close()
 
 
-def progress(world: World) -> str:
+def progressing_message(world: World) -> str:
     conditions = {
         condition["type"]: condition["message"] for condition in (world.cluster or {})["status"]["conditions"]
     }
@@ -262,79 +262,79 @@ def progress(world: World) -> str:
 @pytest.mark.parametrize("fault", [None, *FAULTS])
 def test_recovery_uses_the_most_recent_log(fault: Fault | None) -> None:
     world, ahead, writes = two_left_of_five()
-    of_five(world, "a-3")
+    request_five_member_recovery(world, "a-3")
     if fault is not None:
-        stumble(world, fault, 1, rounds=60)
-    check_all_kept(world, ahead, writes)
+        run_with_faults(world, fault, 1, rounds=60)
+    assert_recovered_from(world, ahead, writes)
 
 
 def test_unreadable_log_blocks_recovery() -> None:
     world, ahead, writes = two_left_of_five()
     ahead.unreadable = True
-    of_five(world, "a-3")
+    request_five_member_recovery(world, "a-3")
     for _ in range(30):
-        world.round()
+        world.reconcile()
         world.tick(5)
-    assert "the log of a-4 cannot be read" in progress(world)
-    assert not world.forced
+    assert "the log of a-4 cannot be read" in progressing_message(world)
+    assert not world.forced_members
     ahead.unreadable = False
-    check_all_kept(world, ahead, writes)
+    assert_recovered_from(world, ahead, writes)
 
 
 def test_accept_data_loss_uses_the_named_member_if_the_best_is_stuck() -> None:
     world, ahead, _ = two_left_of_five()
-    of_five(world, "a-3")
-    go_on_until(world, lambda: "Forcing" in world.recovery())
-    world.kubernetes.nodes.unplaced.add("a-4-recovery")
+    request_five_member_recovery(world, "a-3")
+    run_until(world, lambda: "Forcing" in world.recovery())
+    world.kubernetes.nodes.unschedulable.add("a-4-recovery")
     for _ in range(10):
-        world.round()
+        world.reconcile()
         world.tick(10)
-    assert not world.forced
-    of_five(world, "a-3", acceptDataLoss=True)
-    go_on_until(world, lambda: bool(world.forced))
-    assert ahead.member_id not in world.forced
+    assert not world.forced_members
+    request_five_member_recovery(world, "a-3", acceptDataLoss=True)
+    run_until(world, lambda: bool(world.forced_members))
+    assert ahead.member_id not in world.forced_members
     world.settle()
     world.close()
 
 
 def test_node_failure_during_log_inspection_is_reported() -> None:
     world, _, _ = two_left_of_five()
-    of_five(world, "a-3")
-    go_on_until(world, lambda: world.store.get("Pod", "a-4-recovery") is not None)
+    request_five_member_recovery(world, "a-3")
+    run_until(world, lambda: world.store.get("Pod", "a-4-recovery") is not None)
     world.tick()
     node = node_of(world, "a-4")
     world.kubernetes.fail_node(node)
-    world.round()
+    world.reconcile()
     world.tick(61)
-    world.round()
-    assert f"a-4-recovery does not answer; see whether node {node} is well" in progress(world)
+    world.reconcile()
+    assert f"a-4-recovery does not answer; see whether node {node} is well" in progressing_message(world)
     world.delete("Pod", "a-4-recovery")
-    world.round()
-    assert f"on node {node}; if that is off for good, delete the Node" in progress(world)
+    world.reconcile()
+    assert f"on node {node}; if that is off for good, delete the Node" in progressing_message(world)
     world.close()
 
 
 def test_clients_cannot_write_before_the_revision_is_bumped() -> None:
-    world = lost(lose_volumes)
+    world = cluster_without_quorum(lose_volumes)
     revision = world.etcd.processes["a-2"].data.revision
     world.apply(spec(forceFrom="a-2", acceptDataLoss=True, revisionBump=5000))
-    go_on_until(world, lambda: "Forcing" in world.recovery())
-    go_on_until(world, world.write)
+    run_until(world, lambda: "Forcing" in world.recovery())
+    run_until(world, world.write)
     assert revision + 5000 < world.etcd.processes["a-2"].data.revision < revision + 5010
     world.close()
 
 
 def test_failing_revision_bump_is_reported_and_can_be_skipped() -> None:
-    world = lost(lose_volumes)
-    cluster_id = world.recorded
-    writes = forgetful(world)
-    world.kubernetes.backups.spoiled.append(world.etcd.processes["a-2"].data)
-    ask(world)
-    go_on_until(world, lambda: "skipRevisionBump" in progress(world))
+    world = cluster_without_quorum(lose_volumes)
+    cluster_id = world.cluster_id
+    writes = rewind_commit_index(world)
+    world.kubernetes.backups.unreadable_data.append(world.etcd.processes["a-2"].data)
+    request_recovery(world)
+    run_until(world, lambda: "skipRevisionBump" in progressing_message(world))
     world.apply(spec(forceFrom="a-2", acceptDataLoss=True, skipRevisionBump=True))
     world.settle()
-    assert world.recorded == cluster_id
-    check_kept(world, writes)
+    assert world.cluster_id == cluster_id
+    assert_all_members_have(world, writes)
     world.close()
 
 
@@ -342,17 +342,17 @@ def test_failing_revision_bump_is_reported_and_can_be_skipped() -> None:
 @pytest.mark.parametrize("rounds", range(7))
 @pytest.mark.parametrize(("kind", "name"), [("ConfigMap", "a-config"), ("EtcdCluster", "a")])
 def test_data_survives_losing_objects_during_the_switch(kind: str, name: str, rounds: int) -> None:
-    world = lost(lose_nodes)
-    writes = forgetful(world)
-    ask(world)
-    go_on_until(world, lambda: "Switched" in world.recovery())
+    world = cluster_without_quorum(lose_nodes)
+    writes = rewind_commit_index(world)
+    request_recovery(world)
+    run_until(world, lambda: "Switched" in world.recovery())
     for _ in range(rounds):
-        world.round({1: "crash after"})
+        world.reconcile({1: "crash after"})
         world.tick()
     world.delete(kind, name)
     for _ in range(10):
         world.tick()
-    ask(world)
+    request_recovery(world)
     world.settle()
-    check_kept(world, writes)
+    assert_all_members_have(world, writes)
     world.close()

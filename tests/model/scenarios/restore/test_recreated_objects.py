@@ -13,8 +13,8 @@ from etcd_operator.controllers.cluster.state.records.cluster import annotations
 from etcd_operator.controllers.restore.controller import EtcdRestoreController
 from etcd_operator.core.kube import names as n
 from etcd_operator.runtime.controller import Key
-from model.scenarios.builders import TLS_OFF, go_on_until
-from model.scenarios.builders_restore import backed_up, spec
+from model.scenarios.builders import TLS_OFF, run_until
+from model.scenarios.builders_restore import cluster_with_backup, spec
 from model.scenarios.restore import test_quorum_recovery as recovery
 from model.simulator.operator import StoreKube
 from model.simulator.world import CLAIM, World
@@ -24,7 +24,7 @@ OWNED_KINDS = ("Secret", "ConfigMap", "StatefulSet")
 
 @pytest.fixture
 def world() -> Iterator[World]:
-    world = backed_up(members=1)
+    world = cluster_with_backup(members=1)
     yield world
     world.close()
 
@@ -104,7 +104,7 @@ def test_exported_restore_is_skipped(world: World, kinds: tuple[str, ...], keep_
     delete_all_but_volumes(world)
     create(world, *exported)
     assert writes <= world.acknowledged
-    assert world.problem_at_rest() is None
+    assert world.steady_state_problem() is None
     assert states(world) == ["Skipped"]
     assert "different name" in message(world)
 
@@ -121,7 +121,7 @@ def test_original_manifests_of_done_failed_and_rolled_back_restores_are_skipped(
     settle(world)
     assert states(world) == ["Done", "RolledBack", "Failed"]
     world.back_up("missing")
-    cluster_id = world.recorded
+    cluster_id = world.cluster_id
     delete_all_but_volumes(world)
     if cluster_first:
         world.apply(spec(members=1))
@@ -129,14 +129,14 @@ def test_original_manifests_of_done_failed_and_rolled_back_restores_are_skipped(
     create(world, *manifests)
     world.apply(spec(members=1))
     settle(world)
-    assert world.recorded == cluster_id
+    assert world.cluster_id == cluster_id
     assert states(world) == ["Skipped"] * 3
 
 
 @pytest.mark.slow
 def test_history_survives_the_replacement_of_every_volume(world: World) -> None:
     create(world, restore_manifest("one"))
-    cluster_id = world.recorded
+    cluster_id = world.cluster_id
     delete_all_but_volumes(world)
     world.apply(spec(members=3))
     world.settle()
@@ -145,7 +145,7 @@ def test_history_survives_the_replacement_of_every_volume(world: World) -> None:
     delete_all_but_volumes(world)
     world.apply(spec(members=3))
     create(world, restore_manifest("one"))
-    assert (world.recorded, states(world)) == (cluster_id, ["Skipped"])
+    assert (world.cluster_id, states(world)) == (cluster_id, ["Skipped"])
 
 
 def test_old_history_entries_are_not_evicted(world: World) -> None:
@@ -158,11 +158,11 @@ def test_old_history_entries_are_not_evicted(world: World) -> None:
 def test_skipped_restore_is_rolled_back_only_by_a_later_edit(world: World) -> None:
     writes = set(world.acknowledged)
     create(world, restore_manifest("one"))
-    cluster_id = world.recorded
+    cluster_id = world.cluster_id
     for rollback in (True, False):
         delete_restores(world)
         create(world, restore_manifest("one", rollback=rollback))
-        assert (world.recorded, states(world)) == (cluster_id, ["Skipped"])
+        assert (world.cluster_id, states(world)) == (cluster_id, ["Skipped"])
     world.edit("EtcdRestore", "one", {"spec": {"rollback": True}})
     settle(world)
     assert states(world) == ["RolledBack"]
@@ -174,14 +174,14 @@ def test_skipped_restore_is_rolled_back_only_by_a_later_edit(world: World) -> No
 def test_another_name_or_backup_is_a_new_request(world: World, name: str, backup: str) -> None:
     create(world, restore_manifest("one"))
     world.back_up("new")
-    cluster_id = world.recorded
+    cluster_id = world.cluster_id
     (exported,) = export(world, "EtcdRestore")
     exported["metadata"]["name"] = name
     exported["spec"]["from"]["location"]["name"] = backup
     delete_restores(world)
     create(world, exported)
     assert states(world) == ["Done"]
-    assert world.recorded != cluster_id
+    assert world.cluster_id != cluster_id
 
 
 def test_export_taken_during_a_restore_does_not_repeat_it(world: World) -> None:
@@ -189,10 +189,10 @@ def test_export_taken_during_a_restore_does_not_repeat_it(world: World) -> None:
     reconcile_restores(world)
     exported = export(world, "EtcdCluster", "EtcdRestore")
     settle(world)
-    cluster_id = world.recorded
+    cluster_id = world.cluster_id
     delete_all_but_volumes(world)
     create(world, *exported)
-    assert (world.recorded, states(world)) == (cluster_id, ["Done"])
+    assert (world.cluster_id, states(world)) == (cluster_id, ["Done"])
 
 
 @pytest.mark.parametrize("from_export", [True, False])
@@ -205,11 +205,11 @@ def test_recreated_restore_into_a_new_cluster_keeps_the_volumes(world: World, fr
     original = restore_manifest("one", newCluster={"name": "a", "spec": cluster})
     create(world, original)
     assert states(world) == ["Done"]
-    cluster_id = world.recorded
+    cluster_id = world.cluster_id
     manifests = export(world, "EtcdRestore", "EtcdCluster") if from_export else [original]
     delete_all_but_volumes(world)
     create(world, *manifests)
-    assert (world.recorded, states(world), world.restore) == (cluster_id, ["Skipped"], {})
+    assert (world.cluster_id, states(world), world.restore) == (cluster_id, ["Skipped"], {})
 
 
 @pytest.mark.sampled(every=3)
@@ -224,34 +224,34 @@ def test_restart_rotation_and_quorum_recovery_are_not_repeated(kinds: tuple[str,
     world.settle()
     exported = export(world, *kinds, "EtcdCluster")
     delete_all_but_volumes(world)
-    world.kubernetes.nodes.unplaced.add("a-0")
+    world.kubernetes.nodes.unschedulable.add("a-0")
     for manifest in exported:
         world.store.create(manifest)
     for _ in range(15):
-        world.round()
+        world.reconcile()
         world.tick(10)
     pods = [pod["metadata"]["uid"] for pod in world.store.all("Pod")]
     world.settle()
-    assert world.problem_at_rest() is None
+    assert world.steady_state_problem() is None
     assert [pod["metadata"]["uid"] for pod in world.store.all("Pod")] == pods
-    assert not world.forced
+    assert not world.forced_members
     world.close()
 
 
 @pytest.mark.sampled(every=3)
 @pytest.mark.parametrize("stage", ["Forcing", "", "Bumping"])
 def test_export_from_before_the_end_of_a_quorum_recovery_keeps_newer_writes(stage: str) -> None:
-    world = recovery.lost(recovery.lose_nodes)
-    recovery.ask(world)
-    go_on_until(world, lambda: stage in world.recovery())
+    world = recovery.cluster_without_quorum(recovery.lose_nodes)
+    recovery.request_recovery(world)
+    run_until(world, lambda: stage in world.recovery())
     exported = export(world, *OWNED_KINDS, "EtcdCluster")
-    go_on_until(world, lambda: "Rebuilt" in world.recovery())
+    run_until(world, lambda: "Rebuilt" in world.recovery())
     world.settle()
-    before = (world.recorded, len(world.forced))
+    before = (world.cluster_id, len(world.forced_members))
     delete_all_but_volumes(world)
     create(world, *exported)
-    assert world.problem_at_rest() is None
-    assert (world.recorded, len(world.forced)) == before
+    assert world.steady_state_problem() is None
+    assert (world.cluster_id, len(world.forced_members)) == before
     world.close()
 
 
@@ -270,13 +270,13 @@ def test_unreadable_history_is_preserved_and_blocks_restores(world: World, kind:
 
 def test_unreadable_history_on_retained_volumes_does_not_repeat_a_restore(world: World) -> None:
     create(world, restore_manifest("one"))
-    cluster_id = world.recorded
+    cluster_id = world.cluster_id
     delete_all_but_volumes(world)
     world.edit(CLAIM, "data-a-0", {"metadata": {"annotations": {n.RESTORES: '["one"]'}}})
     world.apply(spec(members=1))
     world.store.create(restore_manifest("one"))
     for _ in range(10):
-        world.round()
+        world.reconcile()
         reconcile_restores(world)
         world.tick()
     assert annotations(world.store.get(CLAIM, "data-a-0"))[n.CLUSTER_ID] == cluster_id
@@ -301,23 +301,23 @@ def test_blocked_rollback_reports_the_unreadable_record_and_continues(world: Wor
 def test_old_export_does_not_resume_an_abandoned_restore(world: World, kinds: tuple[str, ...], canceled: bool) -> None:
     world.store.create(restore_manifest("one", "old" if canceled else "missing"))
     reconcile_restores(world)
-    go_on_until(world, lambda: n.RESTORE in annotations(world.store.get("ConfigMap", "a-config")))
+    run_until(world, lambda: n.RESTORE in annotations(world.store.get("ConfigMap", "a-config")))
     exported = export(world, *kinds, "EtcdCluster", "EtcdRestore")
     world.edit("EtcdRestore", "one", {"spec": {"rollback": canceled}})
     settle(world)
     world.back_up("missing")
-    cluster_id = world.recorded
+    cluster_id = world.cluster_id
     delete_all_but_volumes(world)
     create(world, *exported)
-    assert (world.recorded, states(world)) == (cluster_id, ["Failed"])
+    assert (world.cluster_id, states(world)) == (cluster_id, ["Failed"])
     assert "different name" in message(world)
-    assert world.problem_at_rest() is None
+    assert world.steady_state_problem() is None
 
 
 def test_old_export_has_its_pods_restarted_on_the_restored_data(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     exported = export(world, *OWNED_KINDS, "Service", "EtcdCluster")
     create(world, restore_manifest("one"))
-    cluster_id = world.recorded
+    cluster_id = world.cluster_id
     delete_all_but_volumes(world)
     for manifest in exported:
         world.store.create(manifest)
@@ -327,27 +327,27 @@ def test_old_export_has_its_pods_restarted_on_the_restored_data(world: World, mo
         for _ in range(5):
             world.tick()
         assert world.etcd.processes
-        go_on_until(world, lambda: not world.etcd.processes)
+        run_until(world, lambda: not world.etcd.processes)
     world.acknowledged.intersection_update(writes)  # Writes to the old data are lost, which is a documented limit.
     world.settle()
-    assert (world.recorded, world.problem_at_rest()) == (cluster_id, None)
+    assert (world.cluster_id, world.steady_state_problem()) == (cluster_id, None)
 
 
 @pytest.mark.parametrize("replacements", [1, pytest.param(2, marks=pytest.mark.slow)])
 def test_old_export_starts_the_members_that_replaced_its_own(replacements: int) -> None:
-    world = backed_up()
+    world = cluster_with_backup()
     for _ in range(replacements):
         exported = export(world, *OWNED_KINDS, "Service", "EtcdCluster")
         for member in ("a-0", "a-1"):
             world.lose_claim(member)
             world.settle()
-    voters = set(world.roster.voters)
+    voters = set(world.membership.voters)
     delete_all_but_volumes(world)
     for manifest in exported:
         world.store.create(manifest)
     for _ in range(5):
         world.tick()
     world.settle()
-    assert world.problem_at_rest() is None
-    assert set(world.roster.voters) == voters
+    assert world.steady_state_problem() is None
+    assert set(world.membership.voters) == voters
     world.close()

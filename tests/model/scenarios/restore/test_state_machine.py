@@ -10,7 +10,7 @@ from typing import Any, cast
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 
-from etcd_operator.api import RESTORE_ANNOTATION, RESTORE_OVER
+from etcd_operator.api import FINISHED_RESTORE_STATES, RESTORE_ANNOTATION
 from etcd_operator.clients.kube import Conflict, EventRecorder, Kube, Manifest
 from etcd_operator.clients.kube.resources import Resource
 from etcd_operator.controllers.restore.controller import EtcdRestoreController
@@ -27,7 +27,7 @@ LOOP = asyncio.Runner()
 NEXT = {"Filling": "Stopping", "Stopping": "Starting", "Starting": "Done"}
 
 
-class DyingApi(Api):
+class CrashingApi(Api):
     """Crashes the operator just before or after a chosen write."""
 
     dies_in: int | None = None
@@ -39,15 +39,15 @@ class DyingApi(Api):
         return self.dies_in == 0
 
     async def create(self, manifest: Manifest) -> Manifest:
-        return await self._dying(super().create(manifest))
+        return await self._write_or_crash(super().create(manifest))
 
     async def patch(self, resource: Resource, namespace: str, name: str, patch: Manifest, *, kind: str) -> Manifest:
-        return await self._dying(super().patch(resource, namespace, name, patch, kind=kind))
+        return await self._write_or_crash(super().patch(resource, namespace, name, patch, kind=kind))
 
     async def apply_status(self, manifest: Manifest) -> Manifest:
-        return await self._dying(super().apply_status(manifest))
+        return await self._write_or_crash(super().apply_status(manifest))
 
-    async def _dying(self, write: Any) -> Manifest:
+    async def _write_or_crash(self, write: Any) -> Manifest:
         dead = self._count()
         if dead and not self.after:
             write.close()
@@ -63,10 +63,10 @@ class Restores(RuleBasedStateMachine):
 
     def __init__(self) -> None:
         super().__init__()
-        self.api = DyingApi()
+        self.api = CrashingApi()
         self.switched: list[str] = []
-        self.born = 0
-        self.over: dict[str, Manifest] = {}
+        self.created_count = 0
+        self.final_statuses: dict[str, Manifest] = {}
 
     @initialize()
     def begin(self) -> None:
@@ -85,22 +85,22 @@ class Restores(RuleBasedStateMachine):
             {"apiVersion": OWN, "kind": "EtcdBackup", "metadata": {"name": name}, "spec": spec, "status": status}
         )
 
-    def _there(self, name: str) -> Manifest | None:
+    def _get_restore(self, name: str) -> Manifest | None:
         return self.api.objects.get(("EtcdRestore", "ns", name))
 
     # --- User actions
 
     @rule(name=names, snapshot=st.booleans())
     def create(self, name: str, snapshot: bool) -> None:
-        if self._there(name) is None:
-            self.born += 1
+        if self._get_restore(name) is None:
+            self.created_count += 1
             created = manifest(safetySnapshot=snapshot)
-            self.api.put({**created, "metadata": {"name": name, "uid": f"u-{name}-{self.born}"}, "status": {}})
+            self.api.put({**created, "metadata": {"name": name, "uid": f"u-{name}-{self.created_count}"}, "status": {}})
 
     @rule(name=names)
     def delete(self, name: str) -> None:
-        if restore := self._there(name):
-            self.over.pop(restore["metadata"]["uid"], None)
+        if restore := self._get_restore(name):
+            self.final_statuses.pop(restore["metadata"]["uid"], None)
             if restore["metadata"].get("finalizers"):
                 self.api.change("EtcdRestore", name, {"metadata": {"deletionTimestamp": self.api.now}})
             else:
@@ -108,16 +108,16 @@ class Restores(RuleBasedStateMachine):
 
     @rule(name=names, wanted=st.booleans())
     def roll_back(self, name: str, wanted: bool) -> None:
-        if restore := self._there(name):
+        if restore := self._get_restore(name):
             generation = restore["metadata"]["generation"] + 1
             patch = {"metadata": {"generation": generation}, "spec": {"rollback": wanted}}
             self.api.change("EtcdRestore", name, patch)
-            self.over.pop(restore["metadata"]["uid"], None)
+            self.final_statuses.pop(restore["metadata"]["uid"], None)
 
     # --- The operator
 
     @rule(name=names)
-    def look(self, name: str) -> None:
+    def reconcile(self, name: str) -> None:
         """Reconcile once, and restart the operator if it crashes."""
         try:
             LOOP.run(self.controller.reconcile(Key("EtcdRestore", "ns", name), changed=True))
@@ -126,9 +126,13 @@ class Restores(RuleBasedStateMachine):
             self._restart()
         except Conflict:
             pass  # the work queue tries again
-        restore = self._there(name)
-        if restore and restore.get("status", {}).get("state") in RESTORE_OVER and not restore["spec"].get("rollback"):
-            self.over.setdefault(restore["metadata"]["uid"], restore["status"])
+        restore = self._get_restore(name)
+        if (
+            restore
+            and restore.get("status", {}).get("state") in FINISHED_RESTORE_STATES
+            and not restore["spec"].get("rollback")
+        ):
+            self.final_statuses.setdefault(restore["metadata"]["uid"], restore["status"])
 
     @rule(writes=st.integers(1, 4), after=st.booleans())
     def die_soon(self, writes: int, after: bool) -> None:
@@ -146,39 +150,41 @@ class Restores(RuleBasedStateMachine):
         text = (self.api.named("EtcdCluster", "a")["metadata"].get("annotations") or {}).get(RESTORE_ANNOTATION)
         return json.loads(text) if text else None
 
-    def _tell(self, id_: str, state: str) -> None:
+    def _set_restore_status(self, id_: str, state: str) -> None:
         status = {"id": id_, "state": state, "message": f"{id_} is {state}", "since": self.api.now}
         self.api.change("EtcdCluster", "a", {"status": {"restore": status}})
 
     @precondition(lambda self: ("EtcdCluster", "ns", "a") in self.api.objects)
     @rule()
-    def the_cluster_goes_on(self) -> None:
+    def advance_cluster(self) -> None:
         """Advance the requested or running operation by one step."""
         request = self._request()
         status = self.api.named("EtcdCluster", "a")["status"].get("restore") or {"id": "", "state": ""}
         if status["state"] == "Starting":
-            self._tell(status["id"], "Done")
+            self._set_restore_status(status["id"], "Done")
         elif status["state"] == "RollingBack" and request and request["id"] == status["id"]:
-            self._tell(status["id"], "RolledBack")
+            self._set_restore_status(status["id"], "RolledBack")
         elif request is None:
             if status["state"] in ("Filling", "Stopping", "RollingBack"):
                 last = self.switched[-1] if self.switched else ""
-                self._tell(last, "Done") if last else self.api.change("EtcdCluster", "a", {"status": {"restore": None}})
+                self._set_restore_status(last, "Done") if last else self.api.change(
+                    "EtcdCluster", "a", {"status": {"restore": None}}
+                )
         elif request.get("rollback"):
-            self._go_back(request["id"], status)
+            self._advance_rollback(request["id"], status)
         elif request["id"] not in self.switched:
             state = NEXT.get(status["state"], "Filling") if status["id"] == request["id"] else "Filling"
             if state == "Starting":
                 self.switched.append(request["id"])
-            self._tell(request["id"], state)
+            self._set_restore_status(request["id"], state)
 
-    def _go_back(self, id_: str, status: Manifest) -> None:
+    def _advance_rollback(self, id_: str, status: Manifest) -> None:
         if id_ not in self.switched:
-            self._tell(id_, "RolledBack")
+            self._set_restore_status(id_, "RolledBack")
         elif self.switched[-1] != id_:
-            self._tell(id_, "Failed")
+            self._set_restore_status(id_, "Failed")
         elif status["id"] != id_ or status["state"] != "RolledBack":
-            self._tell(id_, "RollingBack")
+            self._set_restore_status(id_, "RollingBack")
 
     # --- Invariants
 
@@ -187,10 +193,10 @@ class Restores(RuleBasedStateMachine):
         assert len(set(self.switched)) == len(self.switched)
 
     @invariant()
-    def what_is_over_stays(self) -> None:
+    def final_status_is_unchanged(self) -> None:
         for name in NAMES:
-            restore = self._there(name)
-            if restore and (status := self.over.get(restore["metadata"]["uid"])):
+            restore = self._get_restore(name)
+            if restore and (status := self.final_statuses.get(restore["metadata"]["uid"])):
                 assert restore["status"] == status
 
     def teardown(self) -> None:
@@ -201,15 +207,15 @@ class Restores(RuleBasedStateMachine):
         for _ in range(40):
             writes = len(self.api.writes)
             for name in NAMES:
-                self.look(name)
+                self.reconcile(name)
             self.snapshots_are_made()
-            self.the_cluster_goes_on()
+            self.advance_cluster()
             if len(self.api.writes) == writes and self._request() is None:
                 break
-        left = [restore for name in NAMES if (restore := self._there(name))]
+        left = [restore for name in NAMES if (restore := self._get_restore(name))]
         assert self._request() is None, left
         for restore in left:
-            assert restore["status"]["state"] in (*RESTORE_OVER, "Withdrawn"), restore
+            assert restore["status"]["state"] in (*FINISHED_RESTORE_STATES, "Withdrawn"), restore
 
 
 TestRestores = Restores.TestCase

@@ -10,7 +10,7 @@ import pytest
 
 from etcd_operator.agent.apiserver.main import main
 from etcd_operator.agent.apiserver.node_files import Disk
-from etcd_operator.core.apiserver.task import MANIFEST, PLAN_FILE, SAVED_FOLDER, Plan, Result
+from etcd_operator.core.apiserver.task import PLAN_FILE, SAVED_FOLDER, STATIC_POD_PATH, Plan, Result
 from support.node import CERTIFICATE, NEW_FLAGS, OLD_FLAGS, Node, plan, pod
 
 
@@ -67,7 +67,7 @@ def test_concurrent_run_fails(node: Node) -> None:
 
 
 def test_filesystem_error_is_reported(node: Node) -> None:
-    path = node.files.path(MANIFEST)
+    path = node.files.path(STATIC_POD_PATH)
     path.unlink()
     path.mkdir()
     code, result = run(node, plan(check=False), CERTIFICATE)
@@ -87,7 +87,7 @@ class FullDisk(Disk):
 
 
 def test_disk_error_during_rollback_exits_nonzero_for_retry(node: Node) -> None:
-    before, disk = node.held(), FullDisk()
+    before, disk = node.file_contents(), FullDisk()
     node.disk = disk
 
     def accepts(flags: Mapping[str, str], ca: bytes | None) -> bool:
@@ -97,21 +97,21 @@ def test_disk_error_during_rollback_exits_nonzero_for_retry(node: Node) -> None:
     node.accepts = accepts
     code, result = run(node, plan(check=False), CERTIFICATE)
     assert (code, result.reason) == (1, "Failed")
-    assert node.held() != before
+    assert node.file_contents() != before
     node.disk = Disk()
     shutil.rmtree(node.folder / "plan")
     code, result = run(node, plan(check=False), CERTIFICATE)
     assert (code, result.reason) == (0, "NotReady")
-    assert node.held() == before
+    assert node.file_contents() == before
 
 
 @pytest.mark.parametrize("changed", [{}, {"tls.crt": b"other"}])
 def test_plan_with_wrong_digest_is_refused(node: Node, changed: dict[str, bytes]) -> None:
-    task, contents = plan(check=False), node.held()
+    task, contents = plan(check=False), node.file_contents()
     code, result = run(node, task, CERTIFICATE | changed, f"--digest={task.digest(CERTIFICATE)}")
     assert code == 0
     assert result.reason == ("PlanInvalid" if changed else "")
-    assert (node.held() == contents) is bool(changed)
+    assert (node.file_contents() == contents) is bool(changed)
 
 
 def test_unwritable_result_file_raises(node: Node) -> None:

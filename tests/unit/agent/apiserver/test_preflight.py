@@ -6,18 +6,18 @@ from typing import Any
 import pytest
 
 from etcd_operator.agent.apiserver import preflight
-from etcd_operator.agent.apiserver.preflight import Answers, ask_etcd
-from etcd_operator.clients.etcd.keyspace import Side
+from etcd_operator.agent.apiserver.preflight import PreflightProbe, probe_etcd
+from etcd_operator.clients.etcd.keyspace import StorageConfig
 from etcd_operator.core.etcd.errors import EtcdError
 from etcd_operator.core.etcd.model import Endpoint
 
 
-class Etcds:
+class FakeEtcdClient:
     """Maps addresses to cluster IDs. Other addresses refuse connections. Every cluster is empty at revision 1."""
 
     ids: dict[str, int] = {}  # noqa: RUF012 - each test sets its own
 
-    async def __aenter__(self) -> "Etcds":
+    async def __aenter__(self) -> "FakeEtcdClient":
         return self
 
     async def __aexit__(self, *_: object) -> None:
@@ -38,24 +38,24 @@ class Etcds:
 
 @pytest.fixture(autouse=True)
 def etcds(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(preflight, "EtcdClient", Etcds)
+    monkeypatch.setattr(preflight, "EtcdClient", FakeEtcdClient)
 
 
-def side(*servers: str, prefix: str = "/registry") -> Side:
-    return Side(servers=tuple(f"http://{item}:1" for item in servers), tls=None, prefix=prefix)
+def side(*servers: str, prefix: str = "/registry") -> StorageConfig:
+    return StorageConfig(servers=tuple(f"http://{item}:1" for item in servers), tls=None, prefix=prefix)
 
 
-def ask(present: Side | None, monkeypatch: pytest.MonkeyPatch, **ids: int) -> Answers:
+def ask(present: StorageConfig | None, monkeypatch: pytest.MonkeyPatch, **ids: int) -> PreflightProbe:
     """Run the preflight check with `a` and `b` as the desired endpoints."""
-    monkeypatch.setattr(Etcds, "ids", {f"{name}:1": number for name, number in ids.items()})
-    return ask_etcd(side("a", "b"), present)
+    monkeypatch.setattr(FakeEtcdClient, "ids", {f"{name}:1": number for name, number in ids.items()})
+    return probe_etcd(side("a", "b"), present)
 
 
 def test_cluster_id_is_read_from_each_endpoint(monkeypatch: pytest.MonkeyPatch) -> None:
     answers = ask(side("x", "y"), monkeypatch, a=0xC0FFEE, b=0xC0FFEE, x=0xC0FFEE)
-    assert answers.wanted == dict.fromkeys(("http://a:1", "http://b:1"), "c0ffee")
-    assert answers.present == {"http://x:1": "c0ffee"}
-    assert answers.present_silent == {"http://y:1": "nothing listens there"}
+    assert answers.target_ids == dict.fromkeys(("http://a:1", "http://b:1"), "c0ffee")
+    assert answers.current_ids == {"http://x:1": "c0ffee"}
+    assert answers.current_errors == {"http://y:1": "nothing listens there"}
     assert answers.same_cluster
     assert answers.comparison is None
     assert not ask(side("x", "y"), monkeypatch, a=1, b=1, x=1, y=2).same_cluster
@@ -70,14 +70,14 @@ def test_data_is_compared_if_cluster_or_prefix_differs(monkeypatch: pytest.Monke
     ):
         assert other.comparison
         assert not other.comparison.same_etcd
-        assert other.comparison.before == other.comparison.wanted
+        assert other.comparison.before == other.comparison.target
 
 
 def test_unreachable_endpoint_skips_comparison(monkeypatch: pytest.MonkeyPatch) -> None:
     answers = ask(side("x"), monkeypatch, a=1, x=2)
-    assert answers.silent == {"http://b:1": "nothing listens there"}
-    assert answers.present == {"http://x:1": "2"}
+    assert answers.target_errors == {"http://b:1": "nothing listens there"}
+    assert answers.current_ids == {"http://x:1": "2"}
     assert answers.comparison is None
     assert ask(side("x"), monkeypatch, a=1, b=1).comparison is None
-    assert ask(side("x"), monkeypatch, x=1).present == {}
-    assert ask(None, monkeypatch, a=1, b=1, x=1).present == {}
+    assert ask(side("x"), monkeypatch, x=1).current_ids == {}
+    assert ask(None, monkeypatch, a=1, b=1, x=1).current_ids == {}

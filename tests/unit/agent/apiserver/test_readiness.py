@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from etcd_operator.agent.apiserver.processes import ProcessID, has_flags, running
-from etcd_operator.agent.apiserver.readiness import ask
+from etcd_operator.agent.apiserver.processes import ProcessID, has_flags, list_api_server_processes
+from etcd_operator.agent.apiserver.readiness import probe_readiness
 from etcd_operator.core.apiserver.static_pod import Probe
 from support.node import OLD_FLAGS, Node, pod
 
@@ -22,7 +22,7 @@ def node(tmp_path: Path) -> Node:
 
 def test_process_is_identified_by_boot_id_pid_and_start_time(node: Node) -> None:
     assert node.pid
-    assert running(node.folder / "proc") == {ProcessID("boot-1", node.pid, node.started): OLD_FLAGS}
+    assert list_api_server_processes(node.folder / "proc") == {ProcessID("boot-1", node.pid, node.started): OLD_FLAGS}
 
 
 @pytest.mark.parametrize(
@@ -35,14 +35,14 @@ def test_process_is_identified_by_boot_id_pid_and_start_time(node: Node) -> None
     ],
 )
 def test_other_processes_are_ignored(node: Node, words: list[str]) -> None:
-    before = running(node.folder / "proc")
+    before = list_api_server_processes(node.folder / "proc")
     node.start_process(words)
-    assert running(node.folder / "proc") == before
+    assert list_api_server_processes(node.folder / "proc") == before
 
 
 def test_process_that_exits_during_scan_is_ignored(node: Node) -> None:
     (node.folder / "proc" / str(node.pid) / "stat").unlink()
-    assert running(node.folder / "proc") == {}
+    assert list_api_server_processes(node.folder / "proc") == {}
 
 
 @pytest.mark.parametrize(
@@ -96,14 +96,14 @@ def server() -> Iterator[http.server.HTTPServer]:
 )
 def test_readyz_response_is_interpreted(server: http.server.HTTPServer, answer: tuple[int, str], said: str) -> None:
     server.RequestHandlerClass.answer = answer  # type: ignore[attr-defined]
-    problem = ask(Probe(port=server.server_port, scheme="HTTP"))
+    problem = probe_readiness(Probe(port=server.server_port, scheme="HTTP"))
     assert problem.startswith(said)
     assert bool(problem) is bool(said)
 
 
 def test_connection_failure_is_reported(server: http.server.HTTPServer) -> None:
     port = server.server_port
-    assert "does not answer" in ask(Probe(port=port))  # The server does not use TLS.
+    assert "does not answer" in probe_readiness(Probe(port=port))  # The server does not use TLS.
     server.shutdown()
     server.server_close()
-    assert "refused" in ask(Probe(port=port))
+    assert "refused" in probe_readiness(Probe(port=port))

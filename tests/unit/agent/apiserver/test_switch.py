@@ -14,13 +14,13 @@ from hypothesis import Phase, given, settings
 from hypothesis import strategies as st
 
 from etcd_operator.agent.apiserver.node_files import Disk
-from etcd_operator.agent.apiserver.preflight import Answers
-from etcd_operator.agent.apiserver.record import SAVED, STATE, Records
+from etcd_operator.agent.apiserver.preflight import PreflightProbe
+from etcd_operator.agent.apiserver.record import RECORD_PATH, SAVED_MANIFEST_PATH, ReplacementStore
 from etcd_operator.agent.apiserver.switch import Switch
-from etcd_operator.clients.etcd.keyspace import Side
+from etcd_operator.clients.etcd.keyspace import StorageConfig
 from etcd_operator.core.apiserver import static_pod as manifest
-from etcd_operator.core.apiserver.task import FILES, MANIFEST, PKI_FOLDER, Plan, Result
-from etcd_operator.core.etcd.comparison import Comparison, Content
+from etcd_operator.core.apiserver.task import PKI_FOLDER, STATIC_POD_PATH, TLS_FILES_BY_FLAG, Plan, Result
+from etcd_operator.core.etcd.comparison import Comparison, KeyspaceSummary
 from support.node import (
     CERTIFICATE,
     NEW_FLAGS,
@@ -36,14 +36,14 @@ from support.node import (
     short_pod,
 )
 
-SAME = Answers(wanted={NEW_SERVERS: "c"}, present={OLD_SERVERS: "c"})
+SAME = PreflightProbe(target_ids={NEW_SERVERS: "c"}, current_ids={OLD_SERVERS: "c"})
 READY, READY_AS_BEFORE = (
     f"kube-apiserver is ready with --etcd-servers={servers}" for servers in (NEW_SERVERS, OLD_SERVERS)
 )
-AUTHORITY = "externaletcd.io/etcd-authority"
+CA_ANNOTATION = "externaletcd.io/etcd-authority"
 
 
-def switch(node: Node, task: Plan | None = None, answers: Answers = SAME, **given: object) -> Result:
+def switch(node: Node, task: Plan | None = None, answers: PreflightProbe = SAME, **given: object) -> Result:
     """Run one switch with `answers` as the preflight result."""
     options = {"certificate": CERTIFICATE, "ask": lambda wanted, present: answers} | given
     return Switch(plan=task or plan(), files=node.files, watch=node.watch, **options).run()  # type: ignore[arg-type]
@@ -65,17 +65,17 @@ def only_old(flags: object, ca: bytes | None) -> bool:
 
 def test_switch_writes_flags_certificate_and_manifest_backup(node: Node) -> None:
     former = node.manifest
-    node.files.path(MANIFEST).chmod(0o640)
+    node.files.path(STATIC_POD_PATH).chmod(0o640)
     assert switch(node) == Result(result="Applied", message=READY)
     assert node.flags == NEW_FLAGS
-    for flag, file in FILES.items():
+    for flag, file in TLS_FILES_BY_FLAG.items():
         path = node.files.path(str(NEW_FLAGS[flag]))
         assert path.read_bytes() == CERTIFICATE[file]
         assert stat.S_IMODE(path.stat().st_mode) == 0o600
     assert stat.S_IMODE(node.files.path(PKI_FOLDER).stat().st_mode) == 0o700
-    assert stat.S_IMODE(node.files.path(MANIFEST).stat().st_mode) == 0o640
-    assert node.files.read(SAVED) == former
-    assert stat.S_IMODE(node.files.path(SAVED).stat().st_mode) == 0o600
+    assert stat.S_IMODE(node.files.path(STATIC_POD_PATH).stat().st_mode) == 0o640
+    assert node.files.read(SAVED_MANIFEST_PATH) == former
+    assert stat.S_IMODE(node.files.path(SAVED_MANIFEST_PATH).stat().st_mode) == 0o600
 
 
 def test_switch_preserves_rest_of_manifest(node: Node) -> None:
@@ -117,17 +117,17 @@ def test_revert_restores_flags_without_preflight(node: Node) -> None:
 @pytest.mark.parametrize(
     ("said", "reason"),
     [
-        (Answers(wanted={OLD_SERVERS: "c"}, present={NEW_SERVERS: "c"}), ""),
-        (Answers(wanted={OLD_SERVERS: "long ago"}, present={NEW_SERVERS: "c"}), "AnotherEtcd"),
-        (Answers(silent={OLD_SERVERS: "refused"}), "EndpointUnreachable"),
-        (Answers(wanted={OLD_SERVERS: "c"}, present_silent={NEW_SERVERS: "refused"}), "EndpointUnreachable"),
+        (PreflightProbe(target_ids={OLD_SERVERS: "c"}, current_ids={NEW_SERVERS: "c"}), ""),
+        (PreflightProbe(target_ids={OLD_SERVERS: "long ago"}, current_ids={NEW_SERVERS: "c"}), "AnotherEtcd"),
+        (PreflightProbe(target_errors={OLD_SERVERS: "refused"}), "EndpointUnreachable"),
+        (PreflightProbe(target_ids={OLD_SERVERS: "c"}, current_errors={NEW_SERVERS: "refused"}), "EndpointUnreachable"),
     ],
 )
-def test_revert_with_stay_requires_same_etcd(node: Node, said: Answers, reason: str) -> None:
+def test_revert_with_stay_requires_same_etcd(node: Node, said: PreflightProbe, reason: str) -> None:
     switch(node)
-    sides: list[Side | None] = []
+    sides: list[StorageConfig | None] = []
 
-    def ask(former: Side, present: Side | None) -> Answers:
+    def ask(former: StorageConfig, present: StorageConfig | None) -> PreflightProbe:
         sides.extend((former, present))
         return said
 
@@ -151,18 +151,18 @@ def test_later_unhealthy_api_server_is_not_rolled_back(node: Node) -> None:
 
 def test_matching_manifest_without_record_is_not_rolled_back(node: Node) -> None:
     switch(node)
-    node.files.path(STATE).unlink()
+    node.files.path(RECORD_PATH).unlink()
     node.accepts = only_old
     assert switch(node).result == "Unchanged"
 
 
 def test_unreadable_record_is_preserved_and_blocks_the_change(node: Node) -> None:
-    node.files.write(STATE, b'{"version": 2}')
-    before = node.held()
+    node.files.write(RECORD_PATH, b'{"version": 2}')
+    before = node.file_contents()
     result = switch(node)
     assert (result.result, result.reason) == ("Refused", "RecordUnreadable")
-    assert node.held() == before
-    assert node.files.read(STATE) == b'{"version": 2}'
+    assert node.file_contents() == before
+    assert node.files.read(RECORD_PATH) == b'{"version": 2}'
 
 
 # The API server does not become ready
@@ -172,53 +172,53 @@ def test_unreadable_record_is_preserved_and_blocks_the_change(node: Node) -> Non
     ("crashes", "said"), [(False, "runs, started once, but /readyz answers 500"), (True, "and has ended")]
 )
 def test_unready_api_server_is_rolled_back(node: Node, crashes: bool, said: str) -> None:
-    files_before, node.accepts, node.crashes = node.held(), only_old, crashes
+    files_before, node.accepts, node.crashes = node.file_contents(), only_old, crashes
     result = switch(node)
     assert (result.result, result.reason) == ("RolledBack", "NotReady")
     assert said in result.message
-    assert node.held() == files_before
+    assert node.file_contents() == files_before
     assert node.flags == OLD_FLAGS
 
 
 def test_unresponsive_kubelet_is_reported(node: Node) -> None:
-    files_before, node.deaf = node.held(), True
+    files_before, node.kubelet_stalled = node.file_contents(), True
     result = switch(node)
     assert (result.result, result.reason) == ("RolledBack", "NotReady")
     assert "the kubelet has started no kube-apiserver" in result.message
-    assert node.held() == files_before
+    assert node.file_contents() == files_before
 
 
 def test_api_server_unready_after_rollback_is_reported(node: Node) -> None:
-    files_before, node.accepts = node.held(), lambda flags, ca: False
+    files_before, node.accepts = node.file_contents(), lambda flags, ca: False
     result = switch(node)
     assert (result.result, result.reason) == ("RolledBack", "NotRestored")
-    assert node.held() == files_before
+    assert node.file_contents() == files_before
 
 
 def test_old_process_with_matching_flags_does_not_count_as_ready(node: Node) -> None:
     switch(node)
-    node.deaf = True
-    again = plan(annotations={AUTHORITY: "2"}, before=NEW_FLAGS, ours=(NEW_SERVERS,))
+    node.kubelet_stalled = True
+    again = plan(annotations={CA_ANNOTATION: "2"}, before=NEW_FLAGS, ours=(NEW_SERVERS,))
     assert switch(node, again).reason == "NotReady"
 
 
 # Refusals, which leave the node unchanged
 
 REFUSALS = {
-    "EndpointUnreachable": Answers(silent={NEW_SERVERS: "no answer in time"}),
-    "DataUnknown": Answers(comparison=Comparison(servers="", problem="compacted")),
-    "DifferentData": Answers(
+    "EndpointUnreachable": PreflightProbe(target_errors={NEW_SERVERS: "no answer in time"}),
+    "DataUnknown": PreflightProbe(comparison=Comparison(servers="", problem="compacted")),
+    "DifferentData": PreflightProbe(
         comparison=Comparison(
             servers="",
-            before=Content(keys=2, revision=3, digest="a"),
-            wanted=Content(keys=0, revision=1, digest="b"),
+            before=KeyspaceSummary(keys=2, revision=3, digest="a"),
+            target=KeyspaceSummary(keys=0, revision=1, digest="b"),
         ),
     ),
-    "WritesNotStopped": Answers(
+    "WritesNotStopped": PreflightProbe(
         comparison=Comparison(
             servers="",
-            before=Content(keys=2, revision=3, digest="a"),
-            wanted=Content(keys=2, revision=9, digest="a"),
+            before=KeyspaceSummary(keys=2, revision=3, digest="a"),
+            target=KeyspaceSummary(keys=2, revision=9, digest="a"),
         ),
     ),
 }
@@ -226,11 +226,11 @@ REFUSALS = {
 
 @pytest.mark.parametrize("reason", REFUSALS)
 def test_failed_preflight_leaves_node_unchanged(node: Node, reason: str) -> None:
-    files_before = node.held()
+    files_before = node.file_contents()
     result = switch(node, answers=REFUSALS[reason])
     assert (result.result, result.reason) == ("Refused", reason)
-    assert node.held() == files_before
-    assert node.files.read(STATE) is None
+    assert node.file_contents() == files_before
+    assert node.files.read(RECORD_PATH) is None
 
 
 def test_different_data_reports_both_key_counts(node: Node) -> None:
@@ -241,9 +241,9 @@ def test_different_data_reports_both_key_counts(node: Node) -> None:
 
 
 def test_current_etcd_is_queried_with_current_certificate(node: Node) -> None:
-    asked: list[tuple[Side, Side | None]] = []
+    asked: list[tuple[StorageConfig, StorageConfig | None]] = []
 
-    def ask(wanted: Side, present: Side | None) -> Answers:
+    def ask(wanted: StorageConfig, present: StorageConfig | None) -> PreflightProbe:
         asked.append((wanted, present))
         return SAME
 
@@ -258,11 +258,11 @@ def test_current_etcd_is_queried_with_current_certificate(node: Node) -> None:
 
 
 def test_accept_different_data_skips_comparison(node: Node) -> None:
-    queried: list[Side | None] = []
+    queried: list[StorageConfig | None] = []
 
-    def ask(wanted: Side, present: Side | None) -> Answers:
+    def ask(wanted: StorageConfig, present: StorageConfig | None) -> PreflightProbe:
         queried.append(present)
-        return Answers()
+        return PreflightProbe()
 
     assert switch(node, plan(accept_different_data=True), ask=ask).result == "Applied"
     assert queried == [None]
@@ -271,28 +271,32 @@ def test_accept_different_data_skips_comparison(node: Node) -> None:
 # Cluster identity
 
 BOTH = f"{OLD_SERVERS},{NEW_SERVERS}"
-NOTE = "externaletcd.io/bound-by"
+BOUND_BY_ANNOTATION = "externaletcd.io/bound-by"
 #: Plan fields that add a second endpoint of the etcd cluster that the node already uses.
-FOLLOWS: dict[str, Any] = {
+ADD_ENDPOINT_PLAN: dict[str, Any] = {
     "flags": NEW_FLAGS | {"etcd-servers": BOTH},
     "ours": (OLD_SERVERS, NEW_SERVERS),
     "cluster_id": "c",
 }
-HALF = Answers(silent={NEW_SERVERS: "no answer"}, wanted={OLD_SERVERS: "c"}, present={OLD_SERVERS: "c"})
-UNHEARD = Answers(wanted={OLD_SERVERS: "c", NEW_SERVERS: "c"}, present_silent={OLD_SERVERS: "refused"})
-HALF_UNHEARD = Answers(silent={OLD_SERVERS: "no answer"}, wanted={NEW_SERVERS: "c"})
+NEW_ENDPOINT_DOWN = PreflightProbe(
+    target_errors={NEW_SERVERS: "no answer"}, target_ids={OLD_SERVERS: "c"}, current_ids={OLD_SERVERS: "c"}
+)
+CURRENT_UNREACHABLE = PreflightProbe(
+    target_ids={OLD_SERVERS: "c", NEW_SERVERS: "c"}, current_errors={OLD_SERVERS: "refused"}
+)
+OLD_ENDPOINT_DOWN = PreflightProbe(target_errors={OLD_SERVERS: "no answer"}, target_ids={NEW_SERVERS: "c"})
 
 
 @pytest.mark.parametrize("accepts", [True, False])
 def test_endpoint_of_another_cluster_is_always_refused(node: Node, accepts: bool) -> None:
-    node.run_with(pod(OLD_FLAGS, {NOTE: "ns/name"}))
-    files_before = node.held()
-    answers = Answers(wanted={OLD_SERVERS: "c", NEW_SERVERS: "abc"}, present={OLD_SERVERS: "c"})
-    result = switch(node, plan(**FOLLOWS, accept_different_data=accepts), answers)
+    node.run_with(pod(OLD_FLAGS, {BOUND_BY_ANNOTATION: "ns/name"}))
+    files_before = node.file_contents()
+    answers = PreflightProbe(target_ids={OLD_SERVERS: "c", NEW_SERVERS: "abc"}, current_ids={OLD_SERVERS: "c"})
+    result = switch(node, plan(**ADD_ENDPOINT_PLAN, accept_different_data=accepts), answers)
     assert (result.result, result.reason) == ("Refused", "AnotherEtcd")
     assert f"{NEW_SERVERS}: is another etcd cluster (abc), not c; " in result.message
     assert OLD_SERVERS not in result.message
-    assert node.held() == files_before
+    assert node.file_contents() == files_before
 
 
 @pytest.mark.parametrize(
@@ -300,54 +304,69 @@ def test_endpoint_of_another_cluster_is_always_refused(node: Node, accepts: bool
     [
         ("", {}, SAME, ""),
         ("", {"cluster_id": ""}, SAME, ""),
-        ("", {}, HALF, ""),
-        ("", {"ours": ()}, HALF, ""),
-        ("ns/name", {"cluster_id": ""}, HALF, "EndpointUnreachable"),
-        ("ns/name", {}, UNHEARD, ""),
-        ("ns/name", {}, HALF_UNHEARD, ""),
-        ("ns/name", {}, Answers(silent=dict.fromkeys((OLD_SERVERS, NEW_SERVERS), "no answer")), "EndpointUnreachable"),
-        ("ns/name", {"cluster_id": ""}, UNHEARD, "DataUnknown"),
-        ("ns/name", {"ours": (NEW_SERVERS,)}, UNHEARD, "DataUnknown"),
-        ("ns/other", {}, UNHEARD, "DataUnknown"),
-        ("", {}, UNHEARD, "DataUnknown"),
-        ("", {}, HALF_UNHEARD, "EndpointUnreachable"),
-        ("ns/name", {"flags": FOLLOWS["flags"] | {"etcd-prefix": "/other"}}, HALF, "EndpointUnreachable"),
-        ("ns/name", {"flags": FOLLOWS["flags"] | {"etcd-prefix": "/other"}}, SAME, "DataUnknown"),
-        ("ns/name", {}, Answers(wanted={NEW_SERVERS: "c"}, present={OLD_SERVERS: "d"}), "DataUnknown"),
-        ("ns/name", {}, Answers(wanted={NEW_SERVERS: "c"}, present={OLD_SERVERS: "c", "x": "d"}), "DataUnknown"),
+        ("", {}, NEW_ENDPOINT_DOWN, ""),
+        ("", {"ours": ()}, NEW_ENDPOINT_DOWN, ""),
+        ("ns/name", {"cluster_id": ""}, NEW_ENDPOINT_DOWN, "EndpointUnreachable"),
+        ("ns/name", {}, CURRENT_UNREACHABLE, ""),
+        ("ns/name", {}, OLD_ENDPOINT_DOWN, ""),
+        (
+            "ns/name",
+            {},
+            PreflightProbe(target_errors=dict.fromkeys((OLD_SERVERS, NEW_SERVERS), "no answer")),
+            "EndpointUnreachable",
+        ),
+        ("ns/name", {"cluster_id": ""}, CURRENT_UNREACHABLE, "DataUnknown"),
+        ("ns/name", {"ours": (NEW_SERVERS,)}, CURRENT_UNREACHABLE, "DataUnknown"),
+        ("ns/other", {}, CURRENT_UNREACHABLE, "DataUnknown"),
+        ("", {}, CURRENT_UNREACHABLE, "DataUnknown"),
+        ("", {}, OLD_ENDPOINT_DOWN, "EndpointUnreachable"),
+        (
+            "ns/name",
+            {"flags": ADD_ENDPOINT_PLAN["flags"] | {"etcd-prefix": "/other"}},
+            NEW_ENDPOINT_DOWN,
+            "EndpointUnreachable",
+        ),
+        ("ns/name", {"flags": ADD_ENDPOINT_PLAN["flags"] | {"etcd-prefix": "/other"}}, SAME, "DataUnknown"),
+        ("ns/name", {}, PreflightProbe(target_ids={NEW_SERVERS: "c"}, current_ids={OLD_SERVERS: "d"}), "DataUnknown"),
+        (
+            "ns/name",
+            {},
+            PreflightProbe(target_ids={NEW_SERVERS: "c"}, current_ids={OLD_SERVERS: "c", "x": "d"}),
+            "DataUnknown",
+        ),
     ],
 )
 def test_endpoint_change_requires_proof_of_same_cluster(
-    node: Node, noted: str, changes: dict[str, Any], said: Answers, reason: str
+    node: Node, noted: str, changes: dict[str, Any], said: PreflightProbe, reason: str
 ) -> None:
-    node.run_with(pod(OLD_FLAGS, {NOTE: noted} if noted else {}))
-    assert switch(node, plan(**FOLLOWS | changes), said).reason == reason
+    node.run_with(pod(OLD_FLAGS, {BOUND_BY_ANNOTATION: noted} if noted else {}))
+    assert switch(node, plan(**ADD_ENDPOINT_PLAN | changes), said).reason == reason
 
 
 def test_missing_certificate_file_does_not_block_bound_node(node: Node) -> None:
-    node.run_with(pod(OLD_FLAGS, {NOTE: "ns/name"}))
+    node.run_with(pod(OLD_FLAGS, {BOUND_BY_ANNOTATION: "ns/name"}))
     node.files.path(OLD_FLAGS["etcd-keyfile"]).unlink()
-    assert switch(node, plan(**FOLLOWS), UNHEARD).result == "Applied"
+    assert switch(node, plan(**ADD_ENDPOINT_PLAN), CURRENT_UNREACHABLE).result == "Applied"
 
 
 def test_externally_changed_manifest_is_refused(node: Node) -> None:
     node.run_with(pod(OLD_FLAGS | {"etcd-servers": "https://third:2379"}))
-    files_before = node.held()
+    files_before = node.file_contents()
     result = switch(node)
     assert (result.result, result.reason) == ("Refused", "ManifestChanged")
     assert "https://third:2379" in result.message
-    assert node.held() == files_before
+    assert node.file_contents() == files_before
 
 
 def test_missing_manifest_is_refused(node: Node) -> None:
-    node.files.path(MANIFEST).unlink()
+    node.files.path(STATIC_POD_PATH).unlink()
     assert switch(node).reason == "ManifestMissing"
-    assert node.files.read(MANIFEST) is None
+    assert node.files.read(STATIC_POD_PATH) is None
 
 
 @pytest.mark.parametrize("text", ["[]", "{", "a: 1\n---\nb: 2", "spec: {containers: [{name: other}]}", ""])
 def test_invalid_manifest_is_refused(node: Node, text: str) -> None:
-    node.files.path(MANIFEST).write_text(text)
+    node.files.path(STATIC_POD_PATH).write_text(text)
     result = switch(node)
     assert (result.result, result.reason) == ("Refused", "ArgumentsUnreadable")
 
@@ -378,15 +397,15 @@ def test_unmounted_certificate_directory_is_reported(node: Node) -> None:
     ],
 )
 def test_inconsistent_plan_is_refused(node: Node, told: Plan, certificate: dict[str, bytes]) -> None:
-    files_before = node.held()
+    files_before = node.file_contents()
     assert switch(node, told, certificate=certificate).reason == "PlanInvalid"
-    assert node.held() == files_before
+    assert node.file_contents() == files_before
 
 
 # Agent crashes
 
 
-class DyingDisk(Disk):
+class CrashingDisk(Disk):
     """Raises Killed after `moments` crash points, which lie before, during, and after disk operations.
 
     Calls `check` at every crash point. Never syncs to the real disk.
@@ -429,104 +448,108 @@ class DyingDisk(Disk):
 
 
 @dataclass(frozen=True, kw_only=True)
-class Story:
+class Scenario:
     """An original manifest, the plan that changes it, and a check that accepts only the original configuration."""
 
     former: dict[str, Any]
-    told: Plan
-    ill: Accepts
+    task: Plan
+    accepts_only_original: Accepts
 
 
 #: The first binding, a switch to another etcd with the same file paths, and a CA change.
-STORIES = {
-    "first": Story(
-        former=short_pod(OLD_FLAGS), told=plan(), ill=lambda flags, ca: flags["etcd-servers"] == OLD_SERVERS
+SCENARIOS = {
+    "first": Scenario(
+        former=short_pod(OLD_FLAGS),
+        task=plan(),
+        accepts_only_original=lambda flags, ca: flags["etcd-servers"] == OLD_SERVERS,
     ),
-    "other etcd": Story(
+    "other etcd": Scenario(
         former=short_pod(NEW_FLAGS | {"etcd-servers": OLD_SERVERS}),
-        told=plan(before=NEW_FLAGS | {"etcd-servers": OLD_SERVERS}),
-        ill=lambda flags, ca: flags["etcd-servers"] == OLD_SERVERS and ca == b"former ca.crt",
+        task=plan(before=NEW_FLAGS | {"etcd-servers": OLD_SERVERS}),
+        accepts_only_original=lambda flags, ca: flags["etcd-servers"] == OLD_SERVERS and ca == b"former ca.crt",
     ),
-    "other authority": Story(
-        former=short_pod(NEW_FLAGS, {AUTHORITY: "1"}),
-        told=plan(before=NEW_FLAGS, ours=(NEW_SERVERS,), annotations={AUTHORITY: "2"}),
-        ill=lambda flags, ca: ca == b"former ca.crt",
+    "other authority": Scenario(
+        former=short_pod(NEW_FLAGS, {CA_ANNOTATION: "1"}),
+        task=plan(before=NEW_FLAGS, ours=(NEW_SERVERS,), annotations={CA_ANNOTATION: "2"}),
+        accepts_only_original=lambda flags, ca: ca == b"former ca.crt",
     ),
 }
 
 
-def opened(folder: Path, scenario: Story, *, well: bool, crashes: bool) -> Node:
+def make_node(folder: Path, scenario: Scenario, *, well: bool, crashes: bool) -> Node:
     """Build a node that runs the scenario's original manifest and has the files that it references."""
     node = Node(folder=folder, crashes=crashes)
-    if scenario.former != STORIES["first"].former:
+    if scenario.former != SCENARIOS["first"].former:
         node.files.path(PKI_FOLDER).mkdir()
         for file in CERTIFICATE:
             node.files.path(f"{PKI_FOLDER}/{file}").write_bytes(f"former {file}".encode())
     node.run_with(scenario.former)
     if not well:
-        node.accepts = scenario.ill
+        node.accepts = scenario.accepts_only_original
     return node
 
 
-def killed_at(node: Node, scenario: Story, moments: int, *, waits: float | None = None, eager: bool = True) -> bool:
+def run_until_killed(
+    node: Node, scenario: Scenario, moments: int, *, waits: float | None = None, eager: bool = True
+) -> bool:
     """Run a switch and kill it after `moments` crash points or `waits` seconds. Return whether it was killed.
 
     Asserts at every crash point that the manifest directory holds exactly one complete manifest.
     If `eager` is set, the kubelet syncs at every crash point. Otherwise it syncs only while the agent waits.
     """
-    old, new = yaml.safe_load(yaml.safe_dump(scenario.former)), manifest.changed(scenario.former, scenario.told)
+    old, new = yaml.safe_load(yaml.safe_dump(scenario.former)), manifest.apply_plan(scenario.former, scenario.task)
 
     def check() -> None:
-        shown = [item for item in node.files.path(MANIFEST).parent.iterdir() if not item.name.startswith(".")]
+        shown = [item for item in node.files.path(STATIC_POD_PATH).parent.iterdir() if not item.name.startswith(".")]
         assert [item.name for item in shown] == ["kube-apiserver.yaml"]
         assert read_manifest(shown[0].read_bytes()) in (old, new)
         if eager:
             node.kubelet()
 
-    node.disk = DyingDisk(moments, check)
-    node.dies = None if waits is None else node.time + waits
+    node.disk = CrashingDisk(moments, check)
+    node.kill_at = None if waits is None else node.time + waits
     try:
-        switch(node, scenario.told)
+        switch(node, scenario.task)
     except Killed:
         return True
     finally:
         check()
-        node.disk, node.dies = DyingDisk(10**6, check), None
+        node.disk, node.kill_at = CrashingDisk(10**6, check), None
     return False
 
 
-def assert_ends_well(node: Node, scenario: Story) -> None:
-    assert switch(node, scenario.told).result in ("Applied", "Unchanged")
-    assert manifest.read(node.manifest) == manifest.changed(scenario.former, scenario.told)
+def assert_applied(node: Node, scenario: Scenario) -> None:
+    assert switch(node, scenario.task).result in ("Applied", "Unchanged")
+    assert manifest.read(node.manifest) == manifest.apply_plan(scenario.former, scenario.task)
     assert node.flags == NEW_FLAGS
-    assert node.authority == CERTIFICATE["ca.crt"]
+    assert node.ca == CERTIFICATE["ca.crt"]
     assert {file: node.files.read(f"{PKI_FOLDER}/{file}") for file in CERTIFICATE} == CERTIFICATE
-    record = Records(files=node.files).read()
+    record = ReplacementStore(files=node.files).read()
     assert record
     assert record.done
-    assert not [path for path in node.held() if "/." in path]
+    assert not [path for path in node.file_contents() if "/." in path]
 
 
-def assert_ends_as_before(node: Node, scenario: Story, before: dict[str, bytes]) -> None:
-    result = switch(node, scenario.told)
+def assert_rolled_back(node: Node, scenario: Scenario, before: dict[str, bytes]) -> None:
+    result = switch(node, scenario.task)
     assert (result.result, result.reason) == ("RolledBack", "NotReady")
-    assert node.held() == before
-    assert node.text == before[MANIFEST]
-    assert node.accepts(node.flags, node.authority)
+    assert node.file_contents() == before
+    assert node.text == before[STATIC_POD_PATH]
+    assert node.accepts(node.flags, node.ca)
 
 
 @pytest.mark.sampled(every=6)
-@pytest.mark.parametrize("story", STORIES.values(), ids=STORIES)
+@pytest.mark.parametrize("story", SCENARIOS.values(), ids=SCENARIOS)
 @pytest.mark.parametrize("well", [True, False])
-def test_killed_run_is_completed_or_rolled_back(tmp_path: Path, story: Story, well: bool) -> None:
+def test_killed_run_is_completed_or_rolled_back(tmp_path: Path, story: Scenario, well: bool) -> None:
     for moments in itertools.count():
-        node = opened(tmp_path / str(moments), story, well=well, crashes=False)
-        before = node.held()
-        killed = killed_at(node, story, moments)
+        node = make_node(tmp_path / str(moments), story, well=well, crashes=False)
+        before = node.file_contents()
+        killed = run_until_killed(node, story, moments)
         node.end()  # The process exits as if etcd were unreachable. The next one reads the current files.
         node.kubelet()
         if killed or well:
-            assert_ends_well(node, story) if well else assert_ends_as_before(node, story, before)
+            assert_applied(node, story) if well else assert_rolled_back(node, story, before)
         if not killed:
             assert moments > 30
             return
@@ -534,7 +557,7 @@ def test_killed_run_is_completed_or_rolled_back(tmp_path: Path, story: Story, we
 
 @pytest.mark.slow
 @given(
-    story=st.sampled_from(list(STORIES.values())),
+    story=st.sampled_from(list(SCENARIOS.values())),
     well=st.booleans(),
     crashes=st.booleans(),
     eager=st.booleans(),
@@ -546,44 +569,44 @@ def test_killed_run_is_completed_or_rolled_back(tmp_path: Path, story: Story, we
 )
 @settings(max_examples=40, phases=[Phase.generate])  # Failing examples are short, and shrinking takes minutes.
 def test_repeatedly_killed_runs_converge(
-    story: Story, well: bool, crashes: bool, eager: bool, kills: list[tuple[int, float | None, bool, bool]]
+    story: Scenario, well: bool, crashes: bool, eager: bool, kills: list[tuple[int, float | None, bool, bool]]
 ) -> None:
     """Each kill is (crash points, seconds of waiting, whether the kubelet syncs, whether the node restarts)."""
     with TemporaryDirectory() as folder:
-        node = opened(Path(folder), story, well=well, crashes=crashes)
-        before = node.held()
+        node = make_node(Path(folder), story, well=well, crashes=crashes)
+        before = node.file_contents()
         for moments, waits, kubelet_syncs, restarts in kills:
-            killed_at(node, story, moments, waits=waits, eager=eager)
+            run_until_killed(node, story, moments, waits=waits, eager=eager)
             if restarts:
                 node.restart()
             if kubelet_syncs:
                 node.kubelet()
-        assert_ends_well(node, story) if well else assert_ends_as_before(node, story, before)
+        assert_applied(node, story) if well else assert_rolled_back(node, story, before)
 
 
 def test_rollback_skips_manifest_that_never_became_ready(node: Node) -> None:
     """The agent is killed while waiting, and the plan changes. Neither plan yields a ready API server."""
-    files_before, node.accepts, node.dies = node.held(), only_old, 2.0
+    files_before, node.accepts, node.kill_at = node.file_contents(), only_old, 2.0
     with pytest.raises(Killed):
         switch(node)
-    assert node.held() != files_before
-    node.dies = None
+    assert node.file_contents() != files_before
+    node.kill_at = None
     assert (
         switch(node, plan(flags=NEW_FLAGS | {"etcd-prefix": "/other"}, accept_different_data=True)).result
         == "RolledBack"
     )
-    assert node.held() == files_before
+    assert node.file_contents() == files_before
 
 
 def test_last_good_manifest_survives_two_killed_runs(tmp_path: Path) -> None:
     """One run is killed while waiting, the next (with another plan) at any point. Only the original manifest works."""
     other = plan(flags=NEW_FLAGS | {"etcd-prefix": "/other"}, accept_different_data=True)
     for moments in itertools.count():
-        node = opened(tmp_path / str(moments), STORIES["first"], well=False, crashes=False)
-        before, node.dies = node.held(), 2.0
+        node = make_node(tmp_path / str(moments), SCENARIOS["first"], well=False, crashes=False)
+        before, node.kill_at = node.file_contents(), 2.0
         with pytest.raises(Killed):
             switch(node)
-        node.disk, node.dies = DyingDisk(moments, node.kubelet), None
+        node.disk, node.kill_at = CrashingDisk(moments, node.kubelet), None
         try:
             switch(node, other)
         except Killed:
@@ -591,7 +614,7 @@ def test_last_good_manifest_survives_two_killed_runs(tmp_path: Path) -> None:
         else:
             return
         assert switch(node, other).result == "RolledBack"
-        assert node.held() == before
+        assert node.file_contents() == before
 
 
 def test_concurrent_manifest_change_is_preserved(node: Node) -> None:
@@ -600,8 +623,8 @@ def test_concurrent_manifest_change_is_preserved(node: Node) -> None:
     def upgraded(version: int) -> bytes:
         return yaml.safe_dump(pod(OLD_FLAGS, {"version": str(version)})).encode()
 
-    def ask(wanted: Side, present: Side | None) -> Answers:
-        node.files.path(MANIFEST).write_bytes(upgraded(1))
+    def ask(wanted: StorageConfig, present: StorageConfig | None) -> PreflightProbe:
+        node.files.path(STATIC_POD_PATH).write_bytes(upgraded(1))
         return SAME
 
     result = switch(node, ask=ask)
@@ -611,7 +634,7 @@ def test_concurrent_manifest_change_is_preserved(node: Node) -> None:
 
     def accepts(flags: object, ca: bytes | None) -> bool:
         if not only_old(flags, ca):
-            node.files.path(MANIFEST).write_bytes(upgraded(2))
+            node.files.path(STATIC_POD_PATH).write_bytes(upgraded(2))
         return only_old(flags, ca)
 
     node.accepts = accepts
@@ -621,12 +644,12 @@ def test_concurrent_manifest_change_is_preserved(node: Node) -> None:
 
 
 def test_partial_change_is_undone_before_refusal(tmp_path: Path) -> None:
-    scenario = STORIES["other etcd"]
+    scenario = SCENARIOS["other etcd"]
     for moments in itertools.count():
-        node = opened(tmp_path / str(moments), scenario, well=True, crashes=False)
-        before = node.held()
-        assert killed_at(node, scenario, moments)
-        if node.manifest != before[MANIFEST]:
+        node = make_node(tmp_path / str(moments), scenario, well=True, crashes=False)
+        before = node.file_contents()
+        assert run_until_killed(node, scenario, moments)
+        if node.manifest != before[STATIC_POD_PATH]:
             return
-        assert switch(node, scenario.told, REFUSALS["EndpointUnreachable"]).result == "Refused"
-        assert node.held() == before
+        assert switch(node, scenario.task, REFUSALS["EndpointUnreachable"]).result == "Refused"
+        assert node.file_contents() == before

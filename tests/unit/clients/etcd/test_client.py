@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from etcd_operator.clients.etcd.client import EtcdClient, _target
-from etcd_operator.clients.etcd.probe import ask
+from etcd_operator.clients.etcd.probe import probe_members
 from etcd_operator.core.etcd.errors import EtcdError, error_from
 from etcd_operator.core.etcd.model import Endpoint, MemberList, MemberReport, TLSIdentity
 
@@ -50,7 +50,7 @@ def test_address_maps_to_grpc_target(address: str, target: str) -> None:
 async def test_unresponsive_member_times_out_after_two_attempts(mute: Endpoint) -> None:
     counted: list[tuple[str, str]] = []
     async with EtcdClient(count=lambda method, outcome: counted.append((method, outcome))) as client:
-        answers = await ask(client, {"a-0": mute}, timeout=0.1)
+        answers = await probe_members(client, {"a-0": mute}, timeout=0.1)
         assert client.open_connections == 0, "a connection that failed is not used again"
     assert answers["a-0"].error is not None
     assert answers["a-0"].error.kind == "timeout"
@@ -72,7 +72,7 @@ async def test_broken_connection_is_retried() -> None:
             return await super().status(endpoint, **limits)
 
     async with LeftOver() as client:
-        answer = (await ask(client, {"a-0": Endpoint(address="127.0.0.1:1")}))["a-0"]
+        answer = (await probe_members(client, {"a-0": Endpoint(address="127.0.0.1:1")}))["a-0"]
     assert answer.error is not None
     assert answer.error.kind == "refused"
 
@@ -91,7 +91,7 @@ async def test_probe_waits_for_leader_election(leaders: list[int]) -> None:
             return MemberList(cluster_id=1, members=())
 
     async with Electing() as client:
-        answer = (await ask(client, {"a-0": Endpoint(address="127.0.0.1:1")}))["a-0"]
+        answer = (await probe_members(client, {"a-0": Endpoint(address="127.0.0.1:1")}))["a-0"]
     assert answer.linearizable
     assert answer.status == replace(REPORT, leader_id=3)
 
@@ -108,7 +108,7 @@ async def test_removed_member_does_not_delay_probe(mute: Endpoint) -> None:
 
     endpoints = {"a-3": Endpoint(address="127.0.0.1:1"), "a-4": mute}
     async with Removed() as client, asyncio.timeout(10):
-        answers = await ask(client, endpoints, leaving=endpoints, timeout=60, election=60, budget=120)
+        answers = await probe_members(client, endpoints, leaving=endpoints, timeout=60, election=60, budget=120)
     assert {name: item.error and item.error.kind for name, item in answers.items()} == {
         "a-3": "no_leader",
         "a-4": "timeout",
@@ -142,7 +142,7 @@ async def test_cancellation_propagates(mute: Endpoint) -> None:
 
 async def test_probe_without_endpoints_returns_nothing() -> None:
     async with EtcdClient() as client:
-        assert await ask(client, {}) == {}
+        assert await probe_members(client, {}) == {}
 
 
 def test_repr_omits_private_key() -> None:

@@ -11,12 +11,12 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from etcd_operator.clients.etcd import snapshot as streaming
-from etcd_operator.clients.etcd.snapshot import Messages, snapshot
+from etcd_operator.clients.etcd.snapshot import MessageBuffer, snapshot
 from etcd_operator.core.etcd.errors import EtcdError
 from etcd_operator.core.etcd.model import Endpoint
 
 
-def sent(blob: bytes, remaining: int) -> bytes:
+def grpc_frame(blob: bytes, remaining: int) -> bytes:
     """Frame a message for gRPC: a one-byte compression flag, a four-byte length, and the payload."""
     message: bytes = rpc.SnapshotResponse(blob=blob, remaining_bytes=remaining).SerializeToString()
     return b"\0" + len(message).to_bytes(4, "big") + message
@@ -25,11 +25,13 @@ def sent(blob: bytes, remaining: int) -> bytes:
 @given(blobs=st.lists(st.binary(max_size=300), min_size=1, max_size=8), data=st.data())
 def test_only_complete_messages_are_returned_with_any_chunking(blobs: list[bytes], data: st.DataObject) -> None:
     whole = b"".join(blobs)
-    stream = [sent(blob, len(whole) - passed) for blob, passed in zip(blobs, accumulate(map(len, blobs)), strict=True)]
+    stream = [
+        grpc_frame(blob, len(whole) - passed) for blob, passed in zip(blobs, accumulate(map(len, blobs)), strict=True)
+    ]
     ends = [0, *accumulate(map(len, stream))]
     end = data.draw(st.sampled_from(ends) | st.integers(0, ends[-1]), label="end")
     cuts = sorted(data.draw(st.lists(st.integers(0, end), max_size=12), label="cuts"))
-    messages, got = Messages(), b""
+    messages, got = MessageBuffer(), b""
     for begin, until in pairwise([0, *cuts, end]):
         messages.add(b"".join(stream)[begin:until])
         if block := messages.take():
@@ -40,7 +42,7 @@ def test_only_complete_messages_are_returned_with_any_chunking(blobs: list[bytes
     assert messages.size == end - ends[complete]
 
 
-class Answer:
+class FakeCurl:
     """A fake libcurl handle that delivers the content and a successful gRPC status."""
 
     def __init__(self, content: bytes) -> None:
@@ -59,8 +61,8 @@ class Answer:
 
 
 async def test_truncated_message_fails_snapshot(monkeypatch: pytest.MonkeyPatch) -> None:
-    stream = sent(b"first", 4) + sent(b"last", 0)
-    monkeypatch.setattr(streaming, "_request", lambda _: Answer(stream[:-1]))
+    stream = grpc_frame(b"first", 4) + grpc_frame(b"last", 0)
+    monkeypatch.setattr(streaming, "_build_request", lambda _: FakeCurl(stream[:-1]))
     blocks = snapshot(Endpoint(address="127.0.0.1:1"))
     assert await anext(blocks) == (b"first", 4)
     with pytest.raises(EtcdError, match="ends within a message"):

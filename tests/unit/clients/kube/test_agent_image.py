@@ -9,10 +9,12 @@ from etcd_operator.clients.kube import Forbidden, Kube, Unavailable
 from etcd_operator.clients.kube.agent_image import AgentImage
 from etcd_operator.core.kube.names import Manifest
 
-OWN: Manifest = {"spec": {"containers": [{"name": "mesh", "image": "mesh:1"}, {"name": "operator", "image": "mine:2"}]}}
+OPERATOR_POD: Manifest = {
+    "spec": {"containers": [{"name": "mesh", "image": "mesh:1"}, {"name": "operator", "image": "mine:2"}]}
+}
 
 
-class Answers:
+class ScriptedKube:
     """A fake client that returns the responses in order and then repeats the last one."""
 
     def __init__(self, *answers: Manifest | Exception | None) -> None:
@@ -26,30 +28,30 @@ class Answers:
         return answer
 
 
-def told(answers: Answers, *, given: str = "", times: int = 2) -> list[str]:
+def resolve_images(answers: ScriptedKube, *, given: str = "", times: int = 2) -> list[str]:
     image = AgentImage(cast(Kube, answers), given=given, namespace="ops", pod="operator-1")
     return [asyncio.run(image.name()) for _ in range(times)]
 
 
 def test_image_is_read_once_from_operator_pod() -> None:
-    answers = Answers(OWN)
-    assert told(answers) == ["mine:2", "mine:2"]
+    answers = ScriptedKube(OPERATOR_POD)
+    assert resolve_images(answers) == ["mine:2", "mine:2"]
     assert answers.asked == [("ops", "operator-1")]
 
 
 def test_configured_image_skips_lookup() -> None:
-    answers = Answers(OWN)
-    assert told(answers, given="theirs:3") == ["theirs:3", "theirs:3"]
+    answers = ScriptedKube(OPERATOR_POD)
+    assert resolve_images(answers, given="theirs:3") == ["theirs:3", "theirs:3"]
     assert not answers.asked
 
 
 @pytest.mark.parametrize("answer", [None, Forbidden(status=403, reason="Forbidden", message="no")])
 def test_missing_pod_or_permission_is_not_retried(answer: Manifest | Exception) -> None:
-    answers = Answers(answer)
-    assert told(answers) == ["", ""]
+    answers = ScriptedKube(answer)
+    assert resolve_images(answers) == ["", ""]
     assert len(answers.asked) == 1
 
 
 def test_lookup_is_retried_after_api_server_outage() -> None:
     away = Unavailable(status=0, reason="", message="no answer")
-    assert told(Answers(away, OWN)) == ["", "mine:2"]
+    assert resolve_images(ScriptedKube(away, OPERATOR_POD)) == ["", "mine:2"]

@@ -28,7 +28,7 @@ from etcd_operator.clients.kube import (
 )
 from etcd_operator.clients.kube.aio import Configuration
 from etcd_operator.clients.kube.events import EventRecorder
-from etcd_operator.clients.kube.kubeconfig import ForeignClient
+from etcd_operator.clients.kube.kubeconfig import UntrustedServerClient
 from etcd_operator.clients.kube.resources import ALL, CONFIGMAPS, ETCDCLUSTERS, NODES, PODS, resource_of
 
 Answer = Callable[[web.Request], Awaitable[web.StreamResponse]]
@@ -109,7 +109,9 @@ def api(tmp_path: Path) -> Callable[..., Any]:
         )
         if foreign:
             named = Configuration(host=f"http://127.0.0.1:{port}")
-            connection = Connection(named, environ=None, origin="a test", rest=ForeignClient(named), foreign=True)
+            connection = Connection(
+                named, environ=None, origin="a test", rest=UntrustedServerClient(named), foreign=True
+            )
         else:
             connection = await Connection.open({"KUBECONFIG": str(config)})
         kube = Kube(connection, **{"retry_delays": (0.01, 0.02), **options})
@@ -259,7 +261,7 @@ async def test_writes_are_fenced_without_leadership(api: Any) -> None:
 
 
 async def test_token_is_reloaded_after_unauthorized(api: Any, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("etcd_operator.clients.kube.connection.RELOAD_INTERVAL", 0.0)
+    monkeypatch.setattr("etcd_operator.clients.kube.connection.RELOAD_INTERVAL_SECONDS", 0.0)
 
     async def check(request: web.Request) -> web.StreamResponse:
         good = request.headers["Authorization"] == "Bearer fresh"
@@ -312,9 +314,9 @@ async def test_repeated_event_backs_off_exponentially(api: Any, monkeypatch: pyt
     async with api(script) as kube:
         events = EventRecorder(kube, instance="operator-0")
         for now in (0.0, 9.0, 11.0, 30.0, 32.0, 60.0, 80.0, 1000.0, 1009.0, 1011.0):
-            before = dict(events._told)
+            before = dict(events._recent)
             events.emit(pod(uid="1"), "Normal", "Added", "once more")
-            if dict(events._told) != before:
+            if dict(events._recent) != before:
                 emitted.append(now)
         await events.close(grace=30.0)
     assert emitted == [0.0, 11.0, 32.0, 80.0, 1000.0, 1011.0]
@@ -413,7 +415,7 @@ async def test_foreign_server_bypasses_proxy(api: Any, monkeypatch: pytest.Monke
 
 
 async def test_foreign_response_size_is_limited(api: Any, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("etcd_operator.clients.kube.client.FOREIGN_BYTES", 2 * 1024**2)
+    monkeypatch.setattr("etcd_operator.clients.kube.client.MAX_UNTRUSTED_BYTES", 2 * 1024**2)
     for status in (200, 500):
         script = Script(text(b" " * (3 * 1024**2), status))
         async with api(script, foreign=True) as kube:

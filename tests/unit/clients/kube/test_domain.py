@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from etcd_operator.clients.kube.domain import USUAL, cluster_domain
+from etcd_operator.clients.kube.domain import DEFAULT_CLUSTER_DOMAIN, cluster_domain
 
 
 @pytest.mark.parametrize(
@@ -14,10 +14,10 @@ from etcd_operator.clients.kube.domain import USUAL, cluster_domain
         ("search corp.example ns.svc.k8s.example. svc.k8s.example.", "k8s.example"),
         ("search svc.k8s.example k8s.example", "k8s.example"),
         ("search ns.svc.old.example\nsearch ns.svc.k8s.example", "k8s.example"),
-        ("search corp.example", USUAL),
-        ("search a.b.svc.corp.example", USUAL),
-        ("# search ns.svc.k8s.example", USUAL),
-        ("", USUAL),
+        ("search corp.example", DEFAULT_CLUSTER_DOMAIN),
+        ("search a.b.svc.corp.example", DEFAULT_CLUSTER_DOMAIN),
+        ("# search ns.svc.k8s.example", DEFAULT_CLUSTER_DOMAIN),
+        ("", DEFAULT_CLUSTER_DOMAIN),
     ],
 )
 def test_domain_is_read_from_search_list(tmp_path: Path, searched: str, domain: str) -> None:
@@ -27,4 +27,4 @@ def test_domain_is_read_from_search_list(tmp_path: Path, searched: str, domain: 
 
 
 def test_missing_resolv_conf_gives_default_domain(tmp_path: Path) -> None:
-    assert cluster_domain(tmp_path / "none") == USUAL
+    assert cluster_domain(tmp_path / "none") == DEFAULT_CLUSTER_DOMAIN

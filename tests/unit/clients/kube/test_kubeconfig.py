@@ -9,19 +9,19 @@ import yaml
 
 from etcd_operator.clients.kube import Connection
 from etcd_operator.clients.kube.kubeconfig import KubeconfigError
-from etcd_operator.core.pki import issue, new_authority
+from etcd_operator.core.pki import generate_ca, issue
 
 NOW = datetime.now(UTC)
-AUTHORITY = new_authority("test", NOW)
-LEAF = issue(AUTHORITY, common_name="admin", now=NOW, lifetime=timedelta(days=1), server=False, client=True)
-OTHER = issue(AUTHORITY, common_name="other", now=NOW, lifetime=timedelta(days=1), server=False, client=True)
+CA = generate_ca("test", NOW)
+LEAF = issue(CA, common_name="admin", now=NOW, lifetime=timedelta(days=1), server=False, client=True)
+OTHER = issue(CA, common_name="other", now=NOW, lifetime=timedelta(days=1), server=False, client=True)
 
 
 def encoded(text: bytes) -> str:
     return base64.b64encode(text).decode()
 
 
-CLUSTER = {"server": "https://192.0.2.1:6443", "certificate-authority-data": encoded(AUTHORITY.cert_pem)}
+CLUSTER = {"server": "https://192.0.2.1:6443", "certificate-authority-data": encoded(CA.cert_pem)}
 CERTIFICATE = {"client-certificate-data": encoded(LEAF.cert_pem), "client-key-data": encoded(LEAF.key_pem)}
 
 
@@ -38,7 +38,7 @@ def kubeconfig(cluster: dict[str, Any] = CLUSTER, user: dict[str, Any] = CERTIFI
 
 @pytest.mark.parametrize(("user", "headers"), [(CERTIFICATE, {}), ({"token": "t"}, {"Authorization": "Bearer t"})])
 async def test_server_and_credentials_are_loaded(user: dict[str, Any], headers: dict[str, str]) -> None:
-    connection = Connection.of_kubeconfig(kubeconfig(user=user), origin="a test")
+    connection = Connection.from_kubeconfig(kubeconfig(user=user), origin="a test")
     try:
         assert connection.server == "https://192.0.2.1:6443"
         assert await connection.headers() == headers
@@ -83,45 +83,45 @@ async def test_server_and_credentials_are_loaded(user: dict[str, Any], headers: 
 )
 async def test_invalid_kubeconfig_is_rejected_without_leaking_key(text: bytes, told: str) -> None:
     with pytest.raises(KubeconfigError, match=told) as raised:
-        Connection.of_kubeconfig(text, origin="a test")
+        Connection.from_kubeconfig(text, origin="a test")
     assert encoded(LEAF.key_pem) not in str(raised.value)
 
 
-def filled(piece: bytes, before: bytes = b"", after: bytes = b"") -> bytes:
+def repeat_to_60_kib(piece: bytes, before: bytes = b"", after: bytes = b"") -> bytes:
     return before + piece * ((60 * 1024 - len(before) - len(after)) // len(piece)) + after
 
 
 HOSTILE = {
     "aliases": b"a0: &a0 [x]\n" + b"".join(b"a%d: &a%d [%s]\n" % (i, i, b"*a%d," % (i - 1) * 9) for i in range(1, 900)),
-    "deep lists": filled(b"["),
-    "deep maps": filled(b"{a: "),
-    "deep blocks": filled(b"- "),
-    "deep keys": filled(b"? "),
-    "many lists": filled(b"[],", b"[", b"]"),
-    "many maps": filled(b"- {}\n"),
+    "deep lists": repeat_to_60_kib(b"["),
+    "deep maps": repeat_to_60_kib(b"{a: "),
+    "deep blocks": repeat_to_60_kib(b"- "),
+    "deep keys": repeat_to_60_kib(b"? "),
+    "many lists": repeat_to_60_kib(b"[],", b"[", b"]"),
+    "many maps": repeat_to_60_kib(b"- {}\n"),
     "many keys": b"".join(b"%x:\n" % i for i in range(9000)),
-    "many documents": filled(b"--- a\n"),
-    "a long number": filled(b"9"),
-    "a long hexadecimal number": filled(b"f", b"0x"),
-    "a long sexagesimal number": filled(b":1", b"1"),
-    "many numbers": filled(b"1.5e3,", b"[", b"]"),
-    "many dates": filled(b"2020-99-99,", b"[", b"]"),
-    "many merges": filled(b"<<: {a: b},", b"{", b"}"),
-    "tags": filled(b"!!set {},", b"[", b"]"),
-    "long keys": filled(b"a", b'{"', b'": b}'),
-    "escapes": filled(b"\\x41", b'"', b'"'),
-    "spaces": filled(b" "),
-    "lines": filled(b"\n", b"a: |", b"b"),
-    "no UTF-8": filled(b"\xff"),
-    "commas": filled(b"a,", b"{", b"}"),
-    "quotes": filled(b"'"),
+    "many documents": repeat_to_60_kib(b"--- a\n"),
+    "a long number": repeat_to_60_kib(b"9"),
+    "a long hexadecimal number": repeat_to_60_kib(b"f", b"0x"),
+    "a long sexagesimal number": repeat_to_60_kib(b":1", b"1"),
+    "many numbers": repeat_to_60_kib(b"1.5e3,", b"[", b"]"),
+    "many dates": repeat_to_60_kib(b"2020-99-99,", b"[", b"]"),
+    "many merges": repeat_to_60_kib(b"<<: {a: b},", b"{", b"}"),
+    "tags": repeat_to_60_kib(b"!!set {},", b"[", b"]"),
+    "long keys": repeat_to_60_kib(b"a", b'{"', b'": b}'),
+    "escapes": repeat_to_60_kib(b"\\x41", b'"', b'"'),
+    "spaces": repeat_to_60_kib(b" "),
+    "lines": repeat_to_60_kib(b"\n", b"a: |", b"b"),
+    "no UTF-8": repeat_to_60_kib(b"\xff"),
+    "commas": repeat_to_60_kib(b"a,", b"{", b"}"),
+    "quotes": repeat_to_60_kib(b"'"),
 }
 
 
 @pytest.mark.parametrize("text", HOSTILE.values(), ids=HOSTILE)
 def test_malicious_yaml_is_rejected_before_expansion(text: bytes) -> None:
     with pytest.raises(KubeconfigError):
-        Connection.of_kubeconfig(text, origin="a test")
+        Connection.from_kubeconfig(text, origin="a test")
 
 
 async def test_unrelated_fields_are_ignored() -> None:
@@ -130,4 +130,4 @@ async def test_unrelated_fields_are_ignored() -> None:
         "extensions": [{"name": "e", "extension": {"size": 1, "at": 2.5}}],
     }
     text = kubeconfig(cluster={**CLUSTER, "insecure-skip-tls-verify": False}, **extra)
-    await Connection.of_kubeconfig(text, origin="a test").close()
+    await Connection.from_kubeconfig(text, origin="a test").close()

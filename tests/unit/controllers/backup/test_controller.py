@@ -9,11 +9,11 @@ import pytest
 from etcd_operator.clients.kube import EventRecorder, Kube, Manifest
 from etcd_operator.controllers.backup.controller import EtcdBackupController
 from etcd_operator.core.helper.protocol import TASK_VARIABLE, UID_VARIABLE
-from etcd_operator.core.kube.names import BACKUP_ID, OWNS_STORED_BACKUP, STORED_BACKUP
+from etcd_operator.core.kube.names import BACKUP_ID, OWNS_STORED_BACKUP, STORED_BACKUP_FINALIZER
 from etcd_operator.runtime.controller import Key, Result
 from etcd_operator.runtime.settings import Settings
 from support.api import Api
-from support.backups import DONE, cluster, raw_backup, saving
+from support.backups import SAVE_RESULT, cluster, raw_backup, save_container_status
 
 KEY = Key("EtcdBackup", "home", "nightly")
 
@@ -32,18 +32,18 @@ class World(Api):
             kube=cast(Kube, self), events=cast(EventRecorder, self), settings=Settings(agent_image="operator:1")
         )
 
-    def found(self) -> None:
+    def create_cluster(self) -> None:
         fields = cluster().model_dump(by_alias=True, exclude_none=True, mode="json")
         self.put({**fields, "apiVersion": "externaletcd.io/v1alpha1", "kind": "EtcdCluster"})
 
-    def look(self) -> Result:
+    def reconcile(self) -> Result:
         return asyncio.run(self.controller.reconcile(KEY, changed=True))
 
     def settle(self) -> None:
         """Reconcile until the controller stops writing."""
         for _ in range(10):
             before = len(self.writes)
-            self.look()
+            self.reconcile()
             if len(self.writes) == before:
                 return
         raise AssertionError(f"no end of writes: {self.writes}")
@@ -51,7 +51,7 @@ class World(Api):
     def jobs(self) -> list[str]:
         return [name.rpartition("-")[2] for kind, _, name in self.objects if kind == "Job"]
 
-    def end(self, message: Manifest | None, condition: str = "Complete") -> None:
+    def finish_job(self, message: Manifest | None, condition: str = "Complete") -> None:
         """Finish the only Job with the given termination message. None means that its pod is gone."""
         ((_, _, name),) = [address for address in self.objects if address[0] == "Job"]
         job = self.objects["Job", "home", name]
@@ -60,7 +60,7 @@ class World(Api):
             good = condition == "Complete"
             ended = {"terminated": {"message": json.dumps(message), "exitCode": int(not good)}}
             labels = {"batch.kubernetes.io/job-name": name}
-            status = {"phase": "Succeeded" if good else "Failed", "containerStatuses": [saving(ended)]}
+            status = {"phase": "Succeeded" if good else "Failed", "containerStatuses": [save_container_status(ended)]}
             metadata = {"name": f"{name}-x", "namespace": "home", "labels": labels}
             self.put({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "status": status})
 
@@ -81,41 +81,41 @@ def test_backup_waits_for_cluster_and_watches_it() -> None:
     world = World()
     world.settle()
     assert world.status["state"] == "Waiting"
-    assert list(world.controller.followers(Key("EtcdCluster", "home", "tenant-a"))) == [KEY]
-    world.found()
+    assert list(world.controller.dependents(Key("EtcdCluster", "home", "tenant-a"))) == [KEY]
+    world.create_cluster()
     world.settle()
     assert world.jobs() == ["save"]
     assert world.status["state"] == "Running"
-    assert not list(world.controller.followers(Key("EtcdCluster", "home", "tenant-a")))
+    assert not list(world.controller.dependents(Key("EtcdCluster", "home", "tenant-a")))
 
 
 def test_finished_backup_needs_one_read_and_no_writes() -> None:
     world = World()
-    world.found()
+    world.create_cluster()
     world.settle()
-    world.end({"done": DONE})
+    world.finish_job({"done": SAVE_RESULT})
     world.settle()
     assert world.status["state"] == "Complete"
     world.restart()
     world.reads, world.writes = 0, []
-    assert world.look() == Result()
+    assert world.reconcile() == Result()
     assert (world.reads, world.writes) == (1, [])
 
 
 def test_operator_restart_does_not_duplicate_job() -> None:
     world = World()
-    world.found()
+    world.create_cluster()
     for _ in range(4):
-        world.look()
+        world.reconcile()
         world.restart()
     assert [write for write in world.writes if write.startswith("create")] == ["create Job nightly-0a1b2c3d-save"]
 
 
 def test_job_without_termination_message_is_recreated() -> None:
     world = World()
-    world.found()
+    world.create_cluster()
     world.settle()
-    world.end(None)
+    world.finish_job(None)
     world.settle()
     assert world.writes.count("create Job nightly-0a1b2c3d-save") == 2
     assert world.status["state"] == "Running"
@@ -123,9 +123,9 @@ def test_job_without_termination_message_is_recreated() -> None:
 
 def test_failed_backup_is_not_retried() -> None:
     world = World()
-    world.found()
+    world.create_cluster()
     world.settle()
-    world.end({"error": "the bucket does not exist", "final": False}, "Failed")
+    world.finish_job({"error": "the bucket does not exist", "final": False}, "Failed")
     world.settle()
     assert (world.status["state"], world.status["summary"]) == ("Failed", "Failed: the bucket does not exist")
     assert world.jobs() == ["save"]
@@ -133,7 +133,7 @@ def test_failed_backup_is_not_retried() -> None:
 
 def test_lost_node_fails_backup_and_deletes_job() -> None:
     world = World()
-    world.found()
+    world.create_cluster()
     world.settle()
     labels = {"batch.kubernetes.io/job-name": "nightly-0a1b2c3d-save"}
     gone = {"name": "x", "namespace": "home", "labels": labels, "deletionTimestamp": "2026-01-01T00:00:00Z"}
@@ -146,16 +146,16 @@ def test_lost_node_fails_backup_and_deletes_job() -> None:
 @pytest.mark.parametrize("ended", [False, True])
 def test_delete_policy_removes_stored_data_first(ended: bool) -> None:
     world = World(deletionPolicy="Delete")
-    world.found()
+    world.create_cluster()
     world.settle()
-    assert world.objects["EtcdBackup", "home", "nightly"]["metadata"]["finalizers"] == [STORED_BACKUP]
+    assert world.objects["EtcdBackup", "home", "nightly"]["metadata"]["finalizers"] == [STORED_BACKUP_FINALIZER]
     if ended:
-        world.end({"done": DONE})
+        world.finish_job({"done": SAVE_RESULT})
         world.settle()
     world.delete_backup()
     world.settle()
     assert world.jobs() == ["remove"]
-    world.end({"done": {"deleted": True}})
+    world.finish_job({"done": {"deleted": True}})
     world.settle()
     assert ("EtcdBackup", "home", "nightly") not in world.objects
 
@@ -165,12 +165,12 @@ def test_unreachable_store_blocks_deletion_until_policy_is_retain() -> None:
     world.settle()
     world.delete_backup()
     world.settle()
-    world.end({"error": "connection refused", "final": False}, "Failed")
-    world.look()
+    world.finish_job({"error": "connection refused", "final": False}, "Failed")
+    world.reconcile()
     assert "connection refused; set spec.deletionPolicy: Retain" in world.events[-1]
     backup = world.objects["EtcdBackup", "home", "nightly"]
     world.put({**backup, "spec": {**backup["spec"], "deletionPolicy": "Retain"}})
-    world.look()
+    world.reconcile()
     assert ("EtcdBackup", "home", "nightly") not in world.objects
 
 
@@ -191,7 +191,7 @@ def test_imported_backup_completes_without_its_cluster() -> None:
     world = imported("home/nightly/original")
     task = json.loads(job_variable(world, TASK_VARIABLE))
     assert (task["backup"], task["lookup_only"]) == ("original", True)
-    world.end({"done": {**DONE, "backup": "original"}})
+    world.finish_job({"done": {**SAVE_RESULT, "backup": "original"}})
     world.settle()
     assert world.status["summary"] == "Complete (existing backup from 2026-12-01 11:59 UTC)"
     assert world.status["url"].endswith("nightly.original.db.zst")
@@ -200,7 +200,7 @@ def test_imported_backup_completes_without_its_cluster() -> None:
 @pytest.mark.parametrize("consent", [{}, {OWNS_STORED_BACKUP: "uid-before-the-export"}])
 def test_recreated_backup_keeps_the_stored_data(consent: dict[str, str]) -> None:
     world = imported("home/nightly/original")
-    world.end({"done": {**DONE, "backup": "original"}})
+    world.finish_job({"done": {**SAVE_RESULT, "backup": "original"}})
     world.settle()
     world.objects["EtcdBackup", "home", "nightly"]["metadata"]["annotations"].update(consent)
     world.delete_backup()
@@ -212,9 +212,9 @@ def test_recreated_backup_keeps_the_stored_data(consent: dict[str, str]) -> None
 
 def test_recreated_backup_deletes_the_stored_data_with_consent() -> None:
     world = World(deletionPolicy="Delete")
-    world.found()
+    world.create_cluster()
     world.settle()
-    world.end({"done": {**DONE, "backup": "original"}})
+    world.finish_job({"done": {**SAVE_RESULT, "backup": "original"}})
     world.settle()
     metadata = world.objects["EtcdBackup", "home", "nightly"]["metadata"]
     metadata["annotations"][OWNS_STORED_BACKUP] = metadata["uid"]
@@ -233,7 +233,7 @@ def test_copy_does_not_delete_the_data_of_the_original(backup_id: str) -> None:
 
 def test_unreadable_backup_id_blocks_saving_and_deleting() -> None:
     world = imported("v2:original")
-    world.found()
+    world.create_cluster()
     world.settle()
     assert (world.status["conditions"][0]["reason"], world.jobs()) == ("RecordUnreadable", [])
     world.delete_backup()

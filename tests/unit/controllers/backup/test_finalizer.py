@@ -7,7 +7,7 @@ from typing import Any, cast
 
 from etcd_operator.clients.kube import EventRecorder, Forbidden, Kube, Manifest
 from etcd_operator.controllers.backup.controller import EtcdBackupController
-from etcd_operator.core.kube.names import STORED_BACKUP
+from etcd_operator.core.kube.names import STORED_BACKUP_FINALIZER
 from etcd_operator.runtime.controller import Key, Result
 from etcd_operator.runtime.settings import Settings
 from support.api import Api
@@ -23,15 +23,15 @@ class World(Api):
         self.controller = EtcdBackupController(
             kube=cast(Kube, self), events=cast(EventRecorder, self), settings=settings
         )
-        metadata = {"name": "b", "deletionTimestamp": self.now, "finalizers": [STORED_BACKUP]}
+        metadata = {"name": "b", "deletionTimestamp": self.now, "finalizers": [STORED_BACKUP_FINALIZER]}
         spec = {"clusterRef": {"name": "a"}, "store": {"s3": {"bucket": "etcd"}}, "deletionPolicy": "Delete"}
         head = {"apiVersion": "externaletcd.io/v1alpha1", "kind": "EtcdBackup", "metadata": metadata, "spec": spec}
         self.put({**head, "status": {"state": "Complete"}})
 
-    def look(self) -> Result:
+    def reconcile(self) -> Result:
         return asyncio.run(self.controller.reconcile(Key("EtcdBackup", "ns", "b"), changed=True))
 
-    def end(self, state: str, at: str) -> None:
+    def finish_job(self, state: str, at: str) -> None:
         ended = {"type": state, "status": "True", "reason": "R", "message": "m", "lastTransitionTime": at}
         self.change("Job", "b-u-b-remove", {"status": {"conditions": [ended]}})
 
@@ -43,12 +43,12 @@ def ago(**span: float) -> str:
 def test_removal_job_is_created_once() -> None:
     world = World()
     for _ in range(4):
-        world.look()
+        world.reconcile()
     assert world.writes == ["create Job b-u-b-remove"]
     (event,) = world.events
     assert "Job b-u-b-remove deletes what is stored" in event
-    world.end("Complete", ago())
-    world.look()
+    world.finish_job("Complete", ago())
+    world.reconcile()
     assert ("EtcdBackup", "ns", "b") not in world.objects
 
 
@@ -65,14 +65,14 @@ def test_terminating_namespace_removes_finalizer_despite_missing_secret(monkeypa
     world = World()
     without_secret(world)
     monkeypatch.setattr(Api, "create", refuse)
-    world.look()
+    world.reconcile()
     assert ("EtcdBackup", "ns", "b") not in world.objects
 
 
 def test_missing_secret_is_reported_while_job_waits() -> None:
     world = World()
     without_secret(world)
-    world.look()
+    world.reconcile()
     assert world.writes == ["create Job b-u-b-remove"]
     assert "there is no Secret s3 in this namespace, which spec.store names; Job b-u-b-remove waits" in world.events[-1]
 
@@ -80,15 +80,15 @@ def test_missing_secret_is_reported_while_job_waits() -> None:
 def test_failed_removal_job_is_retried_with_backoff() -> None:
     """The backoff must hold across immediate reconciles, because every Job change triggers one."""
     world = World()
-    world.look()
-    world.end("Failed", ago())
+    world.reconcile()
+    world.finish_job("Failed", ago())
     for _ in range(4):
-        pause = world.look().requeue_after
+        pause = world.reconcile().requeue_after
         assert pause is not None
         assert 25 * 60 < pause <= 30 * 60
     assert world.writes == ["create Job b-u-b-remove"]
     assert "m (R); set spec.deletionPolicy: Retain" in world.events[-1]
-    world.end("Failed", ago(minutes=45))  # 15 minutes after the deletion began
+    world.finish_job("Failed", ago(minutes=45))  # 15 minutes after the deletion began
     for _ in range(2):
-        world.look()
+        world.reconcile()
     assert world.writes[1:] == ["delete Job b-u-b-remove", "create Job b-u-b-remove"]

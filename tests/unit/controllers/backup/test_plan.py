@@ -8,16 +8,26 @@ import pytest
 
 from etcd_operator.agent.backup.save import Task
 from etcd_operator.api import EtcdBackup
-from etcd_operator.controllers.backup.plan import obstacle
-from etcd_operator.controllers.backup.resources import job_name, removing_job, saving_job
-from etcd_operator.controllers.backup.state import HowFar
-from etcd_operator.controllers.backup.status import span, status, verdict
-from etcd_operator.core.helper.protocol import FINAL, STORE_VARIABLE, TASK_VARIABLE
-from support.backups import DONE, MEMBERS, NOW, cluster, job, pod, raw_backup, saving, seen
+from etcd_operator.controllers.backup.plan import find_problem
+from etcd_operator.controllers.backup.resources import build_remove_job, build_save_job, job_name
+from etcd_operator.controllers.backup.state import BackupProgress
+from etcd_operator.controllers.backup.status import build_status, evaluate_backup, format_age
+from etcd_operator.core.helper.protocol import EXIT_PERMANENT, STORE_VARIABLE, TASK_VARIABLE
+from support.backups import (
+    MEMBERS,
+    NOW,
+    SAVE_RESULT,
+    backup_observation,
+    cluster,
+    job,
+    pod,
+    raw_backup,
+    save_container_status,
+)
 
 
 def test_running_cluster_does_not_block_backup() -> None:
-    assert obstacle(seen()) is None
+    assert find_problem(backup_observation()) is None
 
 
 @pytest.mark.parametrize(
@@ -29,20 +39,20 @@ def test_running_cluster_does_not_block_backup() -> None:
         ({"cluster": cluster(endpoints=None)}, "ClusterNotReady"),
         ({"secrets": {"s3": None}}, "SecretNotFound"),
         ({"secrets": {"s3": frozenset({"AWS_ACCESS_KEY_ID"})}}, "SecretIncomplete"),
-        ({"spec": {"store": {"volume": {"claimName": "backups"}}}, "claim": False}, "ClaimNotFound"),
+        ({"spec": {"store": {"volume": {"claimName": "backups"}}}, "claim_exists": False}, "ClaimNotFound"),
     ],
 )
 def test_missing_prerequisite_sets_waiting_state(given: dict[str, Any], reason: str) -> None:
-    problem = obstacle(observed := seen(**given))
+    problem = find_problem(observed := backup_observation(**given))
     assert problem is not None
     assert problem.reason == reason
-    result = status(observed, verdict(observed, problem))
+    result = build_status(observed, evaluate_backup(observed, problem))
     assert result.state == "Waiting"
     assert (result.summary or "").startswith("Waiting: ")
 
 
 def test_agent_can_parse_job_environment() -> None:
-    manifest = saving_job(seen().backup, cluster(), image="operator:1")
+    manifest = build_save_job(backup_observation().backup, cluster(), image="operator:1")
     (container,) = manifest["spec"]["template"]["spec"]["containers"]
     env = {item["name"]: item.get("value") for item in container["env"]}
     task = Task.parse(env[TASK_VARIABLE])
@@ -53,7 +63,9 @@ def test_agent_can_parse_job_environment() -> None:
 
 
 def test_job_references_credentials_by_secret() -> None:
-    (container,) = saving_job(seen().backup, cluster(), image="i")["spec"]["template"]["spec"]["containers"]
+    (container,) = build_save_job(backup_observation().backup, cluster(), image="i")["spec"]["template"]["spec"][
+        "containers"
+    ]
     keys = [item for item in container["env"] if item["name"].startswith("AWS_")]
     assert len(keys) == 3
     assert all(item["valueFrom"]["secretKeyRef"]["name"] == "s3" for item in keys)
@@ -69,33 +81,35 @@ def test_job_references_credentials_by_secret() -> None:
     ids=lambda store: next(iter(store)),
 )
 def test_jobs_use_store_service_account(store: dict[str, Any]) -> None:
-    backup = seen(spec={"store": store}).backup
-    for manifest in (saving_job(backup, cluster(), image="i"), removing_job(backup, image="i")):
+    backup = backup_observation(spec={"store": store}).backup
+    for manifest in (build_save_job(backup, cluster(), image="i"), build_remove_job(backup, image="i")):
         assert manifest["spec"]["template"]["spec"]["serviceAccountName"] == "backups"
 
 
 @pytest.mark.parametrize("asks", [{"serviceAccountName": "backups"}, {"credentialsRef": {"name": "azure"}}])
 def test_azure_service_account_enables_workload_identity(asks: dict[str, Any]) -> None:
-    backup = seen(spec={"store": {"azure": {"account": "etcd", "container": "etcd", **asks}}}).backup
-    for manifest in (saving_job(backup, cluster(), image="i"), removing_job(backup, image="i")):
+    backup = backup_observation(spec={"store": {"azure": {"account": "etcd", "container": "etcd", **asks}}}).backup
+    for manifest in (build_save_job(backup, cluster(), image="i"), build_remove_job(backup, image="i")):
         label = manifest["spec"]["template"]["metadata"]["labels"].get("azure.workload.identity/use")
         assert label == ("true" if "serviceAccountName" in asks else None)
 
 
 @pytest.mark.parametrize("purpose", ["save", "remove"])
 def test_job_is_restricted_and_has_no_token(purpose: str) -> None:
-    backup = seen().backup
-    manifest = saving_job(backup, cluster(), image="i") if purpose == "save" else removing_job(backup, image="i")
+    backup = backup_observation().backup
+    manifest = (
+        build_save_job(backup, cluster(), image="i") if purpose == "save" else build_remove_job(backup, image="i")
+    )
     pod = manifest["spec"]["template"]["spec"]
     assert pod["automountServiceAccountToken"] is False
     assert pod["securityContext"]["runAsNonRoot"]
     assert pod["containers"][0]["securityContext"]["readOnlyRootFilesystem"]
-    assert manifest["spec"]["podFailurePolicy"]["rules"][0]["onExitCodes"]["values"] == [FINAL]
+    assert manifest["spec"]["podFailurePolicy"]["rules"][0]["onExitCodes"]["values"] == [EXIT_PERMANENT]
 
 
 def test_restore_verification_uses_cluster_etcd_version() -> None:
-    backup = seen(spec={"verify": "Restore"}).backup
-    manifest = saving_job(backup, cluster(version="3.6.16"), image="i")["spec"]
+    backup = backup_observation(spec={"verify": "Restore"}).backup
+    manifest = build_save_job(backup, cluster(version="3.6.16"), image="i")["spec"]
     pod = manifest["template"]["spec"]
     assert [item["name"] for item in pod["initContainers"]] == ["backup", "fetch", "restore", "etcd"]
     assert [item["name"] for item in pod["containers"]] == ["compare"]
@@ -110,25 +124,27 @@ def test_restore_verification_uses_cluster_etcd_version() -> None:
 
 
 def test_failed_verification_reports_container_error() -> None:
-    termination = {"terminated": {"exitCode": FINAL, "message": json.dumps({"error": "other keys", "final": True})}}
-    saved = {"terminated": {"exitCode": 0, "message": json.dumps({"done": DONE})}}
+    termination = {
+        "terminated": {"exitCode": EXIT_PERMANENT, "message": json.dumps({"error": "other keys", "final": True})}
+    }
+    saved = {"terminated": {"exitCode": 0, "message": json.dumps({"done": SAVE_RESULT})}}
     etcd = {"name": "etcd", "state": {"terminated": {"exitCode": 0, "message": ""}}}
     failed = {
         "metadata": {"name": "p"},
         "status": {
             "phase": "Failed",
-            "initContainerStatuses": [saving(saved), etcd],
+            "initContainerStatuses": [save_container_status(saved), etcd],
             "containerStatuses": [{"name": "compare", "state": termination}],
         },
     }
-    result = verdict(seen(spec={"verify": "Restore"}, job=job("Failed"), pods=(failed,)), None)
+    result = evaluate_backup(backup_observation(spec={"verify": "Restore"}, job=job("Failed"), pods=(failed,)), None)
     assert (result.state, result.summary) == ("Failed", "Failed: other keys")
 
 
-def trial(state: dict[str, Any], phase: str = "Failed") -> dict[str, Any]:
+def verification_pod(state: dict[str, Any], phase: str = "Failed") -> dict[str, Any]:
     """Build a pod that has saved the backup and whose `restore` container is in the given state."""
-    saved = {"terminated": {"exitCode": 0, "message": json.dumps({"done": DONE})}}
-    began = [saving(saved), {"name": "restore", "state": state}]
+    saved = {"terminated": {"exitCode": 0, "message": json.dumps({"done": SAVE_RESULT})}}
+    began = [save_container_status(saved), {"name": "restore", "state": state}]
     return {"metadata": {"name": "p"}, "status": {"phase": phase, "initContainerStatuses": began}}
 
 
@@ -137,11 +153,12 @@ PULLING = {"waiting": {"reason": "ErrImagePull", "message": "no etcd here"}}
 
 
 @pytest.mark.parametrize(
-    ("pod", "trouble"), [(trial(NO_ROOM), "no space left on device"), (trial(PULLING, "Pending"), "no etcd here")]
+    ("pod", "trouble"),
+    [(verification_pod(NO_ROOM), "no space left on device"), (verification_pod(PULLING, "Pending"), "no etcd here")],
 )
 def test_backup_completes_if_restore_verification_cannot_run(pod: dict[str, Any], trouble: str) -> None:
-    waits = seen(spec={"verify": "Restore"}, job=job(), pods=(pod,))
-    result = status(waits, verdict(waits, None))
+    waits = backup_observation(spec={"verify": "Restore"}, job=job(), pods=(pod,))
+    result = build_status(waits, evaluate_backup(waits, None))
     assert (result.state, result.revision, result.verified) == ("Running", 118204, "Checksum")
     assert (result.summary or "").startswith("Stored; its trial restore waits: ")
     assert trouble in (result.summary or "")
@@ -149,29 +166,31 @@ def test_backup_completes_if_restore_verification_cannot_run(pod: dict[str, Any]
     existing = result.model_dump(by_alias=True, exclude_none=True, mode="json")
     backup = EtcdBackup.model_validate({**raw_backup(verify="Restore"), "status": existing})
     for pods in ((pod,), ()):  # Kubernetes may delete the pods when the Job fails.
-        given_up = seen(backup=backup, job=job("Failed"), pods=pods)
-        result = status(given_up, verdict(given_up, None))
+        given_up = backup_observation(backup=backup, job=job("Failed"), pods=pods)
+        result = build_status(given_up, evaluate_backup(given_up, None))
         assert (result.state, result.summary, result.verified) == (
             "Complete",
             "Complete, without a trial restore",
             "Checksum",
         )
         assert "all of it was read back and is what etcd sent; only its trial restore" in result.conditions[0].message
-        assert result.snapshot_sha256 == DONE["snapshot_sha256"]
+        assert result.snapshot_sha256 == SAVE_RESULT["snapshot_sha256"]
 
 
 @pytest.mark.parametrize(
     ("flag", "reason"), [({"corrupt": True}, "SavedCorrupt"), ({"confirmed": False}, "SavedWithoutQuorum")]
 )
 def test_backup_warning_survives_pod_deletion(flag: dict[str, bool], reason: str) -> None:
-    pulling = trial(PULLING, "Pending")
-    pulling["status"]["initContainerStatuses"][0] = saving(
-        {"terminated": {"exitCode": 0, "message": json.dumps({"done": DONE | flag})}}
+    pulling = verification_pod(PULLING, "Pending")
+    pulling["status"]["initContainerStatuses"][0] = save_container_status(
+        {"terminated": {"exitCode": 0, "message": json.dumps({"done": SAVE_RESULT | flag})}}
     )
-    waits = seen(spec={"verify": "Restore"}, job=job(), pods=(pulling,))
-    existing = status(waits, verdict(waits, None)).model_dump(by_alias=True, exclude_none=True, mode="json")
+    waits = backup_observation(spec={"verify": "Restore"}, job=job(), pods=(pulling,))
+    existing = build_status(waits, evaluate_backup(waits, None)).model_dump(
+        by_alias=True, exclude_none=True, mode="json"
+    )
     backup = EtcdBackup.model_validate({**raw_backup(verify="Restore"), "status": existing})
-    result = verdict(seen(backup=backup, job=job("Failed")), None)
+    result = evaluate_backup(backup_observation(backup=backup, job=job("Failed")), None)
     assert (result.state, result.reason) == ("Complete", reason)
 
 
@@ -181,7 +200,7 @@ def test_backup_warning_survives_pod_deletion(flag: dict[str, bool], reason: str
 def test_pod_stuck_terminating_fails_backup(minutes: int, summary: str) -> None:
     lost = pod("Running") | {"spec": {"nodeName": "worker-2"}}
     lost["metadata"]["deletionTimestamp"] = f"{NOW - timedelta(minutes=minutes):%Y-%m-%dT%H:%M:%SZ}"
-    assert verdict(seen(job=job(), pods=(lost,)), None).summary == summary
+    assert evaluate_backup(backup_observation(job=job(), pods=(lost,)), None).summary == summary
 
 
 def test_job_name_is_unique_and_fits_label() -> None:
@@ -193,27 +212,33 @@ def test_job_name_is_unique_and_fits_label() -> None:
 
 
 def test_progress_is_reported_in_percent_and_bytes() -> None:
-    observed = seen(job=job(), pods=(pod("Running"),), progress=HowFar(phase="Saving", done=10 << 20, total=25 << 20))
-    result = status(observed, verdict(observed, None))
+    observed = backup_observation(
+        job=job(), pods=(pod("Running"),), progress=BackupProgress(phase="Saving", done=10 << 20, total=25 << 20)
+    )
+    result = build_status(observed, evaluate_backup(observed, None))
     assert (result.state, result.summary, str(result.size)) == ("Running", "Saving 40%", "10Mi")
 
 
 @pytest.mark.parametrize(("phase", "whom"), [("Opening", "store"), ("Connecting", "members")])
 def test_starting_summary_names_store_or_members(phase: str, whom: str) -> None:
-    observed = seen(job=job(), pods=(pod("Running"),), progress=HowFar(phase=phase, done=0, total=0))
-    result = status(observed, verdict(observed, None))
+    observed = backup_observation(
+        job=job(), pods=(pod("Running"),), progress=BackupProgress(phase=phase, done=0, total=0)
+    )
+    result = build_status(observed, evaluate_backup(observed, None))
     assert (result.summary, result.size) == (f"Starting: asking the {whom}", None)
 
 
 def test_full_size_is_reported_during_verification() -> None:
-    observed = seen(job=job(), pods=(pod("Running"),), progress=HowFar(phase="Verifying", done=0, total=25 << 20))
-    result = status(observed, verdict(observed, None))
+    observed = backup_observation(
+        job=job(), pods=(pod("Running"),), progress=BackupProgress(phase="Verifying", done=0, total=25 << 20)
+    )
+    result = build_status(observed, evaluate_backup(observed, None))
     assert (result.summary, str(result.size)) == ("Verifying 0%", "25Mi")
 
 
 def test_backup_completes_when_agent_reports_success() -> None:
-    observed = seen(job=job(), pods=(pod("Succeeded", json.dumps({"done": DONE})),))
-    result = status(observed, verdict(observed, None))
+    observed = backup_observation(job=job(), pods=(pod("Succeeded", json.dumps({"done": SAVE_RESULT})),))
+    result = build_status(observed, evaluate_backup(observed, None))
     assert (result.state, result.summary, str(result.size)) == ("Complete", "Complete", "24Mi")
     assert (result.revision, result.verified, result.took) == (118204, "Checksum", "2s")
     assert result.url == "s3://etcd/tenant-a/nightly.0a1b2c3d.db.zst"
@@ -223,80 +248,89 @@ def test_backup_completes_when_agent_reports_success() -> None:
 def test_backup_without_restore_verification_completes_before_pod_ends() -> None:
     """Otherwise an earlier attempt's error is reported as the failure of a test restore that was not requested."""
     failed = pod("Failed", json.dumps({"error": "no answer in time", "final": False}))
-    saved = saving({"terminated": {"exitCode": 0, "message": json.dumps({"done": DONE})}})
+    saved = save_container_status({"terminated": {"exitCode": 0, "message": json.dumps({"done": SAVE_RESULT})}})
     ending = {"metadata": {"name": "p"}, "status": {"phase": "Running", "containerStatuses": [saved]}}
-    observed = seen(job=job(), pods=(failed, ending))
-    assert verdict(observed, None).summary == "Complete"
+    observed = backup_observation(job=job(), pods=(failed, ending))
+    assert evaluate_backup(observed, None).summary == "Complete"
 
 
 def test_backup_of_corrupt_data_is_flagged() -> None:
-    result = verdict(seen(job=job(), pods=(pod("Succeeded", json.dumps({"done": DONE | {"corrupt": True}})),)), None)
+    result = evaluate_backup(
+        backup_observation(job=job(), pods=(pod("Succeeded", json.dumps({"done": SAVE_RESULT | {"corrupt": True}})),)),
+        None,
+    )
     assert (result.state, result.reason, result.summary) == ("Complete", "SavedCorrupt", "Complete, of corrupt data")
 
 
 def test_failed_job_without_pods_reports_job_condition() -> None:
     cause = {"reason": "DeadlineExceeded", "message": "Job was active longer than specified deadline"}
     given_up = job() | {"status": {"conditions": [{"type": "Failed", "status": "True", **cause}]}}
-    result = verdict(seen(job=given_up), None)
+    result = evaluate_backup(backup_observation(job=given_up), None)
     assert result.summary == "Failed: Job was active longer than specified deadline (DeadlineExceeded)"
 
 
 def test_failed_attempt_is_reported_during_retry() -> None:
     termination = json.dumps({"error": "etcd/x: the bucket does not exist", "final": False})
-    observed = seen(job=job(), pods=(pod("Failed", termination),))
-    result = status(observed, verdict(observed, None))
+    observed = backup_observation(job=job(), pods=(pod("Failed", termination),))
+    result = build_status(observed, evaluate_backup(observed, None))
     assert (result.state, result.summary) == ("Running", "Trying again: etcd/x: the bucket does not exist")
-    again = seen(job=job(), pods=(pod("Failed", termination), pod("Pending")))
-    assert "the bucket does not exist" in verdict(again, None).message
+    again = backup_observation(job=job(), pods=(pod("Failed", termination), pod("Pending")))
+    assert "the bucket does not exist" in evaluate_backup(again, None).message
 
 
 def test_permanent_error_is_reported_before_job_fails() -> None:
-    observed = seen(job=job(), pods=(pod("Failed", json.dumps({"error": "the keys differ", "final": True})),))
-    result = verdict(observed, None)
+    observed = backup_observation(
+        job=job(), pods=(pod("Failed", json.dumps({"error": "the keys differ", "final": True})),)
+    )
+    result = evaluate_backup(observed, None)
     assert (result.state, result.reason, result.summary) == ("Running", "GivingUp", "Failing: the keys differ")
 
 
 def test_failed_job_reports_last_error() -> None:
     termination = [json.dumps({"error": item, "final": False}) for item in ("first", "last")]
-    observed = seen(job=job("Failed"), pods=tuple(pod("Failed", item) for item in termination))
-    result = status(observed, verdict(observed, None))
+    observed = backup_observation(job=job("Failed"), pods=tuple(pod("Failed", item) for item in termination))
+    result = build_status(observed, evaluate_backup(observed, None))
     assert (result.state, result.summary) == ("Failed", "Failed: last")
     assert next(item for item in result.conditions if item.type == "Failed").status == "True"
 
 
 def test_eviction_message_is_reported() -> None:
-    observed = seen(job=job(), pods=(pod("Failed", message="The node was low on resource: memory."),))
-    assert "low on resource" in verdict(observed, None).summary
+    observed = backup_observation(job=job(), pods=(pod("Failed", message="The node was low on resource: memory."),))
+    assert "low on resource" in evaluate_backup(observed, None).summary
 
 
 def test_container_waiting_reason_is_reported() -> None:
-    waiting = [saving({"waiting": {"reason": "ImagePullBackOff", "message": "no such image"}})]
-    observed = seen(job=job(), pods=(pod("Pending", containerStatuses=waiting),))
-    assert verdict(observed, None).summary == "Starting: ImagePullBackOff no such image"
+    waiting = [save_container_status({"waiting": {"reason": "ImagePullBackOff", "message": "no such image"}})]
+    observed = backup_observation(job=job(), pods=(pod("Pending", containerStatuses=waiting),))
+    assert evaluate_backup(observed, None).summary == "Starting: ImagePullBackOff no such image"
 
 
 def test_slow_container_creation_suggests_kubectl_describe() -> None:
     """Kubernetes reports causes such as a volume attached to another node only in events."""
-    waits = pod("Pending", containerStatuses=[saving({"waiting": {"reason": "ContainerCreating"}})])
+    waits = pod("Pending", containerStatuses=[save_container_status({"waiting": {"reason": "ContainerCreating"}})])
     for created, summary in (("11:59:40", "Starting"), ("11:58:00", "Starting: `kubectl describe pod p` tells why")):
         waits["metadata"]["creationTimestamp"] = f"2026-12-01T{created}Z"
-        assert verdict(seen(job=job(), pods=(waits,)), None).summary.startswith(summary)
+        assert evaluate_backup(backup_observation(job=job(), pods=(waits,)), None).summary.startswith(summary)
 
 
 def test_restore_container_waiting_reason_is_reported() -> None:
-    begun = [saving({"terminated": {"exitCode": 0}}), {"name": "restore", "state": {}}]
-    observed = seen(spec={"verify": "Restore"}, job=job(), pods=(pod("Pending", initContainerStatuses=begun),))
-    assert verdict(observed, None).summary == "Restoring a copy"
+    begun = [save_container_status({"terminated": {"exitCode": 0}}), {"name": "restore", "state": {}}]
+    observed = backup_observation(
+        spec={"verify": "Restore"}, job=job(), pods=(pod("Pending", initContainerStatuses=begun),)
+    )
+    assert evaluate_backup(observed, None).summary == "Restoring a copy"
     begun[1]["state"] = {"waiting": {"reason": "ErrImagePull", "message": "no etcd here"}}
-    assert verdict(observed, None).summary == "Starting: ErrImagePull no etcd here"
+    assert evaluate_backup(observed, None).summary == "Starting: ErrImagePull no etcd here"
 
 
 def test_backup_without_quorum_is_flagged() -> None:
-    observed = seen(job=job(), pods=(pod("Succeeded", json.dumps({"done": DONE | {"confirmed": False}})),))
-    result = verdict(observed, None)
+    observed = backup_observation(
+        job=job(), pods=(pod("Succeeded", json.dumps({"done": SAVE_RESULT | {"confirmed": False}})),)
+    )
+    result = evaluate_backup(observed, None)
     assert (result.state, result.summary) == ("Complete", "Complete, without a quorum")
 
 
 @pytest.mark.parametrize(("seconds", "text"), [(0, "0s"), (59, "59s"), (60, "1m"), (200, "3m20s"), (7500, "2h5m")])
 def test_durations_use_kubectl_format(seconds: int, text: str) -> None:
-    assert span(seconds) == text
+    assert format_age(seconds) == text

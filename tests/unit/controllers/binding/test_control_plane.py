@@ -10,7 +10,7 @@ from etcd_operator.clients.kube import Kube
 from etcd_operator.controllers.binding.observe import control_plane
 from etcd_operator.controllers.binding.observe.control_plane import ControlPlanes
 from etcd_operator.controllers.binding.state.observation import ControlPlane
-from unit.controllers.binding.test_operator_crashes import CONTROL_PLANE, NODES, Fate, Mortal, Scene
+from unit.controllers.binding.test_operator_crashes import CONTROL_PLANE, NODES, CrashingKube, CrashPoint, Scene
 from unit.controllers.binding.test_rules import binding
 
 ADMIN = {"name": "admin"}
@@ -18,8 +18,8 @@ ADMIN = {"name": "admin"}
 
 def nodes(scene: Scene, of: ApiServerBinding) -> list[str]:
     """Return the names of the nodes that the binding selects."""
-    scene.patching.setattr(control_plane, "Kube", lambda connection, **_: Mortal(scene.tenant, Fate()))
-    found = asyncio.run(ControlPlanes(cast(Kube, Mortal(scene.host, Fate()))).seen(of))
+    scene.patching.setattr(control_plane, "Kube", lambda connection, **_: CrashingKube(scene.tenant, CrashPoint()))
+    found = asyncio.run(ControlPlanes(cast(Kube, CrashingKube(scene.host, CrashPoint()))).observe(of))
     assert isinstance(found, ControlPlane)
     return [node.name for node in found.nodes]
 

@@ -124,17 +124,17 @@ def world() -> World:
     return made
 
 
-Rounds = Callable[..., list[Result]]
+ReconcileRunner = Callable[..., list[Result]]
 
 
 @pytest.fixture(params=[True, False], ids=["told of changes", "looks by itself"])
-def rounds(world: World, monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest) -> Rounds:
+def rounds(world: World, monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest) -> ReconcileRunner:
     """Return a function that reconciles a binding `times` times and calls `between` before each reconcile."""
 
-    async def answers(self: Observer, observed: object, wanted: client_config.Wiring) -> dict[str, str]:
+    async def answers(self: Observer, observed: object, wanted: client_config.EtcdClientConfig) -> dict[str, str]:
         return dict.fromkeys(wanted.servers, "")
 
-    monkeypatch.setattr(Observer, "answers", answers)
+    monkeypatch.setattr(Observer, "probe_endpoints", answers)
     settings = cast(Settings, SimpleNamespace(watch_namespaces=(), agent_image="", pod_namespace="", pod_name=""))
 
     def run(times: int, key: Key = KEY, between: Callable[[], None] = lambda: None) -> list[Result]:
@@ -161,24 +161,26 @@ def arguments(world: World, kind: str = "Deployment") -> list[str]:
     return args
 
 
-def bound(world: World, name: str = "b") -> str:
+def bound_reason(world: World, name: str = "b") -> str:
     conditions = world.named("ApiServerBinding", name)["status"]["conditions"]
     return str(next(item["reason"] for item in conditions if item["type"] == "Bound"))
 
 
 @pytest.mark.parametrize(("target", "kind"), [("deployment", "Deployment"), ("statefulSet", "StatefulSet")])
-def test_status_is_written_before_single_workload_patch(world: World, rounds: Rounds, target: str, kind: str) -> None:
+def test_status_is_written_before_single_workload_patch(
+    world: World, rounds: ReconcileRunner, target: str, kind: str
+) -> None:
     world.put(kind, "api", deployment("--v=2"))
     world.put("ApiServerBinding", "b", binding(target={target: {"name": "api"}}))
     rounds(8)
     assert world.writes == ["status b", f"patch {kind} api", "status b"]
     assert [event.split(":")[0] for event in world.events] == ["Checking", "Wired", "Bound"]
     assert arguments(world, kind)[:2] == ["--v=2", f"--etcd-servers={URL}"]
-    assert bound(world) == "Bound"
+    assert bound_reason(world) == "Bound"
 
 
 def test_host_network_workload_is_refused_without_endpointslice_permission(
-    world: World, rounds: Rounds, monkeypatch: pytest.MonkeyPatch
+    world: World, rounds: ReconcileRunner, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def refusing(resource: Resource, namespace: str | None, **options: Any) -> list[Manifest]:
         if resource.kind == "EndpointSlice":
@@ -190,40 +192,40 @@ def test_host_network_workload_is_refused_without_endpointslice_permission(
     on_nodes["spec"]["template"]["spec"]["hostNetwork"] = True
     world.put("Deployment", "api", on_nodes)
     rounds(8)
-    assert (bound(world), arguments(world)) == ("HostCluster", ["--v=2"])
+    assert (bound_reason(world), arguments(world)) == ("HostCluster", ["--v=2"])
     world.put("Deployment", "api", deployment("--v=2"))
     rounds(8)
-    assert bound(world) == "Bound"
+    assert bound_reason(world) == "Bound"
 
 
 @pytest.mark.parametrize("rounds", [False], indirect=True)
-def test_steady_state_lists_only_pods(world: World, rounds: Rounds) -> None:
+def test_steady_state_lists_only_pods(world: World, rounds: ReconcileRunner) -> None:
     rounds(8, between=world.listed.clear)
     assert world.listed == ["Pod"]
 
 
-def test_repeated_overwrites_set_contested(world: World, rounds: Rounds) -> None:
+def test_repeated_overwrites_set_contested(world: World, rounds: ReconcileRunner) -> None:
     rounds(3)
     world.writes.clear()
     rounds(12, between=lambda: world.put("Deployment", "api", deployment("--v=2")))
     # The first replacement could be a new workload. Each later one counts as drift.
     assert world.writes.count("patch Deployment api") == 4
-    assert bound(world) == "Contested"
+    assert bound_reason(world) == "Contested"
     rounds(3)
-    assert bound(world) == "Bound"
+    assert bound_reason(world) == "Bound"
 
 
-def test_contested_binding_still_applies_ca_rotation(world: World, rounds: Rounds) -> None:
+def test_contested_binding_still_applies_ca_rotation(world: World, rounds: ReconcileRunner) -> None:
     rounds(3)
     rounds(12, between=lambda: world.put("Deployment", "api", deployment("--v=2")))
-    assert bound(world) == "Contested"
+    assert bound_reason(world) == "Contested"
     world.put("Secret", "a-client", secret({**ACCESS, "ca.crt": b"a rotated authority"}))
     world.writes.clear()
     rounds(2)
     assert "patch Deployment api" in world.writes
 
 
-def test_ca_rotation_is_reported_as_rollout(world: World, rounds: Rounds) -> None:
+def test_ca_rotation_is_reported_as_rollout(world: World, rounds: ReconcileRunner) -> None:
     rounds(4)
     world.events.clear()
     world.put("Secret", "a-client", secret({**ACCESS, "ca.crt": b"a rotated authority"}))
@@ -232,7 +234,7 @@ def test_ca_rotation_is_reported_as_rollout(world: World, rounds: Rounds) -> Non
 
 
 @pytest.mark.parametrize("edited", ["--etcd-servers=http://127.0.0.1:1", "--etcd-prefix=/of-another"])
-def test_only_recent_drift_is_corrected_without_comparison(world: World, rounds: Rounds, edited: str) -> None:
+def test_only_recent_drift_is_corrected_without_comparison(world: World, rounds: ReconcileRunner, edited: str) -> None:
     rounds(4)
     configured = list(arguments(world))
     drifted = [edited if item.startswith(edited.partition("=")[0]) else item for item in configured]
@@ -242,21 +244,21 @@ def test_only_recent_drift_is_corrected_without_comparison(world: World, rounds:
     arguments(world)[:] = drifted
     rounds(2)  # A restarted operator does not know when the drift happened.
     assert edited in arguments(world)
-    assert bound(world) in ("DataUnknown", "DifferentData")
+    assert bound_reason(world) in ("DataUnknown", "DifferentData")
 
 
-def test_recreated_workload_requires_data_comparison(world: World, rounds: Rounds) -> None:
+def test_recreated_workload_requires_data_comparison(world: World, rounds: ReconcileRunner) -> None:
     rounds(4)
     another = {**deployment("--etcd-servers=http://127.0.0.1:1"), "metadata": {"uid": "another"}}
     steps = iter([world.named("Deployment", "api"), *[another] * 3])
     rounds(4, between=lambda: world.put("Deployment", "api", next(steps)))
     assert arguments(world) == ["--etcd-servers=http://127.0.0.1:1"]
-    assert bound(world) in ("DataUnknown", "DifferentData")
+    assert bound_reason(world) in ("DataUnknown", "DifferentData")
 
 
 @pytest.mark.parametrize("elsewhere", [{"clusterRef": {"name": "e2"}}, {"prefix": "/of-another"}])
 def test_changed_cluster_or_prefix_requires_data_comparison(
-    world: World, rounds: Rounds, elsewhere: dict[str, Any]
+    world: World, rounds: ReconcileRunner, elsewhere: dict[str, Any]
 ) -> None:
     other = cluster()
     other["status"] |= {
@@ -270,15 +272,15 @@ def test_changed_cluster_or_prefix_requires_data_comparison(
     steps = iter([binding(), *[binding(**elsewhere)] * 3])
     rounds(4, between=lambda: world.put("ApiServerBinding", "b", next(steps)))
     assert arguments(world) == configured
-    assert bound(world) in ("DataUnknown", "DifferentData")
+    assert bound_reason(world) in ("DataUnknown", "DifferentData")
 
 
-def test_second_binding_for_workload_is_refused(world: World, rounds: Rounds) -> None:
+def test_second_binding_for_workload_is_refused(world: World, rounds: ReconcileRunner) -> None:
     rounds(3)
     world.put("ApiServerBinding", "a-second", binding(clusterRef={"name": "a"}, prefix="/other"))
     before = arguments(world)
     rounds(4, key=Key("ApiServerBinding", "ns", "a-second"))
-    assert bound(world, "a-second") == "TargetTaken"
+    assert bound_reason(world, "a-second") == "TargetTaken"
     status = world.named("ApiServerBinding", "a-second")["status"]
     assert "arguments" not in status
     assert {item["type"]: item["status"] for item in status["conditions"]} == {"Bound": "False", "Degraded": "True"}
@@ -286,18 +288,18 @@ def test_second_binding_for_workload_is_refused(world: World, rounds: Rounds) ->
     assert arguments(world) == before
 
 
-def test_only_one_concurrent_binding_gets_prefix(world: World, rounds: Rounds) -> None:
+def test_only_one_concurrent_binding_gets_prefix(world: World, rounds: ReconcileRunner) -> None:
     world.put("Deployment", "second", deployment())
     world.put("ApiServerBinding", "c", binding(target={"deployment": {"name": "second"}}))
     keys = [KEY, Key("ApiServerBinding", "ns", "c")]
     for _ in range(6):
         for key in keys:
             rounds(1, key=key)
-    assert [bound(world, "b"), bound(world, "c")] == ["Bound", "PrefixTaken"]
+    assert [bound_reason(world, "b"), bound_reason(world, "c")] == ["Bound", "PrefixTaken"]
     assert world.named("Deployment", "second")["spec"] == deployment()["spec"]
 
 
-def test_recreated_binding_does_not_inherit_prefix(world: World, rounds: Rounds) -> None:
+def test_recreated_binding_does_not_inherit_prefix(world: World, rounds: ReconcileRunner) -> None:
     rounds(3)
     world.put("EtcdCluster", "e2", json.loads(json.dumps(cluster()).replace("a.ns.svc", "e2.ns.svc")))
     world.put("Secret", "e2-client", secret(ACCESS))
@@ -308,11 +310,11 @@ def test_recreated_binding_does_not_inherit_prefix(world: World, rounds: Rounds)
     world.put("ApiServerBinding", "b", binding(clusterRef={"name": "e2"}, acceptDifferentData=True))
     before = arguments(world)
     rounds(3)
-    assert bound(world) == "PrefixTaken"
+    assert bound_reason(world) == "PrefixTaken"
     assert arguments(world) == before
 
 
-def test_deleting_refused_binding_leaves_workload_unchanged(world: World, rounds: Rounds) -> None:
+def test_deleting_refused_binding_leaves_workload_unchanged(world: World, rounds: ReconcileRunner) -> None:
     world.put("Deployment", "api", deployment("--etcd-servers=http://long-ago:2379"))
     world.put("ApiServerBinding", "b", binding(acceptDifferentData=True))
     rounds(4)
@@ -325,7 +327,7 @@ def test_deleting_refused_binding_leaves_workload_unchanged(world: World, rounds
     assert arguments(world) == before
 
 
-def test_extra_key_in_secret_copy_causes_no_write(world: World, rounds: Rounds) -> None:
+def test_extra_key_in_secret_copy_causes_no_write(world: World, rounds: ReconcileRunner) -> None:
     world.put("EtcdCluster", "a", {**cluster(), "spec": {"access": {"bindings": ["ns"]}}}, "home")
     world.put("Secret", "a-client", secret(ACCESS), "home")
     world.put("ApiServerBinding", "b", binding(clusterRef={"name": "a", "namespace": "home"}))
@@ -337,7 +339,7 @@ def test_extra_key_in_secret_copy_causes_no_write(world: World, rounds: Rounds) 
     assert world.writes == []
 
 
-def test_certificate_in_use_is_not_replaced_for_another_cluster(world: World, rounds: Rounds) -> None:
+def test_certificate_in_use_is_not_replaced_for_another_cluster(world: World, rounds: ReconcileRunner) -> None:
     for name in ("a", "e2"):
         world.put("EtcdCluster", name, {**cluster(), "spec": {"access": {"bindings": ["ns"]}}}, "home")
         world.put("Secret", f"{name}-client", secret({**ACCESS, "ca.crt": name.encode()}), "home")
@@ -347,19 +349,19 @@ def test_certificate_in_use_is_not_replaced_for_another_cluster(world: World, ro
     world.put("ApiServerBinding", "b", binding(clusterRef={"name": "e2", "namespace": "home"}, prefix="/x"))
     rounds(5)
     assert world.named("Secret", "b-etcd-client")["data"] == secret_copy
-    assert bound(world) == "NameTaken"
+    assert bound_reason(world) == "NameTaken"
 
 
-def test_plaintext_etcd_needs_no_certificate_flags(world: World, rounds: Rounds) -> None:
+def test_plaintext_etcd_needs_no_certificate_flags(world: World, rounds: ReconcileRunner) -> None:
     world.put("EtcdCluster", "a", cluster("http"))
     world.put("Secret", "a-client", secret({"endpoints": b"http://a.ns.svc:2379"}))
     rounds(4)
     assert arguments(world) == ["--v=2", "--etcd-servers=http://a.ns.svc:2379", "--etcd-prefix=/registry"]
-    assert bound(world) == "Bound"
+    assert bound_reason(world) == "Bound"
 
 
 @pytest.mark.parametrize("note", [None, "{"])
-def test_unreadable_annotation_does_not_block_deletion(world: World, rounds: Rounds, note: str | None) -> None:
+def test_unreadable_annotation_does_not_block_deletion(world: World, rounds: ReconcileRunner, note: str | None) -> None:
     world.put("ApiServerBinding", "b", binding(onDelete="Restore"))
     rounds(5)
     assert world.named("ApiServerBinding", "b")["metadata"]["finalizers"]

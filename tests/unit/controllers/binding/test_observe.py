@@ -2,7 +2,7 @@
 
 import pytest
 
-from etcd_operator.clients.etcd.keyspace import endpoint_of
+from etcd_operator.clients.etcd.keyspace import parse_endpoint
 from etcd_operator.controllers.binding.observe.observer import _identity, _selector
 from etcd_operator.core.etcd.errors import EtcdError
 
@@ -25,14 +25,14 @@ def test_plaintext_etcd_has_no_tls_identity() -> None:
     ],
 )
 def test_address_parsing_matches_etcd_clients(server: str, address: str, encrypted: bool) -> None:
-    endpoint = endpoint_of(server, _identity(ACCESS))
+    endpoint = parse_endpoint(server, _identity(ACCESS))
     assert (endpoint.address, bool(endpoint.tls)) == (address, encrypted)
 
 
 @pytest.mark.parametrize("server", ["https://[::1", "https://h:port", "https://h:99999", "https://"])
 def test_invalid_address_is_rejected(server: str) -> None:
     with pytest.raises(EtcdError, match="is no address") as refused:
-        endpoint_of(server, None)
+        parse_endpoint(server, None)
     assert refused.value.kind == "unreachable"
 
 

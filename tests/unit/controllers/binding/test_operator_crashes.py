@@ -20,7 +20,7 @@ from etcd_operator.clients.kube import EventRecorder, Kube, Manifest
 from etcd_operator.clients.kube.resources import Resource
 from etcd_operator.controllers.binding.controller import ApiServerBindingController
 from etcd_operator.controllers.binding.observe import control_plane
-from etcd_operator.controllers.binding.resources import CONTAINER, KUBE_SYSTEM, PLAN_DIGEST, agent_name
+from etcd_operator.controllers.binding.resources import CONTAINER, KUBE_SYSTEM, TASK_DIGEST_ANNOTATION, agent_name
 from etcd_operator.core.apiserver import static_pod as manifest
 from etcd_operator.core.apiserver.arguments import flags
 from etcd_operator.core.apiserver.task import PLAN_FILE, Plan, Result
@@ -29,13 +29,13 @@ from etcd_operator.runtime.controller import Key
 from etcd_operator.runtime.settings import Settings
 from unit.clients.kube.test_kubeconfig import kubeconfig
 from unit.controllers.binding import test_controller as hosted
-from unit.controllers.binding.test_kubeadm import LOCAL, URLS, V1BETA4, config_map, exposed, static_pod
+from unit.controllers.binding.test_kubeadm import LOCAL, URLS, V1BETA4, config_map, exposed_cluster, static_pod
 
 KEY = Key("ApiServerBinding", "ns", "b")
 NODES = ("n1", "n2", "n3")
 TARGET = {"kubeadm": {"kubeconfigRef": {"name": "admin"}}}
 #: Every scenario must finish within this many reconciles, regardless of operator restarts.
-ENOUGH = 80
+MAX_RECONCILES = 80
 WRITES = frozenset({"apply", "apply_status", "create", "delete", "patch"})
 CONTROL_PLANE = {"node-role.kubernetes.io/control-plane": ""}
 SERVERS = {"component": "kube-apiserver", "tier": "control-plane"}
@@ -47,14 +47,14 @@ class Killed(BaseException):
 
 
 @dataclass(slots=True)
-class Fate:
+class CrashPoint:
     """Counts writes and kills the operator just before or after write number `at`."""
 
     at: int | None = None
     after: bool = False
     writes: int = 0
 
-    async def carry_out(self, write: Callable[..., Awaitable[Any]], *given: Any, **options: Any) -> Any:
+    async def execute(self, write: Callable[..., Awaitable[Any]], *given: Any, **options: Any) -> Any:
         self.writes += 1
         dies = self.writes - 1 == self.at
         if dies and not self.after:
@@ -65,11 +65,11 @@ class Fate:
         return answer
 
 
-class Mortal:
+class CrashingKube:
     """Wraps a fake API server and passes every write through a crash point."""
 
-    def __init__(self, world: hosted.World, fate: Fate) -> None:
-        self._world, self._fate = world, fate
+    def __init__(self, world: hosted.World, crash_point: CrashPoint) -> None:
+        self._world, self._crash_point = world, crash_point
 
     def may_write(self) -> bool:
         return True
@@ -79,7 +79,9 @@ class Mortal:
 
     def __getattr__(self, name: str) -> Any:
         found = getattr(self._world, name)
-        return (lambda *given, **options: self._fate.carry_out(found, *given, **options)) if name in WRITES else found
+        return (
+            (lambda *given, **options: self._crash_point.execute(found, *given, **options)) if name in WRITES else found
+        )
 
 
 class Tenant(hosted.World):
@@ -119,9 +121,9 @@ class Tenant(hosted.World):
             assert secret is not None, "an agent whose plan is gone never starts"
             given = secret_data(secret)
             plan = Plan.parse(given.pop(PLAN_FILE))
-            assert plan.digest(given) == pod["metadata"]["annotations"][PLAN_DIGEST]
+            assert plan.digest(given) == pod["metadata"]["annotations"][TASK_DIGEST_ANNOTATION]
             before = self.server(node)
-            after = manifest.changed(before, plan)
+            after = manifest.apply_plan(before, plan)
             self.serve(node, after, ready=after is before)
             if after is before:
                 self._end(node, pod)
@@ -154,7 +156,7 @@ class Scene:
     tenant: Tenant = field(default_factory=Tenant)
 
     def __post_init__(self) -> None:
-        etcd = exposed(members="NodePort").model_dump(by_alias=True, exclude_none=True, mode="json")
+        etcd = exposed_cluster(members="NodePort").model_dump(by_alias=True, exclude_none=True, mode="json")
         self.host.put("Namespace", KUBE_SYSTEM, {"metadata": {"uid": "another cluster"}}, None)
         self.host.put("EtcdCluster", "a", etcd)
         self.host.put("Secret", "a-client", hosted.secret(hosted.ACCESS))
@@ -165,24 +167,24 @@ class Scene:
         existing = self.host.objects.get(("ApiServerBinding", "ns", "b"), {})
         self.host.put("ApiServerBinding", "b", {**existing, **hosted.binding(target=TARGET, **spec)})
 
-    def again(self) -> "Scene":
+    def clone(self) -> "Scene":
         made = Scene(patching=self.patching)
         made.host.objects, made.tenant.objects = copy.deepcopy((self.host.objects, self.tenant.objects))
         return made
 
-    def live(self, fate: Fate, until: "End") -> None:
+    def run_operator(self, crash_point: CrashPoint, until: "StopCondition") -> None:
         """Run a new operator until the condition holds or the operator is killed."""
-        self.patching.setattr(control_plane, "Kube", lambda connection, **_: Mortal(self.tenant, fate))
+        self.patching.setattr(control_plane, "Kube", lambda connection, **_: CrashingKube(self.tenant, crash_point))
 
         async def reconcile_loop() -> None:
             settings = SimpleNamespace(watch_namespaces=(), agent_image="operator:1", pod_namespace="", pod_name="")
             controller = ApiServerBindingController(
-                kube=cast(Kube, Mortal(self.host, fate)),
+                kube=cast(Kube, CrashingKube(self.host, crash_point)),
                 events=cast(EventRecorder, self.host),
                 settings=cast(Settings, settings),
                 on_etcd_call=lambda method, outcome: None,
             )
-            for _ in range(ENOUGH):
+            for _ in range(MAX_RECONCILES):
                 if until(self):
                     return
                 await controller.reconcile(KEY, changed=False)
@@ -203,7 +205,7 @@ class Scene:
         all_use = status.get("ready") == "3/3" and self.servers() == [",".join(servers)] * 3
         return all_use and "Bound" in reasons and all(server in known for server in servers) and not self.secrets()
 
-    def is_back(self) -> bool:
+    def is_reverted(self) -> bool:
         """Whether the finalizer is gone. If so, assert that all nodes and the kubeadm ConfigMap are reverted."""
         if self.host.named("ApiServerBinding", "b")["metadata"].get("finalizers"):
             return False
@@ -217,19 +219,19 @@ class Scene:
         return [name for kind, _, name in self.tenant.objects if kind == "Secret"]
 
 
-End = Callable[[Scene], bool]
+StopCondition = Callable[[Scene], bool]
 MEMBERS = tuple(f"https://192.0.2.{index + 1}:3000{index}" for index in range(3))
 
 
-def wire(scene: Scene) -> None:
+def create_binding(scene: Scene) -> None:
     scene.bind(onDelete="Restore")
 
 
-def wire_anew(scene: Scene) -> None:
+def switch_to_member_endpoints(scene: Scene) -> None:
     scene.bind(onDelete="Restore", endpoints="Members")
 
 
-def let_go(scene: Scene) -> None:
+def delete_binding(scene: Scene) -> None:
     scene.host.named("ApiServerBinding", "b")["metadata"]["deletionTimestamp"] = "2026-11-30T00:00:00Z"
 
 
@@ -245,23 +247,27 @@ def is_bound_to_members(scene: Scene) -> bool:
 @pytest.mark.parametrize("after", [False, True], ids=["before a write", "after a write"])
 @pytest.mark.parametrize(
     ("wired", "begin", "done"),
-    [(False, wire, is_bound), (True, wire_anew, is_bound_to_members), (True, let_go, Scene.is_back)],
+    [
+        (False, create_binding, is_bound),
+        (True, switch_to_member_endpoints, is_bound_to_members),
+        (True, delete_binding, Scene.is_reverted),
+    ],
     ids=["wired", "wired anew", "given back"],
 )
 def test_rollout_finishes_after_crash_at_any_write(
-    monkeypatch: pytest.MonkeyPatch, wired: bool, begin: Callable[[Scene], None], done: End, after: bool
+    monkeypatch: pytest.MonkeyPatch, wired: bool, begin: Callable[[Scene], None], done: StopCondition, after: bool
 ) -> None:
     former = Scene(patching=monkeypatch)
     if wired:
-        wire(former)
-        former.live(Fate(), is_bound)
+        create_binding(former)
+        former.run_operator(CrashPoint(), is_bound)
     begin(former)
     for moment in itertools.count():
-        scene = former.again()
+        scene = former.clone()
         try:
-            scene.live(Fate(at=moment, after=after), done)
+            scene.run_operator(CrashPoint(at=moment, after=after), done)
         except Killed:
-            scene.live(Fate(), done)
+            scene.run_operator(CrashPoint(), done)
         else:
             break
         assert scene.secrets() == []

@@ -10,14 +10,14 @@ import pytest
 from etcd_operator.api import ApiServerBinding, ApiServerBindingStatus, EtcdCluster
 from etcd_operator.controllers.binding.plan import rules
 from etcd_operator.controllers.binding.state import client_config
-from etcd_operator.controllers.binding.state.observation import Observation, Rival
+from etcd_operator.controllers.binding.state.observation import BindingSummary, Observation
 from etcd_operator.controllers.binding.state.owners import manager_of_arguments
-from etcd_operator.controllers.binding.status import has_changed, instances, status, verdict
+from etcd_operator.controllers.binding.status import build_status, evaluate_binding, has_changed, instance_statuses
 from etcd_operator.core.apiserver.files import FileSource, file_source
-from etcd_operator.core.etcd.comparison import Comparison, Content
+from etcd_operator.core.etcd.comparison import Comparison, KeyspaceSummary
 from etcd_operator.core.kube.conditions import as_json
 from etcd_operator.core.kube.names import CLIENT_OF, Manifest
-from etcd_operator.core.pki.digests import authority_digest
+from etcd_operator.core.pki.digests import ca_bundle_digest
 from support.merge_patch import merged
 
 AT = datetime(2026, 11, 30, tzinfo=UTC)
@@ -62,23 +62,23 @@ def workload(*arguments: str, replicas: int = 2) -> Manifest:
     }
 
 
-def pod(name: str, of: Manifest, *, ready: bool = True, ip: str = "192.0.2.1") -> Manifest:
-    template = copy.deepcopy(of["spec"]["template"])
+def pod(name: str, source: Manifest, *, ready: bool = True, ip: str = "192.0.2.1") -> Manifest:
+    template = copy.deepcopy(source["spec"]["template"])
     conditions = [{"type": "Ready", "status": "True" if ready else "False"}]
     started = "2026-11-30T00:00:00Z"
     pod_status = {"podIP": ip, "conditions": conditions, "startTime": started}
     return {"metadata": {**template["metadata"], "name": name}, "spec": template["spec"], "status": pod_status}
 
 
-def seen(**changes: Any) -> Observation:
+def make_observation(**changes: Any) -> Observation:
     made = Observation(
         binding=binding(),
         raw={},
         at=AT,
         cluster=cluster(),
-        access=ACCESS,
-        copy=None,
-        others=(),
+        client_secret_data=ACCESS,
+        secret_copy=None,
+        other_bindings=(),
         workload=workload(),
         pods=(),
         host_addresses=frozenset({"192.0.2.99"}),
@@ -87,25 +87,25 @@ def seen(**changes: Any) -> Observation:
     return made if made.raw else replace(made, raw=as_raw(made.binding))
 
 
-def wanted_by(observed: Observation) -> client_config.Wiring:
-    found = client_config.wiring(observed)
+def desired_config(observed: Observation) -> client_config.EtcdClientConfig:
+    found = client_config.desired_client_config(observed)
     assert found is not None
     return found
 
 
-def wired(of: Observation) -> Manifest:
+def configured_workload(observed: Observation) -> Manifest:
     """Return the workload with the binding's patch applied."""
-    before = copy.deepcopy(of.workload)
-    patch = client_config.wiring_patch(of, wanted_by(of))
+    before = copy.deepcopy(observed.workload)
+    patch = client_config.workload_patch(observed, desired_config(observed))
     assert patch is not None
     assert patch["metadata"]["resourceVersion"] == "7"
-    assert of.workload == before
-    after: Manifest = merged(of.workload, patch)
+    assert observed.workload == before
+    after: Manifest = merged(observed.workload, patch)
     return after
 
 
 def reason(observed: Observation) -> str:
-    found = rules.obstacle(observed, client_config.wiring(observed))
+    found = rules.find_problem(observed, client_config.desired_client_config(observed))
     return found.reason if found else ""
 
 
@@ -113,41 +113,44 @@ def reason(observed: Observation) -> str:
 
 
 def test_patch_sets_arguments_and_mounts_secret() -> None:
-    before = seen()
-    after = wired(before)
+    before = make_observation()
+    after = configured_workload(before)
     container = after["spec"]["template"]["spec"]["containers"][0]
-    assert container["args"] == ["--v=2", *wanted_by(before).arguments]
+    assert container["args"] == ["--v=2", *desired_config(before).arguments]
     assert container["volumeMounts"] == [
-        {"name": client_config.VOLUME, "mountPath": client_config.FOLDER, "readOnly": True}
+        {"name": client_config.VOLUME, "mountPath": client_config.TLS_MOUNT_PATH, "readOnly": True}
     ]
     assert after["spec"]["template"]["spec"]["volumes"][0]["secret"] == {"secretName": "a-client"}
-    assert client_config.wiring_patch(seen(workload=after), wanted_by(before)) is None
+    assert client_config.workload_patch(make_observation(workload=after), desired_config(before)) is None
 
 
 def test_server_defaults_cause_no_patch() -> None:
-    after = wired(seen())
+    after = configured_workload(make_observation())
     after["spec"]["template"]["spec"]["volumes"][0]["secret"]["defaultMode"] = 420
     after["spec"]["template"]["spec"]["containers"][0]["volumeMounts"][0]["recursiveReadOnly"] = "Disabled"
-    assert client_config.wiring_patch(seen(workload=after), wanted_by(seen())) is None
+    assert client_config.workload_patch(make_observation(workload=after), desired_config(make_observation())) is None
 
 
 def test_pods_get_network_policy_label() -> None:
     before = workload()
     before["spec"]["template"]["metadata"] = {"labels": {"app": "api"}}
-    after = wired(seen(workload=before))
+    after = configured_workload(make_observation(workload=before))
     assert after["spec"]["template"]["metadata"]["labels"] == {"app": "api", CLIENT_OF: "a"}
     del after["spec"]["template"]["metadata"]["labels"][CLIENT_OF]
-    assert wired(seen(workload=after))["spec"]["template"]["metadata"]["labels"][CLIENT_OF] == "a"
+    assert (
+        configured_workload(make_observation(workload=after))["spec"]["template"]["metadata"]["labels"][CLIENT_OF]
+        == "a"
+    )
     cross_namespace = binding(clusterRef={"name": "a", "namespace": "other"})
-    assert wanted_by(seen(binding=cross_namespace)).client_of is None
+    assert desired_config(make_observation(binding=cross_namespace)).client_of is None
 
 
 def test_ca_change_restarts_api_server_but_renewal_does_not() -> None:
-    after = wired(seen())
-    leaf = seen(workload=after, access={**ACCESS, "tls.crt": b"new", "tls.key": b"new"})
-    assert client_config.wiring_patch(leaf, wanted_by(leaf)) is None
-    ca = seen(workload=after, access={**ACCESS, "ca.crt": b"new"})
-    assert wired(ca)["spec"]["template"]["metadata"]["annotations"][client_config.AUTHORITY]
+    after = configured_workload(make_observation())
+    leaf = make_observation(workload=after, client_secret_data={**ACCESS, "tls.crt": b"new", "tls.key": b"new"})
+    assert client_config.workload_patch(leaf, desired_config(leaf)) is None
+    ca = make_observation(workload=after, client_secret_data={**ACCESS, "ca.crt": b"new"})
+    assert configured_workload(ca)["spec"]["template"]["metadata"]["annotations"][client_config.CA_DIGEST_ANNOTATION]
 
 
 def test_member_stays_listed_during_replacement() -> None:
@@ -157,10 +160,10 @@ def test_member_stays_listed_during_replacement() -> None:
     )
     bound_ = binding(endpoints="Members").model_copy(update={"status": binding_status})
     replacing = cluster(2, learners=1)
-    assert wanted_by(seen(binding=bound_, cluster=replacing)).servers == tuple(listed)
-    assert len(wanted_by(seen(binding=binding(endpoints="Members"), cluster=replacing)).servers) == 2
+    assert desired_config(make_observation(binding=bound_, cluster=replacing)).servers == tuple(listed)
+    assert len(desired_config(make_observation(binding=binding(endpoints="Members"), cluster=replacing)).servers) == 2
     unknown = replacing.model_copy(update={"status": replacing.status.model_copy(update={"members": ()})})
-    assert wanted_by(seen(binding=bound_, cluster=unknown)).servers == tuple(listed)
+    assert desired_config(make_observation(binding=bound_, cluster=unknown)).servers == tuple(listed)
 
 
 def test_member_stays_listed_between_removal_and_rejoin() -> None:
@@ -170,45 +173,49 @@ def test_member_stays_listed_between_removal_and_rejoin() -> None:
     )
     bound_ = binding(endpoints="Members").model_copy(update={"status": binding_status})
     removed = cluster(2)  # The spec requests three members.
-    assert wanted_by(seen(binding=bound_, cluster=removed)).servers == tuple(listed)
+    assert desired_config(make_observation(binding=bound_, cluster=removed)).servers == tuple(listed)
     smaller = cluster(1)
     scaled = smaller.model_copy(update={"spec": smaller.spec.model_copy(update={"members": 1})})
-    assert wanted_by(seen(binding=bound_, cluster=scaled)).servers == tuple(listed[:1])
+    assert desired_config(make_observation(binding=bound_, cluster=scaled)).servers == tuple(listed[:1])
     proxied = binding_status.model_copy(update={"arguments": (f"--etcd-servers={HOST}",)})
     moving = bound_.model_copy(update={"status": proxied})
-    assert wanted_by(seen(binding=moving, cluster=removed)).servers == tuple(listed[:2])
+    assert desired_config(make_observation(binding=moving, cluster=removed)).servers == tuple(listed[:2])
 
 
 def test_workload_is_reconfigured_during_member_replacement() -> None:
     """After drift or the loss of a CA, the binding does not wait for the missing member."""
     bound_ = binding(endpoints="Members")
-    after = wired(seen(binding=bound_))
-    binding_status = bound_.status.model_copy(update={"arguments": wanted_by(seen(binding=bound_)).arguments})
-    removed = seen(binding=bound_.model_copy(update={"status": binding_status}), cluster=cluster(2), workload=after)
+    after = configured_workload(make_observation(binding=bound_))
+    binding_status = bound_.status.model_copy(
+        update={"arguments": desired_config(make_observation(binding=bound_)).arguments}
+    )
+    removed = make_observation(
+        binding=bound_.model_copy(update={"status": binding_status}), cluster=cluster(2), workload=after
+    )
     assert not rules.needs_comparison(removed)
-    first, second, away = wanted_by(removed).servers
+    first, second, away = desired_config(removed).servers
     for observed in (removed, replace(removed, workload=workload())):
         assert (
-            rules.obstacle_by_etcd(observed, wanted_by(observed), {first: "", second: "", away: "refused"}, None)
+            rules.find_etcd_problem(observed, desired_config(observed), {first: "", second: "", away: "refused"}, None)
             is None
         )
     undone = replace(removed, workload=workload())
     for answers in ({first: "", second: "refused", away: ""}, dict.fromkeys((first, second, away), "refused")):
-        problem = rules.obstacle_by_etcd(undone, wanted_by(undone), answers, None)
+        problem = rules.find_etcd_problem(undone, desired_config(undone), answers, None)
         assert problem is not None
         assert problem.reason == "EndpointUnreachable"
 
 
 def test_learners_are_not_listed_as_endpoints() -> None:
-    members = seen(binding=binding(endpoints="Members"), cluster=cluster(3, learners=2))
-    assert len(wanted_by(members).servers) == 3
+    members = make_observation(binding=binding(endpoints="Members"), cluster=cluster(3, learners=2))
+    assert len(desired_config(members).servers) == 3
 
 
 def test_revert_restores_original_arguments() -> None:
     before = workload("--etcd-servers=http://127.0.0.1:2379", "--etcd-prefix", "/x")
-    after = wired(seen(workload=before))
-    assert client_config.was_given(seen(workload=after), wanted_by(seen()))
-    patch = client_config.unwiring_patch(seen(workload=after))
+    after = configured_workload(make_observation(workload=before))
+    assert client_config.was_applied(make_observation(workload=after), desired_config(make_observation()))
+    patch = client_config.workload_revert_patch(make_observation(workload=after))
     assert patch is not None
     again = merged(after, patch)
     old, new = before["spec"]["template"]["spec"], again["spec"]["template"]["spec"]
@@ -219,58 +226,65 @@ def test_revert_restores_original_arguments() -> None:
 
 @pytest.mark.parametrize("note", ["{", "[]", '{"foo": "x"}'])
 def test_unreadable_original_annotation_raises(note: str) -> None:
-    after = wired(seen())
+    after = configured_workload(make_observation())
     after["metadata"]["annotations"][client_config.ORIGINAL] = note
     with pytest.raises(ValueError):  # noqa: PT011 - any message is acceptable
-        client_config.unwiring_patch(seen(workload=after))
+        client_config.workload_revert_patch(make_observation(workload=after))
 
 
 def test_only_owning_binding_reverts_workload() -> None:
-    assert client_config.unwiring_patch(seen(workload=wired(seen()), binding=binding(name="another"))) is None
+    assert (
+        client_config.workload_revert_patch(
+            make_observation(workload=configured_workload(make_observation()), binding=binding(name="another"))
+        )
+        is None
+    )
 
 
-def later(name: str = "b", **spec: Any) -> ApiServerBinding:
+def recreated_binding(name: str = "b", **spec: Any) -> ApiServerBinding:
     """Build a binding created after `binding()` was deleted without reverting the API server."""
     raw = as_raw(binding(name, **spec))
     return ApiServerBinding.model_validate({**raw, "metadata": {**raw["metadata"], "uid": "later"}})
 
 
 def test_recreated_binding_ignores_predecessors_original_arguments() -> None:
-    first = wired(seen(workload=workload("--etcd-servers=https://long-ago:2379")))
-    another = later(clusterRef={"name": "e2"})
-    assert client_config.unwiring_patch(seen(workload=first, binding=another)) is None
-    second = wired(seen(workload=first, binding=later()))
-    patch = client_config.unwiring_patch(seen(workload=second, binding=later()))
+    first = configured_workload(make_observation(workload=workload("--etcd-servers=https://long-ago:2379")))
+    another = recreated_binding(clusterRef={"name": "e2"})
+    assert client_config.workload_revert_patch(make_observation(workload=first, binding=another)) is None
+    second = configured_workload(make_observation(workload=first, binding=recreated_binding()))
+    patch = client_config.workload_revert_patch(make_observation(workload=second, binding=recreated_binding()))
     assert patch is not None
     assert "spec" not in patch
 
 
 @pytest.mark.parametrize("name", ["b", "renamed"])
 def test_revert_restores_previous_bindings_arguments_and_volume(name: str) -> None:
-    first = wired(seen())
-    moved = later(name, clusterRef={"name": "e2", "namespace": "elsewhere"}, prefix="/y")
-    second = copy.deepcopy(wired(seen(workload=first, binding=moved)))
+    first = configured_workload(make_observation())
+    moved = recreated_binding(name, clusterRef={"name": "e2", "namespace": "elsewhere"}, prefix="/y")
+    second = copy.deepcopy(configured_workload(make_observation(workload=first, binding=moved)))
     second["spec"]["template"]["metadata"]["labels"][CLIENT_OF] = "e2"
     assert second["spec"]["template"]["spec"]["volumes"][0]["secret"]["secretName"] == f"{name}-etcd-client"
-    patch = client_config.unwiring_patch(seen(workload=second, binding=moved))
+    patch = client_config.workload_revert_patch(make_observation(workload=second, binding=moved))
     assert patch is not None
     again = merged(second, patch)
     assert again["spec"] == first["spec"]
-    assert again["metadata"]["annotations"] == {client_config.WIRED: wanted_by(seen()).digest}
-    assert reason(seen(workload=again)) == ""
+    assert again["metadata"]["annotations"] == {
+        client_config.CONFIG_DIGEST_ANNOTATION: desired_config(make_observation()).digest
+    }
+    assert reason(make_observation(workload=again)) == ""
 
 
 def test_binding_adopts_matching_workload_without_rollout() -> None:
-    first, renamed = wired(seen()), holding(later("renamed"))
-    second = wired(seen(workload=first, binding=renamed))
+    first, renamed = configured_workload(make_observation()), with_claimed_prefix(recreated_binding("renamed"))
+    second = configured_workload(make_observation(workload=first, binding=renamed))
     assert second["spec"] == first["spec"]
-    assert rules.holds_claim(seen(workload=second, binding=renamed))
-    assert not rules.holds_claim(seen(workload=second))
+    assert rules.holds_prefix_claim(make_observation(workload=second, binding=renamed))
+    assert not rules.holds_prefix_claim(make_observation(workload=second))
 
 
 def test_original_arguments_are_recorded_once() -> None:
-    first = wired(seen(workload=workload("--etcd-prefix=/x")))
-    second = wired(seen(workload=first, binding=binding(prefix="/y")))
+    first = configured_workload(make_observation(workload=workload("--etcd-prefix=/x")))
+    second = configured_workload(make_observation(workload=first, binding=binding(prefix="/y")))
     assert (
         second["metadata"]["annotations"][client_config.ORIGINAL]
         == first["metadata"]["annotations"][client_config.ORIGINAL]
@@ -291,18 +305,18 @@ def test_original_arguments_are_recorded_once() -> None:
     ],
 )
 def test_cluster_endpoints_are_recognized_by_hostname(server: str, ours: bool) -> None:
-    assert client_config.is_ours(server, cluster()) is ours
+    assert client_config.is_cluster_endpoint(server, cluster()) is ours
 
 
 # Blocking problems
 
 
-def other(prefix: str, name: str = "a-first", told: bool = False, **spec: Any) -> Rival:
+def competing_binding(prefix: str, name: str = "a-first", holds_prefix: bool = False, **spec: Any) -> BindingSummary:
     made = binding(name=name, prefix=prefix, **{"target": {"deployment": {"name": "another"}}, **spec})
-    return Rival.of(as_raw(holding(made) if told else made))
+    return BindingSummary.from_manifest(as_raw(with_claimed_prefix(made) if holds_prefix else made))
 
 
-def holding(source: ApiServerBinding) -> ApiServerBinding:
+def with_claimed_prefix(source: ApiServerBinding) -> ApiServerBinding:
     """Return the binding with its prefix recorded in the status."""
     binding_status = source.status.model_copy(update={"arguments": (f"--etcd-prefix={source.spec.prefix}",)})
     return source.model_copy(update={"status": binding_status})
@@ -313,17 +327,19 @@ def holding(source: ApiServerBinding) -> ApiServerBinding:
     [
         pytest.param({}, "", id="nothing"),
         pytest.param({"cluster": None}, "ClusterNotFound", id="no cluster"),
-        pytest.param({"access": {}}, "ClusterNotReady", id="no client Secret yet"),
+        pytest.param({"client_secret_data": {}}, "ClusterNotReady", id="no client Secret yet"),
         pytest.param({"workload": None}, "TargetNotFound", id="no workload"),
         pytest.param(
             {"binding": binding(target={"deployment": {"name": "api", "container": "x"}})},
             "ContainerNotFound",
             id="no such container",
         ),
-        pytest.param({"others": (other("/registry"),)}, "PrefixTaken", id="the same prefix"),
-        pytest.param({"others": (other("/registry/a"),)}, "PrefixTaken", id="a prefix below it"),
-        pytest.param({"others": (other("/registry2"),)}, "", id="a prefix beside it"),
-        pytest.param({"others": (other("/registry", name="z-later"),)}, "", id="the older one keeps it"),
+        pytest.param({"other_bindings": (competing_binding("/registry"),)}, "PrefixTaken", id="the same prefix"),
+        pytest.param({"other_bindings": (competing_binding("/registry/a"),)}, "PrefixTaken", id="a prefix below it"),
+        pytest.param({"other_bindings": (competing_binding("/registry2"),)}, "", id="a prefix beside it"),
+        pytest.param(
+            {"other_bindings": (competing_binding("/registry", name="z-later"),)}, "", id="the older one keeps it"
+        ),
         pytest.param(
             {"workload": workload("--etcd-servers-overrides=/events#https://x")}, "OverridesSet", id="overrides"
         ),
@@ -335,78 +351,102 @@ def holding(source: ApiServerBinding) -> ApiServerBinding:
     ],
 )
 def test_each_problem_has_expected_reason(changes: dict[str, Any], expected: str) -> None:
-    assert reason(seen(**changes)) == expected
+    assert reason(make_observation(**changes)) == expected
 
 
 @pytest.mark.parametrize("missing", ["cluster", "workload"])
 def test_missing_object_has_one_minute_grace_period(missing: str) -> None:
-    found = seen(**{missing: None})
+    found = make_observation(**{missing: None})
     made = found.binding.metadata.model_copy(update={"creation_timestamp": found.at - timedelta(seconds=50)})
     young = replace(found, binding=found.binding.model_copy(update={"metadata": made}))
     for at, waits in ((young.at, True), (young.at + timedelta(seconds=20), False)):
-        problem = rules.obstacle(replace(young, at=at), client_config.wiring(young))
+        problem = rules.find_problem(replace(young, at=at), client_config.desired_client_config(young))
         assert problem is not None
-        assert problem.waits is waits
+        assert problem.transient is waits
 
 
 def test_binding_that_uses_prefix_keeps_it() -> None:
-    younger_holder, older_holder = other("/registry", name="z-later", told=True), other("/registry", told=True)
-    assert reason(seen(others=(younger_holder,))) == "PrefixTaken"
-    observed = seen(binding=holding(binding()))
+    younger_holder, older_holder = (
+        competing_binding("/registry", name="z-later", holds_prefix=True),
+        competing_binding("/registry", holds_prefix=True),
+    )
+    assert reason(make_observation(other_bindings=(younger_holder,))) == "PrefixTaken"
+    observed = make_observation(binding=with_claimed_prefix(binding()))
     assert (
-        reason(replace(observed, others=(younger_holder,))) == "PrefixTaken"
+        reason(replace(observed, other_bindings=(younger_holder,))) == "PrefixTaken"
     )  # Both yield, then the older one retries.
-    configured = wired(observed)
-    assert reason(seen(binding=holding(binding()), workload=configured, others=(older_holder,))) == ""
-    assert reason(seen(binding=holding(binding()), workload=configured, others=(other("/registry"),))) == ""
+    configured = configured_workload(observed)
+    assert (
+        reason(
+            make_observation(
+                binding=with_claimed_prefix(binding()), workload=configured, other_bindings=(older_holder,)
+            )
+        )
+        == ""
+    )
+    assert (
+        reason(
+            make_observation(
+                binding=with_claimed_prefix(binding()),
+                workload=configured,
+                other_bindings=(competing_binding("/registry"),),
+            )
+        )
+        == ""
+    )
 
 
 def test_a_workload_has_one_binding() -> None:
     target = {"deployment": {"name": "api", "container": "another"}}
     twin: dict[str, Any] = {"target": target, "clusterRef": {"name": "other"}}
-    older, younger = other("/x", **twin), other("/x", name="z-later", **twin)
-    assert reason(seen(others=(older,))) == "TargetTaken"
-    assert reason(seen(others=(younger,))) == ""
-    assert reason(seen(workload=wired(seen()), others=(older,))) == ""
+    older, younger = competing_binding("/x", **twin), competing_binding("/x", name="z-later", **twin)
+    assert reason(make_observation(other_bindings=(older,))) == "TargetTaken"
+    assert reason(make_observation(other_bindings=(younger,))) == ""
+    assert reason(make_observation(workload=configured_workload(make_observation()), other_bindings=(older,))) == ""
     theirs = workload()
     theirs["metadata"]["annotations"] = {client_config.BOUND_BY: "ns/z-later/1"}
-    assert reason(seen(workload=theirs, others=(younger,))) == "TargetTaken"
-    assert reason(seen(others=(other("/x", target={"statefulSet": {"name": "api"}}),))) == ""
+    assert reason(make_observation(workload=theirs, other_bindings=(younger,))) == "TargetTaken"
+    assert (
+        reason(make_observation(other_bindings=(competing_binding("/x", target={"statefulSet": {"name": "api"}}),)))
+        == ""
+    )
 
 
 def test_conflicting_volume_is_not_overwritten() -> None:
     own = workload()
     own["spec"]["template"]["spec"]["volumes"] = [{"name": client_config.VOLUME, "emptyDir": {}}]
-    assert reason(seen(workload=own)) == "NameTaken"
-    assert reason(seen(workload=wired(seen()))) == ""
+    assert reason(make_observation(workload=own)) == "NameTaken"
+    assert reason(make_observation(workload=configured_workload(make_observation()))) == ""
 
 
 def test_blocked_binding_publishes_no_arguments() -> None:
-    observed = seen(cluster=None)
-    wanted = wanted_by(seen())
-    verdict_ = verdict(observed, wanted, rules.obstacle(observed, wanted), (), pending=False)
-    assert status(observed, wanted, verdict_, (), allowed=False).arguments == ()
+    observed = make_observation(cluster=None)
+    wanted = desired_config(make_observation())
+    verdict_ = evaluate_binding(observed, wanted, rules.find_problem(observed, wanted), (), pending=False)
+    assert build_status(observed, wanted, verdict_, (), allowed=False).arguments == ()
 
 
 def test_manual_bindings_cannot_share_prefix() -> None:
     manual: dict[str, Any] = {"target": {"manual": {}}}
-    taken = seen(binding=binding(**manual), others=(other("/registry", **manual),), workload=None)
+    taken = make_observation(
+        binding=binding(**manual), other_bindings=(competing_binding("/registry", **manual),), workload=None
+    )
     assert reason(taken) == "PrefixTaken"
 
 
 def test_allow_host_cluster_permits_host_api_server() -> None:
     host = {"pods": (pod("p", workload(), ip="192.0.2.99"),)}
-    assert reason(seen(**host, binding=binding(allowHostCluster=True))) == ""
+    assert reason(make_observation(**host, binding=binding(allowHostCluster=True))) == ""
 
 
 def test_host_network_requires_opt_in_if_host_addresses_are_unknown() -> None:
     on_nodes = workload()
     on_nodes["spec"]["template"]["spec"]["hostNetwork"] = True
-    unsure = seen(workload=on_nodes, host_addresses=None)
+    unsure = make_observation(workload=on_nodes, host_addresses=None)
     assert reason(unsure) == reason(replace(unsure, pods=(pod("p", on_nodes),), workload=workload())) == "HostCluster"
     assert reason(replace(unsure, binding=binding(allowHostCluster=True))) == ""
     assert reason(replace(unsure, host_addresses=frozenset({"192.0.2.99"}))) == ""
-    assert reason(seen(host_addresses=None, pods=(pod("p", workload()),))) == ""
+    assert reason(make_observation(host_addresses=None, pods=(pod("p", workload()),))) == ""
 
 
 FOREIGN = "--etcd-servers=https://old:2379"
@@ -425,24 +465,24 @@ FOREIGN = "--etcd-servers=https://old:2379"
     ],
 )
 def test_data_is_compared_if_etcd_or_prefix_differs(arguments: tuple[str, ...], needed: bool) -> None:
-    assert rules.needs_comparison(seen(workload=workload(*arguments))) is needed
+    assert rules.needs_comparison(make_observation(workload=workload(*arguments))) is needed
 
 
 def test_workload_without_etcd_flags_is_refused_while_pods_use_another_etcd() -> None:
     """A user applied the workload without etcd arguments, and the new pods crash."""
     old, crashes = pod("old", workload(FOREIGN)), pod("new", workload())
-    assert reason(seen(workload=workload(), pods=(crashes, old))) == "EtcdNotNamed"
-    assert reason(seen(workload=workload(), pods=(crashes,))) == ""
-    assert reason(seen(workload=workload(), pods=(pod("p", workload(f"--etcd-servers={HOST}")),))) == ""
-    assert reason(seen(workload=workload(), pods=(old,), binding=binding(acceptDifferentData=True))) == ""
+    assert reason(make_observation(workload=workload(), pods=(crashes, old))) == "EtcdNotNamed"
+    assert reason(make_observation(workload=workload(), pods=(crashes,))) == ""
+    assert reason(make_observation(workload=workload(), pods=(pod("p", workload(f"--etcd-servers={HOST}")),))) == ""
+    assert reason(make_observation(workload=workload(), pods=(old,), binding=binding(acceptDifferentData=True))) == ""
     condition = {"type": "Bound", "status": "False", "reason": "EtcdNotNamed", "message": "", "lastTransitionTime": AT}
     before = binding().model_copy(update={"status": ApiServerBindingStatus.model_validate({"conditions": [condition]})})
-    assert reason(seen(workload=workload(replicas=0), binding=before)) == "EtcdNotNamed"
-    assert reason(seen(workload=workload(FOREIGN, replicas=0), binding=before)) == ""
+    assert reason(make_observation(workload=workload(replicas=0), binding=before)) == "EtcdNotNamed"
+    assert reason(make_observation(workload=workload(FOREIGN, replicas=0), binding=before)) == ""
 
 
-def content(digest: str, keys: int = 3, *, revision: int = 9) -> Content:
-    return Content(keys=keys, revision=revision, digest=digest)
+def content(digest: str, keys: int = 3, *, revision: int = 9) -> KeyspaceSummary:
+    return KeyspaceSummary(keys=keys, revision=revision, digest=digest)
 
 
 @pytest.mark.parametrize(
@@ -450,71 +490,71 @@ def content(digest: str, keys: int = 3, *, revision: int = 9) -> Content:
     [
         ({}, Comparison(servers="x", same_etcd=True), ""),
         ({}, Comparison(servers="x", problem="no answer"), "DataUnknown"),
-        ({}, Comparison(servers="x", before=content("1"), wanted=content("2", 0)), "DifferentData"),
-        ({}, Comparison(servers="x", before=content("1"), wanted=content("1")), "WritesNotStopped"),
+        ({}, Comparison(servers="x", before=content("1"), target=content("2", 0)), "DifferentData"),
+        ({}, Comparison(servers="x", before=content("1"), target=content("1")), "WritesNotStopped"),
         (
             {"workload": workload(FOREIGN, replicas=0)},
-            Comparison(servers="x", before=content("1"), wanted=content("1")),
+            Comparison(servers="x", before=content("1"), target=content("1")),
             "",
         ),
         (
             {"workload": workload(FOREIGN, replicas=0)},
-            Comparison(servers="x", before=content("1"), wanted=content("1", revision=8)),
+            Comparison(servers="x", before=content("1"), target=content("1", revision=8)),
             "RevisionsGoBack",
         ),
         (
             {"workload": workload(FOREIGN, replicas=0), "pods": (pod("p", workload()),)},
-            Comparison(servers="x", before=content("1"), wanted=content("1")),
+            Comparison(servers="x", before=content("1"), target=content("1")),
             "WritesNotStopped",
         ),
         (
             {"workload": workload(FOREIGN, replicas=0)},
-            Comparison(servers="x", before=content("1"), wanted=content("1"), moving=True),
+            Comparison(servers="x", before=content("1"), target=content("1"), has_concurrent_writes=True),
             "WritesNotStopped",
         ),
         (
             {"binding": binding(acceptDifferentData=True)},
-            Comparison(servers="x", before=content("1"), wanted=content("2")),
+            Comparison(servers="x", before=content("1"), target=content("2")),
             "",
         ),
     ],
 )
 def test_switch_that_could_lose_data_is_refused(changes: dict[str, Any], comparison: Comparison, expected: str) -> None:
-    observed = seen(**{"workload": workload(FOREIGN), **changes})
-    found = rules.obstacle_by_etcd(observed, wanted_by(observed), {HOST: ""}, comparison)
+    observed = make_observation(**{"workload": workload(FOREIGN), **changes})
+    found = rules.find_etcd_problem(observed, desired_config(observed), {HOST: ""}, comparison)
     assert (found.reason if found else "") == expected
 
 
 def test_different_data_message_has_both_key_counts() -> None:
-    observed = seen(workload=workload(FOREIGN))
-    comparison = Comparison(servers="https://old:2379", before=content("1"), wanted=content("2", 0))
-    found = rules.obstacle_by_etcd(observed, wanted_by(observed), {}, comparison)
+    observed = make_observation(workload=workload(FOREIGN))
+    comparison = Comparison(servers="https://old:2379", before=content("1"), target=content("2", 0))
+    found = rules.find_etcd_problem(observed, desired_config(observed), {}, comparison)
     assert found is not None
     assert "3 keys there at revision 9, 0 below /registry of EtcdCluster a at revision 9" in found.message
 
 
 def test_all_endpoints_must_respond_at_first_and_one_later() -> None:
     answers = {"https://x": "", "https://y": "no answer in time"}
-    first = seen()
-    found = rules.obstacle_by_etcd(first, wanted_by(first), answers, None)
+    first = make_observation()
+    found = rules.find_etcd_problem(first, desired_config(first), answers, None)
     assert found is not None
-    assert (found.reason, found.waits) == ("EndpointUnreachable", True)
-    later = seen(workload=wired(seen()))
-    assert rules.obstacle_by_etcd(later, wanted_by(later), answers, None) is None
-    assert rules.obstacle_by_etcd(later, wanted_by(later), {"https://x": "no answer"}, None)
+    assert (found.reason, found.transient) == ("EndpointUnreachable", True)
+    later = make_observation(workload=configured_workload(make_observation()))
+    assert rules.find_etcd_problem(later, desired_config(later), answers, None) is None
+    assert rules.find_etcd_problem(later, desired_config(later), {"https://x": "no answer"}, None)
 
 
 # Status
 
 
-def told(observed: Observation) -> dict[str, Any]:
-    wanted = client_config.wiring(observed)
-    pods = instances(observed, wanted)
+def status_json(observed: Observation) -> dict[str, Any]:
+    wanted = client_config.desired_client_config(observed)
+    pods = instance_statuses(observed, wanted)
     return as_json(
-        status(
+        build_status(
             observed,
             wanted,
-            verdict(observed, wanted, rules.obstacle(observed, wanted), pods, pending=False),
+            evaluate_binding(observed, wanted, rules.find_problem(observed, wanted), pods, pending=False),
             pods,
             allowed=True,
         )
@@ -522,45 +562,49 @@ def told(observed: Observation) -> dict[str, Any]:
 
 
 def bound(observed: Observation) -> tuple[str, str, str]:
-    fields = told(observed)
+    fields = status_json(observed)
     condition = next(item for item in fields["conditions"] if item["type"] == "Bound")
     return condition["status"], condition["reason"], fields["ready"]
 
 
 def test_bound_requires_all_instances_updated_and_ready() -> None:
-    after = wired(seen())
+    after = configured_workload(make_observation())
     both = (pod("p", after), pod("q", after))
-    assert bound(seen(workload=after, pods=both)) == ("True", "Bound", "2/2")
+    assert bound(make_observation(workload=after, pods=both)) == ("True", "Bound", "2/2")
     old = pod("r", workload())
-    assert bound(seen(workload=after, pods=(*both, old)))[:2] == ("False", "RollingOut")
-    assert bound(seen(workload=after, pods=(both[0], pod("q", after, ready=False)))) == ("False", "RollingOut", "1/2")
+    assert bound(make_observation(workload=after, pods=(*both, old)))[:2] == ("False", "RollingOut")
+    assert bound(make_observation(workload=after, pods=(both[0], pod("q", after, ready=False)))) == (
+        "False",
+        "RollingOut",
+        "1/2",
+    )
 
 
 def test_instance_start_times_are_reported() -> None:
     first, second = pod("p", workload()), pod("q", workload())
     second["status"]["startTime"] = "2026-11-30T08:15:00Z"
-    found = {item["name"]: item["since"] for item in told(seen(pods=(first, second)))["instances"]}
+    found = {item["name"]: item["since"] for item in status_json(make_observation(pods=(first, second)))["instances"]}
     assert found == {"p": "2026-11-30T00:00:00Z", "q": "2026-11-30T08:15:00Z"}
 
 
 def test_ca_digest_is_reported_once_all_instances_trust_it() -> None:
-    after = wired(seen())
+    after = configured_workload(make_observation())
     both = (pod("p", after), pod("q", after))
-    assert told(seen(workload=after, pods=both))["authority"] == authority_digest(ACCESS["ca.crt"])
-    assert "authority" not in told(seen(workload=after, pods=both[:1]))
+    assert status_json(make_observation(workload=after, pods=both))["authority"] == ca_bundle_digest(ACCESS["ca.crt"])
+    assert "authority" not in status_json(make_observation(workload=after, pods=both[:1]))
 
 
 def test_workload_scaled_to_zero_is_bound() -> None:
-    after = wired(seen(workload=workload(replicas=0)))
-    assert bound(seen(workload=after)) == ("True", "Bound", "0/0")
+    after = configured_workload(make_observation(workload=workload(replicas=0)))
+    assert bound(make_observation(workload=after)) == ("True", "Bound", "0/0")
 
 
 def test_instance_waiting_reason_is_reported() -> None:
-    after = wired(seen())
+    after = configured_workload(make_observation())
     broken = pod("q", after, ready=False)
     waiting = {"reason": "CrashLoopBackOff", "message": "back-off 10s"}
     broken["status"]["containerStatuses"] = [{"state": {"waiting": waiting}}]
-    fields = told(seen(workload=after, pods=(pod("p", after), broken)))
+    fields = status_json(make_observation(workload=after, pods=(pod("p", after), broken)))
     assert "q: CrashLoopBackOff back-off 10s" in fields["conditions"][0]["message"]
 
 
@@ -574,33 +618,38 @@ def test_instance_waiting_reason_is_reported() -> None:
     ],
 )
 def test_stuck_statefulset_pod_gets_deletion_hint(target: str, policy: str | None, ready: bool, is_told: bool) -> None:
-    after = wired(seen())
+    after = configured_workload(make_observation())
     after["spec"]["podManagementPolicy"] = policy
     old = pod("api-0", workload(), ready=ready)
-    fields = told(seen(binding=binding(target={target: {"name": "api"}}), workload=after, pods=(old,)))
+    fields = status_json(
+        make_observation(binding=binding(target={target: {"name": "api"}}), workload=after, pods=(old,))
+    )
     assert fields["conditions"][0]["message"].endswith(": delete pod api-0") is is_told
 
 
 def test_unchanged_condition_keeps_transition_time() -> None:
-    before = told(seen())
+    before = status_json(make_observation())
     existing = binding().model_copy(update={"status": type(binding().status).model_validate(before)})
-    later = seen(binding=existing, at=datetime(2027, 1, 1, tzinfo=UTC))
-    assert told(later) == before
+    later = make_observation(binding=existing, at=datetime(2027, 1, 1, tzinfo=UTC))
+    assert status_json(later) == before
 
 
 def test_changing_key_count_causes_no_status_write() -> None:
-    observed = seen(workload=workload(FOREIGN))
-    wanted = wanted_by(observed)
+    observed = make_observation(workload=workload(FOREIGN))
+    wanted = desired_config(observed)
 
     def status_for(keys: int) -> ApiServerBindingStatus:
-        comparison = Comparison(servers="x", before=content("1", keys), wanted=content("2", 0))
-        problem = rules.obstacle_by_etcd(observed, wanted, {}, comparison)
-        return status(observed, wanted, verdict(observed, wanted, problem, (), pending=False), (), allowed=False)
+        comparison = Comparison(servers="x", before=content("1", keys), target=content("2", 0))
+        problem = rules.find_etcd_problem(observed, wanted, {}, comparison)
+        return build_status(
+            observed, wanted, evaluate_binding(observed, wanted, problem, (), pending=False), (), allowed=False
+        )
 
     existing = replace(observed, raw={**observed.raw, "status": as_json(status_for(3))})
     assert not has_changed(status_for(4), existing)
     assert has_changed(
-        status(observed, wanted, verdict(observed, wanted, None, (), pending=False), (), allowed=True), existing
+        build_status(observed, wanted, evaluate_binding(observed, wanted, None, (), pending=False), (), allowed=True),
+        existing,
     )
 
 
@@ -642,5 +691,5 @@ def test_last_field_manager_of_arguments_is_identified() -> None:
         {"manager": "external-etcd-operator", "time": "2026-03-01T00:00:00Z", "fieldsV1": fields},
         {"manager": "kubectl", "time": "2026-04-01T00:00:00Z", "fieldsV1": {"f:spec": {"f:replicas": {}}}},
     ]
-    assert manager_of_arguments(seen(workload=edited)) == "argocd"
-    assert manager_of_arguments(seen()) == "somebody"
+    assert manager_of_arguments(make_observation(workload=edited)) == "argocd"
+    assert manager_of_arguments(make_observation()) == "somebody"

@@ -11,11 +11,11 @@ from aiohttp import web
 from aiohttp.test_utils import TestServer
 
 from etcd_operator.clients.kube.errors import Fenced
-from etcd_operator.controllers.cluster.execute.executor import Executor, act
-from etcd_operator.controllers.cluster.execute.proxy_drain import Proxies, members_of, places_of
+from etcd_operator.controllers.cluster.execute.executor import Executor, execute_steps
+from etcd_operator.controllers.cluster.execute.proxy_drain import Proxies, parse_backend_servers, servers_to_drain
 from etcd_operator.controllers.cluster.plan.common.steps import RemoveMember
 from etcd_operator.core.etcd.model import Endpoint
-from support.builders import answer, blueprint, edited, judged, observation
+from support.builders import answer, edited, make_desired, make_state, observation
 from support.proxies import proxied
 
 HEADER = "# pxname,svname,status,weight,addr"
@@ -34,31 +34,31 @@ def csv(*rows: str) -> str:
     return "\n".join((HEADER, *rows, ""))
 
 
-def places(address: str, *rows: str) -> Sequence[tuple[str, str]]:
-    return places_of(address, members_of(csv(*rows)))
+def slots_for(address: str, *rows: str) -> Sequence[tuple[str, str]]:
+    return servers_to_drain(address, parse_backend_servers(csv(*rows)))
 
 
 def test_member_is_found_in_each_backend_by_address() -> None:
-    assert places("10.0.0.1", *UP) == [("members", "member1"), ("members-http", "member2")]
-    assert places("10.0.0.9", *UP) == []
-    assert places("fd00::1", "members,member4,UP,1,[fd00::1]:2379", *UP) == [("members", "member4")]
+    assert slots_for("10.0.0.1", *UP) == [("members", "member1"), ("members-http", "member2")]
+    assert slots_for("10.0.0.9", *UP) == []
+    assert slots_for("fd00::1", "members,member4,UP,1,[fd00::1]:2379", *UP) == [("members", "member4")]
 
 
 @pytest.mark.parametrize("other", ["DOWN", "MAINT (resolution)", "NOLB", "DRAIN"])
 def test_last_serving_member_is_not_drained(other: str) -> None:
     rows = ("members,member1,UP,1,10.0.0.1:2379", f"members,member2,{other},1,10.0.0.2:2379", "members,BACKEND,UP,1,")
-    assert places("10.0.0.1", *rows) == []
+    assert slots_for("10.0.0.1", *rows) == []
 
 
 def test_only_ready_proxies_are_contacted() -> None:
     observed = proxied()
-    pages = Proxies.of(judged(observed)).pages
+    pages = Proxies.of(make_state(observed)).stats_urls
     assert pages
     assert all(page.endswith(":9000/haproxy_stats") for page in pages)
     name = next(iter(observed.objects.other_pods))
     unready = edited(observed, "other_pods", name, lambda pod: pod["status"]["conditions"][0].update(status="False"))
-    assert len(Proxies.of(judged(unready)).pages) == len(pages) - 1
-    assert Proxies.of(judged(observation())) == Proxies()
+    assert len(Proxies.of(make_state(unready)).stats_urls) == len(pages) - 1
+    assert Proxies.of(make_state(observation())) == Proxies()
 
 
 def test_unreachable_proxy_does_not_block_drain() -> None:
@@ -126,7 +126,7 @@ async def test_repeated_drains_share_one_background_task() -> None:
 
 
 async def test_member_is_not_removed_after_lease_is_lost_during_drain() -> None:
-    desired, kube, removed = blueprint(), SimpleNamespace(may_write=lambda: True), []
+    desired, kube, removed = make_desired(), SimpleNamespace(may_write=lambda: True), []
 
     async def status(_: Endpoint) -> Any:
         return answer(desired, "a-0").status
@@ -140,7 +140,7 @@ async def test_member_is_not_removed_after_lease_is_lost_during_drain() -> None:
     etcd, proxies = SimpleNamespace(status=status, member_remove=remove), SimpleNamespace(drain=drain)
     endpoints = {name: Endpoint(address="10.0.0.1:2379") for name in desired.members}
     executor = Executor(cast(Any, kube), cast(Any, etcd), endpoints, desired.cluster_id, proxies=cast(Any, proxies))
-    step = RemoveMember(member="a-2", member_id=0x12, through="a-0", reason="")
+    step = RemoveMember(member="a-2", member_id=0x12, via_member="a-0", reason="")
     with pytest.raises(Fenced):
-        await act(executor, observation().cluster, {}, [step])
+        await execute_steps(executor, observation().cluster, {}, [step])
     assert removed == []

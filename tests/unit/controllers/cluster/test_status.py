@@ -11,31 +11,31 @@ from etcd_operator.controllers.cluster.plan.common.steps import Apply, Delete, O
 from etcd_operator.controllers.cluster.plan.phases import plan
 from etcd_operator.controllers.cluster.state.diagnosis import Problem
 from etcd_operator.controllers.cluster.state.observation import Observation
-from etcd_operator.controllers.cluster.status.available import available
-from etcd_operator.controllers.cluster.status.degraded import degraded
-from etcd_operator.controllers.cluster.status.events import tales_of_status, tales_of_steps
-from etcd_operator.controllers.cluster.status.progressing import progressing
-from etcd_operator.controllers.cluster.status.report import has_changed, status
-from etcd_operator.controllers.cluster.status.summary import summary
+from etcd_operator.controllers.cluster.status.available import available_condition
+from etcd_operator.controllers.cluster.status.degraded import degraded_condition
+from etcd_operator.controllers.cluster.status.events import events_for_status_change, events_for_steps
+from etcd_operator.controllers.cluster.status.progressing import progressing_condition
+from etcd_operator.controllers.cluster.status.report import build_cluster_status, has_changed
+from etcd_operator.controllers.cluster.status.summary import summarize_cluster
 from etcd_operator.core.kube.conditions import ConditionState
 from support.builders import (
     NOW,
     annotated,
     answer,
-    blueprint,
-    complaining,
     down,
     etcd_cluster,
-    judged,
+    make_desired,
+    make_state,
+    no_response,
     observation,
     pod,
-    silent,
     terminated,
-    unfounded,
+    uninitialized,
     with_answer,
     with_object,
     with_pod,
     with_spec,
+    with_warning_event,
     without,
 )
 
@@ -53,28 +53,28 @@ PUBLISHED = {
 
 
 def outcome(observed: Observation, error: Problem | None = None) -> Outcome:
-    return Outcome(plan=plan(judged(observed)), error=error)
+    return Outcome(plan=plan(make_state(observed)), error=error)
 
 
-def shown(observed: Observation) -> dict[str, Any]:
+def serialized_status(observed: Observation) -> dict[str, Any]:
     """Return the status as it is sent to the API server."""
-    cluster_status: dict[str, Any] = status(judged(observed), outcome(observed)).model_dump(
+    cluster_status: dict[str, Any] = build_cluster_status(make_state(observed), outcome(observed)).model_dump(
         by_alias=True, exclude_none=True, mode="json"
     )
     return cluster_status
 
 
-def standing(observed: Observation) -> Observation:
+def with_status_written(observed: Observation) -> Observation:
     """Store the computed status on the cluster and advance the clock by one minute."""
-    cluster_status = EtcdClusterStatus.model_validate(shown(observed))
+    cluster_status = EtcdClusterStatus.model_validate(serialized_status(observed))
     later = observed.at + timedelta(minutes=1)
     return replace(observed, at=later, cluster=observed.cluster.model_copy(update={"status": cluster_status}))
 
 
-def all_silent() -> Observation:
+def all_unresponsive() -> Observation:
     observed = observation()
     for member in list(observed.answers):
-        observed = with_answer(observed, member, silent())
+        observed = with_answer(observed, member, no_response())
     return observed
 
 
@@ -82,45 +82,48 @@ def all_silent() -> Observation:
 
 
 def test_available_names_the_voters_and_the_leader() -> None:
-    condition = available(judged(observation()))
+    condition = available_condition(make_state(observation()))
     assert (condition.status, condition.reason) == ("True", "QuorumHealthy")
     assert condition.message == "3 of 3 voters answer; leader a-0"
 
 
 def test_not_available_before_bootstrap() -> None:
-    condition = available(judged(observation(recorded=False)))
+    condition = available_condition(make_state(observation(recorded=False)))
     assert (condition.status, condition.reason) == ("False", "Bootstrapping")
 
 
 def test_not_available_without_client_service() -> None:
     observed = without(observation(), "services", "a")
-    assert (available(judged(observed)).status, available(judged(observed)).reason) == ("False", "Publishing")
-    missing = available(judged(replace(observed, cluster=etcd_cluster(status=_with_proof(PUBLISHED)))))
+    assert (available_condition(make_state(observed)).status, available_condition(make_state(observed)).reason) == (
+        "False",
+        "Publishing",
+    )
+    missing = available_condition(make_state(replace(observed, cluster=etcd_cluster(status=_with_proof(PUBLISHED)))))
     assert missing.reason == "AccessMissing"
     assert "Service a" in missing.message
 
 
 def _with_proof(more: dict[str, Any]) -> dict[str, Any]:
-    return {"bootstrap": {"clusterID": blueprint().cluster_id, "incarnation": "first"}, **more}
+    return {"bootstrap": {"clusterID": make_desired().cluster_id, "incarnation": "first"}, **more}
 
 
 def test_quorum_loss_lists_down_members_and_causes() -> None:
-    condition = available(judged(down(observation(), "a-1", "a-2")))
+    condition = available_condition(make_state(down(observation(), "a-1", "a-2")))
     assert (condition.status, condition.reason) == ("False", "QuorumLost")
     assert "2 of 3 voters are needed" in condition.message
     assert "a-1: its pod is missing" in condition.message
 
 
 def test_availability_is_unknown_when_no_member_responds() -> None:
-    condition = available(judged(all_silent()))
+    condition = available_condition(make_state(all_unresponsive()))
     assert (condition.status, condition.reason) == ("Unknown", "NoAnswer")
     assert "a-2: no answer in time" in condition.message
 
 
 def test_availability_is_unknown_when_majority_does_not_respond() -> None:
-    observed = with_answer(with_answer(observation(), "a-1", silent()), "a-0", silent())
-    leaderless = replace(answer(blueprint(), "a-2"), linearizable=False)
-    condition = available(judged(with_answer(observed, "a-2", leaderless)))
+    observed = with_answer(with_answer(observation(), "a-1", no_response()), "a-0", no_response())
+    leaderless = replace(answer(make_desired(), "a-2"), linearizable=False)
+    condition = available_condition(make_state(with_answer(observed, "a-2", leaderless)))
     assert (condition.status, condition.reason) == ("Unknown", "QuorumUnknown")
 
 
@@ -128,7 +131,7 @@ def test_availability_is_unknown_when_majority_does_not_respond() -> None:
 
 
 def progress(observed: Observation, error: Problem | None = None) -> ConditionState:
-    return progressing(judged(observed), outcome(observed, error))
+    return progressing_condition(make_state(observed), outcome(observed, error))
 
 
 @pytest.mark.parametrize(
@@ -151,7 +154,7 @@ def progress(observed: Observation, error: Problem | None = None) -> ConditionSt
             id="a bad option in a running cluster",
         ),
         pytest.param(
-            unfounded(options={"extra": {"no-such": 1}}), "False", "InvalidSpec", "no-such", id="in a new one"
+            uninitialized(options={"extra": {"no-such": 1}}), "False", "InvalidSpec", "no-such", id="in a new one"
         ),
         pytest.param(
             with_pod(observation(), "a-1", state={"waiting": {"reason": "ErrImagePull"}}, ready=False),
@@ -163,7 +166,7 @@ def progress(observed: Observation, error: Problem | None = None) -> ConditionSt
         pytest.param(
             without(observation(), "services", "a-peers"), "True", "Reconciling", "a-peers is needed", id="work"
         ),
-        pytest.param(unfounded(), "True", "Bootstrapping", "ConfigMap a-config is needed", id="a new cluster"),
+        pytest.param(uninitialized(), "True", "Bootstrapping", "ConfigMap a-config is needed", id="a new cluster"),
         pytest.param(down(observation(), "a-1"), "True", "Reconciling", "Waiting for a-1", id="waiting"),
         pytest.param(with_spec(observation(), members=5), "True", "ChangingMembers", "3 of 5 vote", id="a scale"),
         pytest.param(
@@ -186,7 +189,9 @@ def test_api_error_is_reported_verbatim() -> None:
 
 
 def test_a_quota_that_refuses_pods_is_named() -> None:
-    observed = complaining(down(observation(), "a-1"), "StatefulSet", "a", "FailedCreate", "exceeded quota: small")
+    observed = with_warning_event(
+        down(observation(), "a-1"), "StatefulSet", "a", "FailedCreate", "exceeded quota: small"
+    )
     result = progress(observed)
     assert (result.status, result.reason) == ("False", "PodsRefused")
     assert "exceeded quota: small" in result.message
@@ -195,22 +200,22 @@ def test_a_quota_that_refuses_pods_is_named() -> None:
 def test_degraded_reports_root_cause() -> None:
     guard_error = '{"level":"fatal","msg":"m","error":"cannot fetch cluster info from peer urls"}'
     crashed = pod("a-1", state=terminated(guard_error), ready=False)
-    condition = degraded(
-        judged(with_answer(with_object(observation(), "pods", crashed), "a-1", None)), Outcome(plan=Plan())
+    condition = degraded_condition(
+        make_state(with_answer(with_object(observation(), "pods", crashed), "a-1", None)), Outcome(plan=Plan())
     )
     assert (condition.status, condition.reason) == ("True", "MembersUnhealthy")
     assert "directory is empty" in condition.message
 
 
 def test_lost_ca_degrades_healthy_cluster() -> None:
-    condition = degraded(judged(without(observation(), "secrets", "a-peer-ca")), Outcome(plan=Plan()))
+    condition = degraded_condition(make_state(without(observation(), "secrets", "a-peer-ca")), Outcome(plan=Plan()))
     assert (condition.status, condition.reason) == ("True", "AuthorityLost")
     assert "a-peer-ca" in condition.message
 
 
 def test_shared_node_is_reported_without_degrading() -> None:
     observed = with_pod(observation(), "a-1", node="node-a-0")
-    condition = degraded(judged(observed), Outcome(plan=Plan()))
+    condition = degraded_condition(make_state(observed), Outcome(plan=Plan()))
     assert (condition.status, condition.reason) == ("False", "NodeShared")
     assert "a-0 and a-1 share node node-a-0" in condition.message
 
@@ -224,31 +229,31 @@ def test_shared_node_is_reported_without_degrading() -> None:
         (observation(), "Available"),
         (down(observation(), "a-1"), "Available; a-1 down"),
         (down(observation(), "a-0", "a-2"), "Quorum lost: a-0, a-2 down"),
-        (all_silent(), "Unknown: a-0, a-1, a-2 silent"),
+        (all_unresponsive(), "Unknown: a-0, a-1, a-2 silent"),
         (with_spec(observation(), paused=True), "Available; paused"),
         (with_spec(observation(), members=1), "Available; scaling down to 1: removing a-1, a-2"),
         (without(observation(), "services", "a"), "Giving clients access"),
     ],
 )
 def test_summary(seen: Observation, text: str) -> None:
-    assert summary(judged(seen), outcome(seen)) == text
+    assert summarize_cluster(make_state(seen), outcome(seen)) == text
 
 
 def test_long_summary_is_truncated() -> None:
-    observed = unfounded(options={"extra": {f"no-such-key-{i}": 1 for i in range(9)}})
-    assert len(summary(judged(observed), outcome(observed))) <= 80
+    observed = uninitialized(options={"extra": {f"no-such-key-{i}": 1 for i in range(9)}})
+    assert len(summarize_cluster(make_state(observed), outcome(observed))) <= 80
 
 
 # --- the whole status -------------------------------------------------------------------------------------------------
 
 
 def test_steady_state_status() -> None:
-    cluster_status = shown(observation())
+    cluster_status = serialized_status(observation())
     assert cluster_status["readyMembers"] == 3
     assert cluster_status["quorum"] == "3/3"
     assert cluster_status["toleratedFailures"] == 1
     assert cluster_status["leader"] == "a-0"
-    assert cluster_status["clusterID"] == blueprint().cluster_id
+    assert cluster_status["clusterID"] == make_desired().cluster_id
     assert cluster_status["bootstrap"]["incarnation"] == "first"
     assert cluster_status["version"] == "3.7.3"
     assert cluster_status["selector"] == "externaletcd.io/cluster=a"
@@ -266,93 +271,95 @@ def test_steady_state_status() -> None:
 
 
 def test_lowest_version_is_chosen_numerically() -> None:
-    observed = with_answer(observation(), "a-1", answer(blueprint(), "a-1", version="3.7.10"))
-    assert shown(observed)["version"] == "3.7.3"
+    observed = with_answer(observation(), "a-1", answer(make_desired(), "a-1", version="3.7.10"))
+    assert serialized_status(observed)["version"] == "3.7.3"
 
 
 def test_health_is_left_out_while_it_is_unknown() -> None:
-    fields = {member["name"]: member.get("healthy") for member in shown(all_silent())["members"]}
+    fields = {member["name"]: member.get("healthy") for member in serialized_status(all_unresponsive())["members"]}
     assert fields == {"a-0": None, "a-1": None, "a-2": None}
-    assert shown(down(observation(), "a-1"))["members"][1]["healthy"] is False
+    assert serialized_status(down(observation(), "a-1"))["members"][1]["healthy"] is False
 
 
 def test_a_written_status_is_not_written_again() -> None:
-    observed = standing(observation())
-    assert not has_changed(shown(observed), shown(observation()))
+    observed = with_status_written(observation())
+    assert not has_changed(serialized_status(observed), serialized_status(observation()))
 
 
-@pytest.mark.parametrize("seen", [down(observation(), "a-1"), down(observation(), "a-1", "a-2"), all_silent()])
+@pytest.mark.parametrize("seen", [down(observation(), "a-1"), down(observation(), "a-1", "a-2"), all_unresponsive()])
 def test_unchanged_problem_is_written_once(seen: Observation) -> None:
-    assert not has_changed(shown(standing(seen)), shown(seen))
+    assert not has_changed(serialized_status(with_status_written(seen)), serialized_status(seen))
 
 
 def test_size_and_log_changes_do_not_trigger_write() -> None:
     larger = observation()
     for member in list(larger.answers):
-        changed = answer(blueprint(), member, db_size=99 * 2**20, db_size_in_use=50 * 2**20, raft_index=9, revision=9)
+        changed = answer(
+            make_desired(), member, db_size=99 * 2**20, db_size_in_use=50 * 2**20, raft_index=9, revision=9
+        )
         larger = with_answer(larger, member, changed)
-    assert not has_changed(shown(standing(larger)), shown(observation()))
-    assert has_changed(shown(standing(down(larger, "a-1"))), shown(observation()))
+    assert not has_changed(serialized_status(with_status_written(larger)), serialized_status(observation()))
+    assert has_changed(serialized_status(with_status_written(down(larger, "a-1"))), serialized_status(observation()))
 
 
 def test_leader_change_triggers_write() -> None:
     moved = observation()
     for member in list(moved.answers):
-        moved = with_answer(moved, member, answer(blueprint(), member, leader_id=0x11, raft_term=3))
-    assert has_changed(shown(moved), shown(observation()))
+        moved = with_answer(moved, member, answer(make_desired(), member, leader_id=0x11, raft_term=3))
+    assert has_changed(serialized_status(moved), serialized_status(observation()))
 
 
 def test_missing_status_triggers_write() -> None:
-    assert has_changed(shown(observation()), None)
+    assert has_changed(serialized_status(observation()), None)
 
 
 def test_transition_time_changes_only_with_condition_status() -> None:
     def times(observed: Observation) -> dict[str, str]:
-        return {entry["type"]: entry["lastTransitionTime"] for entry in shown(observed)["conditions"]}
+        return {entry["type"]: entry["lastTransitionTime"] for entry in serialized_status(observed)["conditions"]}
 
-    before = standing(observation())
+    before = with_status_written(observation())
     assert times(before) == times(observation())
     after = times(down(before, "a-1", "a-2"))
     assert after["Available"] == "2026-11-21T12:01:00Z"
 
 
 def test_bootstrap_record_is_kept_when_no_member_responds() -> None:
-    cluster_status = shown(all_silent())
-    assert cluster_status["clusterID"] == blueprint().cluster_id
-    assert cluster_status["bootstrap"]["clusterID"] == blueprint().cluster_id
+    cluster_status = serialized_status(all_unresponsive())
+    assert cluster_status["clusterID"] == make_desired().cluster_id
+    assert cluster_status["bootstrap"]["clusterID"] == make_desired().cluster_id
 
 
 # --- events -----------------------------------------------------------------------------------------------------------
 
 
 def test_quorum_loss_emits_one_warning() -> None:
-    before = standing(observation()).cluster.status
-    lost = down(standing(observation()), "a-1", "a-2")
-    after = status(judged(lost), outcome(lost))
-    events = {(event.type, event.reason) for event in tales_of_status(before, after)}
+    before = with_status_written(observation()).cluster.status
+    lost = down(with_status_written(observation()), "a-1", "a-2")
+    after = build_cluster_status(make_state(lost), outcome(lost))
+    events = {(event.type, event.reason) for event in events_for_status_change(before, after)}
     assert ("Warning", "QuorumLost") in events
-    assert tales_of_status(after, after) == []
+    assert events_for_status_change(after, after) == []
 
 
 def test_regained_quorum_emits_events() -> None:
-    lost = standing(down(observation(), "a-1", "a-2")).cluster.status
-    events = tales_of_status(lost, status(judged(observation()), outcome(observation())))
+    lost = with_status_written(down(observation(), "a-1", "a-2")).cluster.status
+    events = events_for_status_change(lost, build_cluster_status(make_state(observation()), outcome(observation())))
     assert {("Normal", "Available"), ("Normal", "AllHealthy")} <= {(event.type, event.reason) for event in events}
 
 
 def test_repairs_emit_events_but_initial_creation_does_not() -> None:
     step = Apply(manifest={}, absent=True, reason="ConfigMap a-config is needed")
-    assert tales_of_steps(Plan(steps=(step,), rule="keep_objects_right"), published=False) == []
-    assert len(tales_of_steps(Plan(steps=(step,), rule="keep_objects_right"), published=True)) == 1
-    assert len(tales_of_steps(Plan(steps=(step,), operation=Operation.RESTART_BOOTSTRAP), published=False)) == 1
+    assert events_for_steps(Plan(steps=(step,), rule="sync_workload"), published=False) == []
+    assert len(events_for_steps(Plan(steps=(step,), rule="sync_workload"), published=True)) == 1
+    assert len(events_for_steps(Plan(steps=(step,), operation=Operation.RESTART_BOOTSTRAP), published=False)) == 1
 
 
 def test_bootstrap_and_deletions_always_emit_events() -> None:
     steps = (
-        RecordBootstrap(cluster_id="1", incarnation="i", recorded_at=f"{NOW}", reason="all have joined"),
+        RecordBootstrap(cluster_id="1", bootstrap_id="i", recorded_at=f"{NOW}", reason="all have joined"),
         Delete(kind="Pod", name="a-0", uid="u", reason="it must"),
     )
-    events = tales_of_steps(Plan(steps=steps), published=False)
+    events = events_for_steps(Plan(steps=steps), published=False)
     assert [(event.reason, event.message) for event in events] == [
         ("Bootstrapped", "all have joined"),
         ("Deleting", "deleting Pod a-0: it must"),
@@ -361,7 +368,7 @@ def test_bootstrap_and_deletions_always_emit_events() -> None:
 
 def test_rejected_write_sets_degraded() -> None:
     refused = Outcome(plan=Plan(), error=Problem(reason="Refused", message="the API server refused an object: field x"))
-    condition = degraded(judged(observation()), refused)
+    condition = degraded_condition(make_state(observation()), refused)
     assert (condition.status, condition.reason, condition.message) == (
         "True",
         "Refused",
@@ -373,6 +380,6 @@ def test_imminent_quorum_loss_is_reported() -> None:
     observed = observation()
     for member in ("a-1", "a-2"):
         observed = without(observed, "pods", member)
-    state = judged(observed)
-    assert summary(state, Outcome(plan=Plan())) == "Losing its quorum: a-1, a-2 going"
-    assert "only 1 of 3 voters stay: a-1, a-2 go" in available(state).message
+    state = make_state(observed)
+    assert summarize_cluster(state, Outcome(plan=Plan())) == "Losing its quorum: a-1, a-2 going"
+    assert "only 1 of 3 voters stay: a-1, a-2 go" in available_condition(state).message

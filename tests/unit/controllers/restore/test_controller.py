@@ -11,10 +11,10 @@ from etcd_operator.api import RESTORE_ANNOTATION, SCHEDULE_LABEL, EtcdRestore
 from etcd_operator.clients.kube import EventRecorder, Kube, Manifest
 from etcd_operator.controllers.restore.controller import EtcdRestoreController
 from etcd_operator.controllers.schedule.controller import EtcdBackupScheduleController
-from etcd_operator.core.helper.protocol import damaged
+from etcd_operator.core.helper.protocol import damaged_message_prefix
 from etcd_operator.runtime.controller import Key, Result
 from support.api import Api
-from support.restores import NEW, REQUEST_ID, manifest
+from support.restores import NEW_CLUSTER, REQUEST_ID, manifest
 
 OWN = "externaletcd.io/v1alpha1"
 BACKUP = "a-20261121-0830"
@@ -77,7 +77,7 @@ class World(Api):
     def snapshot(self) -> str:
         return next(name for kind, _, name in self.objects if kind == "EtcdBackup" and "before" in name)
 
-    def until_asked(self) -> None:
+    def run_until_requested(self) -> None:
         self.settle()
         self.change("EtcdBackup", self.snapshot(), {"status": COMPLETE})
         self.settle()
@@ -129,7 +129,7 @@ def test_restore_passes_through_all_states(world: World) -> None:
 
 
 def test_finished_restore_needs_one_read_and_never_changes(world: World) -> None:
-    world.until_asked()
+    world.run_until_requested()
     world.progress("Done")
     world.settle()
     world.progress("Filling", of="u-later")
@@ -137,7 +137,7 @@ def test_finished_restore_needs_one_read_and_never_changes(world: World) -> None
     world.writes.clear()
     world.settle()
     assert (world.reads - reads, world.writes, world.status()) == (1, [], status)
-    assert not list(world.controller.followers(Key("EtcdCluster", "ns", "a")))
+    assert not list(world.controller.dependents(Key("EtcdCluster", "ns", "a")))
 
 
 def test_chosen_backup_is_not_replaced_by_newer_one(world: World) -> None:
@@ -169,11 +169,11 @@ def test_unrestorable_backup_is_reported(world: World, status: Manifest, reason:
     assert reported["reason"] == reason
     assert words in reported["message"]
     assert world.request() is None
-    assert list(world.controller.followers(Key("EtcdBackup", "ns", BACKUP)))
+    assert list(world.controller.dependents(Key("EtcdBackup", "ns", BACKUP)))
 
 
 def test_second_restore_waits_for_first(world: World) -> None:
-    world.until_asked()
+    world.run_until_requested()
     world.put({**manifest(safetySnapshot=False), "metadata": {"name": "second"}})
     world.settle("second")
     assert world.status("second")["summary"] == "Waiting for EtcdRestore back"
@@ -190,7 +190,7 @@ def test_second_restore_waits_for_first(world: World) -> None:
 
 @pytest.mark.parametrize("state", ["", "Filling", "Stopping", "Starting"])
 def test_deleted_restore_withdraws_request(world: World, state: str) -> None:
-    world.until_asked()
+    world.run_until_requested()
     if state:
         world.progress(state)
     world.change("EtcdRestore", "back", {"metadata": {"deletionTimestamp": world.now}})
@@ -200,7 +200,7 @@ def test_deleted_restore_withdraws_request(world: World, state: str) -> None:
 
 
 def test_failed_restore_is_not_requested_again(world: World) -> None:
-    world.until_asked()
+    world.run_until_requested()
     world.progress("Failed")
     world.settle()
     assert world.request() is None
@@ -223,7 +223,8 @@ def test_next_restore_from_schedule_skips_damaged_backup(world: World, dies: boo
     world.settle()
     assert world.request()["location"]["name"] == "s-20261121-0800"
     world.progress(
-        "Failed", message=f"{damaged('s-20261121-0800')}: it was cut short; restore another one; all serve on"
+        "Failed",
+        message=f"{damaged_message_prefix('s-20261121-0800')}: it was cut short; restore another one; all serve on",
     )
     if dies:  # Crash after the first status write.
         world.breaks_after = 1
@@ -245,13 +246,13 @@ def test_next_restore_from_schedule_skips_damaged_backup(world: World, dies: boo
     ("message", "digest"),
     [
         ("the store gave no answer in time; all serve on", "bb"),
-        (f"{damaged('another')}: it was cut short; all serve on", "bb"),
-        (f"{damaged(BACKUP)}: it was cut short; all serve on", "of one that was made anew"),
+        (f"{damaged_message_prefix('another')}: it was cut short; all serve on", "bb"),
+        (f"{damaged_message_prefix(BACKUP)}: it was cut short; all serve on", "of one that was made anew"),
     ],
 )
 def test_unrelated_failure_does_not_mark_backup_damaged(world: World, message: str, digest: str) -> None:
     world.backup(BACKUP, {**COMPLETE, "snapshotSHA256": "bb"})
-    world.until_asked()
+    world.run_until_requested()
     world.change("EtcdBackup", BACKUP, {"status": {"snapshotSHA256": digest}})
     world.progress("Failed", message=message)
     world.settle()
@@ -286,7 +287,7 @@ def test_failed_safety_snapshot_is_recreated_after_deletion(world: World) -> Non
 
 
 def test_restore_can_be_deleted_without_cluster(world: World) -> None:
-    world.until_asked()
+    world.run_until_requested()
     del world.objects["EtcdCluster", "ns", "a"]
     world.change("EtcdRestore", "back", {"metadata": {"deletionTimestamp": world.now}})
     world.settle()
@@ -294,7 +295,7 @@ def test_restore_can_be_deleted_without_cluster(world: World) -> None:
 
 
 def test_rollback_is_requested_and_completes(world: World) -> None:
-    world.until_asked()
+    world.run_until_requested()
     world.progress("Done")
     world.settle()
     world.change("EtcdRestore", "back", {"spec": {"rollback": True}})
@@ -310,7 +311,7 @@ def test_rollback_is_requested_and_completes(world: World) -> None:
 
 
 def test_rollback_can_be_canceled_before_cutover(world: World) -> None:
-    world.until_asked()
+    world.run_until_requested()
     world.progress("Done")
     world.settle()
     world.change("EtcdRestore", "back", {"spec": {"rollback": True}})
@@ -326,7 +327,7 @@ def test_rollback_can_be_canceled_before_cutover(world: World) -> None:
 
 
 def test_refused_rollback_names_safety_snapshot_and_is_not_retried(world: World) -> None:
-    world.until_asked()
+    world.run_until_requested()
     world.progress("Done")
     world.settle()
     world.change("EtcdCluster", "a", {"status": {"clusterID": "of the restored etcd"}})
@@ -343,7 +344,7 @@ def test_refused_rollback_names_safety_snapshot_and_is_not_retried(world: World)
 
 
 def test_new_cluster_is_created_once_from_backup(world: World) -> None:
-    world.put(manifest(newCluster=NEW))
+    world.put(manifest(newCluster=NEW_CLUSTER))
     world.settle()
     made = world.named("EtcdCluster", "b")
     assert made["spec"]["members"] == 1
@@ -359,11 +360,11 @@ def test_new_cluster_is_created_once_from_backup(world: World) -> None:
 
 
 def test_rejected_new_cluster_is_retried(world: World) -> None:
-    world.put(manifest(newCluster=NEW))
-    world.refuses["EtcdCluster"] = "spec.members: must be 1, 3, 5 or 7"
+    world.put(manifest(newCluster=NEW_CLUSTER))
+    world.rejected_kinds["EtcdCluster"] = "spec.members: must be 1, 3, 5 or 7"
     world.settle()
     assert world.status()["conditions"][1]["message"] == "spec.members: must be 1, 3, 5 or 7"
-    world.refuses.clear()
+    world.rejected_kinds.clear()
     world.settle()
     assert ("EtcdCluster", "ns", "b") in world.objects
 

@@ -8,11 +8,11 @@ import pytest
 
 from etcd_operator.clients.kube import EventRecorder, Kube, Manifest
 from etcd_operator.controllers.schedule.controller import EtcdBackupScheduleController
-from etcd_operator.core.kube.names import BACKUP_ID, STORED_BACKUP, UNTRIED, WITHOUT_QUORUM
+from etcd_operator.core.kube.names import BACKUP_ID, RESTORE_NOT_TESTED, STORED_BACKUP_FINALIZER, WITHOUT_QUORUM
 from etcd_operator.runtime.controller import Key, Result
 from support.api import Api
 from support.restores import manifest as restore
-from support.schedules import BORN, NOW, manifest, seen
+from support.schedules import NOW, SCHEDULE_CREATED_AT, manifest, schedule_observation
 
 KEY = Key("EtcdBackupSchedule", "ns", "a")
 HALF_AN_HOUR = timedelta(minutes=30)
@@ -23,7 +23,7 @@ class World(Api):
 
     def __init__(self) -> None:
         super().__init__()
-        self.at = BORN
+        self.at = SCHEDULE_CREATED_AT
         self.metrics: dict[str, Any] = {}
         self.restart()
 
@@ -36,7 +36,7 @@ class World(Api):
             now=lambda: self.at,
         )
 
-    def look(self, at: datetime | None = None) -> Result:
+    def reconcile(self, at: datetime | None = None) -> Result:
         """Reconcile once at the given time. None leaves the clock unchanged."""
         self.at = at or self.at
         self.now = f"{self.at:%Y-%m-%dT%H:%M:%SZ}"
@@ -49,14 +49,14 @@ class World(Api):
             if kind == "EtcdBackup" and not item.get("status"):
                 self.change(kind, name, {"status": reported})
 
-    def going(self) -> list[str]:
+    def terminating_backups(self) -> list[str]:
         found = [item["metadata"] for (kind, _, _), item in self.objects.items() if kind == "EtcdBackup"]
         return [item["name"].removeprefix("a-2026") for item in found if item.get("deletionTimestamp")]
 
     def backups(self) -> list[str]:
         return sorted(name.removeprefix("a-2026") for kind, _, name in self.objects if kind == "EtcdBackup")
 
-    def told(self, condition: str) -> Manifest:
+    def get_condition(self, condition: str) -> Manifest:
         conditions = self.named("EtcdBackupSchedule", "a")["status"]["conditions"]
         return next(item for item in conditions if item["type"] == condition)
 
@@ -69,9 +69,11 @@ def world() -> World:
 
 
 def test_backup_is_created_on_schedule(world: World) -> None:
-    assert world.look().requeue_after == pytest.approx(30 * 60 + seen().delay.total_seconds(), abs=1)
+    assert world.reconcile().requeue_after == pytest.approx(
+        30 * 60 + schedule_observation().jitter.total_seconds(), abs=1
+    )
     assert world.backups() == []
-    world.look(NOW)
+    world.reconcile(NOW)
     assert world.backups() == ["1121-0900"]
     made = world.named("EtcdBackup", "a-20261121-0900")
     assert made["metadata"]["labels"] == {"externaletcd.io/schedule": "a"}
@@ -83,18 +85,20 @@ def test_backup_is_created_on_schedule(world: World) -> None:
     status = world.named("EtcdBackupSchedule", "a")["status"]
     assert (status["lastScheduleTime"], status["nextScheduleTime"]) == ("2026-11-21T09:00:00Z", "2026-11-21T09:30:00Z")
     world.finish()
-    world.look()
-    assert world.told("UpToDate")["message"] == "the last good backup is a-20261121-0900 of 2026-11-21 09:01 UTC"
+    world.reconcile()
+    assert (
+        world.get_condition("UpToDate")["message"] == "the last good backup is a-20261121-0900 of 2026-11-21 09:01 UTC"
+    )
     assert world.metrics["a"] == (NOW.timestamp(), False)
 
 
 def test_steady_state_needs_two_reads_and_no_writes(world: World) -> None:
-    world.look(NOW)
+    world.reconcile(NOW)
     world.finish()
-    world.look()
+    world.reconcile()
     world.writes.clear()
     reads = world.reads
-    world.look(NOW + timedelta(minutes=10))
+    world.reconcile(NOW + timedelta(minutes=10))
     assert (world.writes, world.reads - reads) == ([], 2)
 
 
@@ -105,36 +109,36 @@ def test_crash_before_status_write_does_not_duplicate_backup(world: World, monke
     with monkeypatch.context() as dying:
         dying.setattr(Api, "apply_status", die)
         with pytest.raises(asyncio.CancelledError):
-            world.look(NOW)
+            world.reconcile(NOW)
     world.restart()
-    world.look()
+    world.reconcile()
     assert world.writes == ["create EtcdBackup a-20261121-0900", "status EtcdBackupSchedule a"]
 
 
 def test_own_backups_trigger_reconcile(world: World) -> None:
-    world.look()
-    assert list(world.controller.followers(Key("EtcdBackup", "ns", "a-20261121-0900"))) == [KEY]
-    assert not list(world.controller.followers(Key("EtcdBackup", "other", "a-20261121-0900")))
-    assert not list(world.controller.followers(Key("EtcdBackup", "ns", "a-by-hand")))
+    world.reconcile()
+    assert list(world.controller.dependents(Key("EtcdBackup", "ns", "a-20261121-0900"))) == [KEY]
+    assert not list(world.controller.dependents(Key("EtcdBackup", "other", "a-20261121-0900")))
+    assert not list(world.controller.dependents(Key("EtcdBackup", "ns", "a-by-hand")))
 
 
 def test_old_backup_is_deleted_only_after_newer_one_succeeds(world: World) -> None:
     world.change("EtcdBackupSchedule", "a", {"spec": {"retention": {"keepLast": 2}}})
     for number in range(3):
-        world.look(NOW + number * HALF_AN_HOUR)
+        world.reconcile(NOW + number * HALF_AN_HOUR)
         if number < 2:
             world.finish()
     assert world.backups() == ["1121-0900", "1121-0930", "1121-1000"]
-    assert world.going() == []
+    assert world.terminating_backups() == []
     world.finish()
     world.writes.clear()
-    world.look()
+    world.reconcile()
     assert world.writes[0] == "patch EtcdBackup a-20261121-0900"
-    world.look()
-    assert world.going() == ["1121-0900"]
-    world.look()
+    world.reconcile()
+    assert world.terminating_backups() == ["1121-0900"]
+    world.reconcile()
     world.writes.clear()
-    world.look()
+    world.reconcile()
     assert world.writes == []
 
 
@@ -142,15 +146,15 @@ def test_backup_in_use_by_restore_is_retained(world: World) -> None:
     world.change("EtcdBackupSchedule", "a", {"spec": {"retention": {"keepLast": 1}}})
     world.put(restore(status={"state": "Filling", "backup": "a-20261121-0900"}))
     for number in range(3):
-        world.look(NOW + number * HALF_AN_HOUR)
+        world.reconcile(NOW + number * HALF_AN_HOUR)
         world.finish()
-        world.look()
-        world.look()
-    assert world.going() == ["1121-0930"]
+        world.reconcile()
+        world.reconcile()
+    assert world.terminating_backups() == ["1121-0930"]
     world.change("EtcdRestore", "back", {"status": {"state": "Done"}})
-    world.look()
-    world.look()
-    assert world.going() == ["1121-0900", "1121-0930"]
+    world.reconcile()
+    world.reconcile()
+    assert world.terminating_backups() == ["1121-0900", "1121-0930"]
 
 
 @pytest.mark.parametrize("by", ["backupRef", "location"])
@@ -160,28 +164,31 @@ def test_backup_in_use_by_bootstrap_is_retained(world: World, by: str) -> None:
     head = {"apiVersion": "externaletcd.io/v1alpha1", "kind": "EtcdCluster"}
     world.put({**head, "metadata": {"name": "new", "namespace": "ns"}, "spec": spec})
     for number in range(2):
-        world.look(NOW + number * HALF_AN_HOUR)
+        world.reconcile(NOW + number * HALF_AN_HOUR)
         world.finish()
-        world.look()
-        world.look()
-    assert world.going() == []
+        world.reconcile()
+        world.reconcile()
+    assert world.terminating_backups() == []
     world.change("EtcdCluster", "new", {"status": {"bootstrap": {"clusterID": "e2"}}})
-    world.look()
-    world.look()
-    assert world.going() == ["1121-0900"]
+    world.reconcile()
+    world.reconcile()
+    assert world.terminating_backups() == ["1121-0900"]
 
 
 def test_replace_deletes_running_backup_but_not_its_replacement(world: World) -> None:
     world.change("EtcdBackupSchedule", "a", {"spec": {"concurrencyPolicy": "Replace"}})
-    world.look(NOW)
-    world.look(NOW + HALF_AN_HOUR)
-    assert world.going() == ["1121-0900"]
+    world.reconcile(NOW)
+    world.reconcile(NOW + HALF_AN_HOUR)
+    assert world.terminating_backups() == ["1121-0900"]
     replaced = world.named("EtcdBackup", "a-20261121-0900")
-    assert (replaced["spec"]["deletionPolicy"], replaced["metadata"]["finalizers"]) == ("Delete", [STORED_BACKUP])
-    world.look(NOW + 2 * HALF_AN_HOUR)
+    assert (replaced["spec"]["deletionPolicy"], replaced["metadata"]["finalizers"]) == (
+        "Delete",
+        [STORED_BACKUP_FINALIZER],
+    )
+    world.reconcile(NOW + 2 * HALF_AN_HOUR)
     assert world.backups() == ["1121-0900", "1121-0930"]
     world.finish()
-    world.look()
+    world.reconcile()
     assert world.backups() == ["1121-0900", "1121-0930", "1121-1000"]
 
 
@@ -190,28 +197,31 @@ def test_replaced_backup_is_deleted_after_crash(world: World, monkeypatch: Any) 
         raise asyncio.CancelledError
 
     world.change("EtcdBackupSchedule", "a", {"spec": {"concurrencyPolicy": "Replace"}})
-    world.look(NOW)
+    world.reconcile(NOW)
     with monkeypatch.context() as dying:
         dying.setattr(Api, "patch", die)
         with pytest.raises(asyncio.CancelledError):
-            world.look(NOW + HALF_AN_HOUR)
+            world.reconcile(NOW + HALF_AN_HOUR)
     world.restart()
-    world.look()
-    assert (world.backups(), world.going()) == (["1121-0900", "1121-0930"], ["1121-0900"])
+    world.reconcile()
+    assert (world.backups(), world.terminating_backups()) == (["1121-0900", "1121-0930"], ["1121-0900"])
 
 
 def test_wrong_store_is_reported_and_next_run_uses_correction(world: World) -> None:
-    world.look(NOW)
+    world.reconcile(NOW)
     world.finish("Waiting", summary="Waiting: no PersistentVolumeClaim backups")
-    world.look()
+    world.reconcile()
     assert world.named("EtcdBackupSchedule", "a")["status"]["summary"] == "Waiting: no PersistentVolumeClaim backups"
     reported = "EtcdBackup a-20261121-0900 has not begun: no PersistentVolumeClaim backups"
-    assert (world.told("Degraded")["reason"], world.told("Degraded")["message"]) == ("BackupWaiting", reported)
+    assert (world.get_condition("Degraded")["reason"], world.get_condition("Degraded")["message"]) == (
+        "BackupWaiting",
+        reported,
+    )
     world.change("EtcdBackupSchedule", "a", {"spec": {"store": {"volume": {"claimName": "backup"}}}})
-    world.look(NOW + HALF_AN_HOUR)
+    world.reconcile(NOW + HALF_AN_HOUR)
     assert world.backups() == ["1121-0930"]
     assert world.named("EtcdBackup", "a-20261121-0930")["spec"]["store"]["volume"]["claimName"] == "backup"
-    assert world.told("Degraded")["status"] == "False"
+    assert world.get_condition("Degraded")["status"] == "False"
 
 
 def test_repeated_failures_escalate_to_too_old(world: World) -> None:
@@ -219,10 +229,10 @@ def test_repeated_failures_escalate_to_too_old(world: World) -> None:
     for item in failed:
         item["lastTransitionTime"] = "2026-11-21T09:00:00Z"
     for number in range(3):
-        world.look(NOW + number * HALF_AN_HOUR)
+        world.reconcile(NOW + number * HALF_AN_HOUR)
         world.finish("Failed", conditions=failed)
-        world.look()
-    degraded = world.told("Degraded")
+        world.reconcile()
+    degraded = world.get_condition("Degraded")
     assert (degraded["status"], degraded["reason"]) == ("True", "TooOld")
     assert degraded["message"] == (
         "there is no good backup, and 3 runs have brought none since; EtcdBackup a-20261121-1000 failed: no such bucket"
@@ -240,55 +250,55 @@ def test_repeated_failures_escalate_to_too_old(world: World) -> None:
 )
 def test_invalid_schedule_is_reported_and_creates_no_backup(world: World, spec: Manifest, told: str) -> None:
     world.change("EtcdBackupSchedule", "a", {"spec": spec})
-    assert world.look(NOW).requeue_after is None
+    assert world.reconcile(NOW).requeue_after is None
     assert world.backups() == []
-    assert world.told("Degraded")["message"] == f"{told}; no backup begins until that is corrected"
+    assert world.get_condition("Degraded")["message"] == f"{told}; no backup begins until that is corrected"
     assert world.metrics["a"] == (None, True)
 
 
 def test_corrupt_backup_counts_as_failed(world: World) -> None:
     complete = {"type": "Complete", "status": "True", "message": "", "lastTransitionTime": "2026-11-21T09:00:00Z"}
-    world.look(NOW)
+    world.reconcile(NOW)
     world.finish(conditions=[complete | {"reason": "SavedCorrupt"}])
-    world.look()
+    world.reconcile()
     assert "lastBackup" not in world.named("EtcdBackupSchedule", "a")["status"]
-    assert world.told("Degraded")["message"].endswith("failed: etcd says that its data is corrupt")
+    assert world.get_condition("Degraded")["message"].endswith("failed: etcd says that its data is corrupt")
 
 
 def test_backup_from_lagging_member_is_not_last_backup(world: World) -> None:
     """Quorum is lost, and the surviving member had been offline for days."""
-    world.look(NOW)
+    world.reconcile(NOW)
     world.finish(revision=900)
-    world.look(NOW + HALF_AN_HOUR)
+    world.reconcile(NOW + HALF_AN_HOUR)
     condition = {"type": "Complete", "status": "True", "reason": WITHOUT_QUORUM, "message": "m"}
     condition["lastTransitionTime"] = "2026-11-21T09:31:00Z"
     world.finish(revision=20, conditions=[condition])
-    world.look()
+    world.reconcile()
     assert world.named("EtcdBackupSchedule", "a")["status"]["lastBackup"]["name"] == "a-20261121-0900"
     world.change("EtcdBackup", "a-20261121-0930", {"status": {"revision": 901}})
-    world.look()
+    world.reconcile()
     assert world.named("EtcdBackupSchedule", "a")["status"]["lastBackup"]["name"] == "a-20261121-0930"
 
 
 def test_backups_of_another_cluster_are_ignored(world: World) -> None:
     world.change("EtcdBackupSchedule", "a", {"spec": {"retention": {"keepLast": 1}}})
     for number in range(2):
-        world.look(NOW + number * HALF_AN_HOUR)
+        world.reconcile(NOW + number * HALF_AN_HOUR)
         world.finish()
     world.put(manifest(clusterRef={"name": "b"}, retention={"keepLast": 1}))
     world.writes.clear()
-    world.look()
+    world.reconcile()
     assert "lastBackup" not in world.named("EtcdBackupSchedule", "a")["status"]
-    world.look(NOW + 2 * HALF_AN_HOUR)
+    world.reconcile(NOW + 2 * HALF_AN_HOUR)
     world.finish(clusterID="e2")
-    world.look()
+    world.reconcile()
     assert not [item for item in world.writes if item.startswith(("patch", "delete"))]
 
 
 def test_rejected_backup_is_reported(world: World) -> None:
-    world.refuses["EtcdBackup"] = "spec.verify: Unsupported value"
-    assert world.look(NOW).requeue_after == 30
-    assert world.told("UpToDate")["message"] == (
+    world.rejected_kinds["EtcdBackup"] = "spec.verify: Unsupported value"
+    assert world.reconcile(NOW).requeue_after == 30
+    assert world.get_condition("UpToDate")["message"] == (
         "there is no good backup yet; the API server refused EtcdBackup a-20261121-0900: spec.verify: Unsupported value"
     )
 
@@ -296,39 +306,39 @@ def test_rejected_backup_is_reported(world: World) -> None:
 def test_no_backup_starts_during_restore_cutover(world: World) -> None:
     head = {"apiVersion": "externaletcd.io/v1alpha1", "kind": "EtcdCluster", "metadata": {"name": "a"}}
     world.put({**head, "status": {"restore": {"state": "Starting"}}})
-    assert world.look(NOW).requeue_after == 30
+    assert world.reconcile(NOW).requeue_after == 30
     assert world.backups() == []
     world.put({**head, "status": {"restore": {"state": "Done"}}})
-    world.look(NOW + timedelta(seconds=30))
+    world.reconcile(NOW + timedelta(seconds=30))
     assert world.backups() == ["1121-0900"]
 
 
 def test_deleted_schedule_keeps_backups_and_clears_metrics(world: World) -> None:
-    world.look(NOW)
+    world.reconcile(NOW)
     del world.objects["EtcdBackupSchedule", "ns", "a"]
-    assert world.look() == Result()
+    assert world.reconcile() == Result()
     assert world.metrics == {"a": None}
     assert world.backups() == ["1121-0900"]
 
 
 def test_untested_backup_is_reported_and_expires_no_others(world: World) -> None:
     world.put(manifest(verify="Restore", retention={"keepLast": 1}))
-    world.look(NOW)
+    world.reconcile(NOW)
     world.finish()
     cause = {
         "type": "Complete",
         "status": "True",
-        "reason": UNTRIED,
+        "reason": RESTORE_NOT_TESTED,
         "message": "no room",
         "lastTransitionTime": world.now,
     }
-    world.look(NOW + HALF_AN_HOUR)
+    world.reconcile(NOW + HALF_AN_HOUR)
     world.finish(conditions=[cause])
     for _ in range(3):
-        world.look()
+        world.reconcile()
     assert world.backups() == ["1121-0900", "1121-0930"]
     assert world.named("EtcdBackupSchedule", "a")["status"]["lastBackup"]["name"] == "a-20261121-0930"
-    degraded = world.told("Degraded")
+    degraded = world.get_condition("Degraded")
     assert (degraded["reason"], degraded["message"]) == ("BackupUntried", "EtcdBackup a-20261121-0930: no room")
 
 
@@ -350,8 +360,8 @@ def test_retention_orders_recreated_backups_by_their_original_time(world: World)
     world.change("EtcdBackupSchedule", "a", {"spec": {"retention": {"keepLast": 1}}})
     for day, state in ((10, "Failed"), (11, "Complete"), (12, "Complete")):
         import_backup(world, day, state)
-    world.look()
-    assert world.going() == ["1111-0900"]
+    world.reconcile()
+    assert world.terminating_backups() == ["1111-0900"]
     assert world.named("EtcdBackupSchedule", "a")["status"]["lastBackup"]["name"] == "a-20261112-0900"
 
 
@@ -360,6 +370,6 @@ def test_recreated_backup_is_not_replaced_or_passed_over_during_its_lookup(world
     world.change("EtcdBackupSchedule", "a", {"spec": {"concurrencyPolicy": "Replace"}})
     import_backup(world, 11, "Complete")
     import_backup(world, 12, state)
-    world.look(NOW)
-    assert (world.going(), world.backups()) == ([], ["1111-0900", "1112-0900", "1121-0900"])
+    world.reconcile(NOW)
+    assert (world.terminating_backups(), world.backups()) == ([], ["1111-0900", "1112-0900", "1121-0900"])
     assert "lastBackup" not in world.named("EtcdBackupSchedule", "a")["status"]

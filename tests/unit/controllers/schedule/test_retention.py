@@ -7,11 +7,11 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from etcd_operator.api import Retention
-from etcd_operator.controllers.schedule.plan.backups import in_order
-from etcd_operator.controllers.schedule.plan.retention import expired as expired_by
-from etcd_operator.controllers.schedule.state.observation import Made
+from etcd_operator.controllers.schedule.plan.backups import sort_backups
+from etcd_operator.controllers.schedule.plan.retention import expired_backups as expired_by
+from etcd_operator.controllers.schedule.state.observation import BackupRecord
 from etcd_operator.controllers.schedule.state.timetable import Timetable
-from support.schedules import NOW, made, row
+from support.schedules import NOW, backup_series, make_backup
 
 LAST_3 = Retention(keep_last=3)
 AN_HOUR = Retention.model_validate({"maxAge": "1h"})
@@ -21,11 +21,11 @@ BOTH = Retention.model_validate({"keepLast": 3, "maxAge": "2h"})
 HALF_HOURS = Timetable("*/30 * * * *", "UTC")
 
 
-def expired(backups: tuple[Made, ...], retention: Retention | None) -> tuple[Made, ...]:
+def expired(backups: tuple[BackupRecord, ...], retention: Retention | None) -> tuple[BackupRecord, ...]:
     return expired_by(backups, retention, HALF_HOURS)
 
 
-def names(backups: tuple[Made, ...]) -> list[str]:
+def names(backups: tuple[BackupRecord, ...]) -> list[str]:
     return [item.name[-4:] for item in backups]
 
 
@@ -41,50 +41,55 @@ def names(backups: tuple[Made, ...]) -> list[str]:
     ],
 )
 def test_backup_expires_only_when_all_limits_are_exceeded(retention: Retention | None, gone: list[str]) -> None:
-    assert names(expired(row(6), retention)) == gone
+    assert names(expired(backup_series(6), retention)) == gone
 
 
 def test_failed_backups_do_not_expire_good_ones() -> None:
-    failed = tuple(made(NOW + timedelta(days=day), state="failed") for day in range(1, 60))
-    assert expired((*row(3), *failed), LAST_3) == ()
-    assert expired((*row(3), *failed), AN_HOUR) == ()
+    failed = tuple(make_backup(NOW + timedelta(days=day), state="failed") for day in range(1, 60))
+    assert expired((*backup_series(3), *failed), LAST_3) == ()
+    assert expired((*backup_series(3), *failed), AN_HOUR) == ()
 
 
 def test_old_failed_backups_expire() -> None:
-    backups = (made(NOW - timedelta(hours=9), state="failed"), *row(3))
+    backups = (make_backup(NOW - timedelta(hours=9), state="failed"), *backup_series(3))
     assert names(expired(backups, LAST_3)) == ["0001"]
 
 
 def test_running_backup_never_expires() -> None:
-    assert expired((made(NOW - timedelta(hours=9), state="running"), *row(6)), LAST_3)[0].name.endswith("0631")
+    assert expired((make_backup(NOW - timedelta(hours=9), state="running"), *backup_series(6)), LAST_3)[
+        0
+    ].name.endswith("0631")
 
 
 def test_last_backup_of_previous_cluster_is_retained() -> None:
-    former, empty = row(4, last=NOW - timedelta(days=9), etcd="lost"), row(6, etcd="empty")
+    former, empty = (
+        backup_series(4, last=NOW - timedelta(days=9), cluster_id="lost"),
+        backup_series(6, cluster_id="empty"),
+    )
     gone = expired((*former, *empty), LAST_3)
     assert former[-1] not in gone
     assert set(former[:-1]) < set(gone)
 
 
 def test_backup_without_quorum_expires_no_others_and_is_kept_while_newest() -> None:
-    backups = (*row(2), made(NOW + timedelta(hours=1), confirmed=False))
+    backups = (*backup_series(2), make_backup(NOW + timedelta(hours=1), confirmed=False))
     assert expired(backups, Retention(keep_last=1)) == backups[:1]
-    later = (*backups, made(NOW + timedelta(hours=2)))
+    later = (*backups, make_backup(NOW + timedelta(hours=2)))
     assert expired(later, Retention(keep_last=1)) == later[:3]
     assert expired(backups[2:], Retention(keep_last=1)) == ()
 
 
 def test_clock_jump_does_not_expire_all_backups() -> None:
     """A long operator outage has the same effect. The first new backup must not expire all earlier ones."""
-    jumped = (*row(48, last=NOW.replace(minute=0)), made(NOW + timedelta(days=2000)))
+    jumped = (*backup_series(48, last=NOW.replace(minute=0)), make_backup(NOW + timedelta(days=2000)))
     for age, gone in (("24h", 0), ("23h", 2), ("1h", 46)):
         assert len(expired(jumped, Retention.model_validate({"maxAge": age}))) == gone
 
 
 @pytest.mark.parametrize("retention", [LAST_3, AN_HOUR, BOTH])
 def test_future_dated_backups_do_not_expire_newer_ones(retention: Retention) -> None:
-    ahead, since = row(5, last=NOW + timedelta(days=2000)), row(4)
-    backups = in_order((*since, *ahead), NOW)
+    ahead, since = backup_series(5, last=NOW + timedelta(days=2000)), backup_series(4)
+    backups = sort_backups((*since, *ahead), NOW)
     assert backups == (*ahead, *since)
     kept = [item for item in backups if item not in expired(backups, retention)]
     assert tuple(kept[-3:]) == since[-3:]
@@ -106,13 +111,14 @@ retentions = st.one_of(
 @given(lives, retentions)
 def test_each_cluster_always_retains_a_good_backup(life: list[tuple[int, str, str]], retention: Retention) -> None:
     backups = tuple(
-        made(NOW + timedelta(minutes=minutes), state=state, etcd=etcd) for minutes, state, etcd in sorted(life)
+        make_backup(NOW + timedelta(minutes=minutes), state=state, cluster_id=etcd)
+        for minutes, state, etcd in sorted(life)
     )
     good = [item for item in backups if item.good]
     gone = expired(backups, retention)
     kept = [item for item in good if item not in gone]
     assert kept[-1:] == good[-1:]
-    assert {item.etcd for item in kept} == {item.etcd for item in good}
+    assert {item.cluster_id for item in kept} == {item.cluster_id for item in good}
     assert len(kept) >= min(len(good), retention.keep_last or 1)
     assert not any(item.running for item in gone)
     # Retention is idempotent.
@@ -123,12 +129,12 @@ def test_each_cluster_always_retains_a_good_backup(life: list[tuple[int, str, st
 def test_highest_revision_is_retained_despite_clock_skew(clocks: list[tuple[int, int]], retention: Retention) -> None:
     """Each pair holds two offsets in days: the backup's creation timestamp and the operator's clock."""
     there = [
-        made(NOW + timedelta(days=days), name=f"a-{number}", revision=number + 1)
+        make_backup(NOW + timedelta(days=days), name=f"a-{number}", revision=number + 1)
         for number, (days, _) in enumerate(clocks)
     ]
     newest, most = there[-1], min(len(there), retention.keep_last or 1)
     for _, now in clocks:
-        gone = expired(in_order(there, NOW + timedelta(days=now)), retention)
+        gone = expired(sort_backups(there, NOW + timedelta(days=now)), retention)
         there = [item for item in there if item not in gone]
     assert newest in there
     assert len(there) >= most

@@ -4,8 +4,8 @@ from datetime import timedelta
 
 import pytest
 
-from etcd_operator.controllers.schedule.status import trend
-from support.schedules import NOW, made
+from etcd_operator.controllers.schedule.status import size_trend
+from support.schedules import NOW, make_backup
 
 
 @pytest.mark.parametrize(
@@ -21,4 +21,7 @@ from support.schedules import NOW, made
     ids=["none", "one", "two", "one of unknown size", "one of known size", "one of more than a week ago"],
 )
 def test_size_trend_compares_newest_to_oldest_within_week(sizes: dict[float, int], told: str | None) -> None:
-    assert trend(tuple(made(NOW - timedelta(hours=age), bytes=size) for age, size in sizes.items())) == told
+    assert (
+        size_trend(tuple(make_backup(NOW - timedelta(hours=age), snapshot_bytes=size) for age, size in sizes.items()))
+        == told
+    )

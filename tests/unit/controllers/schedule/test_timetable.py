@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from etcd_operator.controllers.schedule.state.timetable import Timetable, UnusableError
+from etcd_operator.controllers.schedule.state.timetable import InvalidScheduleError, Timetable
 
 ZONES = ["UTC", "Europe/Berlin", "America/New_York", "Australia/Lord_Howe", "Africa/Casablanca", "Asia/Kathmandu"]
 EXPRESSIONS = ["*/30 * * * *", "30 2 * * *", "15,45 1-3 * * *", "0 */2 * * *", "0 0 * * 0", "5 4 1 * *", "@hourly"]
@@ -57,7 +57,7 @@ def test_next_run_respects_time_zone(expression: str, zone: str, after: str, exp
     ],
 )
 def test_invalid_expression_or_zone_is_rejected(expression: str, zone: str, told: str) -> None:
-    with pytest.raises(UnusableError) as error:
+    with pytest.raises(InvalidScheduleError) as error:
         Timetable(expression, zone)
     assert told in str(error.value)
 

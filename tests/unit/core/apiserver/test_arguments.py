@@ -10,11 +10,11 @@ from hypothesis import strategies as st
 
 from etcd_operator.core.apiserver.arguments import (
     ETCD_FLAGS,
-    LISTS,
+    LIST_FLAGS,
     UnreadableArgumentsError,
-    changed,
     flags,
     overrides,
+    with_etcd_flags,
 )
 
 URL = "https://etcd.ns.svc:2379"
@@ -28,7 +28,7 @@ def container(command: list[str] | None = None, args: list[str] | None = None) -
 def patched(before: dict[str, Any], wanted: dict[str, str | None]) -> dict[str, Any]:
     """Return the changed container, and assert that the input is not modified."""
     original = copy.deepcopy(before)
-    after = changed(before, wanted)
+    after = with_etcd_flags(before, wanted)
     assert before == original
     return after
 
@@ -145,7 +145,7 @@ def test_unparsable_arguments_are_rejected_with_remediation(command: list[str], 
         flags(before)
     assert str(refused.value).startswith("container kube-apiserver ")
     with pytest.raises(UnreadableArgumentsError, match=text):
-        changed(before, {"etcd-servers": URL})
+        with_etcd_flags(before, {"etcd-servers": URL})
 
 
 @pytest.mark.parametrize(
@@ -203,7 +203,7 @@ def test_removing_absent_flag_changes_nothing() -> None:
 @pytest.mark.parametrize("name", ["--etcd-servers", "etcd_servers", "audience"])
 def test_only_etcd_flags_are_set(name: str) -> None:
     with pytest.raises(ValueError, match=name):
-        changed(container(["a"]), {name: "x"})
+        with_etcd_flags(container(["a"]), {name: "x"})
 
 
 NOISE = (
@@ -250,7 +250,7 @@ WANTED = st.dictionaries(NAMES, st.none() | VALUES, max_size=5)
 
 
 @dataclass(frozen=True)
-class Made:
+class GeneratedContainer:
     """A container and its parts. The flags are split between `command` and `args` at an arbitrary point."""
 
     container: dict[str, Any]
@@ -260,42 +260,42 @@ class Made:
 
 
 @st.composite
-def containers(draw: st.DrawFn) -> Made:
+def containers(draw: st.DrawFn) -> GeneratedContainer:
     pieces = draw(PIECES)
     tail = draw(st.sampled_from([[], ["--"], ["--", "b", "c"]]))
     words = [*(word for piece in pieces for word in piece.words), *tail]
     program = draw(st.sampled_from([[], *PROGRAMS]))
     cut = draw(st.integers(min_value=0, max_value=len(words))) if program else 0
-    return Made(container(program + words[:cut], words[cut:]), program, pieces, tail)
+    return GeneratedContainer(container(program + words[:cut], words[cut:]), program, pieces, tail)
 
 
 @given(containers())
-def test_every_flag_is_found_with_its_value(made: Made) -> None:
+def test_every_flag_is_found_with_its_value(made: GeneratedContainer) -> None:
     expected: dict[str, list[str]] = {}
     for piece in made.pieces:
         expected.setdefault(piece.name, []).append(piece.value)
     found = flags(made.container)
     found.pop("etcd-quorum-read", None)
     assert found == {
-        name: ",".join(value for value in values if value) if name in LISTS else values[-1]
+        name: ",".join(value for value in values if value) if name in LIST_FLAGS else values[-1]
         for name, values in expected.items()
         if name
     }
 
 
 @given(containers(), WANTED)
-def test_change_affects_only_requested_flags(made: Made, wanted: dict[str, str | None]) -> None:
+def test_change_affects_only_requested_flags(made: GeneratedContainer, wanted: dict[str, str | None]) -> None:
     after = patched(made.container, wanted)
     found = flags(after)
     assert {name: found.get(name) for name in wanted} == wanted
-    rest, given_times = taken_out([*after.get("command", []), *after.get("args", [])], list(wanted))
+    rest, given_times = remove_flags([*after.get("command", []), *after.get("args", [])], list(wanted))
     assert given_times == {name: int(value is not None) for name, value in wanted.items()}
     others = [word for piece in made.pieces if piece.name not in wanted for word in piece.words]
     assert rest == [*made.program, *others, *made.tail]
-    assert changed(after, wanted) == after
+    assert with_etcd_flags(after, wanted) == after
 
 
-def taken_out(words: list[str], names: list[str]) -> tuple[list[str], dict[str, int]]:
+def remove_flags(words: list[str], names: list[str]) -> tuple[list[str], dict[str, int]]:
     """Return the remaining arguments and how often each flag occurred. Handles only arguments generated here."""
     rest, times = list(words), dict.fromkeys(names, 0)
     for name in names:

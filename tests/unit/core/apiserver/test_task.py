@@ -6,7 +6,15 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from etcd_operator.core.apiserver.task import BOUND_BY, LONGEST_RESULT, ORIGINAL, Amount, Plan, PlanInvalidError, Result
+from etcd_operator.core.apiserver.task import (
+    BOUND_BY,
+    MAX_RESULT_BYTES,
+    ORIGINAL_ARGUMENTS_ANNOTATION,
+    KeyCount,
+    Plan,
+    PlanInvalidError,
+    Result,
+)
 from support.node import NEW_FLAGS, OLD_FLAGS, plan
 
 
@@ -59,14 +67,14 @@ def test_invalid_plan_is_rejected(text: str, problem: str) -> None:
 
 @given(message=st.text(max_size=6000), keys=st.none() | st.integers(0))
 def test_a_result_fits_into_a_termination_message(message: str, keys: int | None) -> None:
-    amount = None if keys is None else Amount(keys=keys, revision=1)
+    amount = None if keys is None else KeyCount(keys=keys, revision=1)
     result = Result(result="Refused", reason="DifferentData", message=message, before=amount)
     text = result.to_json()
-    assert len(text.encode()) <= LONGEST_RESULT
+    assert len(text.encode()) <= MAX_RESULT_BYTES
     read = Result.parse(text)
     assert (read.result, read.reason, read.before) == (result.result, result.reason, amount)
     assert read == result or (read.message.endswith("…") and message.startswith(read.message[:-1]))
-    assert len(read.message) == len(message) or len(text.encode()) > LONGEST_RESULT * 0.7
+    assert len(read.message) == len(message) or len(text.encode()) > MAX_RESULT_BYTES * 0.7
 
 
 def test_only_a_result_without_a_reason_is_a_success() -> None:
@@ -75,8 +83,10 @@ def test_only_a_result_without_a_reason_is_a_success() -> None:
 
 
 def test_digest_covers_only_desired_node_state() -> None:
-    task, files = plan(annotations={ORIGINAL: "{}", BOUND_BY: "ns/name"}), {"ca.crt": b"a"}
-    same = plan(annotations={ORIGINAL: "null", BOUND_BY: "ns/name"}, before={}, ours=("x",), patience=1)
+    task, files = plan(annotations={ORIGINAL_ARGUMENTS_ANNOTATION: "{}", BOUND_BY: "ns/name"}), {"ca.crt": b"a"}
+    same = plan(
+        annotations={ORIGINAL_ARGUMENTS_ANNOTATION: "null", BOUND_BY: "ns/name"}, before={}, ours=("x",), patience=1
+    )
     assert same.digest(files) == task.digest(files)
     others = (task.digest({"ca.crt": b"b"}), plan(annotations={}).digest(files), plan(flags={}).digest(files))
     assert len({task.digest(files), *others}) == 4

@@ -10,7 +10,7 @@ from etcd_operator.api import EtcdBackup, RestoreSource
 from etcd_operator.clients.etcd.client import EtcdClient
 from etcd_operator.clients.kube import Kube
 from etcd_operator.controllers.cluster.observe.restore import RestoreObserver
-from etcd_operator.core.backup.restorable import Obstacle, not_there, request_for, source_of
+from etcd_operator.core.backup.restorable import RestoreProblem, not_found_problem, request_for, restore_source_of
 from etcd_operator.core.kube.names import Manifest
 from support.api import Api
 from support.builders import etcd_cluster
@@ -33,7 +33,7 @@ def manifest(**status: Any) -> Manifest:
 
 @pytest.mark.parametrize("verified", ["None", "Checksum", "Restore"])
 def test_complete_backup_is_restorable_at_any_verification_level(verified: str) -> None:
-    result = source_of(EtcdBackup.model_validate(manifest(**COMPLETE, verified=verified)))
+    result = restore_source_of(EtcdBackup.model_validate(manifest(**COMPLETE, verified=verified)))
     assert isinstance(result, RestoreSource)
     assert (result.revision, result.keys, result.sha256, result.etcd_version) == (7, 3, "ab", "3.7.3")
 
@@ -47,20 +47,20 @@ def test_complete_backup_is_restorable_at_any_verification_level(verified: str) 
     ],
 )
 def test_incomplete_backup_is_not_restorable(status: dict[str, Any], reason: str, waits: bool) -> None:
-    result = source_of(EtcdBackup.model_validate(manifest(**status)))
-    assert isinstance(result, Obstacle)
-    assert (result.reason, result.waits) == (reason, waits)
+    result = restore_source_of(EtcdBackup.model_validate(manifest(**status)))
+    assert isinstance(result, RestoreProblem)
+    assert (result.reason, result.transient) == (reason, waits)
 
 
 @pytest.mark.parametrize("status", [None, {"state": "Failed", "conditions": [FAILED]}, COMPLETE])
 def test_bootstrap_uses_same_restorability_check(status: dict[str, Any] | None) -> None:
     api = Api()
-    expected: RestoreSource | Obstacle = not_there("EtcdBackup", "old")
+    expected: RestoreSource | RestoreProblem = not_found_problem("EtcdBackup", "old")
     if status is not None:
-        expected = source_of(EtcdBackup.model_validate(api.put(manifest(**status))))
+        expected = restore_source_of(EtcdBackup.model_validate(api.put(manifest(**status))))
     observer = RestoreObserver(cast(Kube, api), cast(EtcdClient, SimpleNamespace()))
-    result = asyncio.run(observer.backup(etcd_cluster(bootstrap={"from": {"backupRef": {"name": "old"}}})))
-    if isinstance(expected, Obstacle):
+    result = asyncio.run(observer.resolve_backup(etcd_cluster(bootstrap={"from": {"backupRef": {"name": "old"}}})))
+    if isinstance(expected, RestoreProblem):
         assert result == (None, expected)
     else:
         assert result == (request_for(expected, request="bootstrap"), None)

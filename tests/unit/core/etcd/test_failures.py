@@ -2,7 +2,7 @@
 
 import pytest
 
-from etcd_operator.core.etcd.failures import Kind, judge
+from etcd_operator.core.etcd.failures import Kind, diagnose_exit
 
 FATAL = '{"level":"fatal","ts":"2026-11-21T11:37:32.957825Z","caller":"etcdmain/etcd.go:157","msg":"discovery failed",'
 TRACE = '"stacktrace":"go.etcd.io/etcd/server/v3/etcdmain.startEtcdOrProxyV2\\n\\tgo.etcd.io/etcd/server/v3"}'
@@ -14,7 +14,7 @@ main.main()
 \tetcd/main.go:11 +0x28
 """
 #: Lines that a healthy member logs occasionally.
-DAILY = (
+ROUTINE_LOG = (
     '{"level":"warn","ts":"2026-11-21T11:39:13.406650Z","caller":"embed/config_logging.go:194","msg":"rejected '
     'connection on peer endpoint","remote-addr":"10.0.0.1:60266","server-name":"","error":"tls: bad certificate"}\n'
     '{"level":"info","ts":"2026-11-21T11:39:14.406650Z","msg":"address already in use, for all you know"}\n'
@@ -93,33 +93,35 @@ def fatal(error: str) -> str:
     ],
 )
 def test_termination_message_is_classified(log: str, kind: Kind, words: str) -> None:
-    failure = judge(DAILY + log, 1)
+    failure = diagnose_exit(ROUTINE_LOG + log, 1)
     assert failure.kind == kind
-    assert words in failure.sentence
+    assert words in failure.message
 
 
 def test_line_with_truncated_start_is_classified() -> None:
     whole = fatal("tls: private key does not match public key")
-    assert judge(whole[90:], 1).kind == "tls"
+    assert diagnose_exit(whole[90:], 1).kind == "tls"
 
 
 @pytest.mark.parametrize(("code", "kind"), [(0, "stopped"), (137, "killed"), (143, "stopped")])
 def test_routine_warnings_are_ignored(code: int, kind: Kind) -> None:
-    assert judge(DAILY, code).kind == kind
+    assert diagnose_exit(ROUTINE_LOG, code).kind == kind
 
 
 def test_log_without_cause_is_unknown() -> None:
-    assert judge("", None).sentence == "etcd ended and left no message"
-    assert judge(DAILY, 255).sentence == "etcd ended with exit code 255 and left no message", "a node lost power"
+    assert diagnose_exit("", None).message == "etcd ended and left no message"
+    assert diagnose_exit(ROUTINE_LOG, 255).message == "etcd ended with exit code 255 and left no message", (
+        "a node lost power"
+    )
     assert (
-        judge(GOROUTINE, 2).sentence
+        diagnose_exit(GOROUTINE, 2).message
         == "etcd ended with exit code 2, as after a panic; `kubectl logs --previous` tells why"
     )
-    assert judge('{"level":"info","msg":"half a li', 1).kind == "unknown"
+    assert diagnose_exit('{"level":"info","msg":"half a li', 1).kind == "unknown"
 
 
 def test_long_reasons_are_cut_to_one_line() -> None:
-    sentence = judge(fatal("x" * 1000 + "\\nlast"), 1).sentence
+    sentence = diagnose_exit(fatal("x" * 1000 + "\\nlast"), 1).message
     assert len(sentence) < 300
     assert sentence.endswith("last")
     assert "\n" not in sentence

@@ -8,34 +8,34 @@ from etcd_operator.core.kube.conditions import ConditionState, as_json, conditio
 BEFORE, NOW = datetime(2026, 1, 1, tzinfo=UTC), datetime(2026, 1, 2, tzinfo=UTC)
 
 
-def told(status: str = "True", message: str = "all is well") -> ConditionState:
+def bound_state(status: str = "True", message: str = "all is well") -> ConditionState:
     return ConditionState(type="Bound", status=status, reason="Bound", message=message)  # type: ignore[arg-type]
 
 
-def stood(status: str = "True") -> Condition:
-    (condition,) = conditions([told(status)], [], generation=1, at=BEFORE)
+def existing_condition(status: str = "True") -> Condition:
+    (condition,) = conditions([bound_state(status)], [], generation=1, at=BEFORE)
     return condition
 
 
 def test_unchanged_status_keeps_transition_time() -> None:
-    (condition,) = conditions([told(message="other words")], [stood()], generation=2, at=NOW)
+    (condition,) = conditions([bound_state(message="other words")], [existing_condition()], generation=2, at=NOW)
     assert condition.last_transition_time == BEFORE
     assert condition.message == "other words"
     assert condition.observed_generation == 2
 
 
 def test_changed_status_updates_transition_time() -> None:
-    (condition,) = conditions([told("False")], [stood()], generation=1, at=NOW)
+    (condition,) = conditions([bound_state("False")], [existing_condition()], generation=1, at=NOW)
     assert condition.last_transition_time == NOW
 
 
 def test_change_detection_ignores_excluded_fields() -> None:
-    status = ApiServerBindingStatus(summary="Bound", target="manual", conditions=(stood(),))
+    status = ApiServerBindingStatus(summary="Bound", target="manual", conditions=(existing_condition(),))
     raw = {"status": as_json(status)}
     assert not has_changed(raw, status)
     assert has_changed({}, status)
     assert has_changed(raw, status.model_copy(update={"target": "other"}))
-    assert not has_changed(raw, status.model_copy(update={"target": "other"}), riding=("target",))
+    assert not has_changed(raw, status.model_copy(update={"target": "other"}), ignore=("target",))
 
 
 def test_status_manifest_targets_object_by_uid() -> None:
@@ -47,5 +47,5 @@ def test_status_manifest_targets_object_by_uid() -> None:
 
 
 def test_message_is_truncated_to_api_limit() -> None:
-    (condition,) = conditions([told(message="x" * 40000)], [], generation=1, at=NOW)
+    (condition,) = conditions([bound_state(message="x" * 40000)], [], generation=1, at=NOW)
     assert len(condition.message) == 32768

@@ -40,7 +40,7 @@ def test_members_sort_by_number() -> None:
 
 
 def test_object_names_are_distinct() -> None:
-    secrets = [NAMES.peer_authority, NAMES.client_authority, NAMES.peer_certificate, NAMES.server_certificate]
+    secrets = [NAMES.peer_ca, NAMES.client_ca, NAMES.peer_certificate, NAMES.server_certificate]
     assert len({*secrets, NAMES.client_access}) == 5
     assert NAMES.peer_service != NAMES.client_service
 

@@ -182,7 +182,7 @@ def test_go_is_installed_only_if_path_has_no_suitable_version(
 def test_fallback_go_version_satisfies_every_module() -> None:
     modules = [gobuild.SOURCE, *(gobuild.SOURCE / "extra" / name for name in versions.EXTRA_GO_MODULES)]
     for module in modules:
-        assert toolchain.parse_version(toolchain.GO_BIN) >= toolchain.required_go(module), module
+        assert toolchain.parse_version(toolchain.GO_BIN_VERSION) >= toolchain.required_go(module), module
 
 
 def test_versions_match_go_modules() -> None:
@@ -208,7 +208,7 @@ def test_go_progress_counts_only_package_lines() -> None:
     step = Step("x")
     counter = gobuild._Counter(step, 3)
     for line in ("k8s.io/api/core/v1", "# k8s.io/api", "go: downloading a/b v1", "k8s.io/klog/v2"):
-        counter.line(line)
+        counter.on_line(line)
     assert (step.done, step.total) == (2, 3)
 
 

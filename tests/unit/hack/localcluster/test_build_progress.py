@@ -12,7 +12,7 @@ from localcluster import progress
 from localcluster.progress import Progress, Step, duration
 
 
-class Lines(io.StringIO):
+class LineCountingStream(io.StringIO):
     """A stream that sets an event once it has received `wanted` lines."""
 
     def __init__(self, wanted: int) -> None:
@@ -49,10 +49,10 @@ def test_short_step_logs_one_line() -> None:
 def test_long_step_logs_progress_and_duration(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(progress, "PLAIN_INTERVAL", 0.01)
     monkeypatch.setattr(progress, "SHORT", 0.0)
-    log = Lines(wanted=3)
+    log = LineCountingStream(wanted=3)
     with Progress(total=2, stream=log).step("Building", estimate=300) as step:
-        step.at(30, 100)
-        step.detail("k8s.io/api")
+        step.set_progress(30, 100)
+        step.set_detail("k8s.io/api")
         assert log.enough.wait(10)
     lines = without_times(log.getvalue())
     assert lines[0] == "1/2 Building (about 5 min 0 s)"
@@ -74,7 +74,7 @@ def test_terminal_shows_one_line_per_finished_step(monkeypatch: pytest.MonkeyPat
     screen = Terminal()
     out = Progress(total=2, stream=screen)
     with out.step("Build [all]", estimate=5) as step:
-        step.at(1, 2)
+        step.set_progress(1, 2)
     with pytest.raises(RuntimeError), out.step("Load"):
         raise RuntimeError
     output = re.sub(r"\x1b\[[0-9;?]*[a-zA-Z]", "", screen.getvalue())
@@ -95,15 +95,15 @@ def test_terminal_shows_one_line_per_finished_step(monkeypatch: pytest.MonkeyPat
 def test_time_left(estimate: float | None, done: int, total: int | None, elapsed: float, left: float | None) -> None:
     step = Step("x", estimate=estimate, started=0.0)
     if total:
-        step.at(done, total)
-    assert step.left(elapsed) == left
+        step.set_progress(done, total)
+    assert step.remaining_seconds(elapsed) == left
 
 
 def test_fraction_never_exceeds_one() -> None:
     step = Step("x", estimate=10, started=0.0)
     assert step.fraction(5) == 0.5
     assert step.fraction(500) == 0.99
-    step.at(7, 5)
+    step.set_progress(7, 5)
     assert step.fraction(1) == 1.0
     assert Step("x", started=0.0).fraction(1) is None
 

@@ -23,7 +23,7 @@ from localcluster.node import nodes_of
 from localcluster.state import ClusterState
 
 SERVERS = ("https://198.18.240.11:32379", "https://198.18.240.12:32379")
-ALONE = ClusterState(name="dev", number=0, nodes=3)
+SINGLE_CONTROL_PLANE = ClusterState(name="dev", number=0, nodes=3)
 HA = ClusterState(name="ha", number=1, nodes=4, control_planes=3)
 NOON = datetime.datetime(2026, 1, 1, 12, 0, 0, 700000, tzinfo=datetime.UTC)
 EXTERNAL = ClusterState(name="ex", number=2, nodes=1, etcd_servers=SERVERS)
@@ -83,7 +83,7 @@ def test_unavailable_kubernetes_version_is_rejected(requested: str) -> None:
 def test_unknown_record_fields_are_ignored() -> None:
     state.allocate("dev", 3)
     (state.clusters_dir() / "dev" / "cluster.json").write_text(json.dumps({**record_of("dev"), "colour": "red"}))
-    assert state.find("dev") == ALONE
+    assert state.find("dev") == SINGLE_CONTROL_PLANE
 
 
 @pytest.mark.parametrize(
@@ -127,8 +127,8 @@ def test_invalid_control_plane_count_is_rejected_without_side_effects(
 
 
 def test_only_ha_cluster_has_balancer() -> None:
-    assert balancer.of(ALONE) is None
-    assert balancer.api_address(ALONE) == nodes_of(ALONE)[0].address
+    assert balancer.for_cluster(SINGLE_CONTROL_PLANE) is None
+    assert balancer.api_address(SINGLE_CONTROL_PLANE) == nodes_of(SINGLE_CONTROL_PLANE)[0].address
     assert balancer.api_address(HA) == "198.18.241.10"
 
 
@@ -151,22 +151,22 @@ def test_balancer_link_name_fits_linux_limit() -> None:
 
 
 def test_stopped_balancer_is_reported() -> None:
-    assert balancer.ailments(balancer.Balancer(cluster=HA), set()) == ["ha-balancer does not run"]
+    assert balancer.find_problems(balancer.Balancer(cluster=HA), set()) == ["ha-balancer does not run"]
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")
 def test_process_is_running_only_if_it_matches_record(tmp_path: Path) -> None:
     record = tmp_path / "process.json"
-    assert processes.running(record, "it") is None
+    assert processes.read_running_pid(record, "it") is None
     sleeper = subprocess.Popen(["sleep", "60"])
     try:
         processes.write_record(record, sleeper.pid)
-        assert processes.running(record, "it") == sleeper.pid
+        assert processes.read_running_pid(record, "it") == sleeper.pid
         record.write_text(json.dumps({**json.loads(record.read_text()), "started": 1}))
-        assert processes.running(record, "it") is None
+        assert processes.read_running_pid(record, "it") is None
         processes.write_record(record, sleeper.pid)
         processes.kill(sleeper.pid, "it")
-        assert processes.running(record, "it") is None
+        assert processes.read_running_pid(record, "it") is None
     finally:
         sleeper.kill()
         sleeper.wait()
@@ -190,7 +190,7 @@ def test_ha_cluster_uses_balancer_and_leader_election() -> None:
 
 
 def test_single_control_plane_has_no_ha_settings() -> None:
-    config = by_kind(kubeadm.init_config(nodes_of(ALONE)[0]))
+    config = by_kind(kubeadm.init_config(nodes_of(SINGLE_CONTROL_PLANE)[0]))
     assert "controlPlaneEndpoint" not in config["ClusterConfiguration"]
     assert config["ClusterConfiguration"]["apiServer"]["certSANs"] == ["198.18.240.11", "localhost", "127.0.0.1"]
     assert config["ClusterConfiguration"]["scheduler"]["extraArgs"] == [{"name": "leader-elect", "value": "false"}]
@@ -198,7 +198,7 @@ def test_single_control_plane_has_no_ha_settings() -> None:
 
 
 def test_only_control_planes_join_with_local_api_endpoint() -> None:
-    credentials = kubeadm.Invitation(endpoint="198.18.241.10:6443", token="t", ca_hash="h", certificate_key="k")
+    credentials = kubeadm.JoinCredentials(endpoint="198.18.241.10:6443", token="t", ca_hash="h", certificate_key="k")
     configs = [yaml.safe_load(kubeadm.join_config(node, credentials)) for node in nodes_of(HA)]
     assert configs[1]["controlPlane"] == {
         "localAPIEndpoint": {"advertiseAddress": "198.18.241.12", "bindPort": 6443},
@@ -233,7 +233,7 @@ def test_ha_addons_tolerate_control_plane_failure() -> None:
         pod = spec["template"]["spec"]
         assert all("tolerationSeconds" in t for t in pod["tolerations"] if t["effect"] == "NoExecute")
         assert {"name": "KUBERNETES_SERVICE_HOST", "value": "198.18.241.10"} in pod["containers"][0]["env"]
-    assert "replicas: 1" in addons(ALONE)
+    assert "replicas: 1" in addons(SINGLE_CONTROL_PLANE)
 
 
 # External etcd
@@ -273,9 +273,9 @@ def test_saved_certificates_are_installed_on_control_plane(certs: Path) -> None:
     etcd = external_etcd.read(",".join(SERVERS), certs)
     assert etcd is not None
     for _ in range(2):
-        external_etcd.keep(etcd, EXTERNAL)
+        external_etcd.save_certificates(etcd, EXTERNAL)
     (node,) = nodes_of(EXTERNAL)
-    external_etcd.give(node)
+    external_etcd.install_certificates(node)
     key = node.kubernetes / "pki" / "apiserver-etcd-client.key"
     assert key.read_text() == "tls.key"
     assert key.stat().st_mode & 0o077 == 0
@@ -289,22 +289,22 @@ def test_changed_certificates_are_rejected(certs: Path) -> None:
         assert etcd is not None
         if expect_error:
             with pytest.raises(ClusterError, match="has other certificates for its etcd"):
-                external_etcd.keep(etcd, EXTERNAL)
+                external_etcd.save_certificates(etcd, EXTERNAL)
         else:
-            external_etcd.keep(etcd, EXTERNAL)
+            external_etcd.save_certificates(etcd, EXTERNAL)
 
 
 def test_missing_saved_certificates_are_reported() -> None:
     with pytest.raises(ClusterError, match="say --etcd-servers and --etcd-certs once more"):
-        external_etcd.give(nodes_of(EXTERNAL)[0])
+        external_etcd.install_certificates(nodes_of(EXTERNAL)[0])
 
 
 def test_stacked_cluster_gets_no_external_certificates(cache: Path) -> None:
-    external_etcd.give(nodes_of(HA)[0])
+    external_etcd.install_certificates(nodes_of(HA)[0])
     assert not cache.exists()
 
 
-class Recorder:
+class RecordingKubectl:
     """A fake kubectl that lists one namespace and records deletions."""
 
     def __init__(self, created: str) -> None:
@@ -321,10 +321,10 @@ class Recorder:
 def test_only_objects_of_previous_cluster_are_deleted() -> None:
     nodes = nodes_of(ClusterState(name="ex", number=2, nodes=2, etcd_servers=SERVERS))
     nodes[0].folder.mkdir(parents=True)
-    nodes[0].set_member()
-    fresh, used = Recorder("2026-01-01T12:00:00Z"), Recorder("2026-01-01T11:59:59Z")
+    nodes[0].mark_joined()
+    fresh, used = RecordingKubectl("2026-01-01T12:00:00Z"), RecordingKubectl("2026-01-01T11:59:59Z")
     for kubectl in (fresh, used):
-        external_etcd.end_former_life(cast(Kubectl, kubectl), nodes, NOON)
+        external_etcd.delete_stale_objects(cast(Kubectl, kubectl), nodes, NOON)
     assert fresh.deleted == []
     assert "configmaps -A --field-selector=metadata.name=kube-root-ca.crt" in used.deleted
     assert [args for args in used.deleted if args.startswith("nodes")] == ["nodes ex-2"]

@@ -29,7 +29,7 @@ from localcluster import (
 )
 from localcluster.addons import addons
 from localcluster.errors import ClusterError
-from localcluster.kubectl import documents
+from localcluster.kubectl import read_json_stream
 from localcluster.node import Node, nodes_of
 from localcluster.state import ClusterState
 
@@ -48,10 +48,10 @@ def cache(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 def test_node_addresses_and_pod_cidrs_are_unique() -> None:
     all_nodes = [(c, n) for c in range(addresses.MAX_CLUSTERS) for n in range(1, addresses.MAX_NODES + 1)]
     assert len({addresses.node_address(c, n) for c, n in all_nodes}) == len(all_nodes)
-    ranges = [ipaddress.IPv4Network(addresses.node_pods(c, n)) for c, n in all_nodes]
+    ranges = [ipaddress.IPv4Network(addresses.node_pod_cidr(c, n)) for c, n in all_nodes]
     assert len(set(ranges)) == len(all_nodes)
     for (number, _), pods in zip(all_nodes, ranges, strict=True):
-        assert pods.subnet_of(ipaddress.IPv4Network(addresses.cluster_pods(number)))
+        assert pods.subnet_of(ipaddress.IPv4Network(addresses.cluster_pod_cidr(number)))
         assert pods.subnet_of(addresses.PODS)
 
 
@@ -74,7 +74,7 @@ def test_mac_address_is_derived_from_ip_address() -> None:
 
 
 def test_overlapping_routes_are_detected() -> None:
-    assert addresses.clashing(["192.0.2.0/24", "198.18.0.0/15", "198.19.4.1", "10.0.0.0/8"]) == [
+    assert addresses.overlapping_networks(["192.0.2.0/24", "198.18.0.0/15", "198.19.4.1", "10.0.0.0/8"]) == [
         "198.18.0.0/15",
         "198.19.4.1",
     ]
@@ -184,12 +184,16 @@ def test_init_config_sets_node_address_and_pod_subnet() -> None:
 
 def test_kubeadm_api_timeout_is_between_default_and_process_timeout() -> None:
     config = by_kind(kubeadm.init_config(nodes_of(DEV)[0]))
-    assert 120 < int(config["InitConfiguration"]["timeouts"]["kubernetesAPICall"].removesuffix("s")) < kubeadm.TIMEOUT
+    assert (
+        120
+        < int(config["InitConfiguration"]["timeouts"]["kubernetesAPICall"].removesuffix("s"))
+        < kubeadm.TIMEOUT_SECONDS
+    )
 
 
 def test_each_node_has_separate_cgroup_root(cache: Path) -> None:
     for node in nodes_of(DEV):
-        kubeadm._prepare(node, "")
+        kubeadm._write_config(node, "")
         patch = json.loads((node.kubernetes / "patches" / "kubeletconfiguration.json").read_text())
         assert patch == {"cgroupRoot": f"/external-etcd/{node.name}"}
 
@@ -230,8 +234,8 @@ def test_kubelet_arguments_default_to_config_and_kubeconfig(tmp_path: Path) -> N
 NOON = datetime.datetime(2026, 1, 1, 12, 0, 0, 700000, tzinfo=datetime.UTC)
 
 
-def kube_node(name: str = "dev-1", *, ready: str = "True", beat: str = "2026-01-01T12:00:00Z") -> dict[str, Any]:
-    condition = {"type": "Ready", "status": ready, "lastHeartbeatTime": beat}
+def kube_node(name: str = "dev-1", *, ready: str = "True", heartbeat: str = "2026-01-01T12:00:00Z") -> dict[str, Any]:
+    condition = {"type": "Ready", "status": ready, "lastHeartbeatTime": heartbeat}
     return {"kind": "Node", "metadata": {"name": name}, "status": {"conditions": [condition]}}
 
 
@@ -245,12 +249,12 @@ def storage(default: str = "true") -> dict[str, Any]:
     return {"kind": "StorageClass", "metadata": {"name": "local-path", "annotations": annotations}}
 
 
-def healthy() -> list[dict[str, Any]]:
+def healthy_objects() -> list[dict[str, Any]]:
     return [kube_node(), deployment("coredns"), deployment("local-path-provisioner"), storage()]
 
 
 def test_healthy_cluster_has_no_problems() -> None:
-    assert health.ailments(healthy(), {"dev-1"}) == []
+    assert health.find_problems(healthy_objects(), {"dev-1"}) == []
 
 
 @pytest.mark.parametrize(
@@ -263,14 +267,14 @@ def test_healthy_cluster_has_no_problems() -> None:
     ],
 )
 def test_unhealthy_component_is_reported(place: int, instead: dict[str, Any], told: str) -> None:
-    items = healthy()
+    items = healthy_objects()
     items[place] = instead
-    assert health.ailments(items, {"dev-1"}) == [told]
+    assert health.find_problems(items, {"dev-1"}) == [told]
 
 
 def test_stale_node_readiness_is_ignored() -> None:
     assert health.all_ready({"dev-1": kube_node()}, {"dev-1"}, NOON)
-    assert not health.all_ready({"dev-1": kube_node(beat="2026-01-01T11:59:59Z")}, {"dev-1"}, NOON)
+    assert not health.all_ready({"dev-1": kube_node(heartbeat="2026-01-01T11:59:59Z")}, {"dev-1"}, NOON)
     assert not health.all_ready({"dev-1": kube_node(ready="False")}, {"dev-1"}, NOON)
     assert not health.all_ready({"dev-1": kube_node()}, {"dev-1", "dev-2"}, NOON)
 
@@ -287,17 +291,17 @@ def test_stale_addon_readiness_is_ignored() -> None:
     def pods(started: str, ready: str = "True") -> dict[str, dict[str, Any]]:
         return {f"{name}-1": addon_pod(f"{name}-1", started=started, ready=ready) for name in health.ADDONS}
 
-    assert health.addons_run(pods("2026-01-01T12:00:05Z"), {"dev-1"}, NOON)
-    assert not health.addons_run(pods("2026-01-01T11:00:00Z"), {"dev-1"}, NOON)
-    assert health.addons_run(pods("2026-01-01T11:00:00Z"), {"dev-2"}, NOON)
-    assert not health.addons_run(pods("2026-01-01T12:00:05Z", ready="False"), {"dev-1"}, NOON)
-    assert not health.addons_run({}, set(), NOON)
+    assert health.addons_ready(pods("2026-01-01T12:00:05Z"), {"dev-1"}, NOON)
+    assert not health.addons_ready(pods("2026-01-01T11:00:00Z"), {"dev-1"}, NOON)
+    assert health.addons_ready(pods("2026-01-01T11:00:00Z"), {"dev-2"}, NOON)
+    assert not health.addons_ready(pods("2026-01-01T12:00:05Z", ready="False"), {"dev-1"}, NOON)
+    assert not health.addons_ready({}, set(), NOON)
 
 
 # Diagnostics
 
 
-def log(node: Node, name: str, text: str) -> Path:
+def write_log(node: Node, name: str, text: str) -> Path:
     path = node.folder / name
     path.parent.mkdir(parents=True, exist_ok=True)
     path.write_text(text)
@@ -306,26 +310,28 @@ def log(node: Node, name: str, text: str) -> Path:
 
 def test_diagnosis_prefers_failed_dependency() -> None:
     node = Node(cluster=DEV, number=1)
-    log(node, "var/log/pods/kube-system_etcd-dev-1_uid/etcd/1.log", "")
-    log(node, "log/init.log", "12:00:00 containerd ended with exit code 1\n12:00:00 kubelet ended with exit code 1\n")
-    assert diagnose.culprit(node) == node.logs / "containerd.log"
+    write_log(node, "var/log/pods/kube-system_etcd-dev-1_uid/etcd/1.log", "")
+    write_log(
+        node, "log/init.log", "12:00:00 containerd ended with exit code 1\n12:00:00 kubelet ended with exit code 1\n"
+    )
+    assert diagnose.find_failure_log(node) == node.logs / "containerd.log"
 
 
 def test_diagnosis_selects_restarted_container() -> None:
     node = Node(cluster=DEV, number=1)
-    log(node, "log/init.log", "12:00:00 kubelet ended with exit code 0\n")
-    log(node, "var/log/pods/kube-system_kube-scheduler-dev-1_uid/kube-scheduler/0.log", "")
-    last = log(node, "var/log/pods/kube-system_kube-apiserver-dev-1_uid/kube-apiserver/2.log", "")
-    assert diagnose.culprit(node) == last
+    write_log(node, "log/init.log", "12:00:00 kubelet ended with exit code 0\n")
+    write_log(node, "var/log/pods/kube-system_kube-scheduler-dev-1_uid/kube-scheduler/0.log", "")
+    last = write_log(node, "var/log/pods/kube-system_kube-apiserver-dev-1_uid/kube-apiserver/2.log", "")
+    assert diagnose.find_failure_log(node) == last
 
 
 def test_diagnosis_returns_none_without_failures() -> None:
-    assert diagnose.culprit(Node(cluster=DEV, number=1)) is None
+    assert diagnose.find_failure_log(Node(cluster=DEV, number=1)) is None
 
 
 def test_logs_are_found_by_program_container_and_pod() -> None:
     node = Node(cluster=DEV, number=1)
-    etcd = log(node, "var/log/pods/kube-system_etcd-dev-1_uid/etcd/0.log", "")
+    etcd = write_log(node, "var/log/pods/kube-system_etcd-dev-1_uid/etcd/0.log", "")
     assert diagnose.log_of(node, "kubelet") == node.logs / "kubelet.log"
     assert diagnose.log_of(node, "etcd") == etcd
     assert diagnose.log_of(node, "etcd-dev") == etcd
@@ -336,7 +342,7 @@ def test_logs_are_found_by_program_container_and_pod() -> None:
 def test_cluster_error_includes_log_path_and_tail(tmp_path: Path) -> None:
     path = tmp_path / "kubelet.log"
     path.write_text("".join(f"line {n}\n" for n in range(100)))
-    message = ClusterError("it failed", log=path).told(lines=2)
+    message = ClusterError("it failed", log=path).describe(lines=2)
     assert message == f"it failed\nThe log to read: {path}\n    line 98\n    line 99"
 
 
@@ -347,10 +353,10 @@ def test_dns_parser_accepts_only_successful_answers() -> None:
     question = dns_probe.query("kubernetes.default")
     record = b"\xc0\x0c\0\x01\0\x01\0\0\0\x05\0\x04\x0a\x60\0\x01"
     answer = question[:2] + b"\x84\x00\0\x01\0\x01" + question[8:] + record
-    assert dns_probe.address_in(answer, question) == "10.96.0.1"
-    assert dns_probe.address_in(question[:2] + b"\x84\x03" + answer[4:], question) is None
-    assert dns_probe.address_in(question[:2] + b"\x84\x00\0\x01\0\0" + question[8:] + record, question) is None
-    assert dns_probe.address_in(b"", question) is None
+    assert dns_probe.parse_address(answer, question) == "10.96.0.1"
+    assert dns_probe.parse_address(question[:2] + b"\x84\x03" + answer[4:], question) is None
+    assert dns_probe.parse_address(question[:2] + b"\x84\x00\0\x01\0\0" + question[8:] + record, question) is None
+    assert dns_probe.parse_address(b"", question) is None
 
 
 def test_watch_stream_is_parsed_at_any_chunk_size() -> None:
@@ -360,13 +366,13 @@ def test_watch_stream_is_parsed_at_any_chunk_size() -> None:
         reader, writer = os.pipe()
         os.write(writer, stream)
         os.close(writer)
-        assert list(documents(reader, time.monotonic() + 5, at_once=chunk_bytes)) == items
+        assert list(read_json_stream(reader, time.monotonic() + 5, chunk_bytes=chunk_bytes)) == items
         os.close(reader)
 
 
 def test_watch_ends_at_deadline() -> None:
     reader, writer = os.pipe()
-    assert list(documents(reader, time.monotonic() + 0.05)) == []
+    assert list(read_json_stream(reader, time.monotonic() + 0.05)) == []
     os.close(reader)
     os.close(writer)
 
@@ -406,7 +412,7 @@ def test_recorded_archives_exclude_duplicates_and_deleted_files(tmp_path: Path) 
     archives = [tmp_path / "a.tar", tmp_path / "b.tar"]
     for archive in [*archives, archives[0]]:
         archive.touch()
-        imagestore.remember(archive, dev)
-    assert imagestore.remembered(dev) == archives
+        imagestore.record_archive(archive, dev)
+    assert imagestore.recorded_archives(dev) == archives
     archives[0].unlink()
-    assert imagestore.remembered(dev) == archives[1:]
+    assert imagestore.recorded_archives(dev) == archives[1:]

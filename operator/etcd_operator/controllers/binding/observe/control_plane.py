@@ -20,17 +20,17 @@ from etcd_operator.core.kube.views import is_ready, secret_data
 log = structlog.get_logger(__name__)
 
 #: kubeadm's labels on kube-apiserver static pods (kubeadm, app/phases/controlplane/manifests.go).
-_API_SERVERS = {"component": "kube-apiserver", "tier": "control-plane"}
+_API_SERVER_LABELS = {"component": "kube-apiserver", "tier": "control-plane"}
 #: Marks the mirror pod of a static pod (core/v1, MirrorPodAnnotationKey).
-_MIRROR = "kubernetes.io/config.mirror"
+_MIRROR_ANNOTATION = "kubernetes.io/config.mirror"
 #: The ConfigMap that `kubeadm upgrade` and `kubeadm join` read (kubeadm, app/constants/constants.go).
-_CONFIGURATION = "kubeadm-config"
+_KUBEADM_CONFIG_MAP = "kubeadm-config"
 #: The target cluster may be slow to reach or may no longer exist.
-_TIMEOUT = 5.0
+_REQUEST_TIMEOUT_SECONDS = 5.0
 
 
 @dataclass(frozen=True, slots=True)
-class _Known:
+class _CachedClient:
     version: tuple[str, str]
     kube: Kube
 
@@ -41,12 +41,12 @@ class ControlPlanes:
     def __init__(self, kube: Kube) -> None:
         """`kube` is the client for the host cluster, in which the operator runs."""
         self._kube = kube
-        self._known: dict[tuple[str, str], _Known] = {}
-        self._host = ""
+        self._clients: dict[tuple[str, str], _CachedClient] = {}
+        self._cached_host_uid = ""
 
     async def forget(self, namespace: str, name: str) -> None:
         """Close and discard the binding's cached client."""
-        if cached := self._known.pop((namespace, name), None):
+        if cached := self._clients.pop((namespace, name), None):
             await cached.kube.close()
 
     async def client(self, binding: ApiServerBinding) -> Kube | Unreachable:
@@ -59,68 +59,68 @@ class ControlPlanes:
             return Unreachable(
                 reason="KubeconfigNotFound",
                 message=f"there is no Secret {reference.name} in namespace {metadata.namespace}",
-                waits=True,
+                transient=True,
             )
         text = secret_data(secret).get(reference.key)
         if text is None:
             return Unreachable(
                 reason="KubeconfigInvalid",
                 message=f"Secret {reference.name} has no {reference.key}: add it, or set kubeconfigRef.key",
-                waits=False,
+                transient=False,
             )
         key = metadata.namespace, metadata.name
         version = str(secret["metadata"]["uid"]), str(secret["metadata"]["resourceVersion"])
-        if (cached := self._known.get(key)) and cached.version == version:
+        if (cached := self._clients.get(key)) and cached.version == version:
             return cached.kube
         await self.forget(*key)
         try:
-            connection = Connection.of_kubeconfig(text, origin=f"Secret {metadata.namespace}/{reference.name}")
+            connection = Connection.from_kubeconfig(text, origin=f"Secret {metadata.namespace}/{reference.name}")
         except KubeconfigError as error:
             message = f"the kubeconfig in Secret {reference.name} cannot be used: {error}"
-            return Unreachable(reason="KubeconfigInvalid", message=message, waits=False)
-        client = Kube(connection, timeout=_TIMEOUT, retry_delays=(), may_write=self._kube.may_write)
-        self._known[key] = _Known(version, client)
+            return Unreachable(reason="KubeconfigInvalid", message=message, transient=False)
+        client = Kube(connection, timeout=_REQUEST_TIMEOUT_SECONDS, retry_delays=(), may_write=self._kube.may_write)
+        self._clients[key] = _CachedClient(version, client)
         return client
 
-    def client_of(self, namespace: str, name: str, kubeconfig_version: tuple[str, str]) -> Kube | None:
+    def cached_client(self, namespace: str, name: str, kubeconfig_version: tuple[str, str]) -> Kube | None:
         """Return the client for this (UID, resourceVersion) of the kubeconfig Secret, or None if it was replaced."""
-        cached = self._known.get((namespace, name))
+        cached = self._clients.get((namespace, name))
         return cached.kube if cached and cached.version == kubeconfig_version else None
 
-    async def seen(self, binding: ApiServerBinding) -> ControlPlane | Unreachable:
+    async def observe(self, binding: ApiServerBinding) -> ControlPlane | Unreachable:
         """Read the control plane, or return why it cannot be read."""
         target = binding.spec.target.kubeadm
         assert target is not None
         kube = await self.client(binding)
         if isinstance(kube, Unreachable):
             return kube
-        version = self._known[binding.metadata.namespace, binding.metadata.name].version
+        version = self._clients[binding.metadata.namespace, binding.metadata.name].version
         try:
             return await self._read(kube, target, version)
         except (Forbidden, Unauthorized) as error:
             message = (
                 f"the kubeconfig in Secret {target.kubeconfig_ref.name} may not do what is needed: {error.message}"
             )
-            return Unreachable(reason="KubeconfigForbidden", message=message, waits=False)
+            return Unreachable(reason="KubeconfigForbidden", message=message, transient=False)
         except KubeError as error:
             message = f"the API server that Secret {target.kubeconfig_ref.name} names does not answer: {error}"
-            return Unreachable(reason="ApiServerUnreachable", message=message, waits=True)
+            return Unreachable(reason="ApiServerUnreachable", message=message, transient=True)
 
     async def _read(self, kube: Kube, target: KubeadmTarget, kubeconfig_version: tuple[str, str]) -> ControlPlane:
         uid, nodes, servers, agents, secrets, configuration = await asyncio.gather(
-            _uid(kube),
+            _read_cluster_uid(kube),
             kube.list(NODES, None, labels=target.node_selector),
-            kube.list(PODS, KUBE_SYSTEM, labels=_API_SERVERS),
+            kube.list(PODS, KUBE_SYSTEM, labels=_API_SERVER_LABELS),
             kube.list(PODS, KUBE_SYSTEM, labels=AGENT_LABELS),
             kube.list(SECRETS, KUBE_SYSTEM, labels=AGENT_LABELS, metadata_only=True),
-            kube.get(CONFIGMAPS, KUBE_SYSTEM, _CONFIGURATION),
+            kube.get(CONFIGMAPS, KUBE_SYSTEM, _KUBEADM_CONFIG_MAP),
         )
         by_node = {pod["spec"].get("nodeName"): pod for pod in servers}
         by_name = {pod["metadata"]["name"]: pod for pod in agents}
         ready = {node["metadata"]["name"]: is_ready(node) for node in nodes}
         return ControlPlane(
             uid=uid,
-            access=kubeconfig_version,
+            kubeconfig_version=kubeconfig_version,
             is_host=uid == host if (host := await self._host_uid()) else None,
             nodes=tuple(
                 ControlPlaneNode(
@@ -130,22 +130,24 @@ class ControlPlanes:
             ),
             secrets=frozenset(secret["metadata"]["name"] for secret in secrets),
             configuration=configuration,
-            others=tuple(
-                pod for pod in servers if _MIRROR in annotations(pod) and pod["spec"]["nodeName"] not in ready
+            unselected_api_servers=tuple(
+                pod
+                for pod in servers
+                if _MIRROR_ANNOTATION in annotations(pod) and pod["spec"]["nodeName"] not in ready
             ),
         )
 
     async def _host_uid(self) -> str:
         """Return the host cluster's UID, or "" if the operator is not allowed to read it."""
-        if not self._host:
+        if not self._cached_host_uid:
             try:
-                self._host = await _uid(self._kube)
+                self._cached_host_uid = await _read_cluster_uid(self._kube)
             except Forbidden as error:
                 log.info("control_plane.host_unknown", error=error.message)
-        return self._host
+        return self._cached_host_uid
 
 
-async def _uid(kube: Kube) -> str:
+async def _read_cluster_uid(kube: Kube) -> str:
     """Return the UID of the kube-system namespace, which uniquely identifies a cluster."""
     namespace: Manifest | None = await kube.get(NAMESPACES, None, KUBE_SYSTEM)
     return str(namespace["metadata"]["uid"]) if namespace else ""

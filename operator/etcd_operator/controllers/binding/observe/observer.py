@@ -9,7 +9,7 @@ from datetime import UTC, datetime
 from etcd_operator.api import ApiServerBinding, EtcdCluster
 from etcd_operator.clients.etcd import keyspace
 from etcd_operator.clients.etcd.client import EtcdClient
-from etcd_operator.clients.etcd.keyspace import Side
+from etcd_operator.clients.etcd.keyspace import StorageConfig
 from etcd_operator.clients.kube import Forbidden, Kube, Manifest, NotFound, Resource
 from etcd_operator.clients.kube.agent_image import AgentImage
 from etcd_operator.clients.kube.resources import (
@@ -24,8 +24,8 @@ from etcd_operator.clients.kube.resources import (
 )
 from etcd_operator.controllers.binding.observe.control_plane import ControlPlanes
 from etcd_operator.controllers.binding.state import client_config
-from etcd_operator.controllers.binding.state.client_config import Wiring
-from etcd_operator.controllers.binding.state.observation import Observation, Rival, Unreachable
+from etcd_operator.controllers.binding.state.client_config import EtcdClientConfig
+from etcd_operator.controllers.binding.state.observation import BindingSummary, Observation, Unreachable
 from etcd_operator.core.apiserver import arguments
 from etcd_operator.core.apiserver.arguments import split_servers
 from etcd_operator.core.apiserver.files import FileSource, file_source
@@ -35,10 +35,10 @@ from etcd_operator.core.kube.names import Names
 from etcd_operator.core.kube.views import secret_data as secret_content
 
 #: Selects the host cluster's API server Service (k8s.io/kubernetes, pkg/controlplane/controller/kubernetesservice).
-_HOST_SERVICE = {"kubernetes.io/service-name": "kubernetes"}
+_HOST_SERVICE_LABELS = {"kubernetes.io/service-name": "kubernetes"}
 
 #: Time limit for reading both etcd clusters. A reconcile times out after one minute.
-LONGEST_READ = 40.0
+COMPARISON_TIMEOUT_SECONDS = 40.0
 
 
 class Observer:
@@ -52,9 +52,9 @@ class Observer:
         self._planes = planes
         self._images = images
         self._etcd = etcd
-        self._served: tuple[str | None, ...] = tuple(namespaces) or (None,)
+        self._namespaces: tuple[str | None, ...] = tuple(namespaces) or (None,)
 
-    async def seen(self, namespace: str, name: str, *, alone: bool = False) -> Observation | None:
+    async def observe(self, namespace: str, name: str, *, partial: bool = False) -> Observation | None:
         """Read the binding and the objects that it references. Return None if the binding does not exist.
 
         `partial` skips other bindings and the host cluster's API server addresses, which matter only before a change.
@@ -63,15 +63,15 @@ class Observer:
         if raw is None:
             return None
         binding = ApiServerBinding.model_validate(raw)
-        workload, pods = await self._workload(binding)
+        workload, pods = await self._read_workload(binding)
         base = Observation(
             binding=binding,
             raw=raw,
             at=datetime.now(UTC),
             cluster=None,
-            access={},
-            copy=None,
-            others=(),
+            client_secret_data={},
+            secret_copy=None,
+            other_bindings=(),
             workload=workload,
             pods=pods,
             host_addresses=frozenset(),
@@ -82,7 +82,7 @@ class Observer:
             return base  # Finalization needs nothing else.
         reference = binding.spec.cluster_ref
         cluster_namespace = reference.namespace or namespace
-        cluster = await self._cluster(cluster_namespace, reference.name)
+        cluster = await self._read_cluster(cluster_namespace, reference.name)
         names = Names(name=reference.name, namespace=cluster_namespace, domain="")
         access = await self._kube.get(SECRETS, cluster_namespace, names.client_access) if cluster else None
         secret_copy = (
@@ -93,33 +93,36 @@ class Observer:
         return replace(
             base,
             cluster=cluster,
-            access=secret_content(access),
-            copy=secret_copy,
-            others=() if alone else await self._others(base.as_rival),
-            host_addresses=frozenset() if alone else await self._host_addresses(),
+            client_secret_data=secret_content(access),
+            secret_copy=secret_copy,
+            other_bindings=() if partial else await self._list_related_bindings(base.binding_summary),
+            host_addresses=frozenset() if partial else await self._host_addresses(),
         )
 
-    async def answers(self, observed: Observation, desired: Wiring) -> dict[str, str]:
+    async def probe_endpoints(self, observed: Observation, desired: EtcdClientConfig) -> dict[str, str]:
         """Read from each endpoint with the client certificate. Return the error per endpoint, or "" on success."""
-        return await keyspace.answers(self._etcd, _wanted_side(observed, desired))
+        return await keyspace.check_read_access(self._etcd, _desired_side(observed, desired))
 
-    async def comparison(self, observed: Observation, desired: Wiring) -> Comparison:
+    async def compare_data(self, observed: Observation, desired: EtcdClientConfig) -> Comparison:
         """Compare the data in the API server's current etcd with the data in the desired etcd."""
         assert observed.workload is not None
         assert observed.container is not None
-        servers, prefix = arguments.current(observed.container)
+        servers, prefix = arguments.servers_and_prefix(observed.container)
         urls = split_servers(servers)
         try:
-            identity = await self._present_identity(observed) if any("https://" in url for url in urls) else None
+            identity = await self._read_current_identity(observed) if any("https://" in url for url in urls) else None
         except _UnreadableFileError as error:
             return Comparison(servers=servers, problem=str(error))
-        current = Side(servers=urls, tls=identity, prefix=prefix)
-        result = await keyspace.compare(
-            self._etcd, present=current, wanted=_wanted_side(observed, desired), longest=LONGEST_READ
+        current = StorageConfig(servers=urls, tls=identity, prefix=prefix)
+        result = await keyspace.compare_keyspaces(
+            self._etcd,
+            current=current,
+            desired=_desired_side(observed, desired),
+            timeout_seconds=COMPARISON_TIMEOUT_SECONDS,
         )
         return replace(result, servers=servers)
 
-    async def _present_identity(self, observed: Observation) -> TLSIdentity:
+    async def _read_current_identity(self, observed: Observation) -> TLSIdentity:
         """Load the API server's current etcd client certificate by following its arguments to its volumes."""
         assert observed.workload is not None
         assert observed.container is not None
@@ -130,10 +133,10 @@ class Observer:
             source = file_source(pod, observed.container, path) if path else None
             if source is None:
                 raise _UnreadableFileError(f"--{flag} ({path or 'not given'}) is on no Secret's or ConfigMap's volume")
-            files[flag] = await self._file(observed.binding.metadata.namespace, source)
+            files[flag] = await self._read_file(observed.binding.metadata.namespace, source)
         return TLSIdentity(ca=files["etcd-cafile"], cert=files["etcd-certfile"], key=files["etcd-keyfile"])
 
-    async def _file(self, namespace: str, source: FileSource) -> bytes:
+    async def _read_file(self, namespace: str, source: FileSource) -> bytes:
         resource: Resource = SECRETS if source.kind == "Secret" else CONFIGMAPS
         manifest = await self._kube.get(resource, namespace, source.name) or {}
         value = (manifest.get("data") or {}).get(source.key)
@@ -146,13 +149,13 @@ class Observer:
 
     async def _with_control_plane(self, base: Observation) -> Observation:
         """Add the kubeadm control plane, or the reason it is unreachable, to the observation."""
-        image, control_plane = await asyncio.gather(self._images.name(), self._planes.seen(base.binding))
+        image, control_plane = await asyncio.gather(self._images.name(), self._planes.observe(base.binding))
         if isinstance(control_plane, Unreachable):
             return replace(base, unreachable=control_plane, agent_image=image)
         pods = tuple(node.api_server for node in control_plane.nodes if node.api_server)
         return replace(base, control_plane=control_plane, pods=pods, agent_image=image)
 
-    async def _cluster(self, namespace: str, name: str) -> EtcdCluster | None:
+    async def _read_cluster(self, namespace: str, name: str) -> EtcdCluster | None:
         """Return the EtcdCluster, or None if it does not exist or the operator is not allowed to read it."""
         try:
             raw = await self._kube.get(ETCDCLUSTERS, namespace, name)
@@ -160,7 +163,7 @@ class Observer:
             return None
         return EtcdCluster.model_validate(raw) if raw else None
 
-    async def _workload(self, binding: ApiServerBinding) -> tuple[Manifest | None, tuple[Manifest, ...]]:
+    async def _read_workload(self, binding: ApiServerBinding) -> tuple[Manifest | None, tuple[Manifest, ...]]:
         namespace, target = binding.metadata.namespace, binding.spec.target
         resource = DEPLOYMENTS if target.deployment else STATEFULSETS
         reference = target.deployment or target.stateful_set
@@ -171,24 +174,24 @@ class Observer:
         terminal_phases = ("Succeeded", "Failed")
         return workload, tuple(pod for pod in pods if pod.get("status", {}).get("phase") not in terminal_phases)
 
-    async def _others(self, binding: Rival) -> tuple[Rival, ...]:
+    async def _list_related_bindings(self, binding: BindingSummary) -> tuple[BindingSummary, ...]:
         """List the other bindings in all watched namespaces that reference the same EtcdCluster or workload.
 
         For a kubeadm target, include all other kubeadm bindings, because two kubeconfigs can point to one cluster.
         """
-        by_namespace = await asyncio.gather(*(self._kube.list(APISERVERBINDINGS, item) for item in self._served))
-        summaries = (Rival.of(raw) for manifests in by_namespace for raw in manifests)
+        by_namespace = await asyncio.gather(*(self._kube.list(APISERVERBINDINGS, item) for item in self._namespaces))
+        summaries = (BindingSummary.from_manifest(raw) for manifests in by_namespace for raw in manifests)
         return tuple(
             item
             for item in summaries
             if (item.namespace, item.name) != (binding.namespace, binding.name)
-            and (item.cluster == binding.cluster or _may_share(item, binding))
+            and (item.cluster == binding.cluster or _may_share_target(item, binding))
         )
 
     async def _host_addresses(self) -> frozenset[str] | None:
         """Return the host cluster's API server addresses, or None if the operator cannot read them."""
         try:
-            slices = await self._kube.list(ENDPOINTSLICES, "default", labels=_HOST_SERVICE)
+            slices = await self._kube.list(ENDPOINTSLICES, "default", labels=_HOST_SERVICE_LABELS)
         except (Forbidden, NotFound):
             return None
         return frozenset(
@@ -199,7 +202,7 @@ class Observer:
         )
 
 
-def _may_share(one: Rival, other: Rival) -> bool:
+def _may_share_target(one: BindingSummary, other: BindingSummary) -> bool:
     """Return whether two bindings may target the same API servers."""
     both_kubeadm = "kubeadm" in one.target and "kubeadm" in other.target
     return both_kubeadm or (one.workload is not None and one.workload == other.workload)
@@ -216,8 +219,10 @@ def _identity(access: Mapping[str, bytes]) -> TLSIdentity | None:
     return TLSIdentity(ca=access["ca.crt"], cert=access["tls.crt"], key=access["tls.key"])
 
 
-def _wanted_side(observed: Observation, desired: Wiring) -> Side:
-    return Side(servers=desired.servers, tls=_identity(observed.access), prefix=observed.binding.spec.prefix)
+def _desired_side(observed: Observation, desired: EtcdClientConfig) -> StorageConfig:
+    return StorageConfig(
+        servers=desired.servers, tls=_identity(observed.client_secret_data), prefix=observed.binding.spec.prefix
+    )
 
 
 def _selector(selector: Manifest) -> str:

@@ -1,14 +1,14 @@
 """Preconditions that apply only to kubeadm targets. The `rules` module defines their order."""
 
-from etcd_operator.controllers.binding.plan.problem import Obstacle, cluster_name, containers
-from etcd_operator.controllers.binding.resources import BINDING
+from etcd_operator.controllers.binding.plan.problem import Problem, api_server_containers, cluster_name
+from etcd_operator.controllers.binding.resources import AGENT_BINDING_ANNOTATION
 from etcd_operator.controllers.binding.state import client_config
-from etcd_operator.controllers.binding.state.client_config import Wiring
+from etcd_operator.controllers.binding.state.client_config import EtcdClientConfig
 from etcd_operator.controllers.binding.state.observation import Observation
 from etcd_operator.core.apiserver import arguments
 
 
-def not_exposed(observed: Observation, desired: Wiring | None) -> Obstacle | None:
+def check_etcd_exposed(observed: Observation, desired: EtcdClientConfig | None) -> Problem | None:
     """Require an external address. Nodes cannot resolve Service names, and other clusters cannot reach cluster IPs."""
     cluster = observed.cluster
     if desired is not None or observed.binding.spec.target.kubeadm is None or cluster is None:
@@ -22,32 +22,32 @@ def not_exposed(observed: Observation, desired: Wiring | None) -> Obstacle | Non
         remedy = "its Services have no port or address yet, or the operator may not read nodes"
     else:
         return None
-    return Obstacle(
+    return Problem(
         reason="NotExposed",
         summary="The etcd is not reached from outside",
         message=f"{cluster_name(observed)} is reached within its own Kubernetes only, not from a node: {remedy}",
     )
 
 
-def target_unreachable(observed: Observation, desired: Wiring | None) -> Obstacle | None:
+def check_target_reachable(observed: Observation, desired: EtcdClientConfig | None) -> Problem | None:
     if observed.unreachable is None:
         return None
     error = observed.unreachable
     summaries = {"ApiServerUnreachable": "The API server does not answer", "KubeconfigNotFound": "Kubeconfig not found"}
-    return Obstacle(
+    return Problem(
         reason=error.reason,
         summary=summaries.get(error.reason, "The kubeconfig cannot be used"),
         message=error.message,
-        waits=error.waits,
+        transient=error.transient,
     )
 
 
-def another_cluster(observed: Observation, desired: Wiring | None) -> Obstacle | None:
+def check_cluster_uid(observed: Observation, desired: EtcdClientConfig | None) -> Problem | None:
     """Reject a kubeconfig that now points to a different cluster. `spec.target` is immutable, but the Secret is not."""
     bound_uid = observed.binding.status.cluster_uid
     if observed.control_plane is None or bound_uid in (None, observed.control_plane.uid):
         return None
-    return Obstacle(
+    return Problem(
         reason="AnotherCluster",
         summary="The kubeconfig names another cluster",
         message=f"the kubeconfig leads to another cluster than the one that was bound (kube-system has the UID"
@@ -55,23 +55,23 @@ def another_cluster(observed: Observation, desired: Wiring | None) -> Obstacle |
     )
 
 
-def would_split(observed: Observation, desired: Wiring | None) -> Obstacle | None:
+def check_split_brain(observed: Observation, desired: EtcdClientConfig | None) -> Problem | None:
     """Prevent API servers from writing to two etcd clusters with different data while nodes switch one at a time.
 
     Each agent normally compares the data first. That gives no protection if different data is accepted or an API
     server specifies no etcd. Nodes that the binding does not select are never compared.
     """
     plane, cluster = observed.control_plane, observed.cluster
-    if plane is None or cluster is None or len(plane.nodes) + len(plane.others) < 2:
+    if plane is None or cluster is None or len(plane.nodes) + len(plane.unselected_api_servers) < 2:
         return None
-    api_servers = list(containers(observed))
+    api_servers = list(api_server_containers(observed))
     will_compare = not observed.binding.spec.accept_different_data and all(
-        arguments.current(spec)[0] for _, spec in api_servers
+        arguments.servers_and_prefix(spec)[0] for _, spec in api_servers
     )
     for location, container in () if will_compare else api_servers:
-        if client_config.uses_another(container, cluster, observed.binding.spec.prefix):
-            servers, _ = arguments.current(container)
-            return Obstacle(
+        if client_config.uses_other_etcd(container, cluster, observed.binding.spec.prefix):
+            servers, _ = arguments.servers_and_prefix(container)
+            return Problem(
                 reason="WouldSplit",
                 summary="API servers would use two etcds at once",
                 message=f"{location} uses another etcd ({servers}), and of several nodes one is changed after the"
@@ -81,19 +81,19 @@ def would_split(observed: Observation, desired: Wiring | None) -> Obstacle | Non
     return None
 
 
-def no_nodes(observed: Observation, desired: Wiring | None) -> Obstacle | None:
+def check_nodes_exist(observed: Observation, desired: EtcdClientConfig | None) -> Problem | None:
     target = observed.binding.spec.target.kubeadm
     if target is None:
         return None
     labels = ",".join(f"{key}={value}" if value else key for key, value in sorted(target.node_selector.items()))
     if not observed.nodes:
-        return Obstacle(
+        return Problem(
             reason="NoControlPlane",
             summary="No control-plane nodes",
             message=f"no node of that cluster has the labels {labels}: name others in a new binding",
         )
     if not any(node.api_server for node in observed.nodes):
-        return Obstacle(
+        return Problem(
             reason="NoControlPlane",
             summary="No static API servers",
             message=f"none of the nodes {', '.join(node.name for node in observed.nodes)} runs a kube-apiserver as a"
@@ -102,10 +102,10 @@ def no_nodes(observed: Observation, desired: Wiring | None) -> Obstacle | None:
     return None
 
 
-def no_image(observed: Observation, desired: Wiring | None) -> Obstacle | None:
+def check_agent_image(observed: Observation, desired: EtcdClientConfig | None) -> Problem | None:
     if observed.binding.spec.target.kubeadm is None or observed.agent_image:
         return None
-    return Obstacle(
+    return Problem(
         reason="AgentImageUnknown",
         summary="The operator's image is not known",
         message="what changes manifests on nodes runs from the operator's image, which cannot be read from its own pod:"
@@ -113,14 +113,14 @@ def no_image(observed: Observation, desired: Wiring | None) -> Obstacle | None:
     )
 
 
-def control_plane_taken(observed: Observation, desired: Wiring | None) -> Obstacle | None:
+def check_node_conflict(observed: Observation, desired: EtcdClientConfig | None) -> Problem | None:
     """Reject nodes that another existing binding manages, even through a different kubeconfig."""
-    others = {other.identity for other in observed.others}
+    others = {other.identity for other in observed.other_bindings}
     for node in observed.nodes:
-        for pod, key in ((node.api_server, client_config.BOUND_BY), (node.agent, BINDING)):
+        for pod, key in ((node.api_server, client_config.BOUND_BY), (node.agent, AGENT_BINDING_ANNOTATION)):
             owner = client_config.annotations(pod or {}).get(key, "")
             if owner in others:
-                return Obstacle(
+                return Problem(
                     reason="TargetTaken",
                     summary=f"Node {node.name} is bound already",
                     message=f"ApiServerBinding {owner} wires the API server on node {node.name}: delete one of the two",

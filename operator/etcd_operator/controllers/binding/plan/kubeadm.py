@@ -10,27 +10,33 @@ from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 
 from etcd_operator.controllers.binding.plan.kubeadm_config import original_flags
-from etcd_operator.controllers.binding.plan.problem import Obstacle
-from etcd_operator.controllers.binding.resources import BINDING, CONTAINER, IMAGE, PLAN_DIGEST, agent_name
+from etcd_operator.controllers.binding.plan.problem import Problem
+from etcd_operator.controllers.binding.resources import (
+    AGENT_BINDING_ANNOTATION,
+    AGENT_IMAGE_ANNOTATION,
+    CONTAINER,
+    TASK_DIGEST_ANNOTATION,
+    agent_name,
+)
 from etcd_operator.controllers.binding.state.client_config import (
-    AUTHORITY,
     BOUND_BY,
+    CA_DIGEST_ANNOTATION,
     ORIGINAL,
-    Wiring,
+    EtcdClientConfig,
     annotations,
     external_servers,
-    noted_flags,
-    told_servers,
+    parse_original_flags,
+    published_servers,
 )
 from etcd_operator.controllers.binding.state.observation import ControlPlaneNode, Observation
 from etcd_operator.core.apiserver import arguments
 from etcd_operator.core.apiserver.arguments import ETCD_FLAGS, split_servers
-from etcd_operator.core.apiserver.task import FILES, Plan, Result
+from etcd_operator.core.apiserver.task import TLS_FILES_BY_FLAG, Plan, Result
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.kube.views import is_ready
 
 #: Delay before a failed agent is retried, by failure reason. Other reasons use `_DEFAULT_RETRY_DELAY`.
-_AGAIN = {
+_RETRY_DELAYS = {
     "EndpointUnreachable": timedelta(seconds=30),
     "DifferentData": timedelta(minutes=1),
     "WritesNotStopped": timedelta(minutes=1),
@@ -39,14 +45,14 @@ _AGAIN = {
     "ManifestChanged": timedelta(minutes=1),  # The kubelet has updated the mirror pod by then.
 }
 #: Failure reasons that `spec.acceptDifferentData` overrides.
-_BY_DATA = frozenset({"DifferentData", "WritesNotStopped", "DataUnknown"})
-_MUCH_LATER = timedelta(minutes=10)
+_DATA_REASONS = frozenset({"DifferentData", "WritesNotStopped", "DataUnknown"})
+_DEFAULT_RETRY_DELAY = timedelta(minutes=10)
 #: How long the kubelet can take to update the mirror pod after it starts a static pod.
-_LAG = timedelta(minutes=1)
+_MIRROR_POD_LAG = timedelta(minutes=1)
 #: Time for an agent to start and read both etcd clusters, in addition to its waits for API servers.
-_STUCK = timedelta(minutes=10)
+_AGENT_BASE_TIMEOUT = timedelta(minutes=10)
 #: Poll interval while a node or its API server is not ready.
-_LATER = 5.0
+_NOT_READY_POLL_SECONDS = 5.0
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -54,12 +60,12 @@ class StartAgent:
     """Start an agent pod that edits the node's kube-apiserver manifest."""
 
     node: str
-    plan: Plan
+    task: Plan
     files: Mapping[str, bytes] = field(repr=False)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class DropAgent:
+class DeleteAgent:
     """Delete an agent pod so that another can start. `drifted` means that an external edit undid its change."""
 
     node: str
@@ -68,7 +74,7 @@ class DropAgent:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class DropSecret:
+class DeleteAgentSecret:
     """Delete the Secret of a finished agent."""
 
     name: str
@@ -82,54 +88,58 @@ class Wait:
     seconds: float = 1.0
 
 
-Move = StartAgent | DropAgent | DropSecret | Wait | Obstacle
+NodeStep = StartAgent | DeleteAgent | DeleteAgentSecret | Wait | Problem
 
 
-def move(observed: Observation, desired: Wiring) -> Move | None:
+def plan_node_step(observed: Observation, desired: EtcdClientConfig) -> NodeStep | None:
     """Return the next step to configure the nodes, or None when done. Raises `UnreadableArgumentsError`."""
-    files = {name: observed.access[name] for name in FILES.values()} if desired.authority else {}
-    return _next(observed, {node.name: _plan(observed, node, desired) for node in observed.nodes}, files)
+    files = (
+        {name: observed.client_secret_data[name] for name in TLS_FILES_BY_FLAG.values()} if desired.ca_digest else {}
+    )
+    return _next_step(observed, {node.name: _build_task(observed, node, desired) for node in observed.nodes}, files)
 
 
-def move_back(observed: Observation) -> Move | None:
+def plan_revert_step(observed: Observation) -> NodeStep | None:
     """Return the next step to restore the nodes' original arguments, or None when done and no agent remains.
 
     Raises:
         UnreadableArgumentsError: An API server's arguments cannot be parsed.
         ValueError: The recorded flags are unreadable, or the nodes originally used different etcd servers.
     """
-    originals = _former_flags(observed)
+    originals = _original_flags_by_node(observed)
     if len({flags.get("etcd-servers") for flags in originals.values()}) > 1:
         raise ValueError("its nodes had different etcds before, which would make two clusters of one")
     tasks = {
         node.name: Plan(
             flags=originals[node.name],
-            annotations=dict.fromkeys((ORIGINAL, BOUND_BY, AUTHORITY)),
+            annotations=dict.fromkeys((ORIGINAL, BOUND_BY, CA_DIGEST_ANNOTATION)),
             before=_flags(observed, node),
             check=False,
-            stay=len(_api_servers(observed)) > 1,
-            patience=_patience(observed).total_seconds(),
+            stay=len(_api_server_health(observed)) > 1,
+            patience=_readiness_timeout(observed).total_seconds(),
         )
         for node in observed.nodes
-        if node.name in originals and not _has_back(observed, node, originals[node.name])
+        if node.name in originals and not _is_reverted(observed, node, originals[node.name])
     }
-    if step := _next(observed, tasks, {}):
+    if step := _next_step(observed, tasks, {}):
         return step
     agents = ((node, node.agent) for node in observed.nodes if node.agent is not None)
-    own_agents = [(node, pod) for node, pod in agents if annotations(pod).get(BINDING) == observed.identity]
+    own_agents = [
+        (node, pod) for node, pod in agents if annotations(pod).get(AGENT_BINDING_ANNOTATION) == observed.identity
+    ]
     for node, pod in own_agents:
-        if node.name not in originals and _has_just_wired(observed, pod):
+        if node.name not in originals and _was_just_configured(observed, pod):
             return Wait(message=f"node {node.name} has yet to tell of its new API server")
-    return next((DropAgent(node=node.name, pod=pod) for node, pod in own_agents), None)
+    return next((DeleteAgent(node=node.name, pod=pod) for node, pod in own_agents), None)
 
 
-def _has_just_wired(observed: Observation, pod: Manifest) -> bool:
+def _was_just_configured(observed: Observation, pod: Manifest) -> bool:
     """Return whether the agent configured its node so recently that the mirror pod may not show it yet."""
-    outcome = _ended(pod)
-    return BOUND_BY in annotations(pod) and outcome is not None and observed.at - outcome[0] < _LAG
+    outcome = _agent_outcome(pod)
+    return BOUND_BY in annotations(pod) and outcome is not None and observed.at - outcome[0] < _MIRROR_POD_LAG
 
 
-def _former_flags(observed: Observation) -> dict[str, dict[str, str | None]]:
+def _original_flags_by_node(observed: Observation) -> dict[str, dict[str, str | None]]:
     """Return the original flags of each node that uses this etcd because of the binding, by node name."""
     names = sorted(
         ETCD_FLAGS & {argument.partition("=")[0].removeprefix("--") for argument in observed.binding.status.arguments}
@@ -140,18 +150,20 @@ def _former_flags(observed: Observation) -> dict[str, dict[str, str | None]]:
     config_map = observed.control_plane.configuration if observed.control_plane else None
     if not annotated_nodes and original_flags(config_map or {}, observed.identity) is None:
         return {}
-    affected_nodes = [node for node in observed.nodes if node in annotated_nodes or _uses_it(observed, node)]
-    return {node.name: noted_flags(_original(observed, node, names)) for node in affected_nodes}
+    affected_nodes = [node for node in observed.nodes if node in annotated_nodes or _uses_cluster(observed, node)]
+    return {node.name: parse_original_flags(_original_flags_json(observed, node, names)) for node in affected_nodes}
 
 
-def _has_back(observed: Observation, node: ControlPlaneNode, original: Mapping[str, str | None]) -> bool:
+def _is_reverted(observed: Observation, node: ControlPlaneNode, original: Mapping[str, str | None]) -> bool:
     """Return whether the node has its original flags and no longer has this binding's annotation."""
     current_flags = _flags(observed, node)
     flags_match = all(current_flags.get(name) == value for name, value in original.items())
     return flags_match and annotations(node.api_server or {}).get(BOUND_BY) != observed.identity
 
 
-def is_wired(observed: Observation, node: ControlPlaneNode, flags: Mapping[str, str | None], ca_digest: str) -> bool:
+def is_node_configured(
+    observed: Observation, node: ControlPlaneNode, flags: Mapping[str, str | None], ca_digest: str
+) -> bool:
     """Return whether this binding configured the node's API server with these flags and this CA digest."""
     if node.api_server is None:
         return False
@@ -160,7 +172,7 @@ def is_wired(observed: Observation, node: ControlPlaneNode, flags: Mapping[str, 
     return (
         flags_match
         and pod_annotations.get(BOUND_BY) == observed.identity
-        and pod_annotations.get(AUTHORITY, "") == ca_digest
+        and pod_annotations.get(CA_DIGEST_ANNOTATION, "") == ca_digest
     )
 
 
@@ -169,25 +181,25 @@ def _flags(observed: Observation, node: ControlPlaneNode) -> dict[str, str]:
     return arguments.flags(container) if container else {}
 
 
-def _plan(observed: Observation, node: ControlPlaneNode, desired: Wiring) -> Plan:
+def _build_task(observed: Observation, node: ControlPlaneNode, desired: EtcdClientConfig) -> Plan:
     current_flags = _flags(observed, node)
     assert observed.cluster is not None
     return Plan(
         flags=dict(desired.flags),
         annotations={
-            ORIGINAL: _original(observed, node, list(desired.flags)),
+            ORIGINAL: _original_flags_json(observed, node, list(desired.flags)),
             BOUND_BY: observed.identity,
-            AUTHORITY: desired.authority or None,
+            CA_DIGEST_ANNOTATION: desired.ca_digest or None,
         },
         before=current_flags,
         ours=tuple(sorted(external_servers(observed.cluster))),
         cluster_id=observed.cluster.status.bootstrap.cluster_id if observed.cluster.status.bootstrap else "",
         accept_different_data=observed.binding.spec.accept_different_data,
-        patience=_patience(observed).total_seconds(),
+        patience=_readiness_timeout(observed).total_seconds(),
     )
 
 
-def _original(observed: Observation, node: ControlPlaneNode, names: Sequence[str]) -> str:
+def _original_flags_json(observed: Observation, node: ControlPlaneNode, names: Sequence[str]) -> str:
     """Return the flags that the node had before it was bound, as JSON.
 
     When kubeadm upgrades or joins a node, it writes a manifest with the new etcd but without our annotation. Such a
@@ -197,7 +209,7 @@ def _original(observed: Observation, node: ControlPlaneNode, names: Sequence[str
     pod_annotations = annotations(node.api_server or {})
     if pod_annotations.get(BOUND_BY) == observed.identity and ORIGINAL in pod_annotations:
         return pod_annotations[ORIGINAL]
-    if node.api_server is None or _uses_it(observed, node):
+    if node.api_server is None or _uses_cluster(observed, node):
         all_annotations = (annotations(other.api_server or {}) for other in observed.nodes)
         recorded_flags = [
             other[ORIGINAL]
@@ -213,20 +225,20 @@ def _original(observed: Observation, node: ControlPlaneNode, names: Sequence[str
     return json.dumps({name: current_flags.get(name) for name in names}, sort_keys=True)
 
 
-def _uses_it(observed: Observation, node: ControlPlaneNode) -> bool:
+def _uses_cluster(observed: Observation, node: ControlPlaneNode) -> bool:
     """Return whether the node's API server uses only endpoints of this EtcdCluster."""
     servers = split_servers(_flags(observed, node).get("etcd-servers", ""))
-    cluster_servers = {*told_servers(observed), *(external_servers(observed.cluster) if observed.cluster else ())}
+    cluster_servers = {*published_servers(observed), *(external_servers(observed.cluster) if observed.cluster else ())}
     return bool(servers) and set(servers) <= cluster_servers
 
 
-def _patience(observed: Observation) -> timedelta:
+def _readiness_timeout(observed: Observation) -> timedelta:
     target = observed.binding.spec.target.kubeadm
     assert target is not None
     return timedelta(seconds=target.ready_within.total_seconds())
 
 
-def _next(observed: Observation, tasks: Mapping[str, Plan], files: Mapping[str, bytes]) -> Move | None:
+def _next_step(observed: Observation, tasks: Mapping[str, Plan], files: Mapping[str, bytes]) -> NodeStep | None:
     """Return the step for the next node. Arguments change on a node only while all other API servers are healthy.
 
     A kubelet may reach the cluster only through its local API server (kubeadm's ControlPlaneKubeletLocalMode), so a
@@ -237,121 +249,133 @@ def _next(observed: Observation, tasks: Mapping[str, Plan], files: Mapping[str, 
     would fail when their certificates expire.
     """
     digests = {name: task.digest(files) for name, task in tasks.items()}
-    unhealthy = [name for name, healthy in _api_servers(observed).items() if not healthy]
+    unhealthy = [name for name, healthy in _api_server_health(observed).items() if not healthy]
     renewal_only = {
         node.name for node in observed.nodes if node.name in tasks and _has_arguments(observed, node, tasks[node.name])
     }
-    failures: dict[str, Obstacle] = {}
+    failures: dict[str, Problem] = {}
     for node in observed.nodes:
         may_start = node.name in renewal_only or not set(unhealthy) - {node.name}
         step = (
-            _agent(observed, node, node.agent, digests.get(node.name, ""), may_begin=may_start) if node.agent else None
+            _handle_agent(observed, node, node.agent, digests.get(node.name, ""), may_start=may_start)
+            if node.agent
+            else None
         )
-        if isinstance(step, Obstacle) and node.name in renewal_only:
+        if isinstance(step, Problem) and node.name in renewal_only:
             failures[node.name] = step
         elif step:
             return step
     candidates = [node for node in observed.nodes if node.name in tasks and node.name not in failures]
-    outdated_nodes = [node for node in candidates if not _settled(observed, node, tasks, digests)]
+    outdated_nodes = [node for node in candidates if not _is_up_to_date(observed, node, tasks, digests)]
     renewable_nodes = [node for node in outdated_nodes if node.name in renewal_only and node.name not in unhealthy]
     if failures and not renewable_nodes:
         return next(iter(failures.values()))
     for node in sorted(outdated_nodes, key=lambda candidate: candidate.name not in unhealthy):
         other_unhealthy = [name for name in unhealthy if name != node.name]
         if node.ready and not other_unhealthy and not failures:
-            return _renew(observed, node, tasks[node.name], files)
+            return _run_agent(observed, node, tasks[node.name], files)
         if renewable_nodes:
-            return _renew(observed, renewable_nodes[0], tasks[renewable_nodes[0].name], files)
+            return _run_agent(observed, renewable_nodes[0], tasks[renewable_nodes[0].name], files)
         if other_unhealthy:
-            return Wait(message=f"the API server on {other_unhealthy[0]} is not ready: one at a time", seconds=_LATER)
-        return Wait(message=f"node {node.name} is not ready", seconds=_LATER)
+            return Wait(
+                message=f"the API server on {other_unhealthy[0]} is not ready: one at a time",
+                seconds=_NOT_READY_POLL_SECONDS,
+            )
+        return Wait(message=f"node {node.name} is not ready", seconds=_NOT_READY_POLL_SECONDS)
     return None
 
 
-def _renew(observed: Observation, node: ControlPlaneNode, task: Plan, files: Mapping[str, bytes]) -> Move:
+def _run_agent(observed: Observation, node: ControlPlaneNode, task: Plan, files: Mapping[str, bytes]) -> NodeStep:
     """Start an agent, deleting the previous one first. If that one just ran the same task, wait for the mirror pod."""
     if node.agent is None:
-        return StartAgent(node=node.name, plan=task, files=files)
-    ran_same_task = annotations(node.agent).get(PLAN_DIGEST) == task.digest(files)
-    outcome = _ended(node.agent)
-    if ran_same_task and outcome and observed.at - outcome[0] < _LAG:
+        return StartAgent(node=node.name, task=task, files=files)
+    ran_same_task = annotations(node.agent).get(TASK_DIGEST_ANNOTATION) == task.digest(files)
+    outcome = _agent_outcome(node.agent)
+    if ran_same_task and outcome and observed.at - outcome[0] < _MIRROR_POD_LAG:
         return Wait(message=f"node {node.name} has yet to tell of its new API server")
     flags_differ = any(_flags(observed, node).get(name) != value for name, value in task.flags.items())
-    return DropAgent(node=node.name, pod=node.agent, drifted=ran_same_task and flags_differ)
+    return DeleteAgent(node=node.name, pod=node.agent, drifted=ran_same_task and flags_differ)
 
 
-def _api_servers(observed: Observation) -> dict[str, bool]:
+def _api_server_health(observed: Observation) -> dict[str, bool]:
     """Return the health of every API server by node name, including nodes that the binding does not select."""
-    unselected_pods = observed.control_plane.others if observed.control_plane else ()
+    unselected_pods = observed.control_plane.unselected_api_servers if observed.control_plane else ()
     health = {node.name: node.ready and is_ready(node.api_server) for node in observed.nodes}
     return health | {pod["spec"]["nodeName"]: is_ready(pod) for pod in unselected_pods}
 
 
-def _agent(
-    observed: Observation, node: ControlPlaneNode, pod: Manifest, digest: str, *, may_begin: bool
-) -> Move | None:
+def _handle_agent(
+    observed: Observation, node: ControlPlaneNode, pod: Manifest, digest: str, *, may_start: bool
+) -> NodeStep | None:
     """Return the step for an existing agent pod, or None if it succeeded and its Secret is deleted.
 
     If `may_start` is False, a pending agent is deleted.
     """
-    name, outcome = agent_name(node.name), _ended(pod)
+    name, outcome = agent_name(node.name), _agent_outcome(pod)
     if outcome is None:
-        return _unended(observed, node, pod, digest, may_begin=may_begin)
+        return _handle_unfinished_agent(observed, node, pod, digest, may_start=may_start)
     if name in (observed.control_plane.secrets if observed.control_plane else ()):
-        return DropSecret(name=name)
+        return DeleteAgentSecret(name=name)
     finished_at, result = outcome
     if result is not None and result.succeeded:
         return None
     reason = result.reason if result else "Failed"
-    accepted = reason in _BY_DATA and observed.binding.spec.accept_different_data
-    if accepted or _digest(pod) != digest or observed.at - finished_at >= _AGAIN.get(reason, _MUCH_LATER):
-        return DropAgent(node=node.name, pod=pod)
-    message = result.message if result else f"pod {name} in kube-system failed: {_said(pod)}"
-    return Obstacle(
+    accepted = reason in _DATA_REASONS and observed.binding.spec.accept_different_data
+    if (
+        accepted
+        or _task_digest(pod) != digest
+        or observed.at - finished_at >= _RETRY_DELAYS.get(reason, _DEFAULT_RETRY_DELAY)
+    ):
+        return DeleteAgent(node=node.name, pod=pod)
+    message = result.message if result else f"pod {name} in kube-system failed: {_failure_message(pod)}"
+    return Problem(
         reason=reason,
         summary=f"Node {node.name}: {reason}",
         message=f"node {node.name}: {message}",
-        waits=reason == "EndpointUnreachable",
+        transient=reason == "EndpointUnreachable",
     )
 
 
-def _unended(observed: Observation, node: ControlPlaneNode, pod: Manifest, digest: str, *, may_begin: bool) -> Move:
+def _handle_unfinished_agent(
+    observed: Observation, node: ControlPlaneNode, pod: Manifest, digest: str, *, may_start: bool
+) -> NodeStep:
     """Wait for a pending or running agent. Replace an outdated agent only if its container is not running."""
     name, has_started = agent_name(node.name), pod.get("status", {}).get("phase") != "Pending"
-    outdated = _digest(pod) != digest or observed.agent_image not in (
+    outdated = _task_digest(pod) != digest or observed.agent_image not in (
         "",
-        annotations(pod).get(IMAGE, observed.agent_image),
+        annotations(pod).get(AGENT_IMAGE_ANNOTATION, observed.agent_image),
     )
-    should_replace = outdated and (not has_started or bool(_why(pod)))
-    if not pod["metadata"].get("deletionTimestamp") and (should_replace or not (has_started or may_begin)):
-        return DropAgent(node=node.name, pod=pod)
-    timeout = _STUCK + 3 * _patience(observed)
-    if observed.at - _created(pod) > timeout:
-        return Obstacle(
+    should_replace = outdated and (not has_started or bool(_waiting_reason(pod)))
+    if not pod["metadata"].get("deletionTimestamp") and (should_replace or not (has_started or may_start)):
+        return DeleteAgent(node=node.name, pod=pod)
+    timeout = _AGENT_BASE_TIMEOUT + 3 * _readiness_timeout(observed)
+    if observed.at - _creation_time(pod) > timeout:
+        return Problem(
             reason="AgentStuck",
             summary=f"Node {node.name}: its agent does not end",
             message=f"node {node.name}: pod {name} in kube-system has come to no end within"
-            f" {timeout.total_seconds() / 60:.0f} minutes{_why(pod)}: `kubectl describe pod` there tells why",
+            f" {timeout.total_seconds() / 60:.0f} minutes{_waiting_reason(pod)}: "
+            f"`kubectl describe pod` there tells why",
         )
     activity = "works" if has_started else "is to start"
-    return Wait(message=f"pod {name} in kube-system {activity} on node {node.name}{_why(pod)}")
+    return Wait(message=f"pod {name} in kube-system {activity} on node {node.name}{_waiting_reason(pod)}")
 
 
-def _settled(
+def _is_up_to_date(
     observed: Observation, node: ControlPlaneNode, tasks: Mapping[str, Plan], digests: Mapping[str, str]
 ) -> bool:
     task, pod = tasks[node.name], node.agent
-    if pod is None or _digest(pod) != digests[node.name]:
+    if pod is None or _task_digest(pod) != digests[node.name]:
         return False
     return _has_arguments(observed, node, task)
 
 
 def _has_arguments(observed: Observation, node: ControlPlaneNode, task: Plan) -> bool:
     """Return whether the node already matches the task, except possibly for the certificate files."""
-    return is_wired(observed, node, task.flags, task.annotations.get(AUTHORITY) or "")
+    return is_node_configured(observed, node, task.flags, task.annotations.get(CA_DIGEST_ANNOTATION) or "")
 
 
-def _ended(pod: Manifest) -> tuple[datetime, Result | None] | None:
+def _agent_outcome(pod: Manifest) -> tuple[datetime, Result | None] | None:
     """Return the agent's finish time and result, or None if unfinished. The result is None if it reported none."""
     status = pod.get("status", {})
     if status.get("phase") not in ("Succeeded", "Failed"):
@@ -360,25 +384,25 @@ def _ended(pod: Manifest) -> tuple[datetime, Result | None] | None:
         terminated = container.get("state", {}).get("terminated")
         if container["name"] == CONTAINER and terminated:
             finished_at = terminated.get("finishedAt")
-            return datetime.fromisoformat(finished_at) if finished_at else _created(pod), _result(
+            return datetime.fromisoformat(finished_at) if finished_at else _creation_time(pod), _parse_result(
                 terminated.get("message", "")
             )
     started = status.get("startTime")
-    return datetime.fromisoformat(started) if started else _created(pod), None
+    return datetime.fromisoformat(started) if started else _creation_time(pod), None
 
 
-def _created(pod: Manifest) -> datetime:
+def _creation_time(pod: Manifest) -> datetime:
     return datetime.fromisoformat(pod["metadata"]["creationTimestamp"])
 
 
-def _result(message: str) -> Result | None:
+def _parse_result(message: str) -> Result | None:
     try:
         return Result.parse(message)
     except ValueError:
         return None
 
 
-def _said(pod: Manifest) -> str:
+def _failure_message(pod: Manifest) -> str:
     """Return the failure details from the pod status, for an agent that reported no result."""
     status = pod.get("status", {})
     for container in status.get("containerStatuses") or ():
@@ -388,7 +412,7 @@ def _said(pod: Manifest) -> str:
     return str(status.get("message") or status.get("reason") or "it told nothing")
 
 
-def _why(pod: Manifest) -> str:
+def _waiting_reason(pod: Manifest) -> str:
     for container in pod.get("status", {}).get("containerStatuses") or ():
         waiting = container.get("state", {}).get("waiting") or {}
         if waiting.get("reason") not in (None, "ContainerCreating", "PodInitializing"):
@@ -396,5 +420,5 @@ def _why(pod: Manifest) -> str:
     return ""
 
 
-def _digest(pod: Manifest) -> str:
-    return annotations(pod).get(PLAN_DIGEST, "")
+def _task_digest(pod: Manifest) -> str:
+    return annotations(pod).get(TASK_DIGEST_ANNOTATION, "")

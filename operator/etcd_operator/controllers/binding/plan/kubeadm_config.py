@@ -7,19 +7,19 @@ Source: kubeadm's ClusterConfiguration, v1beta3 and v1beta4 (k8s.io/kubernetes, 
 import json
 from typing import Any
 
-from etcd_operator.controllers.binding.state.client_config import BOUND_BY, ORIGINAL, Wiring, annotations
+from etcd_operator.controllers.binding.state.client_config import BOUND_BY, ORIGINAL, EtcdClientConfig, annotations
 from etcd_operator.core.apiserver import static_pod
 from etcd_operator.core.apiserver.arguments import DEFAULT_PREFIX
 from etcd_operator.core.apiserver.static_pod import ManifestError
 from etcd_operator.core.kube.names import Manifest
 
-_KEY = "ClusterConfiguration"
-_PREFIX = "etcd-prefix"
+_CONFIG_KEY = "ClusterConfiguration"
+_PREFIX_FLAG = "etcd-prefix"
 #: Path, without extension, of the API server's client certificate and key for kubeadm's stacked etcd.
-_CLIENT = "/etc/kubernetes/pki/apiserver-etcd-client"
+_STACKED_CLIENT_CERT = "/etc/kubernetes/pki/apiserver-etcd-client"
 
 
-def configured(config_map: Manifest, desired: Wiring, identity: str) -> Manifest | None:
+def kubeadm_config_patch(config_map: Manifest, desired: EtcdClientConfig, identity: str) -> Manifest | None:
     """Build the merge patch that sets the desired etcd and records the original settings and the binding's identity.
 
     Returns None if the ConfigMap is up to date or has no valid ClusterConfiguration.
@@ -31,7 +31,7 @@ def configured(config_map: Manifest, desired: Wiring, identity: str) -> Manifest
     for field, flag in (("caFile", "etcd-cafile"), ("certFile", "etcd-certfile"), ("keyFile", "etcd-keyfile")):
         if path := desired.flags[flag]:
             etcd[field] = path
-    prefix = desired.flags[_PREFIX]
+    prefix = desired.flags[_PREFIX_FLAG]
     after = _with_prefix({**before, "etcd": {"external": etcd}}, None if prefix == DEFAULT_PREFIX else prefix)
     if after == before:
         return None
@@ -46,21 +46,21 @@ def original_flags(config_map: Manifest, identity: str) -> dict[str, str] | None
 
     Mirrors cmd/kubeadm/app/phases/controlplane/manifests.go. Raises ValueError if the annotation is unreadable.
     """
-    saved_settings = _former(config_map, identity)
+    saved_settings = _original_settings(config_map, identity)
     if saved_settings is None:
         return None
     external = (saved_settings.get("etcd") or {}).get("external")
     flags = {
         "etcd-servers": ",".join(external["endpoints"]) if external else "https://127.0.0.1:2379",
         "etcd-cafile": (external or {}).get("caFile", "" if external else "/etc/kubernetes/pki/etcd/ca.crt"),
-        "etcd-certfile": (external or {}).get("certFile", "" if external else f"{_CLIENT}.crt"),
-        "etcd-keyfile": (external or {}).get("keyFile", "" if external else f"{_CLIENT}.key"),
-        _PREFIX: saved_settings.get("prefix") or "",
+        "etcd-certfile": (external or {}).get("certFile", "" if external else f"{_STACKED_CLIENT_CERT}.crt"),
+        "etcd-keyfile": (external or {}).get("keyFile", "" if external else f"{_STACKED_CLIENT_CERT}.key"),
+        _PREFIX_FLAG: saved_settings.get("prefix") or "",
     }
     return {name: str(value) for name, value in flags.items() if value}
 
 
-def _former(config_map: Manifest, identity: str) -> dict[str, Any] | None:
+def _original_settings(config_map: Manifest, identity: str) -> dict[str, Any] | None:
     map_annotations = annotations(config_map)
     if map_annotations.get(BOUND_BY) != identity or ORIGINAL not in map_annotations:
         return None
@@ -70,12 +70,12 @@ def _former(config_map: Manifest, identity: str) -> dict[str, Any] | None:
     return saved_settings
 
 
-def restored(config_map: Manifest, identity: str) -> Manifest | None:
+def kubeadm_revert_patch(config_map: Manifest, identity: str) -> Manifest | None:
     """Build the merge patch that restores the original etcd settings, or return None if this binding recorded none.
 
     Raises ValueError if the annotation is unreadable.
     """
-    current, saved_settings = _read(config_map), _former(config_map, identity)
+    current, saved_settings = _read(config_map), _original_settings(config_map, identity)
     if current is None or saved_settings is None:
         return None
     after = {key: value for key, value in current.items() if key != "etcd"}
@@ -86,7 +86,7 @@ def restored(config_map: Manifest, identity: str) -> Manifest | None:
 
 def _read(config_map: Manifest) -> dict[str, Any] | None:
     try:
-        return static_pod.read(((config_map.get("data") or {}).get(_KEY) or "").encode())
+        return static_pod.read(((config_map.get("data") or {}).get(_CONFIG_KEY) or "").encode())
     except ManifestError:
         return None
 
@@ -96,16 +96,16 @@ def _patch(config_map: Manifest, after: dict[str, Any], original: str | None, id
     version = config_map["metadata"]["resourceVersion"]
     return {
         "metadata": {"resourceVersion": version, "annotations": {ORIGINAL: original, BOUND_BY: identity}},
-        "data": {_KEY: static_pod.write(after).decode()},
+        "data": {_CONFIG_KEY: static_pod.write(after).decode()},
     }
 
 
 def _prefix(config: dict[str, Any]) -> str | None:
     arguments = (config.get("apiServer") or {}).get("extraArgs") or {}
     if isinstance(arguments, dict):  # v1beta3
-        prefix = arguments.get(_PREFIX)
+        prefix = arguments.get(_PREFIX_FLAG)
     else:
-        prefix = next((argument.get("value") for argument in arguments if argument.get("name") == _PREFIX), None)
+        prefix = next((argument.get("value") for argument in arguments if argument.get("name") == _PREFIX_FLAG), None)
     return None if prefix is None else str(prefix)
 
 
@@ -115,10 +115,10 @@ def _with_prefix(config: dict[str, Any], prefix: str | None) -> dict[str, Any]:
     server = dict(config.get("apiServer") or {})
     arguments = server.get("extraArgs") or ({} if str(config.get("apiVersion", "")).endswith("v1beta3") else [])
     if isinstance(arguments, dict):
-        extra_args: Any = {name: value for name, value in arguments.items() if name != _PREFIX}
-        extra_args |= {} if prefix is None else {_PREFIX: prefix}
+        extra_args: Any = {name: value for name, value in arguments.items() if name != _PREFIX_FLAG}
+        extra_args |= {} if prefix is None else {_PREFIX_FLAG: prefix}
     else:
-        extra_args = [argument for argument in arguments if argument.get("name") != _PREFIX]
-        extra_args += [] if prefix is None else [{"name": _PREFIX, "value": prefix}]
+        extra_args = [argument for argument in arguments if argument.get("name") != _PREFIX_FLAG]
+        extra_args += [] if prefix is None else [{"name": _PREFIX_FLAG, "value": prefix}]
     server["extraArgs"] = extra_args
     return {**config, "apiServer": server}

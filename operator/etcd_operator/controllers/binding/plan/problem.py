@@ -10,13 +10,13 @@ from etcd_operator.core.kube.names import Manifest
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Obstacle:
+class Problem:
     """Why the binding cannot be applied. A `transient` problem can resolve without user action."""
 
     reason: str
     summary: str
     message: str
-    waits: bool = False
+    transient: bool = False
 
 
 def target_name(binding: ApiServerBinding) -> str:
@@ -32,17 +32,17 @@ def target_name(binding: ApiServerBinding) -> str:
 def cluster_name(observed: Observation) -> str:
     """Describe the EtcdCluster for a message, with its namespace if that differs from the binding's."""
     reference = observed.binding.spec.cluster_ref
-    suffix = f" in namespace {reference.namespace}" if client_config.is_elsewhere(observed) else ""
+    suffix = f" in namespace {reference.namespace}" if client_config.is_cross_namespace(observed) else ""
     return f"EtcdCluster {reference.name}{suffix}"
 
 
-def containers(observed: Observation) -> Iterator[tuple[str, Manifest]]:
+def api_server_containers(observed: Observation) -> Iterator[tuple[str, Manifest]]:
     """Yield (location, container) for every API server, including those on nodes that the binding does not select."""
     if observed.container is not None:
         yield target_name(observed.binding), observed.container
     for node in observed.nodes:
         if node.api_server is not None and (container := observed.container_of(node.api_server)):
             yield f"node {node.name}", container
-    for pod in observed.control_plane.others if observed.control_plane else ():
+    for pod in observed.control_plane.unselected_api_servers if observed.control_plane else ():
         if container := observed.container_of(pod):
             yield f"node {pod['spec']['nodeName']}", container

@@ -4,19 +4,26 @@ This is safe because no other binding can take a prefix that is in use or a work
 """
 
 from etcd_operator.controllers.binding.plan import kubeadm, rules
-from etcd_operator.controllers.binding.plan.kubeadm_config import configured
+from etcd_operator.controllers.binding.plan.kubeadm_config import kubeadm_config_patch
 from etcd_operator.controllers.binding.state import client_config
 from etcd_operator.controllers.binding.state.observation import Observation
 
 
-def rests(observed: Observation) -> bool:
+def is_steady(observed: Observation) -> bool:
     """Return whether the binding has no pending writes and no problems."""
-    desired = client_config.wiring(observed)
-    if observed.binding.metadata.deletion_timestamp or desired is None or rules.obstacle(observed, desired) is not None:
+    desired = client_config.desired_client_config(observed)
+    if (
+        observed.binding.metadata.deletion_timestamp
+        or desired is None
+        or rules.find_problem(observed, desired) is not None
+    ):
         return False
     if observed.binding.status.arguments != desired.arguments:
         return False
     if observed.control_plane is not None:
         config_map = observed.control_plane.configuration or {}
-        return kubeadm.move(observed, desired) is None and configured(config_map, desired, observed.identity) is None
-    return observed.workload is None or client_config.wiring_patch(observed, desired) is None
+        return (
+            kubeadm.plan_node_step(observed, desired) is None
+            and kubeadm_config_patch(config_map, desired, observed.identity) is None
+        )
+    return observed.workload is None or client_config.workload_patch(observed, desired) is None

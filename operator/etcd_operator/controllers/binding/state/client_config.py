@@ -15,29 +15,29 @@ from etcd_operator.core.apiserver import arguments, task
 from etcd_operator.core.apiserver.task import PKI_FOLDER
 from etcd_operator.core.kube.compare import is_satisfied
 from etcd_operator.core.kube.names import CLIENT_OF, GROUP, Manifest, Names
-from etcd_operator.core.pki.digests import authority_digest
+from etcd_operator.core.pki.digests import ca_bundle_digest
 
 #: Mount path and volume name of the client Secret in the API server's container.
-FOLDER = "/etc/external-etcd"
+TLS_MOUNT_PATH = "/etc/external-etcd"
 VOLUME = "external-etcd"
 #: Pod template annotation with a digest of the CA bundle. A new digest triggers a rolling restart, because the API
 #: server reads the bundle only at startup (k8s.io/apiserver, storage/storagebackend/factory/etcd3.go).
-AUTHORITY = f"{GROUP}/etcd-authority"
+CA_DIGEST_ANNOTATION = f"{GROUP}/etcd-authority"
 #: Workload annotation with the etcd flags from before it was bound, as JSON. An unset flag is null.
-ORIGINAL = task.ORIGINAL
+ORIGINAL = task.ORIGINAL_ARGUMENTS_ANNOTATION
 #: Workload annotations with the binding's identity (`BindingSummary.identity`) and a digest of the applied
 #: configuration. The digest distinguishes drift from a change in the desired configuration.
 BOUND_BY = task.BOUND_BY
-WIRED = f"{GROUP}/etcd-wiring"
+CONFIG_DIGEST_ANNOTATION = f"{GROUP}/etcd-wiring"
 #: Workload annotation with the Secret, label, and digest that an earlier binding applied, as JSON. The original flags
 #: refer to files in that Secret. Absent if there was no earlier binding.
-FORMER = f"{GROUP}/former-etcd-wiring"
+PREVIOUS_CONFIG_ANNOTATION = f"{GROUP}/former-etcd-wiring"
 
 _FILES = {"etcd-cafile": "ca.crt", "etcd-certfile": "tls.crt", "etcd-keyfile": "tls.key"}
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Wiring:
+class EtcdClientConfig:
     """The desired etcd settings of a kube-apiserver.
 
     Attributes:
@@ -50,13 +50,13 @@ class Wiring:
     servers: tuple[str, ...]
     flags: Mapping[str, str | None]
     secret: str | None
-    authority: str
+    ca_digest: str
     client_of: str | None = None
 
     @property
     def digest(self) -> str:
         """A hash of the entire configuration."""
-        payload = json.dumps([dict(self.flags), self.secret, self.authority, self.client_of], sort_keys=True)
+        payload = json.dumps([dict(self.flags), self.secret, self.ca_digest, self.client_of], sort_keys=True)
         return hashlib.sha256(payload.encode()).hexdigest()[:16]
 
     @property
@@ -65,18 +65,18 @@ class Wiring:
         return tuple(f"--{name}={value}" for name, value in self.flags.items() if value is not None)
 
 
-def wiring(observed: Observation) -> Wiring | None:
+def desired_client_config(observed: Observation) -> EtcdClientConfig | None:
     """Return the desired configuration, or None until the EtcdCluster has published its endpoints and TLS files."""
     cluster = observed.cluster
     servers = _servers(observed) if cluster else ()
     if cluster is None or not servers:
         return None
     encrypted = all(server.startswith("https://") for server in servers)
-    if encrypted and not {"ca.crt", "tls.crt", "tls.key"} <= set(observed.access):
+    if encrypted and not {"ca.crt", "tls.crt", "tls.key"} <= set(observed.client_secret_data):
         return None
     is_kubeadm = observed.binding.spec.target.kubeadm is not None
-    tls_dir = PKI_FOLDER if is_kubeadm else FOLDER
-    return Wiring(
+    tls_dir = PKI_FOLDER if is_kubeadm else TLS_MOUNT_PATH
+    return EtcdClientConfig(
         servers=servers,
         flags={
             "etcd-servers": ",".join(servers),
@@ -84,15 +84,15 @@ def wiring(observed: Observation) -> Wiring | None:
             "etcd-prefix": observed.binding.spec.prefix,
         },
         secret=secret_name(observed) if encrypted and not is_kubeadm else None,
-        authority=authority_digest(observed.access["ca.crt"]) if encrypted else "",
-        client_of=None if is_kubeadm or is_elsewhere(observed) else observed.binding.spec.cluster_ref.name,
+        ca_digest=ca_bundle_digest(observed.client_secret_data["ca.crt"]) if encrypted else "",
+        client_of=None if is_kubeadm or is_cross_namespace(observed) else observed.binding.spec.cluster_ref.name,
     )
 
 
 def secret_name(observed: Observation) -> str:
     """Return the Secret that the pods mount: the EtcdCluster's client Secret or its cross-namespace copy."""
     reference, metadata = observed.binding.spec.cluster_ref, observed.binding.metadata
-    if is_elsewhere(observed):
+    if is_cross_namespace(observed):
         return copy_name(metadata.name)
     return Names(name=reference.name, namespace=metadata.namespace, domain="").client_access
 
@@ -102,7 +102,7 @@ def copy_name(binding: str) -> str:
     return f"{binding}-etcd-client"
 
 
-def is_elsewhere(observed: Observation) -> bool:
+def is_cross_namespace(observed: Observation) -> bool:
     """Return whether the EtcdCluster and the binding are in different namespaces."""
     return observed.binding.spec.cluster_ref.namespace not in (None, observed.binding.metadata.namespace)
 
@@ -122,7 +122,7 @@ def _servers(observed: Observation) -> tuple[str, ...]:
     if observed.binding.spec.endpoints == "Proxy":
         internal_urls = (endpoints.client,) if endpoints.client else ()
         return (endpoints.external or ()) if is_external else internal_urls
-    previous_urls = _listed_members(observed, cluster)
+    previous_urls = _published_member_urls(observed, cluster)
     voters = {member.name for member in cluster.status.members if member.role == "Voter"}
     if is_external:
         members = [(member.external, member.name) for member in cluster.status.members if member.external]
@@ -134,14 +134,14 @@ def _servers(observed: Observation) -> tuple[str, ...]:
     return (*previous_urls, *(url for url in current_urls if url not in previous_urls))
 
 
-def _listed_members(observed: Observation, cluster: EtcdCluster) -> tuple[str, ...]:
+def _published_member_urls(observed: Observation, cluster: EtcdCluster) -> tuple[str, ...]:
     """Return the member URLs in `status.arguments`, excluding proxy URLs."""
     endpoints = cluster.status.endpoints
     proxy = {endpoints.client, *(endpoints.external or ())} if endpoints else set[str | None]()
-    return tuple(url for url in told_servers(observed) if url and url not in proxy)
+    return tuple(url for url in published_servers(observed) if url and url not in proxy)
 
 
-def told_servers(observed: Observation) -> list[str]:
+def published_servers(observed: Observation) -> list[str]:
     """Return the --etcd-servers URLs in `status.arguments`, or [""] if there are none."""
     servers_flag = next(
         (argument for argument in observed.binding.status.arguments if argument.startswith("--etcd-servers=")), ""
@@ -156,7 +156,7 @@ def _host(url: str) -> str:
         return ""
 
 
-def is_ours(server: str, cluster: EtcdCluster) -> bool:
+def is_cluster_endpoint(server: str, cluster: EtcdCluster) -> bool:
     """Return whether a URL belongs to this EtcdCluster, with or without the cluster domain."""
     endpoints, metadata = cluster.status.endpoints, cluster.metadata
     if server.strip() in external_servers(cluster):
@@ -173,19 +173,19 @@ def is_ours(server: str, cluster: EtcdCluster) -> bool:
     return is_known_host or host.endswith(f".{peers}.{metadata.namespace}.svc")
 
 
-def is_away(server: str, cluster: EtcdCluster) -> bool:
+def is_absent_member(server: str, cluster: EtcdCluster) -> bool:
     """Return whether a URL belongs to the cluster but is missing from its status, as during a member replacement."""
     endpoints = cluster.status.endpoints
     urls = {endpoints.client, *endpoints.members, *external_servers(cluster)} if endpoints else set[str | None]()
-    return server not in urls and is_ours(server, cluster)
+    return server not in urls and is_cluster_endpoint(server, cluster)
 
 
-def uses_another(container: Manifest, cluster: EtcdCluster, prefix: str) -> bool:
+def uses_other_etcd(container: Manifest, cluster: EtcdCluster, prefix: str) -> bool:
     """Return whether the container specifies a different etcd or prefix. Raises `UnreadableArgumentsError`."""
-    servers, current_prefix = arguments.current(container)
+    servers, current_prefix = arguments.servers_and_prefix(container)
     urls = arguments.split_servers(servers)
-    same_cluster = all(is_ours(server, cluster) for server in urls)
-    return bool(urls) and not (same_cluster and current_prefix == arguments.normal_prefix(prefix))
+    same_cluster = all(is_cluster_endpoint(server, cluster) for server in urls)
+    return bool(urls) and not (same_cluster and current_prefix == arguments.normalize_prefix(prefix))
 
 
 def external_servers(cluster: EtcdCluster) -> frozenset[str]:
@@ -195,31 +195,31 @@ def external_servers(cluster: EtcdCluster) -> frozenset[str]:
     return frozenset(url for url in (*((endpoints and endpoints.external) or ()), *members) if url)
 
 
-def wiring_patch(observed: Observation, desired: Wiring) -> Manifest | None:
+def workload_patch(observed: Observation, desired: EtcdClientConfig) -> Manifest | None:
     """Build the JSON merge patch that configures the workload, or return None if it is up to date.
 
     The first patch records the original flags and the binding's identity. If an earlier binding left the desired
     configuration in place, the patch changes only annotations. Raises `UnreadableArgumentsError`.
     """
     assert observed.container is not None
-    changes = _rewired(observed, desired.flags, desired.secret, desired.authority or None)
+    changes = _template_changes(observed, desired.flags, desired.secret, desired.ca_digest or None)
     if desired.client_of and _client_of(observed) != desired.client_of:
         changes.setdefault("metadata", {})["labels"] = {CLIENT_OF: desired.client_of}
     current_annotations = annotations(observed.workload or {})
     is_owner = current_annotations.get(BOUND_BY) == observed.identity
     if not changes and is_owner:
         return None
-    new_annotations: dict[str, str | None] = {BOUND_BY: observed.identity, WIRED: desired.digest}
+    new_annotations: dict[str, str | None] = {BOUND_BY: observed.identity, CONFIG_DIGEST_ANNOTATION: desired.digest}
     if not is_owner or ORIGINAL not in current_annotations:
         current_flags = arguments.flags(observed.container)
         new_annotations[ORIGINAL] = json.dumps(
             {flag: current_flags.get(flag) for flag in desired.flags}, sort_keys=True
         )
-        new_annotations[FORMER] = _former(observed)
+        new_annotations[PREVIOUS_CONFIG_ANNOTATION] = _previous_config(observed)
     return _patch(observed, changes, new_annotations)
 
 
-def unwiring_patch(observed: Observation) -> Manifest | None:
+def workload_revert_patch(observed: Observation) -> Manifest | None:
     """Build the JSON merge patch that restores the original configuration. None if this binding recorded none.
 
     A record from a deleted binding with the same name is ignored, because that binding left its changes in place. The
@@ -236,24 +236,33 @@ def unwiring_patch(observed: Observation) -> Manifest | None:
         or current_annotations.get(BOUND_BY) != observed.identity
     ):
         return None
-    previous = json.loads(current_annotations.get(FORMER, "{}"))
+    previous = json.loads(current_annotations.get(PREVIOUS_CONFIG_ANNOTATION, "{}"))
     if not isinstance(previous, dict):
-        raise ValueError(f"annotation {FORMER} holds no object")
+        raise ValueError(f"annotation {PREVIOUS_CONFIG_ANNOTATION} holds no object")
     secret, label = previous.get("secret"), previous.get("clientOf")
     ca_digest = (
-        annotations(observed.workload["spec"]["template"]).get(AUTHORITY) if secret and observed.workload else None
+        annotations(observed.workload["spec"]["template"]).get(CA_DIGEST_ANNOTATION)
+        if secret and observed.workload
+        else None
     )
-    changes = _rewired(observed, noted_flags(current_annotations[ORIGINAL]), secret, ca_digest)
+    changes = _template_changes(observed, parse_original_flags(current_annotations[ORIGINAL]), secret, ca_digest)
     if label and label != _client_of(observed):
         changes.setdefault("metadata", {})["labels"] = {CLIENT_OF: label}
-    return _patch(observed, changes, {**dict.fromkeys((ORIGINAL, BOUND_BY, FORMER)), WIRED: previous.get("wired")})
+    return _patch(
+        observed,
+        changes,
+        {
+            **dict.fromkeys((ORIGINAL, BOUND_BY, PREVIOUS_CONFIG_ANNOTATION)),
+            CONFIG_DIGEST_ANNOTATION: previous.get("wired"),
+        },
+    )
 
 
-def _former(observed: Observation) -> str | None:
+def _previous_config(observed: Observation) -> str | None:
     """Return the value for `PREVIOUS_CONFIG_ANNOTATION`, or None if there was no earlier binding."""
     pod = (observed.workload or {})["spec"]["template"]["spec"]
     volume: Manifest = next((item for item in pod.get("volumes") or () if item["name"] == VOLUME), {})
-    config_digest = annotations(observed.workload or {}).get(WIRED)
+    config_digest = annotations(observed.workload or {}).get(CONFIG_DIGEST_ANNOTATION)
     if config_digest is None:
         return None
     secret = (volume.get("secret") or {}).get("secretName")
@@ -267,25 +276,25 @@ def _client_of(observed: Observation) -> str | None:
     return found
 
 
-def is_wired_by_it(observed: Observation) -> bool:
+def is_configured_by_binding(observed: Observation) -> bool:
     """Return whether this binding, or an earlier one with the same name, configured the workload."""
-    return wired_by(observed) == observed.binding.metadata.name
+    return owning_binding_name(observed) == observed.binding.metadata.name
 
 
-def wired_by(observed: Observation) -> str:
+def owning_binding_name(observed: Observation) -> str:
     """Return the name of the binding that configured the workload, or "" if none did."""
     _, _, name_and_uid = annotations(observed.workload or {}).get(BOUND_BY, "").partition("/")
     return name_and_uid.partition("/")[0]
 
 
-def holds_foreign_volume(observed: Observation) -> bool:
+def has_conflicting_volume(observed: Observation) -> bool:
     """Return whether the workload has a volume with our name that no binding added."""
     pod = (observed.workload or {}).get("spec", {}).get("template", {}).get("spec", {})
     has_volume = any(item["name"] == VOLUME for item in pod.get("volumes") or ())
-    return has_volume and WIRED not in annotations(observed.workload or {})
+    return has_volume and CONFIG_DIGEST_ANNOTATION not in annotations(observed.workload or {})
 
 
-def noted_flags(annotation: str) -> dict[str, str | None]:
+def parse_original_flags(annotation: str) -> dict[str, str | None]:
     """Parse the annotation with the original flags. Raises ValueError if it is unreadable."""
     flags = json.loads(annotation)
     if not isinstance(flags, dict) or not set(flags) <= arguments.ETCD_FLAGS:
@@ -293,9 +302,9 @@ def noted_flags(annotation: str) -> dict[str, str | None]:
     return {str(name): value if value is None else str(value) for name, value in flags.items()}
 
 
-def was_given(observed: Observation, desired: Wiring) -> bool:
+def was_applied(observed: Observation, desired: EtcdClientConfig) -> bool:
     """Return whether this exact configuration was already applied, which means that any difference is drift."""
-    return annotations(observed.workload or {}).get(WIRED) == desired.digest
+    return annotations(observed.workload or {}).get(CONFIG_DIGEST_ANNOTATION) == desired.digest
 
 
 def _patch(observed: Observation, template: Manifest, annotations: Mapping[str, str | None]) -> Manifest:
@@ -306,23 +315,25 @@ def _patch(observed: Observation, template: Manifest, annotations: Mapping[str, 
     return {"metadata": metadata, **({"spec": {"template": template}} if template else {})}
 
 
-def _rewired(
+def _template_changes(
     observed: Observation, flags: Mapping[str, str | None], secret: str | None, ca_digest: str | None
 ) -> Manifest:
     """Return the pod template changes that apply these flags, this Secret, and this CA digest."""
     assert observed.workload is not None
     assert observed.container is not None
     template = observed.workload["spec"]["template"]
-    mount = {"name": VOLUME, "mountPath": FOLDER, "readOnly": True}
-    container = _with_element(arguments.changed(observed.container, flags), "volumeMounts", mount if secret else None)
+    mount = {"name": VOLUME, "mountPath": TLS_MOUNT_PATH, "readOnly": True}
+    container = _with_element(
+        arguments.with_etcd_flags(observed.container, flags), "volumeMounts", mount if secret else None
+    )
     containers = [container if item is observed.container else item for item in template["spec"]["containers"]]
     volume = {"name": VOLUME, "secret": {"secretName": secret}}
     pod = _with_element({**template["spec"], "containers": containers}, "volumes", volume if secret else None)
     changes: Manifest = {}
     if pod != template["spec"]:
         changes["spec"] = {"containers": containers, "volumes": pod.get("volumes")}
-    if annotations(template).get(AUTHORITY) != ca_digest:
-        changes["metadata"] = {"annotations": {AUTHORITY: ca_digest}}
+    if annotations(template).get(CA_DIGEST_ANNOTATION) != ca_digest:
+        changes["metadata"] = {"annotations": {CA_DIGEST_ANNOTATION: ca_digest}}
     return changes
 
 

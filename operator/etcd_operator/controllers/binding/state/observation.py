@@ -9,7 +9,7 @@ from etcd_operator.core.kube.names import Manifest, cluster_of_binding
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Rival:
+class BindingSummary:
     """The fields of a binding that are needed to detect conflicts with other bindings.
 
     Attributes:
@@ -24,10 +24,10 @@ class Rival:
     cluster: tuple[str, str]
     target: Manifest
     prefix: str
-    told: bool
+    has_claim: bool
 
     @classmethod
-    def of(cls, raw: Manifest) -> "Rival":
+    def from_manifest(cls, raw: Manifest) -> "BindingSummary":
         """Read a binding without validating it, because any operator release may have written it."""
         metadata, spec = raw["metadata"], raw.get("spec") or {}
         arguments = [str(argument) for argument in (raw.get("status") or {}).get("arguments") or ()]
@@ -41,7 +41,7 @@ class Rival:
             cluster=cluster_of_binding(raw),
             target=spec.get("target") or {},
             prefix=claimed_prefix or spec.get("prefix") or "/registry",
-            told=bool(arguments),
+            has_claim=bool(arguments),
         )
 
     @property
@@ -90,12 +90,12 @@ class ControlPlane:
     """
 
     uid: str
-    access: tuple[str, str]
+    kubeconfig_version: tuple[str, str]
     is_host: bool | None
     nodes: tuple[ControlPlaneNode, ...]
     secrets: frozenset[str]
     configuration: Manifest | None
-    others: tuple[Manifest, ...] = ()
+    unselected_api_servers: tuple[Manifest, ...] = ()
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -104,7 +104,7 @@ class Unreachable:
 
     reason: str
     message: str
-    waits: bool
+    transient: bool
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -117,11 +117,11 @@ class Observation:
     #: None if the EtcdCluster does not exist.
     cluster: EtcdCluster | None
     #: Data of the EtcdCluster's client Secret. Empty if the Secret is missing. It has no certificates without TLS.
-    access: Mapping[str, bytes]
+    client_secret_data: Mapping[str, bytes]
     #: The client Secret's copy in the binding's namespace, for a cross-namespace EtcdCluster.
-    copy: Manifest | None
+    secret_copy: Manifest | None
     #: Other bindings that reference the same EtcdCluster or workload.
-    others: tuple[Rival, ...]
+    other_bindings: tuple[BindingSummary, ...]
     #: The Deployment or StatefulSet. None if it does not exist or the target is not a workload.
     workload: Manifest | None
     #: Pending and running API server pods. Includes terminating pods, which can still write.
@@ -142,7 +142,7 @@ class Observation:
     @property
     def identity(self) -> str:
         """The binding's unique ID in annotations. A recreated binding has a different ID."""
-        return self.as_rival.identity
+        return self.binding_summary.identity
 
     @property
     def nodes(self) -> tuple[ControlPlaneNode, ...]:
@@ -150,9 +150,9 @@ class Observation:
         return self.control_plane.nodes if self.control_plane else ()
 
     @property
-    def as_rival(self) -> Rival:
+    def binding_summary(self) -> BindingSummary:
         """This binding in the form that is compared with other bindings."""
-        return Rival.of(self.raw)
+        return BindingSummary.from_manifest(self.raw)
 
     @property
     def container(self) -> Manifest | None:

@@ -47,7 +47,7 @@ class RecentRequests:
             if now - attempted_at < DEFRAGMENT_RETRY_SECONDS
         }
         refusal = self._pause_reason if now < self._paused_until else ""
-        return replace(observed, refusal=refusal, defragmented=defragmented)
+        return replace(observed, membership_refusal=refusal, defragmented=defragmented)
 
     def pause(self, error: EtcdError, now: float) -> None:
         """Hold back all requests for PAUSE_SECONDS."""

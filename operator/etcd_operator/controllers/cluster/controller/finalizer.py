@@ -16,15 +16,15 @@ from etcd_operator.clients.kube.finalizers import set_finalizers
 from etcd_operator.clients.kube.resources import ETCDCLUSTERS, SECRETS
 from etcd_operator.controllers.cluster.observe.clients import ClientObserver
 from etcd_operator.controllers.cluster.state.observation import NamespacedName
-from etcd_operator.core.kube.names import CLIENT_UID, CLIENTS_ELSEWHERE, Manifest
+from etcd_operator.core.kube.names import CLIENT_COPIES_FINALIZER, CLIENT_UID, Manifest
 
 log = structlog.get_logger(__name__)
 
 #: How long a failing cleanup blocks the deletion of an EtcdCluster.
-PATIENCE = 60.0
+CLEANUP_TIMEOUT_SECONDS = 60.0
 
 
-class Farewell:
+class ClusterFinalizer:
     """Deletes an EtcdCluster's Secret copies in other namespaces, then removes its finalizer."""
 
     def __init__(self, kube: Kube, events: EventRecorder, clients: ClientObserver) -> None:
@@ -32,28 +32,30 @@ class Farewell:
         self._events = events
         self._clients = clients
         #: When the cleanup first failed, by EtcdCluster UID.
-        self._since: dict[str, float] = {}
+        self._failing_since: dict[str, float] = {}
 
-    async def said(self, namespace: str, name: str) -> bool:
+    async def finalize(self, namespace: str, name: str) -> bool:
         """Clean up after a deleted EtcdCluster. Return False if the finalizer remains and the caller must retry."""
         raw = await self._kube.get(ETCDCLUSTERS, namespace, name)
         metadata = raw["metadata"] if raw else {}
         finalizers = metadata.get("finalizers") or []
-        if raw is None or not metadata.get("deletionTimestamp") or CLIENTS_ELSEWHERE not in finalizers:
+        if raw is None or not metadata.get("deletionTimestamp") or CLIENT_COPIES_FINALIZER not in finalizers:
             return True
         uid = str(metadata["uid"])
-        if failures := await self._take_back(namespace, name, uid):
-            if monotonic() - self._since.setdefault(uid, monotonic()) < PATIENCE:
+        if failures := await self._delete_copies(namespace, name, uid):
+            if monotonic() - self._failing_since.setdefault(uid, monotonic()) < CLEANUP_TIMEOUT_SECONDS:
                 return False
             message = f"these were left when the EtcdCluster was deleted; delete them by hand: {'; '.join(failures)}"
             self._events.emit(raw, "Warning", "ClientSecretsLeft", message)
-        self._since.pop(uid, None)
-        await self._release(raw, [finalizer for finalizer in finalizers if finalizer != CLIENTS_ELSEWHERE])
+        self._failing_since.pop(uid, None)
+        await self._write_finalizers(
+            raw, [finalizer for finalizer in finalizers if finalizer != CLIENT_COPIES_FINALIZER]
+        )
         return True
 
-    async def _take_back(self, namespace: str, name: str, uid: str) -> list[str]:
+    async def _delete_copies(self, namespace: str, name: str, uid: str) -> list[str]:
         """Delete the cluster's Secret copies, and return a description of each failure."""
-        copies, list_error = await self._clients.copies(namespace, name)
+        copies, list_error = await self._clients.list_copies(namespace, name)
         owned_copies = {
             location: live
             for location, live in copies.items()
@@ -74,7 +76,7 @@ class Farewell:
         log.info("clients.taken_back", namespace=location[0], secret=location[1])
         return ""
 
-    async def _release(self, raw: Manifest, finalizers: list[str]) -> None:
+    async def _write_finalizers(self, raw: Manifest, finalizers: list[str]) -> None:
         """Write the remaining finalizers. Raises Conflict if the EtcdCluster changed since it was read."""
         try:
             await set_finalizers(self._kube, ETCDCLUSTERS, raw["metadata"], finalizers)

@@ -21,14 +21,19 @@ from etcd_operator.clients.kube.domain import cluster_domain
 from etcd_operator.clients.kube.errors import Fenced
 from etcd_operator.clients.kube.resources import ETCDCLUSTERS
 from etcd_operator.controllers.cluster.controller.etcd_requests import RecentRequests
-from etcd_operator.controllers.cluster.controller.finalizer import Farewell
+from etcd_operator.controllers.cluster.controller.finalizer import ClusterFinalizer
 from etcd_operator.controllers.cluster.execute.admission import run_check
-from etcd_operator.controllers.cluster.execute.executor import Accepted, Executor, NameTakenError, act
+from etcd_operator.controllers.cluster.execute.executor import (
+    AcceptedMutations,
+    Executor,
+    NameTakenError,
+    execute_steps,
+)
 from etcd_operator.controllers.cluster.execute.proxy_drain import Proxies
 from etcd_operator.controllers.cluster.observe.clients import ClientObserver
 from etcd_operator.controllers.cluster.observe.objects import ObservedObjects
 from etcd_operator.controllers.cluster.observe.observer import Observer
-from etcd_operator.controllers.cluster.observe.restore import awaited_backup
+from etcd_operator.controllers.cluster.observe.restore import bootstrap_backup_name
 from etcd_operator.controllers.cluster.observe.template_check import TemplateCheck
 from etcd_operator.controllers.cluster.plan.common.rejections import (
     ETCD_TRANSIENT_SECONDS,
@@ -47,10 +52,10 @@ from etcd_operator.controllers.cluster.state.diagnosis import MAX_CAUSE_CHARACTE
 from etcd_operator.controllers.cluster.state.members import Quorum
 from etcd_operator.controllers.cluster.state.observation import ResizeRefusal
 from etcd_operator.controllers.cluster.status.etcd_errors import explain_etcd_error
-from etcd_operator.controllers.cluster.status.events import Event, tales_of_status, tales_of_steps
-from etcd_operator.controllers.cluster.status.report import has_changed, status
+from etcd_operator.controllers.cluster.status.events import Event, events_for_status_change, events_for_steps
+from etcd_operator.controllers.cluster.status.report import build_cluster_status, has_changed
 from etcd_operator.core.etcd.errors import EtcdError
-from etcd_operator.core.etcd.model import Answer
+from etcd_operator.core.etcd.model import MemberProbe
 from etcd_operator.core.kube.conditions import as_json, status_manifest
 from etcd_operator.core.kube.names import RECORD_UNREADABLE, Manifest
 from etcd_operator.core.pki import PKIError
@@ -60,19 +65,19 @@ from etcd_operator.runtime.settings import Settings
 log = structlog.get_logger(__name__)
 
 #: Poll interval while etcd is running and about to become ready.
-SOON = 0.1
+STARTUP_POLL_SECONDS = 0.1
 #: Poll interval for an unhealthy cluster. Watch events trigger additional reconciles.
-AILING = 1.0
+DEGRADED_POLL_SECONDS = 1.0
 #: In steady state, the poll interval grows with the number of clusters and has a minimum. With a thousand clusters,
 #: each is polled once a minute.
-RESTING, RESTING_PER_CLUSTER = 4.0, 0.06
+STEADY_POLL_SECONDS, STEADY_POLL_SECONDS_PER_CLUSTER = 4.0, 0.06
 #: Delay after a plan repeats the previous steps, which means that they did not have the intended effect.
-REPEATED = 5.0
+REPEATED_STEPS_DELAY_SECONDS = 5.0
 #: Lower and upper bound of the object cache's lifetime outside steady state. The lifetime grows with the idle time.
-PICTURE_IN_TROUBLE = (2.0, 30.0)
+CACHE_TTL_RANGE_SECONDS = (2.0, 30.0)
 #: The poll interval backs off to this fraction of the idle time, up to STEADY_POLL_SECONDS. A cluster that stays
 #: broken therefore costs little more than one in steady state.
-PATIENCE = 0.1
+IDLE_BACKOFF_FACTOR = 0.1
 
 WriteError = NameTakenError | PKIError | KubeError | EtcdError
 
@@ -104,55 +109,55 @@ class EtcdClusterController:
             kube=kube,
             etcd=self._etcd,
             domain=domain,
-            served=settings.watch_namespaces,
+            watch_namespaces=settings.watch_namespaces,
             images=images,
             namespace=settings.pod_namespace,
         )
         self._clients = ClientObserver(kube, namespaces=settings.watch_namespaces)
-        self._farewell = Farewell(kube, events, self._clients)
+        self._finalizer = ClusterFinalizer(kube, events, self._clients)
         self._templates = TemplateCheck(kube)
-        self._told = on_conditions
-        self._pictures: dict[Key, tuple[float, ObservedObjects]] = {}
+        self._on_conditions = on_conditions
+        self._object_cache: dict[Key, tuple[float, ObservedObjects]] = {}
         #: The EtcdBackup that each new cluster will bootstrap from.
-        self._awaited: dict[Key, Key] = {}
-        self._at_rest: set[Key] = set()
+        self._bootstrap_backups: dict[Key, Key] = {}
+        self._steady_clusters: set[Key] = set()
         self._failed_writes: dict[Key, FailedWrites] = {}
         #: Since when each member has been waiting for a pod from a new template.
         self._pods_awaited_since: dict[Key, dict[str, float]] = {}
         self._last_steps: dict[Key, tuple[Step, ...]] = {}
-        self._accepted: dict[Key, Accepted] = {}
+        self._accepted_mutations: dict[Key, AcceptedMutations] = {}
         self._etcd_requests: defaultdict[Key, RecentRequests] = defaultdict(RecentRequests)
         #: Volume expansions that the API server rejected, by claim UID.
-        self._resizes: dict[Key, dict[str, ResizeRefusal]] = {}
+        self._resize_rejections: dict[Key, dict[str, ResizeRefusal]] = {}
         #: When each cluster last had a watch event, an executed step, or a status change.
-        self._quiet_since: dict[Key, float] = {}
+        self._idle_since: dict[Key, float] = {}
         #: The UIDs of EtcdClusters in terminating namespaces, where no object can be created.
-        self._going: dict[Key, str] = {}
+        self._terminating_uids: dict[Key, str] = {}
 
-    def followers(self, key: Key) -> Iterable[Key]:
+    def dependents(self, key: Key) -> Iterable[Key]:
         """Return the EtcdClusters that will bootstrap from the EtcdBackup `key`."""
-        return [cluster for cluster, backup in self._awaited.items() if backup == key]
+        return [cluster for cluster, backup in self._bootstrap_backups.items() if backup == key]
 
     async def reconcile(self, key: Key, *, changed: bool) -> Result:
         """Reconcile once. Raises KubeError for a failure that may be transient; rejections go into the status."""
         if changed:
-            self._quiet_since.pop(key, None)
-        cached = None if changed else self._kept(key)
-        live = cached or await self._look(key)
+            self._idle_since.pop(key, None)
+        cached = None if changed else self._cached_objects(key)
+        live = cached or await self._read_objects(key)
         if live is None:
-            return await self._see_off(key)
-        if self._going.get(key) == live.cluster.metadata.uid:
+            return await self._finalize(key)
+        if self._terminating_uids.get(key) == live.cluster.metadata.uid:
             return Result()
-        state, plan = await self._judge(key, live, anew=cached is None)
-        if cached and (plan.steps or self._differs(live, state, self._outcome(key, plan))):
-            live = await self._look(key)
+        state, plan = await self._evaluate(key, live, refresh=cached is None)
+        if cached and (plan.steps or self._has_status_changed(live, state, self._outcome(key, plan))):
+            live = await self._read_objects(key)
             if live is None:
-                return await self._see_off(key)
+                return await self._finalize(key)
             # Reuse the members' responses. Querying an unresponsive member again would only delay the status update.
-            state, plan = await self._judge(key, live, _still_true(state.observed.answers, cached, live))
+            state, plan = await self._evaluate(key, live, _reusable_answers(state.observed.answers, cached, live))
         if not await self._passes_checks(key, live, state, plan):
             return await self._report_rejection(key, live, state)
-        return await self._carry_out(key, live, state, plan)
+        return await self._execute(key, live, state, plan)
 
     async def _passes_checks(self, key: Key, live: ObservedObjects, state: ClusterState, plan: Plan) -> bool:
         """Run the plan's admission checks. Raises KubeError for a failure that may be transient."""
@@ -171,28 +176,30 @@ class EtcdClusterController:
             self._failed_writes[key].forget(write)
         return True
 
-    async def _carry_out(self, key: Key, live: ObservedObjects, state: ClusterState, plan: Plan) -> Result:
+    async def _execute(self, key: Key, live: ObservedObjects, state: ClusterState, plan: Plan) -> Result:
         structlog.contextvars.bind_contextvars(step=plan.rule)
         confirmed = self._etcd_requests[key].pop_confirmed(state.membership)
-        self._tell_done(key, live, state, Plan(), confirmed)
+        self._record_completed_steps(key, live, state, Plan(), confirmed)
         if plan.steps:
             log.info("cluster.acting", reasons=list(dict.fromkeys(step.reason for step in plan.steps)))
-            executor = self._hands(key, live, state)
+            executor = self._build_executor(key, live, state)
             started_at = monotonic()
             try:
-                await act(executor, live.cluster, live.raw, plan.steps, self._accepted.setdefault(key, {}))
+                await execute_steps(
+                    executor, live.cluster, live.raw, plan.steps, self._accepted_mutations.setdefault(key, {})
+                )
             except Fenced:
                 raise
             except EtcdError:
                 return await self._continue_after_etcd_error(key, live, state, plan, executor, started_at)
             except Conflict as error:
                 log.info("cluster.conflict", error=str(error))  # Another writer changed the object.
-                return self._look_again(key, after=SOON)
+                return self._requeue(key, after=STARTUP_POLL_SECONDS)
             except (NameTakenError, PKIError, KubeError) as error:
                 if isinstance(error, Forbidden) and error.namespace_terminating:
                     # The EtcdCluster will be deleted with its namespace, so do not recreate its objects.
                     log.info("cluster.namespace_terminating")
-                    self._going[key] = live.cluster.metadata.uid
+                    self._terminating_uids[key] = live.cluster.metadata.uid
                     return Result()
                 if not self._record_attempt(key, live, plan, executor, started_at):
                     await self._write_status(key, live, state, self._outcome(key, plan))
@@ -201,25 +208,25 @@ class EtcdClusterController:
             else:
                 self._record_attempt(key, live, plan, executor, started_at)
                 completed_steps = tuple(
-                    step for step in plan.steps if getattr(step, "target", None) not in executor.refusals
+                    step for step in plan.steps if getattr(step, "target", None) not in executor.delivery_rejections
                 )
-                self._tell_done(key, live, state, plan, completed_steps)
-                if not await self._follow_up(key, live, executor, state, plan):
-                    return self._look_again(key)
+                self._record_completed_steps(key, live, state, plan, completed_steps)
+                if not await self._execute_follow_up(key, live, executor, state, plan):
+                    return self._requeue(key)
         await self._write_status(key, live, state, self._outcome(key, plan))
-        return self._next_look(key, state, plan)
+        return self._schedule_next_reconcile(key, state, plan)
 
     async def _continue_after_rejection(
         self, key: Key, live: ObservedObjects, state: ClusterState, attempted: Plan, executor: Executor
     ) -> Result:
         """Report the rejection. Other work continues from a new observation, as some steps may have taken effect."""
-        self._tell_done(key, live, state, attempted, _succeeded(attempted, executor))
+        self._record_completed_steps(key, live, state, attempted, _successful_steps(attempted, executor))
         return await self._report_rejection(key, live, state)
 
     async def _report_rejection(self, key: Key, live: ObservedObjects, state: ClusterState) -> Result:
         await self._write_status(key, live, state, self._outcome(key, self._plan(key, state)))
-        self._at_rest.discard(key)
-        return self._look_again(key)
+        self._steady_clusters.discard(key)
+        return self._requeue(key)
 
     def _record_attempt(
         self, key: Key, live: ObservedObjects, attempted: Plan, executor: Executor, started_at: float
@@ -241,7 +248,7 @@ class EtcdClusterController:
         """Record a failed write, and return whether it counts as a rejection."""
         failed_writes = self._failed_writes[key]
         is_new = write not in failed_writes.rejections(started_at)
-        problem = _as_trouble(live, write, error)
+        problem = _as_problem(live, write, error)
         grace = _grace_seconds(error)
         if not failed_writes.record(write, problem, grace_seconds=grace, started_at=started_at, now=monotonic()):
             return False
@@ -259,7 +266,7 @@ class EtcdClusterController:
             self._failed_writes[key] = failed_writes
         decision = decide(state, failed_writes.rejections(monotonic()))
         # While requests to etcd are paused, the rules do not propose them even if they are still needed.
-        if not state.observed.refusal:
+        if not state.observed.membership_refusal:
             for write in decision.obsolete:
                 failed_writes.forget(write)
         return decision.plan
@@ -267,11 +274,14 @@ class EtcdClusterController:
     def _outcome(self, key: Key, plan: Plan) -> Outcome:
         problem = summarize(self._failed_writes[key].rejections(monotonic()))
         if plan.steps or plan.waiting:
-            return Outcome(plan=plan, around=problem)
+            return Outcome(plan=plan, unrelated_rejection=problem)
         return Outcome(plan=plan, error=problem)
 
-    def _hands(self, key: Key, live: ObservedObjects, state: ClusterState) -> Executor:
-        resizes, refusals = self._resizes.setdefault(key, {}), self._clients.refusals(key.namespace, key.name)
+    def _build_executor(self, key: Key, live: ObservedObjects, state: ClusterState) -> Executor:
+        resizes, refusals = (
+            self._resize_rejections.setdefault(key, {}),
+            self._clients.rejections(key.namespace, key.name),
+        )
         endpoints = self._observer.endpoints(live)
         cluster_id, proxies = state.desired.cluster_id, Proxies.of(state)
         return Executor(self._kube, self._etcd, endpoints, cluster_id, resizes, refusals, proxies)
@@ -291,52 +301,56 @@ class EtcdClusterController:
         self._etcd_requests[key].record_failures(executor.failures, monotonic())
         if self._record_attempt(key, live, attempted, executor, started_at):
             return await self._continue_after_rejection(key, live, state, attempted, executor)
-        self._tell_done(key, live, state, attempted, _succeeded(attempted, executor))
+        self._record_completed_steps(key, live, state, attempted, _successful_steps(attempted, executor))
         self._etcd_requests[key].pause(error, monotonic())
-        return self._look_again(key)
+        return self._requeue(key)
 
-    def _look_again(self, key: Key, *, after: float = 0.0) -> Result:
+    def _requeue(self, key: Key, *, after: float = 0.0) -> Result:
         """Expire the cached objects, and reconcile again in `after` seconds."""
-        self._pictures[key] = (0.0, self._pictures[key][1])
+        self._object_cache[key] = (0.0, self._object_cache[key][1])
         return Result(requeue_after=after)
 
-    def _tell_done(
+    def _record_completed_steps(
         self, key: Key, live: ObservedObjects, state: ClusterState, plan: Plan, completed_steps: tuple[Step, ...]
     ) -> None:
         self._etcd_requests[key].record_success(completed_steps, monotonic())
-        self._tell(live, tales_of_steps(replace(plan, steps=completed_steps), published=state.published))
+        self._record_events(live, events_for_steps(replace(plan, steps=completed_steps), published=state.published))
 
-    async def _follow_up(
+    async def _execute_follow_up(
         self, key: Key, live: ObservedObjects, executor: Executor, state: ClusterState, plan: Plan
     ) -> bool:
         """Execute the plan's follow-up steps. Return False if one fails; the next reconcile then plans the rest."""
         for steps in plan.then:
-            events = tales_of_steps(replace(plan, steps=steps), published=state.published)
+            events = events_for_steps(replace(plan, steps=steps), published=state.published)
             try:
-                await act(executor, live.cluster, live.raw, steps, self._accepted.setdefault(key, {}))
+                await execute_steps(
+                    executor, live.cluster, live.raw, steps, self._accepted_mutations.setdefault(key, {})
+                )
             except Fenced:
                 raise
             except (NameTakenError, KubeError, EtcdError) as error:
                 log.info("cluster.not_followed_up", error=str(error))
                 self._etcd_requests[key].record_failures(executor.failures, monotonic())
                 return False
-            self._tell(live, events)
+            self._record_events(live, events)
         return True
 
-    async def _judge(
-        self, key: Key, live: ObservedObjects, answers: Mapping[str, Answer] | None = None, *, anew: bool = True
+    async def _evaluate(
+        self, key: Key, live: ObservedObjects, answers: Mapping[str, MemberProbe] | None = None, *, refresh: bool = True
     ) -> tuple[ClusterState, Plan]:
         started_at = monotonic()
         observed, cross_namespace = await asyncio.gather(
-            self._observer.observation(live, answers, anew=anew),
-            self._clients.elsewhere(live.cluster, live.objects.secrets, anew=anew),
+            self._observer.observe(live, answers, refresh=refresh),
+            self._clients.observe(live.cluster, live.objects.secrets, refresh=refresh),
         )
-        accepted, resizes = self._accepted.get(key, {}), dict(self._resizes.get(key, {}))
-        observed = replace(observed, elsewhere=cross_namespace, accepted=accepted, resizes=resizes)
+        accepted, resizes = self._accepted_mutations.get(key, {}), dict(self._resize_rejections.get(key, {}))
+        observed = replace(
+            observed, client_secrets=cross_namespace, accepted_mutations=accepted, resize_refusals=resizes
+        )
         observed = self._etcd_requests[key].add_to(observed, started_at)
         state = ClusterState.of(observed)
-        if rejected_pods := await self._templates.refusals(state):
-            state = ClusterState.of(replace(observed, refused_pods=rejected_pods))
+        if rejected_pods := await self._templates.find_rejections(state):
+            state = ClusterState.of(replace(observed, template_rejections=rejected_pods))
         state = self._with_overdue_pods(key, state)
         return state, self._plan(key, state)
 
@@ -348,18 +362,18 @@ class EtcdClusterController:
         overdue = frozenset(name for name, since in awaited.items() if now - since >= POD_CREATION_TIMEOUT_SECONDS)
         return replace(state, observed=replace(state.observed, overdue_pods=overdue))
 
-    async def _look(self, key: Key) -> ObservedObjects | None:
-        _, previous = self._pictures.get(key, (0.0, None))
+    async def _read_objects(self, key: Key) -> ObservedObjects | None:
+        _, previous = self._object_cache.get(key, (0.0, None))
         try:
-            live = await self._observer.picture(key.namespace, key.name, previous)
+            live = await self._observer.read_objects(key.namespace, key.name, previous)
         except ValidationError as error:
             await self._report_unreadable(key, error)
             raise
-        self._awaited.pop(key, None)
+        self._bootstrap_backups.pop(key, None)
         if live is not None:
-            self._pictures[key] = (monotonic(), live)
-            if backup := awaited_backup(live.cluster):
-                self._awaited[key] = Key("EtcdBackup", key.namespace, backup)
+            self._object_cache[key] = (monotonic(), live)
+            if backup := bootstrap_backup_name(live.cluster):
+                self._bootstrap_backups[key] = Key("EtcdBackup", key.namespace, backup)
         return live
 
     async def _report_unreadable(self, key: Key, error: ValidationError) -> None:
@@ -372,66 +386,68 @@ class EtcdClusterController:
         if raw := await self._kube.get(ETCDCLUSTERS, key.namespace, key.name):
             self._events.emit(raw, "Warning", RECORD_UNREADABLE, message)
 
-    def _kept(self, key: Key) -> ObservedObjects | None:
+    def _cached_objects(self, key: Key) -> ObservedObjects | None:
         """Return the cached objects, or None if they are missing or expired. They do not expire in steady state."""
-        cached_at, live = self._pictures.get(key, (0.0, None))
-        stale_after = max(PICTURE_IN_TROUBLE[0], min(PICTURE_IN_TROUBLE[1], self._quiet(key) / 5))
-        fresh = key in self._at_rest or monotonic() - cached_at < stale_after
+        cached_at, live = self._object_cache.get(key, (0.0, None))
+        stale_after = max(CACHE_TTL_RANGE_SECONDS[0], min(CACHE_TTL_RANGE_SECONDS[1], self._idle_seconds(key) / 5))
+        fresh = key in self._steady_clusters or monotonic() - cached_at < stale_after
         return live if fresh else None
 
-    async def _see_off(self, key: Key) -> Result:
+    async def _finalize(self, key: Key) -> Result:
         """Delete a deleted EtcdCluster's Secret copies in other namespaces, then drop its in-memory state."""
         try:
-            finalized = await self._farewell.said(key.namespace, key.name)
+            finalized = await self._finalizer.finalize(key.namespace, key.name)
         except Conflict as error:
             log.info("cluster.conflict", error=str(error))
-            return Result(requeue_after=SOON)
-        return self._forget(key) if finalized else Result(requeue_after=AILING)
+            return Result(requeue_after=STARTUP_POLL_SECONDS)
+        return self._forget(key) if finalized else Result(requeue_after=DEGRADED_POLL_SECONDS)
 
     def _forget(self, key: Key) -> Result:
         self._clients.forget(key.namespace, key.name)
         self._templates.forget(key.namespace, key.name)
-        self._pictures.pop(key, None)
+        self._object_cache.pop(key, None)
         self._failed_writes.pop(key, None)
         self._pods_awaited_since.pop(key, None)
         self._last_steps.pop(key, None)
-        self._accepted.pop(key, None)
-        self._quiet_since.pop(key, None)
-        self._resizes.pop(key, None)
+        self._accepted_mutations.pop(key, None)
+        self._idle_since.pop(key, None)
+        self._resize_rejections.pop(key, None)
         self._etcd_requests.pop(key, None)
-        self._going.pop(key, None)
-        self._at_rest.discard(key)
-        self._told(key, None)
+        self._terminating_uids.pop(key, None)
+        self._steady_clusters.discard(key)
+        self._on_conditions(key, None)
         return Result()
 
-    def _next_look(self, key: Key, state: ClusterState, plan: Plan) -> Result:
+    def _schedule_next_reconcile(self, key: Key, state: ClusterState, plan: Plan) -> Result:
         is_steady = not plan.steps and not plan.waiting and state.desired.bootstrapped
         is_steady = is_steady and not self._failed_writes[key].rejections(monotonic())
-        (self._at_rest.add if is_steady else self._at_rest.discard)(key)
+        (self._steady_clusters.add if is_steady else self._steady_clusters.discard)(key)
         repeated = bool(plan.steps) and plan.steps == self._last_steps.get(key)
         self._last_steps[key] = plan.steps
         if plan.steps:
-            self._quiet_since.pop(key, None)
-            return self._look_again(key, after=REPEATED if repeated else 0.0)
+            self._idle_since.pop(key, None)
+            return self._requeue(key, after=REPEATED_STEPS_DELAY_SECONDS if repeated else 0.0)
         if is_steady or state.observed.cluster.spec.paused:
-            return Result(requeue_after=max(RESTING, RESTING_PER_CLUSTER * len(self._pictures)))
+            return Result(
+                requeue_after=max(STEADY_POLL_SECONDS, STEADY_POLL_SECONDS_PER_CLUSTER * len(self._object_cache))
+            )
         running = [member for member in state.membership.members if member.pod and is_running(member.pod)]
         almost_ready = any(not member.healthy for member in running) or not state.desired.bootstrapped
         almost_ready |= bool(state.membership.learners) or plan.operation is Operation.AWAIT_MEMBERSHIP
-        base = SOON if running and almost_ready else AILING
-        return Result(requeue_after=min(RESTING, max(base, PATIENCE * self._quiet(key))))
+        base = STARTUP_POLL_SECONDS if running and almost_ready else DEGRADED_POLL_SECONDS
+        return Result(requeue_after=min(STEADY_POLL_SECONDS, max(base, IDLE_BACKOFF_FACTOR * self._idle_seconds(key))))
 
-    def _quiet(self, key: Key) -> float:
+    def _idle_seconds(self, key: Key) -> float:
         """Return the seconds since the last watch event, executed step, or status change."""
         now = monotonic()
-        return now - self._quiet_since.setdefault(key, now)
+        return now - self._idle_since.setdefault(key, now)
 
-    def _differs(self, live: ObservedObjects, state: ClusterState, outcome: Outcome) -> bool:
-        return has_changed(as_json(status(state, outcome)), live.raw.get("status"))
+    def _has_status_changed(self, live: ObservedObjects, state: ClusterState, outcome: Outcome) -> bool:
+        return has_changed(as_json(build_cluster_status(state, outcome)), live.raw.get("status"))
 
     async def _write_status(self, key: Key, live: ObservedObjects, state: ClusterState, outcome: Outcome) -> None:
-        new = status(state, outcome)
-        self._told(key, {condition.type: condition.status for condition in new.conditions})
+        new = build_cluster_status(state, outcome)
+        self._on_conditions(key, {condition.type: condition.status for condition in new.conditions})
         status_json = as_json(new)
         if outcome.plan.operation is Operation.RECORD_BOOTSTRAP:
             return  # The step just wrote status.bootstrap. The next reconcile updates the other fields.
@@ -450,20 +466,20 @@ class EtcdClusterController:
                 raise
             return
         self._failed_writes[key].forget(STATUS_WRITE)
-        self._quiet_since.pop(key, None)
-        self._tell(live, tales_of_status(live.cluster.status, new))
+        self._idle_since.pop(key, None)
+        self._record_events(live, events_for_status_change(live.cluster.status, new))
         healthy = state.membership.quorum is Quorum.HEALTHY or not state.published
         (log.info if healthy else log.warning)("cluster.status", summary=new.summary, quorum=new.quorum)
-        self._pictures[key] = (self._pictures[key][0], live.with_raw(raw))
+        self._object_cache[key] = (self._object_cache[key][0], live.with_raw(raw))
 
-    def _tell(self, live: ObservedObjects, events: list[Event]) -> None:
+    def _record_events(self, live: ObservedObjects, events: list[Event]) -> None:
         for event in events:
             self._events.emit(live.raw, event.type, event.reason, event.message)
 
 
-def _still_true(
-    answers: Mapping[str, Answer], previous: ObservedObjects, current: ObservedObjects
-) -> dict[str, Answer]:
+def _reusable_answers(
+    answers: Mapping[str, MemberProbe], previous: ObservedObjects, current: ObservedObjects
+) -> dict[str, MemberProbe]:
     """Return the responses of members whose pods are still running and were not replaced."""
     old, new = previous.objects.pods, current.objects.pods
     return {
@@ -477,7 +493,7 @@ def _uid(manifest: Manifest) -> str:
     return str(manifest["metadata"]["uid"])
 
 
-def _succeeded(attempted: Plan, executor: Executor) -> tuple[Step, ...]:
+def _successful_steps(attempted: Plan, executor: Executor) -> tuple[Step, ...]:
     failed = [step for step, _ in executor.failures]
     return tuple(step for step in attempted.steps if step not in failed)
 
@@ -493,7 +509,7 @@ def _grace_seconds(error: WriteError) -> float:
             return 0.0
 
 
-def _as_trouble(live: ObservedObjects, write: Write, error: WriteError) -> Problem:
+def _as_problem(live: ObservedObjects, write: Write, error: WriteError) -> Problem:
     """Describe a failed write for conditions and events."""
     match error:
         case EtcdError():

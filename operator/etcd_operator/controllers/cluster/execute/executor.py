@@ -39,14 +39,15 @@ from etcd_operator.controllers.cluster.plan.common.steps import (
     Apply,
     ClientStep,
     CommitDatabase,
+    CopySecret,
     Defragment,
     Delete,
-    Deliver,
+    DeleteCopy,
     DisarmAlarm,
     EtcdStep,
+    ExpandVolume,
     FillLog,
-    GrowVolume,
-    IssueAuthority,
+    IssueCA,
     IssueLeaf,
     MoveLeader,
     PromoteMember,
@@ -56,18 +57,22 @@ from etcd_operator.controllers.cluster.plan.common.steps import (
     SetFinalizers,
     SetOwner,
     Step,
-    TakeBack,
 )
-from etcd_operator.controllers.cluster.resources.secrets import authority_name, rotate_annotation, secret
-from etcd_operator.controllers.cluster.state.ca import HeldAuthority
-from etcd_operator.controllers.cluster.state.observation import DeliveryRefusal, NamespacedName, ResizeRefusal, state_of
+from etcd_operator.controllers.cluster.resources.secrets import ca_secret_name, rotate_annotation, secret
+from etcd_operator.controllers.cluster.state.ca import StoredCA
+from etcd_operator.controllers.cluster.state.observation import (
+    DeliveryRefusal,
+    NamespacedName,
+    ResizeRefusal,
+    write_version,
+)
 from etcd_operator.controllers.cluster.state.records.cluster import annotations
 from etcd_operator.core.etcd.errors import EtcdError
 from etcd_operator.core.etcd.model import Endpoint, hex_id
 from etcd_operator.core.kube.compare import is_satisfied
 from etcd_operator.core.kube.conditions import status_manifest
 from etcd_operator.core.kube.names import CLUSTER_LABEL, DIGEST, Manifest
-from etcd_operator.core.pki import issue, new_authority
+from etcd_operator.core.pki import generate_ca, issue
 
 log = structlog.get_logger(__name__)
 
@@ -88,14 +93,14 @@ RESOURCES: dict[str, Resource] = {
 }
 
 #: Retry delays after a write to another namespace fails with a transient or a persistent error.
-AGAIN_SOON, AGAIN = timedelta(seconds=5), timedelta(minutes=1)
+TRANSIENT_RETRY_DELAY, REJECTED_RETRY_DELAY = timedelta(seconds=5), timedelta(minutes=1)
 
 
 class NameTakenError(Exception):
     """An object that does not belong to the cluster has a name that the cluster needs."""
 
 
-class NotAskedError(EtcdError):
+class RequestNotSentError(EtcdError):
     """The request was not sent, because the target member's cluster ID could not be verified."""
 
     @property
@@ -112,28 +117,32 @@ class Executor:
     endpoints: Mapping[str, Endpoint]
     cluster_id: str
     #: Volume expansions that the API server rejected, by claim UID.
-    resizes: dict[str, ResizeRefusal] = field(default_factory=dict)
+    resize_rejections: dict[str, ResizeRefusal] = field(default_factory=dict)
     #: Failed writes and deletions of client Secrets in other namespaces.
-    refusals: dict[NamespacedName, DeliveryRefusal] = field(default_factory=dict)
+    delivery_rejections: dict[NamespacedName, DeliveryRefusal] = field(default_factory=dict)
     proxies: Proxies = field(default_factory=Proxies)
     #: The steps that failed, each with its error.
     failures: list[tuple[Step, BaseException]] = field(default_factory=list)
 
 
 #: The objects that the API server mutated on apply. Maps (kind, name) to (desired hash, resulting state).
-Accepted = dict[tuple[str, str], tuple[str, str]]
+AcceptedMutations = dict[tuple[str, str], tuple[str, str]]
 
 
-async def act(
-    executor: Executor, cluster: EtcdCluster, raw: Manifest, steps: Sequence[Step], accepted: Accepted | None = None
+async def execute_steps(
+    executor: Executor,
+    cluster: EtcdCluster,
+    raw: Manifest,
+    steps: Sequence[Step],
+    accepted: AcceptedMutations | None = None,
 ) -> None:
     """Execute the steps concurrently. After all have finished, raise the first error, if any.
 
     Objects that the API server mutates on apply, for example through a webhook, are recorded in `accepted`.
     """
-    mutations: Accepted = {} if accepted is None else accepted
+    mutations: AcceptedMutations = {} if accepted is None else accepted
     outcomes = await asyncio.gather(
-        *(_step(executor, cluster, raw, step, mutations) for step in steps), return_exceptions=True
+        *(_execute_step(executor, cluster, raw, step, mutations) for step in steps), return_exceptions=True
     )
     failures = [(step, error) for step, error in zip(steps, outcomes, strict=True) if error is not None]
     executor.failures.extend(failures)
@@ -141,40 +150,42 @@ async def act(
         raise error
 
 
-async def _step(executor: Executor, cluster: EtcdCluster, raw: Manifest, step: Step, accepted: Accepted) -> None:
+async def _execute_step(
+    executor: Executor, cluster: EtcdCluster, raw: Manifest, step: Step, accepted: AcceptedMutations
+) -> None:
     namespace, kube = cluster.metadata.namespace, executor.kube
     match step:
         case Apply():
             live = await _apply(kube, step.manifest, absent=step.absent)
-            _remember_rewriting(step.manifest, live, accepted)
-        case IssueAuthority():
-            await _issue_authority(kube, step)
+            _record_mutation(step.manifest, live, accepted)
+        case IssueCA():
+            await _issue_ca(kube, step)
         case IssueLeaf():
             await _issue_leaf(kube, step)
         case RecordBootstrap():
-            await _record(kube, raw, step)
+            await _record_bootstrap(kube, raw, step)
         case Annotate():
             await _annotate(kube, namespace, step)
         case SetOwner():
             await _set_owner(kube, namespace, step)
         case Delete():
             await _delete(executor, namespace, step)
-        case GrowVolume():
-            await _grow(executor, namespace, step)
+        case ExpandVolume():
+            await _expand_volume(executor, namespace, step)
         case RetainVolume():
             spec = {"metadata": {"uid": step.uid}, "spec": {"persistentVolumeReclaimPolicy": "Retain"}}
             await kube.patch(PVS, None, step.volume, spec, kind="merge")
-        case Deliver() | TakeBack() | SetFinalizers():
-            await _serve_clients(executor, raw, step)
+        case CopySecret() | DeleteCopy() | SetFinalizers():
+            await _execute_client_step(executor, raw, step)
         case AddMember() | RemoveMember() | PromoteMember() | MoveLeader():
-            await _tell_etcd(executor, step)
+            await _send_etcd_request(executor, step)
         case DisarmAlarm() | Defragment() | CommitDatabase() | FillLog():
-            await _tell_etcd(executor, step)
+            await _send_etcd_request(executor, step)
         case _:
             assert_never(step)
 
 
-async def _tell_etcd(executor: Executor, step: EtcdStep) -> None:
+async def _send_etcd_request(executor: Executor, step: EtcdStep) -> None:
     """Verify the target member's cluster ID, then send it the step's request.
 
     Pod IPs are reused, so without TLS a member of another cluster could respond at the same address.
@@ -182,7 +193,7 @@ async def _tell_etcd(executor: Executor, step: EtcdStep) -> None:
     if isinstance(step, RemoveMember):
         # Drain first, so that the verification below is still current when the request is sent.
         await executor.proxies.drain(executor.endpoints.get(step.member))
-    endpoint = await _proven(executor, step.through)
+    endpoint = await _verified_endpoint(executor, step.via_member)
     if not executor.kube.may_write():
         raise Fenced(f"{type(step).__name__} {step.member}")
     match step:
@@ -207,38 +218,38 @@ async def _tell_etcd(executor: Executor, step: EtcdStep) -> None:
             assert_never(step)
 
 
-async def _proven(executor: Executor, member: str) -> Endpoint:
+async def _verified_endpoint(executor: Executor, member: str) -> Endpoint:
     """Return the member's endpoint if it reports this cluster's ID. Otherwise raise RequestNotSentError."""
     endpoint = executor.endpoints.get(member)
     if endpoint is None:
-        raise NotAskedError("unavailable", f"{member} does not run any more")
+        raise RequestNotSentError("unavailable", f"{member} does not run any more")
     try:
         report = await executor.etcd.status(endpoint)
     except EtcdError as error:
-        raise NotAskedError(error.kind, error.message, detail=error.detail) from error
+        raise RequestNotSentError(error.kind, error.message, detail=error.detail) from error
     if hex_id(report.cluster_id) != executor.cluster_id:
-        raise NotAskedError("unavailable", f"{member} serves another etcd cluster")
+        raise RequestNotSentError("unavailable", f"{member} serves another etcd cluster")
     return endpoint
 
 
 async def _apply(kube: Kube, manifest: Manifest, *, absent: bool) -> Manifest:
     """Apply the manifest. If the object was observed as `absent`, first check that no unowned object has its name."""
     if absent:
-        await _refuse_strangers(kube, manifest)
+        await _check_ownership(kube, manifest)
     return await kube.apply(manifest)
 
 
-def _remember_rewriting(desired: Manifest, live: Manifest, accepted: Accepted) -> None:
+def _record_mutation(desired: Manifest, live: Manifest, accepted: AcceptedMutations) -> None:
     key, digest = (desired["kind"], desired["metadata"]["name"]), annotations(desired).get(DIGEST)
     if digest is None or is_satisfied(desired, live):
         accepted.pop(key, None)
         return
     if accepted.get(key, ("", ""))[0] != digest:
         log.warning("object.rewritten", object=f"{key[0]} {key[1]}", hint="something in the API server changes it")
-    accepted[key] = (digest, state_of(live))
+    accepted[key] = (digest, write_version(live))
 
 
-async def _refuse_strangers(kube: Kube, manifest: Manifest) -> None:
+async def _check_ownership(kube: Kube, manifest: Manifest) -> None:
     metadata = manifest["metadata"]
     existing = await kube.get(resource_of(manifest), metadata["namespace"], metadata["name"])
     if existing is None:
@@ -256,60 +267,60 @@ async def _refuse_strangers(kube: Kube, manifest: Manifest) -> None:
     )
 
 
-def _time_to_sign(kube: Kube) -> datetime:
+def _signing_time(kube: Kube) -> datetime:
     """Return the earlier of the local and the API server's time, so that a new certificate is valid immediately."""
     now = datetime.now(UTC)
     return min(now, kube.server_time or now)
 
 
-def _written_at() -> str:
+def _local_timestamp() -> str:
     """Return a timestamp from the local clock, which is also used later to calculate the Secret's age."""
     return datetime.now(UTC).isoformat(timespec="seconds")
 
 
-async def _issue_authority(kube: Kube, step: IssueAuthority) -> None:
-    name, now = authority_name(step.blueprint, step.side), _time_to_sign(kube)
-    lifetime = timedelta(seconds=step.blueprint.spec.tls.authority_duration.total_seconds())
-    new_ca = new_authority(f"{step.blueprint.names.name} {step.side} authority", now, lifetime)
-    if step.beside:
-        ca_bundle = step.beside.beside(new_ca)
-    elif step.instead_of:
-        ca_bundle = step.instead_of.replaced(new_ca)
+async def _issue_ca(kube: Kube, step: IssueCA) -> None:
+    name, now = ca_secret_name(step.desired, step.side), _signing_time(kube)
+    lifetime = timedelta(seconds=step.desired.spec.tls.authority_duration.total_seconds())
+    new_ca = generate_ca(f"{step.desired.names.name} {step.side} authority", now, lifetime)
+    if step.current_ca:
+        ca_bundle = step.current_ca.start_rotation(new_ca)
+    elif step.expired_ca:
+        ca_bundle = step.expired_ca.replace_expired(new_ca)
     else:
-        ca_bundle = HeldAuthority(side=step.side, signer=new_ca)
+        ca_bundle = StoredCA(side=step.side, signer=new_ca)
     rotation = {rotate_annotation(step.side): step.rotation} if step.rotation else {}
-    manifest = secret(step.blueprint, name, ca_bundle.data, issued_at=_written_at(), rotation=rotation)
+    manifest = secret(step.desired, name, ca_bundle.data, issued_at=_local_timestamp(), rotation=rotation)
     await _apply(kube, manifest, absent=True)
 
 
 async def _issue_leaf(kube: Kube, step: IssueLeaf) -> None:
     request = step.request
     leaf = issue(
-        step.authority,
+        step.ca,
         common_name=request.common_name,
-        now=_time_to_sign(kube),
-        lifetime=timedelta(seconds=step.blueprint.spec.tls.certificate_duration.total_seconds()),
+        now=_signing_time(kube),
+        lifetime=timedelta(seconds=step.desired.spec.tls.certificate_duration.total_seconds()),
         dns_names=request.dns_names,
         ip_addresses=request.ip_addresses,
         server=request.server,
         client=True,
     )
-    data = {"tls.crt": leaf.cert_pem, "tls.key": leaf.key_pem, **step.beside}
-    manifest = secret(step.blueprint, request.secret, data, issued_at=_written_at())
+    data = {"tls.crt": leaf.cert_pem, "tls.key": leaf.key_pem, **step.extra_data}
+    manifest = secret(step.desired, request.secret, data, issued_at=_local_timestamp())
     await _apply(kube, manifest, absent=True)
 
 
-async def _record(kube: Kube, raw: Manifest, step: RecordBootstrap) -> None:
+async def _record_bootstrap(kube: Kube, raw: Manifest, step: RecordBootstrap) -> None:
     """Add the bootstrap record to the existing status. The next reconcile updates the other fields."""
-    bootstrap = {"clusterID": step.cluster_id, "incarnation": step.incarnation, "recordedAt": step.recorded_at}
+    bootstrap = {"clusterID": step.cluster_id, "incarnation": step.bootstrap_id, "recordedAt": step.recorded_at}
     await kube.apply_status(status_manifest(raw, {**(raw.get("status") or {}), "bootstrap": bootstrap}))
 
 
 async def _delete(executor: Executor, namespace: str, step: Delete) -> None:
-    if step.drained:
+    if step.drain_first:
         await executor.proxies.drain(executor.endpoints.get(step.name))
     await executor.kube.delete(
-        RESOURCES[step.kind], namespace, step.name, uid=step.uid, propagation=step.propagation, grace=step.grace
+        RESOURCES[step.kind], namespace, step.name, uid=step.uid, propagation=step.propagation, grace=step.grace_seconds
     )
 
 
@@ -324,7 +335,7 @@ async def _set_owner(kube: Kube, namespace: str, step: SetOwner) -> None:
     await kube.patch(PVCS, namespace, step.claim, {"metadata": metadata}, kind="merge")
 
 
-async def _grow(executor: Executor, namespace: str, step: GrowVolume) -> None:
+async def _expand_volume(executor: Executor, namespace: str, step: ExpandVolume) -> None:
     """Increase a claim's storage request, and record a rejection. Only the API server knows if the claim can expand."""
     patch = {"metadata": {"uid": step.uid}, "spec": {"resources": {"requests": {"storage": step.size}}}}
     try:
@@ -333,12 +344,14 @@ async def _grow(executor: Executor, namespace: str, step: GrowVolume) -> None:
         if isinstance(error, Forbidden) and error.namespace_terminating:
             raise
         log.info("claim.not_grown", claim=step.claim, size=step.size, error=error.message)
-        executor.resizes[step.uid] = ResizeRefusal(size=step.size, message=error.message, at=datetime.now(UTC))
+        executor.resize_rejections[step.uid] = ResizeRefusal(
+            size=step.size, message=error.message, at=datetime.now(UTC)
+        )
     else:
-        executor.resizes.pop(step.uid, None)
+        executor.resize_rejections.pop(step.uid, None)
 
 
-async def _serve_clients(executor: Executor, raw: Manifest, step: ClientStep) -> None:
+async def _execute_client_step(executor: Executor, raw: Manifest, step: ClientStep) -> None:
     """Execute a client Secret step. A failure in another namespace is recorded, so that it blocks no other work."""
     kube = executor.kube
     if isinstance(step, SetFinalizers):
@@ -347,19 +360,21 @@ async def _serve_clients(executor: Executor, raw: Manifest, step: ClientStep) ->
         return
     try:
         match step:
-            case Deliver() if step.uid:
+            case CopySecret() if step.uid:
                 manifest = step.manifest
                 await kube.apply({**manifest, "metadata": {**manifest["metadata"], "uid": step.uid}})
-            case Deliver():
+            case CopySecret():
                 await kube.create(step.manifest)  # Unlike apply, create cannot overwrite an unowned Secret.
-            case TakeBack():
-                await kube.delete(SECRETS, *step.spot, uid=step.uid)
+            case DeleteCopy():
+                await kube.delete(SECRETS, *step.target, uid=step.uid)
     except (Fenced, Conflict):
         raise
     except KubeError as error:
-        log.info("clients.refused", namespace=step.spot[0], secret=step.spot[1], error=str(error))
-        retry_delay = AGAIN_SOON if error.retryable else AGAIN
+        log.info("clients.refused", namespace=step.target[0], secret=step.target[1], error=str(error))
+        retry_delay = TRANSIENT_RETRY_DELAY if error.retryable else REJECTED_RETRY_DELAY
         message = "the API server did not answer" if error.retryable else error.message
-        executor.refusals[step.spot] = DeliveryRefusal(message=message, again_at=datetime.now(UTC) + retry_delay)
+        executor.delivery_rejections[step.target] = DeliveryRefusal(
+            message=message, retry_at=datetime.now(UTC) + retry_delay
+        )
     else:
-        executor.refusals.pop(step.spot, None)
+        executor.delivery_rejections.pop(step.target, None)

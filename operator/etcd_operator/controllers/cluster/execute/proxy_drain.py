@@ -27,19 +27,19 @@ from etcd_operator.core.kube.views import secret_data
 log = structlog.get_logger(__name__)
 
 #: The longest time that an unresponsive proxy can delay a restart.
-PATIENCE = 1.0
+PROXY_TIMEOUT_SECONDS = 1.0
 #: How often and for how long the drain is renewed. At shutdown, etcd waits 7 seconds for long-running requests.
-PACE, LASTING = 0.2, 20.0
+DRAIN_INTERVAL_SECONDS, MAX_DRAIN_SECONDS = 0.2, 20.0
 
 #: The active drains, by member address. The event loop keeps only weak references to its tasks.
-_kept_out: dict[str, asyncio.Task[None]] = {}
+_drain_tasks: dict[str, asyncio.Task[None]] = {}
 
 
 @dataclass(frozen=True, slots=True)
 class Proxies:
     """The stats page URLs of a cluster's ready proxies, and the Authorization header for them."""
 
-    pages: tuple[str, ...] = ()
+    stats_urls: tuple[str, ...] = ()
     authorization: str = ""
 
     @classmethod
@@ -57,35 +57,35 @@ class Proxies:
         if member is None:
             return
         address = _host(member.address)
-        if previous_task := _kept_out.pop(address, None):  # A rejected step is being retried.
+        if previous_task := _drain_tasks.pop(address, None):  # A rejected step is being retried.
             previous_task.cancel()
-        remaining = await self._tell(address)
-        if remaining.pages:
-            _kept_out[address] = asyncio.create_task(remaining._keep_out(address), name=f"drain {address}")
+        remaining = await self._send_drain(address)
+        if remaining.stats_urls:
+            _drain_tasks[address] = asyncio.create_task(remaining._keep_drained(address), name=f"drain {address}")
 
-    async def _keep_out(self, address: str) -> None:
-        remaining, deadline = self, asyncio.get_running_loop().time() + LASTING
-        while remaining.pages and asyncio.get_running_loop().time() < deadline:
-            await asyncio.sleep(PACE)
-            remaining = await remaining._tell(address)
-        _kept_out.pop(address, None)
+    async def _keep_drained(self, address: str) -> None:
+        remaining, deadline = self, asyncio.get_running_loop().time() + MAX_DRAIN_SECONDS
+        while remaining.stats_urls and asyncio.get_running_loop().time() < deadline:
+            await asyncio.sleep(DRAIN_INTERVAL_SECONDS)
+            remaining = await remaining._send_drain(address)
+        _drain_tasks.pop(address, None)
 
-    async def _tell(self, address: str) -> Self:
+    async def _send_drain(self, address: str) -> Self:
         """Drain the member at each proxy, and return the proxies that do not yet consider it down."""
-        if not self.pages:
+        if not self.stats_urls:
             return self
         async with aiohttp.ClientSession(headers={"Authorization": self.authorization}) as session:
-            still_active = await asyncio.gather(*(_drain(session, page, address) for page in self.pages))
-        return replace(self, pages=tuple(compress(self.pages, still_active)))
+            still_active = await asyncio.gather(*(_drain(session, page, address) for page in self.stats_urls))
+        return replace(self, stats_urls=tuple(compress(self.stats_urls, still_active)))
 
 
 async def _drain(session: aiohttp.ClientSession, page: str, address: str) -> bool:
     """Drain the member at one proxy. Return False on an error, or if the member is already down or absent."""
     try:
-        async with asyncio.timeout(PATIENCE):
+        async with asyncio.timeout(PROXY_TIMEOUT_SECONDS):
             async with session.get(f"{page};csv", raise_for_status=True) as response:
-                members = members_of(await response.text())
-            for backend, server_name in places_of(address, members):
+                members = parse_backend_servers(await response.text())
+            for backend, server_name in servers_to_drain(address, members):
                 command = {"s": server_name, "action": "hnolb", "b": backend}
                 async with session.post(page, data=command, allow_redirects=False, raise_for_status=True) as response:
                     result = response.headers.get("Location", "").rpartition("=")[2]
@@ -94,37 +94,37 @@ async def _drain(session: aiohttp.ClientSession, page: str, address: str) -> boo
     except (aiohttp.ClientError, TimeoutError, csv.Error, LookupError, ValueError) as error:  # It may not be HAProxy.
         log.info("proxy.not_drained", proxy=page, member=address, error=str(error) or type(error).__name__)
         return False
-    return any(member.address == address and not member.status.startswith(_GONE) for member in members)
+    return any(member.address == address and not member.status.startswith(_DOWN_STATUSES) for member in members)
 
 
 @dataclass(frozen=True, slots=True)
-class Member:
+class BackendServer:
     """A member's server entry in an HAProxy backend. `status` is HAProxy's, such as `UP`, `UP 1/2` or `NOLB`."""
 
     backend: str
-    place: str
+    name: str
     status: str
     address: str
 
 
-_GONE = ("DOWN", "MAINT")
+_DOWN_STATUSES = ("DOWN", "MAINT")
 
 
-def members_of(statistics: str) -> Sequence[Member]:
+def parse_backend_servers(statistics: str) -> Sequence[BackendServer]:
     """Parse HAProxy's CSV statistics, and return the member entries that have an address."""
     rows = csv.DictReader(io.StringIO(statistics.removeprefix("# ")))
-    servers = (Member(row["pxname"], row["svname"], row["status"], _host(row["addr"] or "")) for row in rows)
+    servers = (BackendServer(row["pxname"], row["svname"], row["status"], _host(row["addr"] or "")) for row in rows)
     return [member for member in servers if member.backend in BACKENDS and member.address]
 
 
-def places_of(address: str, members: Sequence[Member]) -> Sequence[tuple[str, str]]:
+def servers_to_drain(address: str, members: Sequence[BackendServer]) -> Sequence[tuple[str, str]]:
     """Return the (backend, server name) pairs that still send new connections to the address.
 
     A backend is skipped if no other member is up, because the last member may still accept a connection.
     """
     up = [(server.backend, server.address == address) for server in members if server.status == "UP"]
     return [
-        (server.backend, server.place)
+        (server.backend, server.name)
         for server in members
         if server.address == address and server.status.startswith("UP") and (server.backend, False) in up
     ]

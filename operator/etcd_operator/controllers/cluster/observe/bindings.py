@@ -8,12 +8,12 @@ import structlog
 from etcd_operator.clients.kube import Forbidden, Kube, KubeError
 from etcd_operator.clients.kube.resources import APISERVERBINDINGS
 from etcd_operator.core.kube.names import Manifest, cluster_of_binding
-from etcd_operator.core.pki.digests import authority_digest, certificate_digest
+from etcd_operator.core.pki.digests import ca_bundle_digest, certificate_digest
 
 log = structlog.get_logger(__name__)
 
 
-async def behind(
+async def find_outdated_bindings(
     kube: Kube, watch_namespaces: Sequence[str], cluster: Manifest, *, trusted: bytes, access: Mapping[str, bytes]
 ) -> tuple[str, ...]:
     """Return, as "namespace/name", the cluster's configured bindings that do not yet trust the CA bundle.
@@ -27,7 +27,7 @@ async def behind(
         access: The data of the client Secret. A kubeadm binding is also outdated until all its nodes have this
             certificate, because an older one stops working with the new CA.
     """
-    metadata, digests = cluster["metadata"], (authority_digest(trusted), certificate_digest(access))
+    metadata, digests = cluster["metadata"], (ca_bundle_digest(trusted), certificate_digest(access))
     bindings = ((cluster.get("spec") or {}).get("access") or {}).get("bindings") or ()
     allowed = {metadata["namespace"], *bindings}
     outdated: list[str] = []
@@ -40,31 +40,31 @@ async def behind(
             f"{binding['metadata']['namespace']}/{binding['metadata']['name']}"
             for binding in items
             if cluster_of_binding(binding) == (metadata["namespace"], metadata["name"])
-            if binding["metadata"]["namespace"] in allowed and _is_behind(binding, *digests)
+            if binding["metadata"]["namespace"] in allowed and _is_outdated(binding, *digests)
         ]
     return tuple(sorted(outdated))
 
 
-async def listed(kube: Kube, watch_namespaces: Sequence[str]) -> frozenset[str] | None:
+async def list_etcd_server_urls(kube: Kube, watch_namespaces: Sequence[str]) -> frozenset[str] | None:
     """Return the etcd URLs in the desired or running arguments of API servers, or None if they cannot be read."""
     urls: set[str] = set()
     try:
         for namespace in tuple(watch_namespaces) or (None,):
             for binding in await kube.list(APISERVERBINDINGS, namespace):
-                urls |= _servers(binding.get("status") or {})
+                urls |= _server_urls(binding.get("status") or {})
     except KubeError as error:
         log.info("api_servers.unknown", error=str(error))
         return None
     return frozenset(urls)
 
 
-def _servers(status: Manifest) -> set[str]:
+def _server_urls(status: Manifest) -> set[str]:
     desired = [entry for entry in status.get("arguments") or () if entry.startswith("--etcd-servers=")]
     running = [entry.get("etcdServers") or "" for entry in status.get("instances") or ()]
     return {url for text in (*desired, *running) for url in re.findall(r"https?://[^,\s]+", text)}
 
 
-def _is_behind(binding: Manifest, ca_digest: str, certificate: str) -> bool:
+def _is_outdated(binding: Manifest, ca_digest: str, certificate: str) -> bool:
     status, target = binding.get("status") or {}, (binding.get("spec") or {}).get("target") or {}
     if not status.get("arguments") or "manual" in target:
         return False

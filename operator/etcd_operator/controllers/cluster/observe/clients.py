@@ -14,15 +14,20 @@ import structlog
 from etcd_operator.api import EtcdCluster
 from etcd_operator.clients.kube import Forbidden, Kube, KubeError
 from etcd_operator.clients.kube.resources import NAMESPACES, SECRETS, Resource
-from etcd_operator.controllers.cluster.state.clients import accepts
-from etcd_operator.controllers.cluster.state.observation import DeliveryRefusal, Elsewhere, Named, NamespacedName
+from etcd_operator.controllers.cluster.state.clients import accepts_copies
+from etcd_operator.controllers.cluster.state.observation import (
+    DeliveryRefusal,
+    ManifestsByName,
+    NamespacedName,
+    ObservedClientSecrets,
+)
 from etcd_operator.controllers.cluster.state.records.cluster import owner_uids
-from etcd_operator.core.kube.names import CLIENT_CLUSTER, CLIENT_NAMESPACE, CLIENTS_ELSEWHERE, Manifest, Names
+from etcd_operator.core.kube.names import CLIENT_CLUSTER, CLIENT_COPIES_FINALIZER, CLIENT_NAMESPACE, Manifest, Names
 
 log = structlog.get_logger(__name__)
 
 #: Cache lifetime for reconciles that change nothing.
-FRESH = 30.0
+CLIENT_CACHE_TTL_SECONDS = 30.0
 
 Key = tuple[str, str]
 
@@ -32,45 +37,47 @@ class ClientObserver:
 
     def __init__(self, kube: Kube, *, namespaces: tuple[str, ...]) -> None:
         self._kube = kube
-        self._listed: tuple[str | None, ...] = namespaces or (None,)
-        self._kept: dict[Key, Elsewhere] = {}
-        self._refusals: dict[Key, dict[NamespacedName, DeliveryRefusal]] = {}
+        self._watch_namespaces: tuple[str | None, ...] = namespaces or (None,)
+        self._observations: dict[Key, ObservedClientSecrets] = {}
+        self._rejections: dict[Key, dict[NamespacedName, DeliveryRefusal]] = {}
         #: The time and result of the last read, by kind, namespace and name.
-        self._read: dict[tuple[str, str | None, str], tuple[float, Manifest | KubeError | None]] = {}
+        self._cache: dict[tuple[str, str | None, str], tuple[float, Manifest | KubeError | None]] = {}
 
-    def refusals(self, namespace: str, name: str) -> dict[NamespacedName, DeliveryRefusal]:
+    def rejections(self, namespace: str, name: str) -> dict[NamespacedName, DeliveryRefusal]:
         """Return the cluster's failed writes to other namespaces. The executor updates this dict in place."""
-        return self._refusals.setdefault((namespace, name), {})
+        return self._rejections.setdefault((namespace, name), {})
 
     def forget(self, namespace: str, name: str) -> None:
-        self._kept.pop((namespace, name), None)
-        self._refusals.pop((namespace, name), None)
+        self._observations.pop((namespace, name), None)
+        self._rejections.pop((namespace, name), None)
 
-    async def elsewhere(self, cluster: EtcdCluster, secrets: Named, *, anew: bool) -> Elsewhere:
+    async def observe(self, cluster: EtcdCluster, secrets: ManifestsByName, *, refresh: bool) -> ObservedClientSecrets:
         """Observe the cluster's cross-namespace objects. `secrets` are its own Secrets; `refresh` skips the cache."""
         names = Names(name=cluster.metadata.name, namespace=cluster.metadata.namespace, domain="")
         key = (names.namespace, names.name)
-        desired = _spots(cluster, names)
-        if not cluster.spec.clients and not _is_held(cluster):
-            self._kept.pop(key, None)
-            return Elsewhere()
-        cached = None if anew else self._kept.get(key)
-        observed = cached or Elsewhere()
-        if cached is None and (desired or _is_held(cluster)):
-            copies, list_error = await self.copies(names.namespace, names.name)
-            observed = replace(observed, copies=copies, unlisted=list_error)
+        desired = _desired_copies(cluster, names)
+        if not cluster.spec.clients and not _has_finalizer(cluster):
+            self._observations.pop(key, None)
+            return ObservedClientSecrets()
+        cached = None if refresh else self._observations.get(key)
+        observed = cached or ObservedClientSecrets()
+        if cached is None and (desired or _has_finalizer(cluster)):
+            copies, list_error = await self.list_copies(names.namespace, names.name)
+            observed = replace(observed, copies=copies, list_error=list_error)
         if desired:
-            observed = await self._in_namespaces(observed, desired, names, anew=cached is None)
-        observed = replace(observed, taken=await self._taken(cluster, names, secrets, anew=cached is None))
-        self._kept[key] = observed
-        return replace(observed, refusals=self._current(key, observed, desired))
+            observed = await self._with_namespaces(observed, desired, names, refresh=cached is None)
+        observed = replace(
+            observed, name_conflicts=await self._find_name_conflicts(cluster, names, secrets, refresh=cached is None)
+        )
+        self._observations[key] = observed
+        return replace(observed, refusals=self._prune_rejections(key, observed, desired))
 
-    async def copies(self, namespace: str, name: str) -> tuple[dict[NamespacedName, Manifest], str]:
+    async def list_copies(self, namespace: str, name: str) -> tuple[dict[NamespacedName, Manifest], str]:
         """Return the cluster's labeled Secret copies, and the error message if a list was forbidden (otherwise "")."""
         labels = _copy_labels(namespace, name)
         copies: dict[NamespacedName, Manifest] = {}
         list_error = ""
-        for watched_namespace in self._listed:
+        for watched_namespace in self._watch_namespaces:
             if watched_namespace == namespace:
                 continue  # Copies exist only in other namespaces.
             try:
@@ -78,18 +85,20 @@ class ClientObserver:
             except Forbidden as error:
                 list_error = error.message
             else:
-                copies |= {_spot(secret): secret for secret in secrets}
+                copies |= {_namespaced_name(secret): secret for secret in secrets}
         return copies, list_error
 
-    async def _in_namespaces(
-        self, observed: Elsewhere, desired: Iterable[NamespacedName], names: Names, *, anew: bool
-    ) -> Elsewhere:
+    async def _with_namespaces(
+        self, observed: ObservedClientSecrets, desired: Iterable[NamespacedName], names: Names, *, refresh: bool
+    ) -> ObservedClientSecrets:
         """Add the target namespaces, and any unlabeled Secret that has the name of a desired copy."""
         targets = {namespace for namespace, _ in desired}
-        watched = sorted(targets if self._listed == (None,) else targets.intersection(self._listed))
-        results = await asyncio.gather(*(self._one(NAMESPACES, None, name, anew=anew) for name in watched))
+        watched = sorted(targets if self._watch_namespaces == (None,) else targets.intersection(self._watch_namespaces))
+        results = await asyncio.gather(*(self._get_cached(NAMESPACES, None, name, refresh=refresh) for name in watched))
         unreadable = {
-            name: _why(result) for name, result in zip(watched, results, strict=True) if isinstance(result, KubeError)
+            name: _describe_error(result)
+            for name, result in zip(watched, results, strict=True)
+            if isinstance(result, KubeError)
         }
         namespaces = {
             name: result for name, result in zip(watched, results, strict=True) if not isinstance(result, KubeError)
@@ -104,55 +113,61 @@ class ClientObserver:
         unknown = [
             location
             for location in desired
-            if location not in copies and accepts(namespaces.get(location[0]), names.namespace)
+            if location not in copies and accepts_copies(namespaces.get(location[0]), names.namespace)
         ]
-        secrets = await asyncio.gather(*(self._one(SECRETS, *location, anew=anew) for location in unknown))
+        secrets = await asyncio.gather(*(self._get_cached(SECRETS, *location, refresh=refresh) for location in unknown))
         for location, live in zip(unknown, secrets, strict=True):
             if isinstance(live, KubeError):
-                unreadable[location[0]] = _why(live)
+                unreadable[location[0]] = _describe_error(live)
             elif live is not None:
                 copies[location] = live
-        return replace(observed, copies=copies, namespaces=namespaces, unreadable=unreadable)
+        return replace(observed, copies=copies, namespaces=namespaces, read_errors=unreadable)
 
-    async def _taken(self, cluster: EtcdCluster, names: Names, secrets: Named, *, anew: bool) -> frozenset[str]:
+    async def _find_name_conflicts(
+        self, cluster: EtcdCluster, names: Names, secrets: ManifestsByName, *, refresh: bool
+    ) -> frozenset[str]:
         """Return the client Secret names that unowned Secrets use. Checks only Secrets that are due and missing."""
         if names.client_access not in secrets:
             return frozenset()
         missing = [name for item in cluster.spec.clients if (name := names.client_secret(item.name)) not in secrets]
-        requests = (self._one(SECRETS, names.namespace, name, anew=anew) for name in missing)
+        requests = (self._get_cached(SECRETS, names.namespace, name, refresh=refresh) for name in missing)
         live = zip(missing, await asyncio.gather(*requests), strict=True)
         existing = [(name, item) for name, item in live if isinstance(item, dict)]
         return frozenset(name for name, item in existing if cluster.metadata.uid not in owner_uids(item))
 
-    async def _one(
-        self, resource: Resource, namespace: str | None, name: str, *, anew: bool
+    async def _get_cached(
+        self, resource: Resource, namespace: str | None, name: str, *, refresh: bool
     ) -> Manifest | KubeError | None:
         """Return the object, None if it does not exist, or the error. A transient error returns the cached result."""
         key = (resource.kind, namespace, name)
-        cached_at, previous = self._read.get(key, (float("-inf"), None))
+        cached_at, previous = self._cache.get(key, (float("-inf"), None))
         now = monotonic()
-        if not anew and now - cached_at < FRESH:
+        if not refresh and now - cached_at < CLIENT_CACHE_TTL_SECONDS:
             return previous
-        self._read = {cache_key: cached for cache_key, cached in self._read.items() if now - cached[0] < 10 * FRESH}
+        self._cache = {
+            cache_key: cached
+            for cache_key, cached in self._cache.items()
+            if now - cached[0] < 10 * CLIENT_CACHE_TTL_SECONDS
+        }
         try:
             result: Manifest | KubeError | None = await self._kube.get(resource, namespace, name)
         except KubeError as error:
             log.info("clients.unreadable", kind=resource.kind, namespace=namespace, name=name, error=str(error))
-            result = previous if key in self._read and error.retryable else error
-        self._read[key] = (now, result)
+            result = previous if key in self._cache and error.retryable else error
+        self._cache[key] = (now, result)
         return result
 
-    def _current(
-        self, key: Key, observed: Elsewhere, desired: Iterable[NamespacedName]
+    def _prune_rejections(
+        self, key: Key, observed: ObservedClientSecrets, desired: Iterable[NamespacedName]
     ) -> dict[NamespacedName, DeliveryRefusal]:
         """Drop the failures of copies that are neither desired nor present, and return the rest."""
-        refusals = self._refusals.get(key, {})
+        refusals = self._rejections.get(key, {})
         for location in set(refusals) - set(desired) - set(observed.copies):
             del refusals[location]
         return dict(refusals)
 
 
-def _spots(cluster: EtcdCluster, names: Names) -> list[NamespacedName]:
+def _desired_copies(cluster: EtcdCluster, names: Names) -> list[NamespacedName]:
     return [
         (namespace, names.client_copy(client.name))
         for client in cluster.spec.clients
@@ -161,12 +176,12 @@ def _spots(cluster: EtcdCluster, names: Names) -> list[NamespacedName]:
     ]
 
 
-def _spot(live: Manifest) -> NamespacedName:
+def _namespaced_name(live: Manifest) -> NamespacedName:
     return live["metadata"]["namespace"], live["metadata"]["name"]
 
 
-def _is_held(cluster: EtcdCluster) -> bool:
-    return CLIENTS_ELSEWHERE in cluster.metadata.finalizers
+def _has_finalizer(cluster: EtcdCluster) -> bool:
+    return CLIENT_COPIES_FINALIZER in cluster.metadata.finalizers
 
 
 def _copy_labels(namespace: str, name: str) -> dict[str, str]:
@@ -177,5 +192,5 @@ def _labels(live: Manifest) -> Manifest:
     return live["metadata"].get("labels") or {}
 
 
-def _why(error: KubeError) -> str:
+def _describe_error(error: KubeError) -> str:
     return "the API server does not answer" if error.retryable else error.message

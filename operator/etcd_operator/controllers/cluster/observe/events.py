@@ -5,13 +5,13 @@ import re
 
 from etcd_operator.clients.kube import Kube
 from etcd_operator.clients.kube.resources import EVENTS
-from etcd_operator.controllers.cluster.state.diagnosis import is_running, told_change
-from etcd_operator.controllers.cluster.state.observation import Named, Objects, WarningEvent
+from etcd_operator.controllers.cluster.state.diagnosis import is_running, ready_transition_text
+from etcd_operator.controllers.cluster.state.observation import ManifestsByName, Objects, WarningEvent
 from etcd_operator.controllers.cluster.state.records.cluster import is_terminating
 from etcd_operator.core.kube.names import Manifest
 
 
-async def complaints(kube: Kube, namespace: str, name: str, objects: Objects) -> tuple[WarningEvent, ...]:
+async def read_warning_events(kube: Kube, namespace: str, name: str, objects: Objects) -> tuple[WarningEvent, ...]:
     """Return the current warnings for a StatefulSet that lacks pods, pods that are not running, and pending claims."""
     stateful_set = objects.stateful_sets.get(name)
     affected = [stateful_set] if stateful_set and _lacks_pods(stateful_set, objects.pods) else []
@@ -22,14 +22,16 @@ async def complaints(kube: Kube, namespace: str, name: str, objects: Objects) ->
     newest_pod_time = max((pod["metadata"]["creationTimestamp"] for pod in objects.pods.values()), default="")
     results = await asyncio.gather(
         *(
-            _about(kube, namespace, item, newest_pod_time if item is stateful_set else _last_change(item))
+            _list_warnings(
+                kube, namespace, item, newest_pod_time if item is stateful_set else _last_readiness_change(item)
+            )
             for item in affected
         )
     )
-    return tuple(item for events in results for item in events if not _is_overcome(item, objects.claims))
+    return tuple(item for events in results for item in events if not _is_ignorable(item, objects.claims))
 
 
-async def _about(kube: Kube, namespace: str, manifest: Manifest, since: str) -> list[WarningEvent]:
+async def _list_warnings(kube: Kube, namespace: str, manifest: Manifest, since: str) -> list[WarningEvent]:
     """Return an object's warnings, newest first. Selecting by UID excludes earlier objects with the same name."""
     kind, metadata = manifest["kind"], manifest["metadata"]
     fields = f"involvedObject.kind={kind},involvedObject.uid={metadata['uid']},type=Warning"
@@ -43,12 +45,12 @@ async def _about(kube: Kube, namespace: str, manifest: Manifest, since: str) -> 
 
 
 #: The kubelet has not yet cached a new Secret or ConfigMap. A missing one causes a different message.
-_SOON_READ = re.compile(r"failed to sync (secret|configmap) cache")
+_CACHE_SYNC_FAILURE = re.compile(r"failed to sync (secret|configmap) cache")
 
 
-def _is_overcome(event: WarningEvent, claims: Named) -> bool:
+def _is_ignorable(event: WarningEvent, claims: ManifestsByName) -> bool:
     """Whether the warning is transient, or is about a terminating claim whose deletion has since finished."""
-    if _SOON_READ.search(event.message):
+    if _CACHE_SYNC_FAILURE.search(event.message):
         return True
     match = re.search(r"pvc (\S+) is being deleted", event.message)
     return match is not None and not is_terminating(claims.get(match[1]))
@@ -58,10 +60,10 @@ def _event_time(event: Manifest) -> str:
     return str(event.get("lastTimestamp") or event.get("eventTime") or event["metadata"]["creationTimestamp"])
 
 
-def _last_change(manifest: Manifest) -> str:
+def _last_readiness_change(manifest: Manifest) -> str:
     """Return when a pod's readiness last changed, or "" for other kinds. Earlier warnings are obsolete."""
-    return told_change(manifest) if manifest["kind"] == "Pod" else ""
+    return ready_transition_text(manifest) if manifest["kind"] == "Pod" else ""
 
 
-def _lacks_pods(stateful_set: Manifest, pods: Named) -> bool:
+def _lacks_pods(stateful_set: Manifest, pods: ManifestsByName) -> bool:
     return len(pods) < (stateful_set["spec"].get("replicas") or 0)

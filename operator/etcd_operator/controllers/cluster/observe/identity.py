@@ -10,42 +10,44 @@ has it enabled. etcd enables authentication only if that user has the role `root
 
 from datetime import datetime, timedelta
 
-from etcd_operator.controllers.cluster.state.ca import has_expired, held
-from etcd_operator.controllers.cluster.state.observation import Named
+from etcd_operator.controllers.cluster.state.ca import has_expired, parse_stored_ca
+from etcd_operator.controllers.cluster.state.observation import ManifestsByName
 from etcd_operator.core.etcd.model import ROOT_USER, TLSIdentity
 from etcd_operator.core.kube.names import Names
 from etcd_operator.core.kube.views import secret_data
-from etcd_operator.core.pki import Authority, issue
+from etcd_operator.core.pki import CAKeyPair, issue
 
 #: How long the operator's certificate is valid after it is issued.
-LIFETIME = timedelta(days=1)
+IDENTITY_LIFETIME = timedelta(days=1)
 
 
-class Identities:
+class IdentityCache:
     """Caches one TLS identity per CA and trust bundle. Each is issued on demand and renewed at half its lifetime."""
 
     def __init__(self) -> None:
-        self._made: dict[tuple[bytes, bytes], tuple[datetime, TLSIdentity]] = {}
+        self._cache: dict[tuple[bytes, bytes], tuple[datetime, TLSIdentity]] = {}
 
-    def identity(self, names: Names, secrets: Named, now: datetime) -> TLSIdentity | None:
+    def identity(self, names: Names, secrets: ManifestsByName, now: datetime) -> TLSIdentity | None:
         """Return the identity for a cluster, or None if its Secrets contain no usable CA or certificate."""
-        ca = held("client", secret_data(secrets.get(names.client_authority)))
+        ca = parse_stored_ca("client", secret_data(secrets.get(names.client_ca)))
         if ca and not has_expired(ca.signer.cert_pem, now):
-            return self.signed(ca.signer, ca.trusted, now)
+            return self.signed_by(ca.signer, ca.trust_bundle, now)
         for name in (names.client_access, names.server_certificate):
             leaf = secret_data(secrets.get(name))
             if {"ca.crt", "tls.crt", "tls.key"} <= leaf.keys():
                 return TLSIdentity(ca=leaf["ca.crt"], cert=leaf["tls.crt"], key=leaf["tls.key"])
         return None
 
-    def signed(self, ca: Authority, trust_bundle: bytes, now: datetime) -> TLSIdentity:
+    def signed_by(self, ca: CAKeyPair, trust_bundle: bytes, now: datetime) -> TLSIdentity:
         """Return an identity that is signed by `ca` and trusts the given PEM bundle."""
-        issued_at, identity = self._made.get(key := (ca.cert_pem, trust_bundle), (None, None))
-        if identity is None or issued_at is None or now - issued_at > LIFETIME / 2:
+        issued_at, identity = self._cache.get(key := (ca.cert_pem, trust_bundle), (None, None))
+        if identity is None or issued_at is None or now - issued_at > IDENTITY_LIFETIME / 2:
             # Backdate the certificate for members whose clocks are behind. This is safe, as it never leaves memory.
-            not_before, lifetime = now - LIFETIME / 2, 1.5 * LIFETIME
+            not_before, lifetime = now - IDENTITY_LIFETIME / 2, 1.5 * IDENTITY_LIFETIME
             leaf = issue(ca, common_name=ROOT_USER, now=not_before, lifetime=lifetime, server=False, client=True)
             identity = TLSIdentity(ca=trust_bundle, cert=leaf.cert_pem, key=leaf.key_pem)
-            self._made = {cache_key: entry for cache_key, entry in self._made.items() if now - entry[0] < LIFETIME}
-            self._made[key] = (now, identity)
+            self._cache = {
+                cache_key: entry for cache_key, entry in self._cache.items() if now - entry[0] < IDENTITY_LIFETIME
+            }
+            self._cache[key] = (now, identity)
         return identity

@@ -8,25 +8,25 @@ from collections.abc import Mapping
 from datetime import UTC, datetime
 
 from etcd_operator.clients.etcd.client import EtcdClient
-from etcd_operator.clients.etcd.handshake import shake_hands
-from etcd_operator.clients.etcd.probe import ask, compare
-from etcd_operator.controllers.cluster.observe.identity import Identities
+from etcd_operator.clients.etcd.handshake import probe_tls
+from etcd_operator.clients.etcd.probe import fetch_key_hashes, probe_members
+from etcd_operator.controllers.cluster.observe.identity import IdentityCache
 from etcd_operator.controllers.cluster.observe.objects import ObservedObjects
 from etcd_operator.controllers.cluster.resources.secrets import Side
-from etcd_operator.controllers.cluster.state.ca import Phase, has_expired, held
-from etcd_operator.controllers.cluster.state.diagnosis import etcd_container, is_running
+from etcd_operator.controllers.cluster.state.ca import Phase, has_expired, parse_stored_ca
+from etcd_operator.controllers.cluster.state.diagnosis import etcd_container_status, is_running
 from etcd_operator.controllers.cluster.state.records.cluster import is_terminating
-from etcd_operator.controllers.cluster.state.records.members import seats_on
-from etcd_operator.core.etcd.model import AlarmKind, Answer, Endpoint, Handshake, KeyHash, bracketed
+from etcd_operator.controllers.cluster.state.records.members import read_member_records
+from etcd_operator.core.etcd.model import AlarmKind, Endpoint, Handshake, KeyHash, MemberProbe, bracket_ipv6
 from etcd_operator.core.kube.names import CLIENT_PORT, HTTP_PORT, PEER_PORT, Manifest
 from etcd_operator.core.kube.views import secret_data
 
 #: Timeouts for one request, and for querying all members including retries. Together with the steady-state poll
 #: interval, they must detect a hung member within ten seconds.
-ANSWER_WITHIN, ROUND_WITHIN = 1.5, 3.5
+MEMBER_REQUEST_TIMEOUT_SECONDS, MEMBER_QUERY_BUDGET_SECONDS = 1.5, 3.5
 #: How long responsive members can have no leader before quorum counts as lost. An election after a leader failure
 #: takes one to two election timeouts, which default to one second.
-ELECTION_WITHIN = 2.2
+ELECTION_GRACE_SECONDS = 2.2
 
 
 class MemberObserver:
@@ -34,9 +34,9 @@ class MemberObserver:
 
     def __init__(self, etcd: EtcdClient) -> None:
         self._etcd = etcd
-        self._identities = Identities()
+        self._identities = IdentityCache()
         #: By cluster, the alarms and member IDs of the last hash comparison, and its task.
-        self._compared: dict[tuple[str, str], tuple[object, asyncio.Task[dict[str, KeyHash]]]] = {}
+        self._comparisons: dict[tuple[str, str], tuple[object, asyncio.Task[dict[str, KeyHash]]]] = {}
 
     def endpoints(self, live: ObservedObjects) -> dict[str, Endpoint]:
         """Return the client endpoints of the running members, by name."""
@@ -44,47 +44,49 @@ class MemberObserver:
         identity = self._identities.identity(names, live.objects.secrets, datetime.now(UTC))
         endpoints = {}
         for name, pod in live.objects.pods.items():
-            ip, tls = pod.get("status", {}).get("podIP"), _speaks_tls(pod)
+            ip, tls = pod.get("status", {}).get("podIP"), _uses_tls(pod)
             if not is_running(pod) or not ip or (tls and identity is None):
                 continue
             server_name, client_identity = (names.host(name), identity) if tls else (None, None)
             endpoints[name] = Endpoint(address=_address(ip, CLIENT_PORT), server_name=server_name, tls=client_identity)
         return endpoints
 
-    async def answers(self, live: ObservedObjects) -> Mapping[str, Answer]:
+    async def query(self, live: ObservedObjects) -> Mapping[str, MemberProbe]:
         """Query each running member for its status and its view of the cluster."""
-        starting = {name for name, pod in live.objects.pods.items() if not etcd_container(pod).get("started")}
-        return await ask(
+        starting = {name for name, pod in live.objects.pods.items() if not etcd_container_status(pod).get("started")}
+        return await probe_members(
             self._etcd,
             self.endpoints(live),
             starting=starting,
-            leaving=_removed(live),
-            timeout=ANSWER_WITHIN,
-            election=ELECTION_WITHIN,
-            budget=ROUND_WITHIN,
+            leaving=_removed_members(live),
+            timeout=MEMBER_REQUEST_TIMEOUT_SECONDS,
+            election=ELECTION_GRACE_SECONDS,
+            budget=MEMBER_QUERY_BUDGET_SECONDS,
         )
 
-    async def handshakes(self, live: ObservedObjects, now: datetime) -> dict[tuple[Side, str], Handshake]:
+    async def probe_tls(self, live: ObservedObjects, now: datetime) -> dict[tuple[Side, str], Handshake]:
         """During a CA rotation, try a TLS handshake with every member, using a certificate from the newest CA."""
         names = live.names
         sides: tuple[tuple[Side, str, int], ...] = (
-            ("peer", names.peer_authority, PEER_PORT),
-            ("client", names.client_authority, HTTP_PORT),
+            ("peer", names.peer_ca, PEER_PORT),
+            ("client", names.client_ca, HTTP_PORT),
         )
         targets = {}
         for side, secret, port in sides:
-            ca = held(side, secret_data(live.objects.secrets.get(secret)))
+            ca = parse_stored_ca(side, secret_data(live.objects.secrets.get(secret)))
             if ca is None or ca.phase not in (Phase.TRUST, Phase.REISSUE):
                 continue
             if has_expired(ca.newest.cert_pem, now):
                 continue
-            client_identity = self._identities.signed(ca.newest, ca.trusted, now)
+            client_identity = self._identities.signed_by(ca.newest, ca.trust_bundle, now)
             for name, pod in live.objects.pods.items():
                 if is_running(pod) and (ip := pod.get("status", {}).get("podIP")):
                     targets[side, name] = (_address(ip, port), client_identity)
-        return await shake_hands(targets, timeout=ANSWER_WITHIN) if targets else {}
+        return await probe_tls(targets, timeout=MEMBER_REQUEST_TIMEOUT_SECONDS) if targets else {}
 
-    async def hashes(self, live: ObservedObjects, answers: Mapping[str, Answer]) -> Mapping[str, KeyHash] | None:
+    async def read_hashes(
+        self, live: ObservedObjects, answers: Mapping[str, MemberProbe]
+    ) -> Mapping[str, KeyHash] | None:
         """Return the voters' key hashes: empty without a CORRUPT alarm, and None while hashing is in progress.
 
         Hashing can outlast a reconcile. The alarm blocks writes, so the result is reused until the alarms or members
@@ -94,33 +96,33 @@ class MemberObserver:
         reports = {name: item.status for name, item in answers.items() if item.status and not item.status.is_learner}
         alarms = {alarm for item in reports.values() for alarm in item.alarms if alarm.kind is AlarmKind.CORRUPT}
         inputs = (frozenset(alarms), frozenset(item.member_id for item in reports.values()))
-        cached = self._compared.get(key)
+        cached = self._comparisons.get(key)
         if cached is not None and cached[0] != inputs:
             cached[1].cancel()
-            del self._compared[key]
+            del self._comparisons[key]
         if not alarms:
             return {}
-        if key not in self._compared:
+        if key not in self._comparisons:
             revision = sorted(item.revision for item in reports.values())[(len(reports) - 1) // 2]
             endpoints = {name: item for name, item in self.endpoints(live).items() if name in reports}
-            self._compared[key] = (inputs, asyncio.create_task(compare(self._etcd, endpoints, revision)))
-        task = self._compared[key][1]
+            self._comparisons[key] = (inputs, asyncio.create_task(fetch_key_hashes(self._etcd, endpoints, revision)))
+        task = self._comparisons[key][1]
         await asyncio.wait({task}, timeout=1.0)
         if task.done() and task.exception():
-            del self._compared[key]
+            del self._comparisons[key]
         return task.result() if task.done() else None
 
 
-def _removed(live: ObservedObjects) -> set[str]:
+def _removed_members(live: ObservedObjects) -> set[str]:
     """Return the removed members whose pods are terminating. Responses from other terminating pods still count."""
-    members = seats_on(live.objects.config_maps.get(live.names.config_map))
+    members = read_member_records(live.objects.config_maps.get(live.names.config_map))
     return {name for name, pod in live.objects.pods.items() if members and name not in members and is_terminating(pod)}
 
 
 def _address(ip: str, port: int) -> str:
-    return f"{bracketed(ip)}:{port}"
+    return f"{bracket_ipv6(ip)}:{port}"
 
 
-def _speaks_tls(pod: Manifest) -> bool:
+def _uses_tls(pod: Manifest) -> bool:
     """Whether the pod was started with a server certificate. The current spec may differ."""
     return any(volume["name"] == "server" for volume in pod["spec"].get("volumes") or [])

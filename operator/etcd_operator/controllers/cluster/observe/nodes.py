@@ -15,7 +15,13 @@ import structlog
 
 from etcd_operator.clients.kube import Forbidden, Kube, KubeError
 from etcd_operator.clients.kube.resources import NODES, PVS
-from etcd_operator.controllers.cluster.state.observation import MOST_NAMED, Node, Nodes, Objects, Placement
+from etcd_operator.controllers.cluster.state.observation import (
+    MAX_CERTIFICATE_NODES,
+    Node,
+    NodeAvailability,
+    Objects,
+    Placement,
+)
 from etcd_operator.controllers.cluster.state.records.cluster import annotations, is_terminating
 from etcd_operator.core.kube.names import ABANDONED, Manifest, Names
 from etcd_operator.core.kube.views import is_ready
@@ -23,72 +29,74 @@ from etcd_operator.core.kube.views import is_ready
 log = structlog.get_logger(__name__)
 
 #: Cache lifetime for reconciles that change nothing.
-FRESH = 3.0
+PLACEMENT_CACHE_TTL_SECONDS = 3.0
 #: A volume that more nodes than this can mount counts as reachable, without reading all of those nodes.
-FEW = 4
+MAX_AFFINITY_NODES = 4
 #: The maximum number of label combinations to look up for one volume.
-MOST_SELECTORS = 8
+MAX_SELECTORS = 8
 #: Delay before a forbidden read is retried. RBAC permissions can be granted later, or be missing temporarily.
-FORBIDDEN_FOR = 600.0
+FORBIDDEN_RETRY_SECONDS = 600.0
 
 Labels = tuple[tuple[str, str], ...]
 
 #: Labels that identify one node, such as `kubernetes.io/hostname`, `topology.topolvm.io/node` or `openebs.io/nodename`.
 #: In contrast, a volume in a zone without nodes is not lost: the next node in that zone can mount it.
-_OF_ONE_NODE = re.compile(r"(^|[/.-])(metadata\.name|host-?name|node(-?(name|id))?)$")
+_SINGLE_NODE_LABEL = re.compile(r"(^|[/.-])(metadata\.name|host-?name|node(-?(name|id))?)$")
 
 
-class Places:
+class PlacementObserver:
     """Reads placements for all clusters. `allowed` is whether the operator may read cluster-scoped resources."""
 
     def __init__(self, kube: Kube, *, allowed: bool) -> None:
         self._kube = kube
         self._allowed = allowed
         self._forbidden_until = float("-inf")
-        self._read: dict[tuple[str, str], tuple[float, list[Manifest]]] = {}
+        self._cache: dict[tuple[str, str], tuple[float, list[Manifest]]] = {}
 
-    async def of(self, names: Names, objects: Objects, *, anew: bool) -> dict[str, Placement]:
+    async def observe(self, names: Names, objects: Objects, *, refresh: bool) -> dict[str, Placement]:
         """Return the known placements of unhealthy members, by name. `refresh` skips the cache."""
-        members = _in_question(names, objects) if self._may_read() else []
-        placements = await asyncio.gather(*(self._place(names, objects, member, anew=anew) for member in members))
+        members = _unhealthy_members(names, objects) if self._may_read() else []
+        placements = await asyncio.gather(
+            *(self._read_placement(names, objects, member, refresh=refresh) for member in members)
+        )
         return {
             member: placement for member, placement in zip(members, placements, strict=True) if placement is not None
         }
 
-    async def nodes(self) -> tuple[Node, ...] | None:
+    async def list_nodes(self) -> tuple[Node, ...] | None:
         """Return the nodes sorted by name, or None if unknown. One node beyond the limit shows that there are more."""
         if not self._may_read():
             return None
-        read = lambda: self._kube.list(NODES, None, most=MOST_NAMED + 1)  # noqa: E731
+        read = lambda: self._kube.list(NODES, None, most=MAX_CERTIFICATE_NODES + 1)  # noqa: E731
         try:
-            nodes = await self._cached(("nodes", "all"), read, anew=False)
+            nodes = await self._read_cached(("nodes", "all"), read, refresh=False)
         except Forbidden as error:
-            self._forbid(error)
+            self._record_forbidden(error)
             return None
         except KubeError as error:
             log.info("places.unknown_nodes", error=str(error))
             return None
-        return tuple(sorted(map(_addresses, nodes), key=lambda node: node.name))
+        return tuple(sorted(map(_parse_node, nodes), key=lambda node: node.name))
 
     def _may_read(self) -> bool:
         return self._allowed and monotonic() >= self._forbidden_until
 
-    def _forbid(self, error: Forbidden) -> None:
+    def _record_forbidden(self, error: Forbidden) -> None:
         log.info("places.forbidden", error=error.message)
-        self._forbidden_until = monotonic() + FORBIDDEN_FOR
+        self._forbidden_until = monotonic() + FORBIDDEN_RETRY_SECONDS
 
-    async def _place(self, names: Names, objects: Objects, member: str, *, anew: bool) -> Placement | None:
+    async def _read_placement(self, names: Names, objects: Objects, member: str, *, refresh: bool) -> Placement | None:
         pod, claim = objects.pods.get(member), objects.claims.get(names.claim(member))
         node = (pod or {}).get("spec", {}).get("nodeName")
         volume = (claim or {}).get("spec", {}).get("volumeName")
         try:
-            pod_node_state = await self._node(node, anew=anew) if node else None
-            live = await self._volume(volume, anew=anew) if volume else None
+            pod_node_state = await self._read_node_state(node, refresh=refresh) if node else None
+            live = await self._read_volume(volume, refresh=refresh) if volume else None
             if live is None:
-                return Placement(node=pod_node_state)
-            affinity_state, affinity_names = await self._home(live, anew=anew)
+                return Placement(pod_node_state=pod_node_state)
+            affinity_state, affinity_names = await self._resolve_node_affinity(live, refresh=refresh)
         except Forbidden as error:
-            self._forbid(error)
+            self._record_forbidden(error)
             return None
         except KubeError as error:
             log.info("places.unknown", member=member, error=str(error))
@@ -97,66 +105,70 @@ class Places:
             volume=live["metadata"]["name"],
             uid=live["metadata"]["uid"],
             retained=live["spec"].get("persistentVolumeReclaimPolicy") == "Retain",
-            home=affinity_state,
-            homes=affinity_names,
-            node=pod_node_state,
+            volume_node_state=affinity_state,
+            volume_nodes=affinity_names,
+            pod_node_state=pod_node_state,
         )
 
-    async def _node(self, name: str, *, anew: bool) -> Nodes:
+    async def _read_node_state(self, name: str, *, refresh: bool) -> NodeAvailability:
         async def read() -> list[Manifest]:
             manifest = await self._kube.get(NODES, None, name)
             return [] if manifest is None else [manifest]
 
-        return _state(await self._cached(("node", name), read, anew=anew))
+        return _node_state(await self._read_cached(("node", name), read, refresh=refresh))
 
-    async def _volume(self, name: str, *, anew: bool) -> Manifest | None:
+    async def _read_volume(self, name: str, *, refresh: bool) -> Manifest | None:
         async def read() -> list[Manifest]:
             manifest = await self._kube.get(PVS, None, name)
             return [] if manifest is None else [manifest]
 
-        return next(iter(await self._cached(("volume", name), read, anew=anew)), None)
+        return next(iter(await self._read_cached(("volume", name), read, refresh=refresh)), None)
 
-    async def _home(self, volume: Manifest, *, anew: bool) -> tuple[Nodes | None, str]:
+    async def _resolve_node_affinity(self, volume: Manifest, *, refresh: bool) -> tuple[NodeAvailability | None, str]:
         """Return the state and names of the nodes that match a volume's node affinity.
 
         The state is READY for a volume without affinity, and None if the affinity is not a short list of values.
         """
         required = ((volume["spec"].get("nodeAffinity") or {}).get("required") or {}).get("nodeSelectorTerms")
         if required is None:
-            return Nodes.READY, ""
+            return NodeAvailability.READY, ""
         selectors = list(_selectors(required))
-        if not selectors or None in selectors or len(selectors) > MOST_SELECTORS:
+        if not selectors or None in selectors or len(selectors) > MAX_SELECTORS:
             return None, ""
         nodes: list[Manifest] = []
         for labels in filter(None, selectors):
-            nodes += await self._labelled(labels, anew=anew)
+            nodes += await self._list_matching_nodes(labels, refresh=refresh)
         node_names = ", ".join(dict.fromkeys(value for labels in filter(None, selectors) for _, value in labels))
-        if not nodes and not all(map(_names_a_node, filter(None, selectors))):
-            return Nodes.NOT_READY, node_names
-        return (Nodes.READY if len(nodes) > FEW else _state(nodes)), node_names
+        if not nodes and not all(map(_selects_single_node, filter(None, selectors))):
+            return NodeAvailability.NOT_READY, node_names
+        return (NodeAvailability.READY if len(nodes) > MAX_AFFINITY_NODES else _node_state(nodes)), node_names
 
-    async def _labelled(self, labels: Labels, *, anew: bool) -> list[Manifest]:
+    async def _list_matching_nodes(self, labels: Labels, *, refresh: bool) -> list[Manifest]:
         if labels[0][0] == "metadata.name":
             fields = f"metadata.name={labels[0][1]}"
-            read = lambda: self._kube.list(NODES, None, fields=fields, most=FEW + 1)  # noqa: E731
+            read = lambda: self._kube.list(NODES, None, fields=fields, most=MAX_AFFINITY_NODES + 1)  # noqa: E731
         else:
-            read = lambda: self._kube.list(NODES, None, labels=dict(labels), most=FEW + 1)  # noqa: E731
-        return await self._cached(("nodes", str(labels)), read, anew=anew)
+            read = lambda: self._kube.list(NODES, None, labels=dict(labels), most=MAX_AFFINITY_NODES + 1)  # noqa: E731
+        return await self._read_cached(("nodes", str(labels)), read, refresh=refresh)
 
-    async def _cached(
-        self, key: tuple[str, str], read: Callable[[], Awaitable[list[Manifest]]], *, anew: bool
+    async def _read_cached(
+        self, key: tuple[str, str], read: Callable[[], Awaitable[list[Manifest]]], *, refresh: bool
     ) -> list[Manifest]:
-        cached_at, manifests = self._read.get(key, (float("-inf"), []))
-        if not anew and monotonic() - cached_at < FRESH:
+        cached_at, manifests = self._cache.get(key, (float("-inf"), []))
+        if not refresh and monotonic() - cached_at < PLACEMENT_CACHE_TTL_SECONDS:
             return manifests
         started_at = monotonic()
-        self._read = {cache_key: entry for cache_key, entry in self._read.items() if started_at - entry[0] < FRESH}
+        self._cache = {
+            cache_key: entry
+            for cache_key, entry in self._cache.items()
+            if started_at - entry[0] < PLACEMENT_CACHE_TTL_SECONDS
+        }
         manifests = await read()
-        self._read[key] = (started_at, manifests)
+        self._cache[key] = (started_at, manifests)
         return manifests
 
 
-def _in_question(names: Names, objects: Objects) -> list[str]:
+def _unhealthy_members(names: Names, objects: Objects) -> list[str]:
     """Return the members whose pod is missing, terminating or not ready, or whose volume was abandoned."""
     stateful_set = objects.stateful_sets.get(names.stateful_set)
     members = {*names.members((stateful_set or {}).get("spec", {}).get("replicas") or 0), *objects.pods}
@@ -170,7 +182,7 @@ def _in_question(names: Names, objects: Objects) -> list[str]:
     return sorted(unhealthy | abandoned)
 
 
-def _addresses(node: Manifest) -> Node:
+def _parse_node(node: Manifest) -> Node:
     """Parse a Node. Internal addresses come first: within the network, they have no traffic cost or firewall."""
     reported = node.get("status", {}).get("addresses") or []
     kinds = ("InternalIP", "ExternalIP")
@@ -178,17 +190,17 @@ def _addresses(node: Manifest) -> Node:
         (address for address in reported if address["type"] in kinds), key=lambda address: kinds.index(address["type"])
     )
     addresses = tuple(dict.fromkeys(address["address"] for address in ordered))
-    return Node(name=node["metadata"]["name"], addresses=addresses, ready=_state([node]) is Nodes.READY)
+    return Node(name=node["metadata"]["name"], addresses=addresses, ready=_node_state([node]) is NodeAvailability.READY)
 
 
-def _state(nodes: list[Manifest]) -> Nodes:
+def _node_state(nodes: list[Manifest]) -> NodeAvailability:
     if not nodes:
-        return Nodes.GONE
-    return Nodes.READY if any(map(is_ready, nodes)) else Nodes.NOT_READY
+        return NodeAvailability.GONE
+    return NodeAvailability.READY if any(map(is_ready, nodes)) else NodeAvailability.NOT_READY
 
 
-def _names_a_node(labels: Labels) -> bool:
-    return any(_OF_ONE_NODE.search(key) for key, _ in labels)
+def _selects_single_node(labels: Labels) -> bool:
+    return any(_SINGLE_NODE_LABEL.search(key) for key, _ in labels)
 
 
 def _selectors(terms: list[Manifest]) -> Iterator[Labels | None]:

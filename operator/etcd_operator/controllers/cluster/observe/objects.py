@@ -24,16 +24,16 @@ from etcd_operator.clients.kube.resources import (
     SERVICES,
     STATEFULSETS,
 )
-from etcd_operator.controllers.cluster.observe.events import complaints
-from etcd_operator.controllers.cluster.observe.nodes import Places
+from etcd_operator.controllers.cluster.observe.events import read_warning_events
+from etcd_operator.controllers.cluster.observe.nodes import PlacementObserver
 from etcd_operator.controllers.cluster.resources.secrets import Side
-from etcd_operator.controllers.cluster.state.ca import authority_problem, has_expired, is_successor
+from etcd_operator.controllers.cluster.state.ca import ca_secret_problem, has_expired, is_successor
 from etcd_operator.controllers.cluster.state.external_addresses import needs_nodes
-from etcd_operator.controllers.cluster.state.observation import Named, Node, Objects, WarningEvent
+from etcd_operator.controllers.cluster.state.observation import ManifestsByName, Node, Objects, WarningEvent
 from etcd_operator.controllers.cluster.state.ownership import CLAIM, belongs_to_cluster, derived_names, member_ordinal
 from etcd_operator.controllers.cluster.state.records.cluster import owner_uids
-from etcd_operator.controllers.cluster.state.records.members import seats_on
-from etcd_operator.core.kube.names import CLUSTER_LABEL, MOST_MEMBERS, Manifest, Names
+from etcd_operator.controllers.cluster.state.records.members import read_member_records
+from etcd_operator.core.kube.names import CLUSTER_LABEL, MAX_MEMBERS, Manifest, Names
 from etcd_operator.core.kube.views import secret_data
 
 #: The kinds of objects that a cluster consists of.
@@ -51,9 +51,9 @@ class ObservedObjects:
     cluster: EtcdCluster
     names: Names
     objects: Objects
-    complaints: tuple[WarningEvent, ...]
-    remembered: Named
-    provided: Mapping[Side, Manifest]
+    warning_events: tuple[WarningEvent, ...]
+    known_cas: ManifestsByName
+    provided_cas: Mapping[Side, Manifest]
     nodes: tuple[Node, ...] | None
 
     def with_raw(self, raw: Manifest) -> "ObservedObjects":
@@ -64,34 +64,34 @@ class ObservedObjects:
 class ObjectObserver:
     """Reads the objects of all clusters. `domain` is the DNS domain of the Kubernetes cluster."""
 
-    def __init__(self, kube: Kube, places: Places, *, domain: str) -> None:
+    def __init__(self, kube: Kube, placements: PlacementObserver, *, domain: str) -> None:
         self._kube = kube
-        self._places = places
+        self._placements = placements
         self._domain = domain
 
-    async def picture(self, namespace: str, name: str, previous: ObservedObjects | None) -> ObservedObjects | None:
+    async def read_objects(self, namespace: str, name: str, previous: ObservedObjects | None) -> ObservedObjects | None:
         """Read the cluster's objects. Return None if the EtcdCluster does not exist or is being deleted."""
         raw, objects = await asyncio.gather(
-            self._kube.get(ETCDCLUSTERS, namespace, name), self._objects(namespace, name)
+            self._kube.get(ETCDCLUSTERS, namespace, name), self._list_objects(namespace, name)
         )
         if raw is None or raw["metadata"].get("deletionTimestamp"):
             return None
         names = Names(name=name, namespace=namespace, domain=self._domain)
         cluster = EtcdCluster.model_validate(raw)
-        objects = await self._with_unlabelled(cluster, names, objects)
+        objects = await self._with_unlabeled(cluster, names, objects)
         objects = await self._with_own_pods(raw, names, objects)
         return ObservedObjects(
             raw=raw,
             cluster=cluster,
             names=names,
             objects=objects,
-            complaints=await complaints(self._kube, namespace, name, objects),
-            remembered=_remembered(raw, names, objects, previous),
-            provided=await self._provided(cluster),
-            nodes=await self._places.nodes() if needs_nodes(cluster.spec, names, objects.services) else (),
+            warning_events=await read_warning_events(self._kube, namespace, name, objects),
+            known_cas=_known_cas(raw, names, objects, previous),
+            provided_cas=await self._read_provided_cas(cluster),
+            nodes=await self._placements.list_nodes() if needs_nodes(cluster.spec, names, objects.services) else (),
         )
 
-    async def _provided(self, cluster: EtcdCluster) -> dict[Side, Manifest]:
+    async def _read_provided_cas(self, cluster: EtcdCluster) -> dict[Side, Manifest]:
         """Read the Secrets that contain user-provided CAs."""
         tls, secrets = cluster.spec.tls, dict[Side, Manifest]()
         sides: tuple[tuple[Side, LocalObjectReference | None], ...] = (
@@ -103,8 +103,8 @@ class ObjectObserver:
                 secrets[side] = secret
         return secrets
 
-    async def _objects(self, namespace: str, name: str) -> Objects:
-        lists = await asyncio.gather(*(self._labelled(kind, namespace, name) for kind in _RESOURCES.values()))
+    async def _list_objects(self, namespace: str, name: str) -> Objects:
+        lists = await asyncio.gather(*(self._list_labeled(kind, namespace, name) for kind in _RESOURCES.values()))
         stateful_sets, config_maps, services, secrets, budgets, deployments, policies, pods, claims = lists
         return Objects(
             stateful_sets=stateful_sets,
@@ -118,7 +118,7 @@ class ObjectObserver:
             claims=claims,
         )
 
-    async def _labelled(self, resource: Resource, namespace: str, name: str) -> dict[str, Manifest]:
+    async def _list_labeled(self, resource: Resource, namespace: str, name: str) -> dict[str, Manifest]:
         manifests = await self._kube.list(resource, namespace, labels={CLUSTER_LABEL: name})
         return {manifest["metadata"]["name"]: manifest for manifest in manifests}
 
@@ -131,12 +131,12 @@ class ObjectObserver:
         uid, stateful_set, pods = raw["metadata"]["uid"], objects.stateful_sets.get(names.name), objects.pods
         member_pods = _own_pods(names, pods, stateful_set, uid)
         if len(member_pods) < len(pods):
-            pods = {**pods, **await self._labelled(PODS, names.namespace, names.name)}
+            pods = {**pods, **await self._list_labeled(PODS, names.namespace, names.name)}
             member_pods = _own_pods(names, pods, stateful_set, uid)
         others = {name: pod for name, pod in pods.items() if name not in member_pods}
         return replace(objects, pods=member_pods, other_pods=others)
 
-    async def _with_unlabelled(self, cluster: EtcdCluster, names: Names, objects: Objects) -> Objects:
+    async def _with_unlabeled(self, cluster: EtcdCluster, names: Names, objects: Objects) -> Objects:
         """Look up by name what the label selector did not return, and separate our objects from foreign ones."""
         listed = {(manifest["kind"], manifest["metadata"]["name"]) for manifest in objects.all()}
         missing = [key for key in _names_in_use(cluster, names, objects) if key not in listed]
@@ -179,9 +179,11 @@ def _names_in_use(cluster: EtcdCluster, names: Names, objects: Objects) -> list[
     """The kind and name of each object that matters even if it does not have the cluster's label."""
     initialized = _is_initialized(names, objects)
     # Before the first write, retained claims can call for more members than the spec does.
-    count = max(cluster.spec.members, _replicas(names, objects) or 0) if initialized else MOST_MEMBERS
-    recorded = seats_on(objects.config_maps.get(names.config_map)) or seats_on(objects.stateful_sets.get(names.name))
-    members = sorted({*names.members(min(count, MOST_MEMBERS)), *recorded})
+    count = max(cluster.spec.members, _replicas(names, objects) or 0) if initialized else MAX_MEMBERS
+    recorded = read_member_records(objects.config_maps.get(names.config_map)) or read_member_records(
+        objects.stateful_sets.get(names.name)
+    )
+    members = sorted({*names.members(min(count, MAX_MEMBERS)), *recorded})
     in_use = []
     if not initialized and cluster.status.bootstrap is None:
         in_use += derived_names(names, cluster.spec)
@@ -206,20 +208,20 @@ def _own_pods(
     return member_pods
 
 
-def _remembered(raw: Manifest, names: Names, objects: Objects, previous: ObservedObjects | None) -> Named:
+def _known_cas(raw: Manifest, names: Names, objects: Objects, previous: ObservedObjects | None) -> ManifestsByName:
     """Return the cluster's CA Secrets as first observed, updated only by CA rotations.
 
     The operator uses them to revert external changes. An expired CA can be replaced by any other.
     """
-    known = previous.remembered if previous and previous.raw["metadata"]["uid"] == raw["metadata"]["uid"] else {}
+    known = previous.known_cas if previous and previous.raw["metadata"]["uid"] == raw["metadata"]["uid"] else {}
     now = datetime.now(UTC)
     known = {
         name: ca_secret for name, ca_secret in known.items() if not has_expired(secret_data(ca_secret)["tls.crt"], now)
     }
     valid = {
         name: secret
-        for name in (names.peer_authority, names.client_authority)
-        if (secret := objects.secrets.get(name)) is not None and not authority_problem(secret_data(secret))
+        for name in (names.peer_ca, names.client_ca)
+        if (secret := objects.secrets.get(name)) is not None and not ca_secret_problem(secret_data(secret))
     }
     rotated = {
         name: secret

@@ -5,26 +5,26 @@ from collections.abc import Callable, Mapping
 
 from etcd_operator.api import EtcdBackup, EtcdCluster, RestoreRequest
 from etcd_operator.clients.etcd.client import EtcdClient
-from etcd_operator.clients.etcd.probe import compare
+from etcd_operator.clients.etcd.probe import fetch_key_hashes
 from etcd_operator.clients.kube import Kube
 from etcd_operator.clients.kube.resources import ETCDBACKUPS
-from etcd_operator.controllers.cluster.resources.restore_records import BOOTSTRAP
+from etcd_operator.controllers.cluster.resources.restore_records import BOOTSTRAP_REQUEST_ID
 from etcd_operator.controllers.cluster.state.observation import Objects, RestoredKeys
 from etcd_operator.controllers.cluster.state.records.cluster import annotations
-from etcd_operator.core.backup.restorable import Obstacle, not_there, request_for, source_of
+from etcd_operator.core.backup.restorable import RestoreProblem, not_found_problem, request_for, restore_source_of
 from etcd_operator.core.etcd.errors import EtcdError
-from etcd_operator.core.etcd.model import Answer, Endpoint, KeyHash
+from etcd_operator.core.etcd.model import Endpoint, KeyHash, MemberProbe
 from etcd_operator.core.kube.names import RESTORE, RESTORED
 
 
-def concerns_restore(cluster: EtcdCluster, objects: Objects) -> bool:
+def has_active_restore(cluster: EtcdCluster, objects: Objects) -> bool:
     """Whether a restore is requested or in progress."""
     bootstraps_from_backup = cluster.status.bootstrap is None and cluster.spec.bootstrap.from_ is not None
     recorded = any(RESTORE in annotations(config_map) for config_map in objects.config_maps.values())
     return bootstraps_from_backup or recorded or RESTORE in cluster.metadata.annotations
 
 
-def awaited_backup(cluster: EtcdCluster) -> str:
+def bootstrap_backup_name(cluster: EtcdCluster) -> str:
     """Return the name of the EtcdBackup to bootstrap from, or "" if there is none or the cluster is bootstrapped."""
     source = cluster.spec.bootstrap.from_
     if cluster.status.bootstrap is not None or source is None or source.backup_ref is None:
@@ -39,21 +39,25 @@ class RestoreObserver:
         self._kube = kube
         self._etcd = etcd
         #: The running hash comparison of each cluster.
-        self._compared: dict[tuple[str, str], asyncio.Task[RestoredKeys]] = {}
+        self._comparisons: dict[tuple[str, str], asyncio.Task[RestoredKeys]] = {}
 
-    async def backup(self, cluster: EtcdCluster) -> tuple[RestoreRequest | None, Obstacle | None]:
+    async def resolve_backup(self, cluster: EtcdCluster) -> tuple[RestoreRequest | None, RestoreProblem | None]:
         """Resolve the bootstrap backup into a restore request or a problem. Both are None if no backup is needed."""
-        if not (name := awaited_backup(cluster)):
+        if not (name := bootstrap_backup_name(cluster)):
             return None, None
         raw = await self._kube.get(ETCDBACKUPS, cluster.metadata.namespace, name)
-        source = source_of(EtcdBackup.model_validate(raw)) if raw else not_there("EtcdBackup", name)
-        return (None, source) if isinstance(source, Obstacle) else (request_for(source, request=BOOTSTRAP), None)
+        source = restore_source_of(EtcdBackup.model_validate(raw)) if raw else not_found_problem("EtcdBackup", name)
+        return (
+            (None, source)
+            if isinstance(source, RestoreProblem)
+            else (request_for(source, request=BOOTSTRAP_REQUEST_ID), None)
+        )
 
-    async def restored_keys(
+    async def read_restored_keys(
         self,
         cluster: EtcdCluster,
         objects: Objects,
-        answers: Mapping[str, Answer],
+        answers: Mapping[str, MemberProbe],
         endpoints: Callable[[], Mapping[str, Endpoint]],
     ) -> RestoredKeys | None:
         """Return the key hashes and key count of newly restored members, or None until all have responded.
@@ -65,24 +69,24 @@ class RestoreObserver:
         is_starting = any('"state":"Starting"' in record for record in records)
         reports = [answer.status for answer in answers.values() if answer.status and answer.linearizable]
         if not is_starting or not reports or len(reports) < len(objects.pods):
-            if (stale := self._compared.pop(key, None)) is not None:
+            if (stale := self._comparisons.pop(key, None)) is not None:
                 stale.cancel()
             return None
-        if key not in self._compared:
+        if key not in self._comparisons:
             revision = min(report.revision for report in reports)
-            self._compared[key] = asyncio.create_task(self._compare(endpoints(), revision))
-        task = self._compared[key]
+            self._comparisons[key] = asyncio.create_task(self._compare(endpoints(), revision))
+        task = self._comparisons[key]
         await asyncio.wait({task}, timeout=1.0)
-        return self._compared.pop(key).result() if task.done() else None
+        return self._comparisons.pop(key).result() if task.done() else None
 
     async def _compare(self, endpoints: Mapping[str, Endpoint], revision: int) -> RestoredKeys:
-        hashes = await compare(self._etcd, endpoints, revision)
+        hashes = await fetch_key_hashes(self._etcd, endpoints, revision)
         try:
-            return RestoredKeys(hashes=hashes, count=await self._count(endpoints, hashes))
+            return RestoredKeys(hashes=hashes, count=await self._count_keys(endpoints, hashes))
         except EtcdError:
             return RestoredKeys(hashes={}, count=None)  # The next reconcile repeats the comparison.
 
-    async def _count(self, endpoints: Mapping[str, Endpoint], hashes: Mapping[str, KeyHash]) -> int | None:
+    async def _count_keys(self, endpoints: Mapping[str, Endpoint], hashes: Mapping[str, KeyHash]) -> int | None:
         """Count the keys at the restored revision. A restore marks that revision as compacted, which identifies it.
 
         Once clients have compacted further, the count is unknown. Raises `EtcdError` if no member answers.

@@ -16,9 +16,9 @@ from etcd_operator.controllers.cluster.state.records.cluster import annotations
 from etcd_operator.core.kube.names import REVISION, Manifest
 
 #: Delay before a rejected template is retried. The user may have changed an admission policy instead of the spec.
-AGAIN = 60.0
+TEMPLATE_RETRY_SECONDS = 60.0
 #: The API server's error for a dry run that would call a webhook with side effects.
-UNTRIABLE = "does not support dry run"
+DRY_RUN_UNSUPPORTED = "does not support dry run"
 
 
 class TemplateCheck:
@@ -27,39 +27,43 @@ class TemplateCheck:
     def __init__(self, kube: Kube) -> None:
         self._kube = kube
         #: By cluster: the last checked revision, its rejection message ("" if accepted), and when the result expires.
-        self._said: dict[tuple[str, str], tuple[str, str, float]] = {}
+        self._results: dict[tuple[str, str], tuple[str, str, float]] = {}
 
-    async def refusals(self, state: ClusterState) -> Mapping[str, str]:
+    async def find_rejections(self, state: ClusterState) -> Mapping[str, str]:
         """Return the rejection message for the pending pod template, by revision. Empty if no rejection is known."""
-        revision = _untried(state)
+        revision = _pending_revision(state)
         if not revision:
             return {}
         key = state.observed.cluster.metadata.namespace, state.observed.cluster.metadata.name
-        checked_revision, rejection, expires_at = self._said.get(key, ("", "", 0.0))
+        checked_revision, rejection, expires_at = self._results.get(key, ("", "", 0.0))
         if checked_revision != revision or monotonic() >= expires_at:
-            result = await self._try(stateful_set(replace(state.desired, template_revision=revision)))
+            result = await self._dry_run(stateful_set(replace(state.desired, template_revision=revision)))
             if result is None:
                 return {}
             rejection = result
-            self._said[key] = (revision, rejection, monotonic() + AGAIN if rejection else float("inf"))
+            self._results[key] = (
+                revision,
+                rejection,
+                monotonic() + TEMPLATE_RETRY_SECONDS if rejection else float("inf"),
+            )
         return {revision: rejection} if rejection else {}
 
     def forget(self, namespace: str, name: str) -> None:
         """Drop the cached result of a deleted EtcdCluster."""
-        self._said.pop((namespace, name), None)
+        self._results.pop((namespace, name), None)
 
-    async def _try(self, manifest: Manifest) -> str | None:
+    async def _dry_run(self, manifest: Manifest) -> str | None:
         """Return the rejection message, "" if the manifest was not rejected, or None if the request failed."""
         try:
             await self._kube.apply(manifest, dry_run=True)
         except (Invalid, Forbidden) as error:
-            return "" if UNTRIABLE in error.message else error.message
+            return "" if DRY_RUN_UNSUPPORTED in error.message else error.message
         except KubeError:
             return None
         return ""
 
 
-def _untried(state: ClusterState) -> str:
+def _pending_revision(state: ClusterState) -> str:
     """Return the target revision of a rolling restart if no pod uses it yet, otherwise an empty string."""
     desired = state.desired
     pod_revisions = {annotations(pod).get(REVISION) for pod in state.observed.objects.pods.values()}

@@ -9,26 +9,26 @@ from datetime import datetime, timedelta
 from etcd_operator.controllers.cluster.plan.common.steps import Apply, Delete, Plan, RecordBootstrap, Step
 from etcd_operator.controllers.cluster.resources.config_map import config_map
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
-from etcd_operator.controllers.cluster.state.desired.cluster import refounded
-from etcd_operator.controllers.cluster.state.desired.revision import settled_json
-from etcd_operator.controllers.cluster.state.diagnosis import etcd_container
+from etcd_operator.controllers.cluster.state.desired.cluster import desired_for_new_bootstrap
+from etcd_operator.controllers.cluster.state.desired.revision import applied_spec_json
+from etcd_operator.controllers.cluster.state.diagnosis import etcd_container_status
 from etcd_operator.controllers.cluster.state.records.cluster import (
     annotations,
-    foundation_on,
     is_terminating,
+    read_cluster_record,
     timestamp,
 )
 from etcd_operator.core.etcd.model import hex_id
 from etcd_operator.core.kube.compare import with_hash
-from etcd_operator.core.kube.names import INCARNATION
+from etcd_operator.core.kube.names import DIRECTORY_ID_ANNOTATION
 
 #: How long all members may run without a leader. etcd normally elects one within seconds of the last start.
-STUCK_AFTER = timedelta(seconds=30)
+FIRST_ELECTION_TIMEOUT = timedelta(seconds=30)
 #: Problems that show that a data directory belongs to a bootstrap that can no longer succeed.
-HOPELESS = {"DataMissing", "DataCorrupt", "ForeignData"}
+FATAL_BOOTSTRAP_REASONS = {"DataMissing", "DataCorrupt", "ForeignData"}
 
 
-def refuse_to_found_on_bad_input(state: ClusterState) -> Plan | None:
+def wait_for_valid_spec(state: ClusterState) -> Plan | None:
     """Do not initialize a cluster from an invalid spec. An initialized cluster is not affected."""
     if state.problems and not state.initialized:
         return Plan(waiting="; ".join(state.problems))
@@ -50,28 +50,31 @@ def record_bootstrap(state: ClusterState) -> Plan | None:
         return None
     cluster_id = hex_id(members.list.cluster_id)
     live = state.observed.objects.stateful_sets.get(desired.names.stateful_set)
-    if cluster_id != desired.founding_id or annotations(live).get(INCARNATION) != desired.bootstrap_id:
+    if (
+        cluster_id != desired.initial_cluster_id
+        or annotations(live).get(DIRECTORY_ID_ANNOTATION) != desired.bootstrap_id
+    ):
         return None  # The members or the StatefulSet belong to an abandoned bootstrap.
     step = RecordBootstrap(
         cluster_id=cluster_id,
-        incarnation=desired.bootstrap_id,
+        bootstrap_id=desired.bootstrap_id,
         recorded_at=timestamp(state.observed.at),
         reason=f"all {len(desired.members)} members have joined etcd cluster {cluster_id}",
     )
     return Plan(steps=(step,))
 
 
-def refound_after_change(state: ClusterState) -> Plan | None:
+def restart_bootstrap_after_change(state: ClusterState) -> Plan | None:
     """Restart the bootstrap if the spec changed before the cluster ID was recorded."""
     desired = state.desired
     if desired.bootstrapped or state.problems or not state.initialized:
         return None
-    if desired.applied_spec == settled_json(state.observed.cluster.spec):
+    if desired.applied_spec == applied_spec_json(state.observed.cluster.spec):
         return None
-    return _refound(state, f"{', '.join(state.pending)} changed before the bootstrap was complete")
+    return _restart_bootstrap(state, f"{', '.join(state.pending)} changed before the bootstrap was complete")
 
 
-def refound_when_stuck(state: ClusterState) -> Plan | None:
+def restart_stuck_bootstrap(state: ClusterState) -> Plan | None:
     """Restart the bootstrap when etcd shows that it cannot succeed.
 
     This was observed when a member was killed within milliseconds of its first write. The member restarts with an
@@ -81,10 +84,10 @@ def refound_when_stuck(state: ClusterState) -> Plan | None:
     if desired.bootstrapped or desired.awaits_backup:
         return None
     for member in state.membership.members:
-        if member.cannot_start and member.problem and member.problem.reason in HOPELESS:
-            return _refound(state, f"the bootstrap cannot succeed: {member.problem.message}")
-    if _all_run_without_a_leader(state):
-        return _refound(state, f"no leader after {STUCK_AFTER.seconds} s with all members running")
+        if member.cannot_start and member.problem and member.problem.reason in FATAL_BOOTSTRAP_REASONS:
+            return _restart_bootstrap(state, f"the bootstrap cannot succeed: {member.problem.message}")
+    if _has_election_timed_out(state):
+        return _restart_bootstrap(state, f"no leader after {FIRST_ELECTION_TIMEOUT.seconds} s with all members running")
     return None
 
 
@@ -94,9 +97,9 @@ def remove_abandoned_members(state: ClusterState) -> Plan | None:
     live = observed.objects.stateful_sets.get(desired.names.stateful_set)
     if desired.bootstrapped:
         return None
-    if live is None or annotations(live).get(INCARNATION) == desired.bootstrap_id:
+    if live is None or annotations(live).get(DIRECTORY_ID_ANNOTATION) == desired.bootstrap_id:
         return _remove_abandoned_pods(state)
-    if foundation_on(live) is None:  # The annotations were removed externally. The next apply restores them.
+    if read_cluster_record(live) is None:  # The annotations were removed externally. The next apply restores them.
         return None
     steps: list[Step] = [
         Delete.of("StatefulSet", live, "its bootstrap was given up for a new one", propagation="Foreground")
@@ -124,7 +127,7 @@ def _remove_abandoned_pods(state: ClusterState) -> Plan | None:
         and not is_terminating(member.pod)
         and member.answer is not None
         and member.answer.status is not None
-        and hex_id(member.answer.status.cluster_id) != state.desired.founding_id
+        and hex_id(member.answer.status.cluster_id) != state.desired.initial_cluster_id
     )
     return Plan(steps=steps) if steps else None
 
@@ -133,21 +136,23 @@ def wait_for_bootstrap(state: ClusterState) -> Plan | None:
     """Report how many members respond during the bootstrap."""
     if state.desired.bootstrapped:
         return None
-    return Plan(waiting=f"Bootstrapping: {state.membership.answering} of {len(state.desired.members)} members answer")
+    return Plan(
+        waiting=f"Bootstrapping: {state.membership.responding_count} of {len(state.desired.members)} members answer"
+    )
 
 
-def _refound(state: ClusterState, reason: str) -> Plan:
+def _restart_bootstrap(state: ClusterState, reason: str) -> Plan:
     """Record a new bootstrap ID. Later reconciles use it to identify the objects to delete."""
-    manifest = with_hash(config_map(refounded(state.observed)))
+    manifest = with_hash(config_map(desired_for_new_bootstrap(state.observed)))
     return Plan(steps=(Apply(manifest=manifest, absent=True, reason=f"bootstrap starts over: {reason}"),))
 
 
-def _all_run_without_a_leader(state: ClusterState) -> bool:
+def _has_election_timed_out(state: ClusterState) -> bool:
     latest: datetime | None = None
     for member in state.membership.members:
-        running = etcd_container(member.pod).get("state", {}).get("running") if member.pod else None
+        running = etcd_container_status(member.pod).get("state", {}).get("running") if member.pod else None
         if not running or member.answer is None or member.answer.status is None or member.answer.status.leader_id:
             return False
         started = datetime.fromisoformat(running["startedAt"])
         latest = max(latest or started, started)
-    return latest is not None and state.observed.at - latest > STUCK_AFTER
+    return latest is not None and state.observed.at - latest > FIRST_ELECTION_TIMEOUT

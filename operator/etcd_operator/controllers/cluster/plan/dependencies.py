@@ -24,99 +24,99 @@ Rule = Callable[[ClusterState], Plan | None]
 #: These rules report progress. A blocked operation makes none, so the status reports the rejection instead.
 _PROGRESS: Set[Rule] = {
     bootstrap.wait_for_bootstrap,
-    expansion.wait_for_growth,
+    expansion.wait_for_expansion,
     changes.wait_for_membership,
     rollout.wait_for_restart,
     ca_rotation.wait_for_rotation,
     workload.wait_for_members,
 }
-_RESTORE: Set[Rule] = {staging.fill_from_backup, staging.wait_for_restore, *_PROGRESS}
+_RESTORE: Set[Rule] = {staging.stage_restore, staging.wait_for_restore, *_PROGRESS}
 #: These rules stop healthy members or delete data. They need all records to be current.
 _DISRUPTIONS: Set[Rule] = {
-    scale_down.remove_members_scaled_away,
+    scale_down.remove_surplus_members,
     claims.retire_volumes_of_removed_members,
-    rollout.restart_in_order,
-    ca_rotation.rotate_authorities,
-    expansion.renew_stateful_set_for_larger_volumes,
+    rollout.restart_next_member,
+    ca_rotation.rotate_cas,
+    expansion.recreate_stateful_set_for_expansion,
     expansion.replace_member_on_small_volume,
     retention.delete_old_data,
     *_RESTORE,
 }
 #: These rules do not depend on the configuration or the certificates with which a new pod would start.
 _INDEPENDENT_OF_PODS: Set[Rule] = {
-    workload.keep_supporting_objects,
-    workload.shield_from_foreign_members,
+    workload.sync_supporting_objects,
+    workload.isolate_foreign_members,
     reload.refresh_certificates,
     reload.renew_client_certificate,
-    expansion.grow_volumes,
-    proxy.keep_network_policies,
-    client_secrets.keep_client_secrets,
-    client_secrets.hold_for_copies,
-    client_secrets.deliver_copies,
-    client_secrets.let_go_without_copies,
-    quota.make_room,
+    expansion.expand_volumes,
+    proxy.sync_network_policies,
+    client_secrets.sync_client_secrets,
+    client_secrets.add_copies_finalizer,
+    client_secrets.sync_secret_copies,
+    client_secrets.remove_copies_finalizer,
+    quota.resolve_nospace_alarm,
 }
 #: These rules act on the restore, recovery and volume records.
 _DATA_OPERATIONS: Set[Rule] = {
-    staging.take_away_fillers,
-    staging.fill_from_backup,
+    staging.clean_up_staging_pods,
+    staging.stage_restore,
     staging.wait_for_restore,
-    cutover.switch_data,
-    cluster_id.mark_volumes,
+    cutover.cut_over_to_restored_data,
+    cluster_id.finish_recording_cluster_id,
     cutover.confirm_restore,
-    force_new_cluster.recover,
+    force_new_cluster.recover_quorum,
     claims.retire_volumes_of_removed_members,
-    expansion.renew_stateful_set_for_larger_volumes,
-    expansion.renew_volumes_of_missing_members,
+    expansion.recreate_stateful_set_for_expansion,
+    expansion.resize_volumes_of_missing_members,
     expansion.replace_member_on_small_volume,
 }
 
 _DEPENDENTS: Mapping[Rule, Set[Rule]] = {
     claims.release_volumes: set(),
-    retention.take_away_cleaners: set(),
-    staging.take_away_fillers: set(),
-    workload.put_labels_back: set(),
+    retention.delete_cleanup_pods: set(),
+    staging.clean_up_staging_pods: set(),
+    workload.restore_selector_labels: set(),
     # A recreated EtcdCluster finds a voter's data only through the record on its PVC.
     claims.record_volumes: {
         changes.promote_learners,
         claims.record_members_on_volumes,
         *_DISRUPTIONS,
     },
-    reload.issue_certificates: {ca_rotation.rotate_authorities},
+    reload.issue_certificates: {ca_rotation.rotate_cas},
     # A member that joined on the old volume would be removed again.
-    expansion.renew_volumes_of_missing_members: {changes.add_missing_members, *_PROGRESS},
+    expansion.resize_volumes_of_missing_members: {changes.add_missing_members, *_PROGRESS},
     # A node drain could otherwise evict a quorum of the remaining members.
-    workload.lower_budget: {scale_down.remove_members_scaled_away, *_PROGRESS},
-    workload.keep_objects_right: _DISRUPTIONS,
+    workload.lower_disruption_budget: {scale_down.remove_surplus_members, *_PROGRESS},
+    workload.sync_workload: _DISRUPTIONS,
     # Clients need the bootstrap guard in place, and a replacement member cannot be promoted without it.
     workload.refresh_mounted_files: {
         workload.publish_access,
-        proxy.keep_member_services,
-        rollout.restart_in_order,
+        proxy.sync_member_services,
+        rollout.restart_next_member,
         expansion.replace_member_on_small_volume,
         *_PROGRESS,
     },
     # Another pod or member would be bound to the same unavailable node.
-    replacement.move_volumes_of_removed_members: {
-        replacement.free_names_of_stranded_pods,
-        replacement.replace_unwell_member,
-        changes.restart_pods_of_older_members,
+    replacement.delete_abandoned_claims: {
+        replacement.force_delete_stuck_pods,
+        replacement.replace_unhealthy_member,
+        changes.restart_stale_joining_pods,
         *_PROGRESS,
     },
-    replacement.free_names_of_stranded_pods: {replacement.replace_unwell_member, *_PROGRESS},
+    replacement.force_delete_stuck_pods: {replacement.replace_unhealthy_member, *_PROGRESS},
     # Clients must not reach a member that serves another cluster's data.
-    workload.shield_from_foreign_members: {
+    workload.isolate_foreign_members: {
         workload.publish_access,
-        proxy.keep_proxy_right,
-        proxy.keep_member_services,
+        proxy.sync_proxy,
+        proxy.sync_member_services,
     },
     claims.retire_volumes_of_removed_members: {claims.record_members_on_volumes},
-    rollout.restart_in_order: _PROGRESS,
-    ca_rotation.rotate_authorities: _PROGRESS,
-    expansion.grow_volumes: {expansion.renew_stateful_set_for_larger_volumes, *_PROGRESS},
-    expansion.renew_stateful_set_for_larger_volumes: _PROGRESS,
+    rollout.restart_next_member: _PROGRESS,
+    ca_rotation.rotate_cas: _PROGRESS,
+    expansion.expand_volumes: {expansion.recreate_stateful_set_for_expansion, *_PROGRESS},
+    expansion.recreate_stateful_set_for_expansion: _PROGRESS,
     expansion.replace_member_on_small_volume: _PROGRESS,
-    staging.fill_from_backup: _RESTORE,
+    staging.stage_restore: _RESTORE,
     cutover.confirm_restore: _RESTORE,
 }
 
@@ -127,7 +127,7 @@ def blocked_by_rule(state: ClusterState, rule: Rule, later: Set[Rule]) -> Set[Ru
         blocked = later - _INDEPENDENT_OF_PODS if state.desired.bootstrapped else later
     elif rule in _DEPENDENTS:
         blocked = _DEPENDENTS[rule]
-    elif workload.lay_foundation in {rule, *later}:
+    elif workload.initialize_cluster in {rule, *later}:
         # Bootstrap, restore cutover and quorum recovery decide which etcd cluster all later rules act on.
         blocked = later
     else:
@@ -151,7 +151,7 @@ def blocked_by_preflight(state: ClusterState) -> Set[Rule]:
 def _leaves_pods_unable_to_start(state: ClusterState, rule: Rule) -> bool:
     if rule is reload.issue_certificates:
         return not has_usable_member_certificates(state.observed, state.desired)
-    if rule is workload.keep_objects_right:
+    if rule is workload.sync_workload:
         return not workload.is_pod_configuration_current(state)
     return False
 
@@ -159,5 +159,5 @@ def _leaves_pods_unable_to_start(state: ClusterState, rule: Rule) -> bool:
 def _with_defragmentation(state: ClusterState, blocked: Set[Rule]) -> Set[Rule]:
     """Prevent defragmentation during a restore, as `wait_for_restore` does when it is not blocked."""
     if staging.wait_for_restore in blocked and state.desired.restore is not None:
-        return {*blocked, quota.make_room}
+        return {*blocked, quota.resolve_nospace_alarm}
     return blocked

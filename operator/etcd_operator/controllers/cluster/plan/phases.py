@@ -32,32 +32,32 @@ PREFLIGHT: Phase = (
     claims.release_volumes,
     workload.stop_copied_workloads,
     workload.halt_when_blocked,
-    retention.take_away_cleaners,
-    staging.take_away_fillers,
+    retention.delete_cleanup_pods,
+    staging.clean_up_staging_pods,
     workload.wait_when_paused,
     workload.wait_for_leftovers,
-    workload.refuse_disputed_records,
+    workload.halt_on_conflicting_records,
     workload.delete_superseded_objects,
 )
 
 #: A restore cutover or a quorum recovery replaces the etcd cluster, so it excludes all later phases.
 OFFLINE: Phase = (
-    workload.put_labels_back,
-    cutover.switch_data,
-    cluster_id.mark_volumes,
-    force_new_cluster.recover,
+    workload.restore_selector_labels,
+    cutover.cut_over_to_restored_data,
+    cluster_id.finish_recording_cluster_id,
+    force_new_cluster.recover_quorum,
 )
 
 #: Later phases need the cluster's identity and certificates. The cluster ID is recorded in the status first, then
 #: on the claims, then on the ConfigMap.
 BOOTSTRAP: Phase = (
-    bootstrap.refuse_to_found_on_bad_input,
+    bootstrap.wait_for_valid_spec,
     bootstrap.record_bootstrap,
     bootstrap.remove_abandoned_members,
-    bootstrap.refound_after_change,
-    bootstrap.refound_when_stuck,
+    bootstrap.restart_bootstrap_after_change,
+    bootstrap.restart_stuck_bootstrap,
     claims.record_volumes,
-    workload.lay_foundation,
+    workload.initialize_cluster,
     claims.own_volumes,
     reload.issue_certificates,
 )
@@ -65,20 +65,20 @@ BOOTSTRAP: Phase = (
 #: etcd's member list is the source of truth, so it changes before the Kubernetes objects do.
 MEMBERSHIP: Phase = (
     changes.replace_member_without_data,
-    replacement.replace_member_of_a_lost_node,
+    replacement.replace_member_on_deleted_node,
     corruption.replace_corrupt_member,
-    corruption.disarm_alarms_that_are_over,
-    expansion.renew_volumes_of_missing_members,
+    corruption.disarm_stale_alarms,
+    expansion.resize_volumes_of_missing_members,
     changes.add_missing_members,
-    workload.lower_budget,
-    scale_down.remove_members_scaled_away,
+    workload.lower_disruption_budget,
+    scale_down.remove_surplus_members,
 )
 
 #: The configuration must be written and mounted before a pod is replaced or a learner is promoted.
 SYNC: Phase = (
-    workload.keep_objects_right,
+    workload.sync_workload,
     revert.revert_rejected_rollout,
-    workload.keep_supporting_objects,
+    workload.sync_supporting_objects,
     workload.refresh_mounted_files,
     reload.refresh_certificates,
 )
@@ -86,59 +86,59 @@ SYNC: Phase = (
 #: Restores fault tolerance before any planned disruption. A member with another cluster's data is isolated before
 #: clients get access.
 CONVERGE: Phase = (
-    replacement.move_founders_of_lost_nodes,
-    replacement.move_volumes_of_removed_members,
-    replacement.free_names_of_stranded_pods,
-    replacement.restart_member_that_hangs,
-    replacement.replace_unwell_member,
-    changes.restart_pods_of_older_members,
-    workload.shield_from_foreign_members,
+    replacement.reschedule_initial_members,
+    replacement.delete_abandoned_claims,
+    replacement.force_delete_stuck_pods,
+    replacement.restart_hung_member,
+    replacement.replace_unhealthy_member,
+    changes.restart_stale_joining_pods,
+    workload.isolate_foreign_members,
     workload.publish_access,
     reload.renew_client_certificate,
     changes.promote_learners,
     claims.retire_volumes_of_removed_members,
     claims.record_members_on_volumes,
-    replacement.forget_what_was_given_up,
+    replacement.clear_abandoned_marks,
 )
 
 #: Restarts wait for pending promotions, and the next stage of a CA rotation waits for the restarts.
 ROLLOUT: Phase = (
-    rollout.restart_in_order,
-    rollout.fill_log,
-    reload.restart_members_of_a_lost_authority,
-    ca_rotation.rotate_authorities,
-    reload.restart_next_member_that_refuses_the_operator,
-    workload.nudge_the_controller_of_missing_pods,
+    rollout.restart_next_member,
+    rollout.pad_raft_log,
+    reload.restart_all_after_ca_loss,
+    ca_rotation.rotate_cas,
+    reload.restart_member_with_stale_client_ca,
+    workload.retry_pod_creation,
 )
 
 #: Volume expansion, cleanup and restore staging are slow, and must not delay healing.
 STORAGE: Phase = (
-    expansion.grow_volumes,
-    expansion.renew_stateful_set_for_larger_volumes,
+    expansion.expand_volumes,
+    expansion.recreate_stateful_set_for_expansion,
     expansion.replace_member_on_small_volume,
     retention.delete_old_data,
-    staging.fill_from_backup,
+    staging.stage_restore,
     cutover.confirm_restore,
 )
 
 #: etcd does not depend on the proxy or on client Secrets. The finalizer is added before the first Secret copy.
 ACCESS: Phase = (
-    proxy.keep_proxy_right,
+    proxy.sync_proxy,
     proxy.remove_proxy,
-    proxy.keep_member_services,
-    proxy.keep_network_policies,
-    client_secrets.keep_client_secrets,
-    client_secrets.hold_for_copies,
-    client_secrets.deliver_copies,
-    client_secrets.let_go_without_copies,
+    proxy.sync_member_services,
+    proxy.sync_network_policies,
+    client_secrets.sync_client_secrets,
+    client_secrets.add_copies_finalizer,
+    client_secrets.sync_secret_copies,
+    client_secrets.remove_copies_finalizer,
 )
 
 #: Reports what the cluster is waiting for. Defragmentation is here because it must not run during a restore.
 WAIT: Phase = (
     staging.wait_for_restore,
-    quota.make_room,
+    quota.resolve_nospace_alarm,
     bootstrap.wait_for_bootstrap,
-    expansion.wait_for_growth,
+    expansion.wait_for_expansion,
     changes.wait_for_membership,
     rollout.wait_for_restart,
     ca_rotation.wait_for_rotation,
@@ -150,13 +150,13 @@ PHASES = (PREFLIGHT, OFFLINE, BOOTSTRAP, MEMBERSHIP, SYNC, CONVERGE, ROLLOUT, ST
 RULES = tuple(rule for phase in PHASES for rule in phase)
 
 _OPERATIONS: dict[Rule, Operation] = {
-    bootstrap.refuse_to_found_on_bad_input: Operation.INVALID_SPEC,
+    bootstrap.wait_for_valid_spec: Operation.INVALID_SPEC,
     bootstrap.record_bootstrap: Operation.RECORD_BOOTSTRAP,
-    bootstrap.refound_after_change: Operation.RESTART_BOOTSTRAP,
-    bootstrap.refound_when_stuck: Operation.RESTART_BOOTSTRAP,
-    force_new_cluster.recover: Operation.QUORUM_RECOVERY,
-    staging.fill_from_backup: Operation.RESTORE,
-    cutover.switch_data: Operation.RESTORE,
+    bootstrap.restart_bootstrap_after_change: Operation.RESTART_BOOTSTRAP,
+    bootstrap.restart_stuck_bootstrap: Operation.RESTART_BOOTSTRAP,
+    force_new_cluster.recover_quorum: Operation.QUORUM_RECOVERY,
+    staging.stage_restore: Operation.RESTORE,
+    cutover.cut_over_to_restored_data: Operation.RESTORE,
     cutover.confirm_restore: Operation.RESTORE,
     staging.wait_for_restore: Operation.RESTORE,
     retention.delete_old_data: Operation.DELETE_OLD_DATA,
@@ -173,9 +173,9 @@ class Decision:
     obsolete: frozenset[Write]
 
 
-def plan(judged: ClusterState) -> Plan:
+def plan(state: ClusterState) -> Plan:
     """Return the next steps for a cluster without rejected writes."""
-    return decide(judged, {}).plan
+    return decide(state, {}).plan
 
 
 def decide(state: ClusterState, rejections: Rejections) -> Decision:

@@ -7,13 +7,13 @@ treat the StatefulSet controller differently. The rule relies on a timeout, beca
 from dataclasses import replace
 from textwrap import shorten
 
-from etcd_operator.controllers.cluster.plan.common.shutdown import record
+from etcd_operator.controllers.cluster.plan.common.shutdown import record_desired_state
 from etcd_operator.controllers.cluster.plan.common.steps import Plan
 from etcd_operator.controllers.cluster.resources.desired import RevertedRollout
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.desired.cluster import requested_revision
-from etcd_operator.controllers.cluster.state.desired.upgrade import no_way_back
-from etcd_operator.controllers.cluster.state.diagnosis import MAX_CAUSE_CHARACTERS, Problem, refused_pods
+from etcd_operator.controllers.cluster.state.desired.upgrade import upgrade_revert_problem
+from etcd_operator.controllers.cluster.state.diagnosis import MAX_CAUSE_CHARACTERS, Problem, diagnose_pod_creation
 from etcd_operator.controllers.cluster.state.records.cluster import annotations, is_terminating
 from etcd_operator.core.kube.names import RESTART, REVISION
 
@@ -44,10 +44,10 @@ def revert_rejected_rollout(state: ClusterState) -> Plan | None:
     """Stop the rollout, and return the members without a pod to the applied spec. Running members are not touched."""
     desired = state.desired
     overdue = [name for name in awaited_pods(state) if name in state.observed.overdue_pods]
-    if not overdue or no_way_back(state.observed, desired, desired.spec):
+    if not overdue or upgrade_revert_problem(state.observed, desired, desired.spec):
         return None
     cause = f"Pod {overdue[0]} was not created within {POD_CREATION_TIMEOUT_SECONDS} s"
-    if rejection := refused_pods(state.observed.complaints):
+    if rejection := diagnose_pod_creation(state.observed.warning_events):
         cause += f" ({shorten(rejection.message, MAX_CAUSE_CHARACTERS)})"
     member_records = {name: replace(desired.member_record(name), revision="") for name in overdue}
     reverted = replace(
@@ -55,7 +55,7 @@ def revert_rejected_rollout(state: ClusterState) -> Plan | None:
         member_records={**desired.member_records, **member_records},
         reverted=RevertedRollout(revision=requested_revision(state.observed, desired), cause=cause),
     )
-    return record(reverted, f"Returning {', '.join(overdue)} to the last working pod template. {cause}.")
+    return record_desired_state(reverted, f"Returning {', '.join(overdue)} to the last working pod template. {cause}.")
 
 
 def reverted_rollout(state: ClusterState) -> Problem | None:

@@ -11,11 +11,11 @@ from datetime import datetime, timedelta
 from etcd_operator.controllers.cluster.plan.common.admission import pod_checks, with_checks
 from etcd_operator.controllers.cluster.plan.common.steps import Apply, Delete, FillLog, Plan
 from etcd_operator.controllers.cluster.plan.membership.changes import (
-    change_of_membership,
+    describe_membership_change,
     is_caught_up,
     move_leader,
-    removal,
-    restart_goes_first,
+    plan_member_removal,
+    restart_precedes_scale_up,
 )
 from etcd_operator.controllers.cluster.plan.membership.data_loss import deleted_claim
 from etcd_operator.controllers.cluster.resources.config_map import config_map
@@ -23,16 +23,16 @@ from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
 from etcd_operator.controllers.cluster.state.ca import Phase, sides_to_restart_for
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.desired.cluster import is_outdated
-from etcd_operator.controllers.cluster.state.desired.upgrade import SNAPSHOT_COUNT, must_restart_first
+from etcd_operator.controllers.cluster.state.desired.upgrade import UPGRADE_SNAPSHOT_ENTRIES, needs_snapshot_restart
 from etcd_operator.controllers.cluster.state.members import MemberState
 from etcd_operator.controllers.cluster.state.records.cluster import is_terminating
 from etcd_operator.core.kube.compare import with_hash
 from etcd_operator.core.kube.views import is_ready
 
 #: The reason of the Progressing condition during a rolling restart.
-RESTARTING = "RestartingMembers"
+ROLLING_RESTART_REASON = "RestartingMembers"
 #: After this time, a pod is certain to have the current files. Mounted Secrets lag by up to 90 s.
-MOUNTED_WITHIN = timedelta(minutes=2)
+SECRET_MOUNT_TIMEOUT = timedelta(minutes=2)
 
 
 def members_to_restart(state: ClusterState) -> tuple[MemberState, ...]:
@@ -45,24 +45,24 @@ def members_to_restart(state: ClusterState) -> tuple[MemberState, ...]:
         for member in state.membership.members
         if (desired.target_revision and desired.revision_of(member.name) != desired.target_revision)
         or (member.pod is not None and not is_terminating(member.pod) and is_outdated(desired, member.name, member.pod))
-        or _missed_new_authority(state, member)
+        or _missed_new_ca(state, member)
     )
 
 
-def _missed_new_authority(state: ClusterState, member: MemberState) -> bool:
+def _missed_new_ca(state: ClusterState, member: MemberState) -> bool:
     """Whether the member rejects the new CA, which means that it started with older files than its pod indicates."""
-    rotating_ca, pod = state.rotating, member.pod
+    rotating_ca, pod = state.rotating_ca, member.pod
     if rotating_ca is None or pod is None or is_terminating(pod):
         return False
     handshake = state.observed.handshakes.get((rotating_ca.side, member.name))
     age = state.observed.at - datetime.fromisoformat(pod["metadata"]["creationTimestamp"])
-    return handshake is not None and not handshake.accepted and age > MOUNTED_WITHIN
+    return handshake is not None and not handshake.accepted and age > SECRET_MOUNT_TIMEOUT
 
 
-def restart_in_order(state: ClusterState) -> Plan | None:
+def restart_next_member(state: ClusterState) -> Plan | None:
     """Return the next step of the rolling restart."""
     member = next_to_restart(state)
-    if member is None or blocked_by(state, member):
+    if member is None or restart_blocker(state, member):
         return None
     plan = _next_restart_step(state, member)
     if plan is None:
@@ -73,14 +73,22 @@ def restart_in_order(state: ClusterState) -> Plan | None:
 def _next_restart_step(state: ClusterState, member: MemberState) -> Plan | None:
     desired, members = state.desired, state.membership
     if desired.in_memory and not desired.member_record(member.name).joining:
-        return removal(state, member, (), f"it restarts: {why(state)}")  # The data is lost with the pod.
+        return plan_member_removal(
+            state, member, (), f"it restarts: {describe_restart_cause(state)}"
+        )  # The data is lost with the pod.
     if member is members.leader and members.voter_count > 1 and member.healthy:
-        return move_leader(state, member, (member,), f"{member.name} is to be restarted: {why(state)}")
+        return move_leader(
+            state, member, (member,), f"{member.name} is to be restarted: {describe_restart_cause(state)}"
+        )
     if desired.target_revision and desired.revision_of(member.name) != desired.target_revision:
-        return Plan(steps=(move_file(desired, member, f"{member.name} is next: {why(state)}"),))
+        return Plan(
+            steps=(update_member_config(desired, member, f"{member.name} is next: {describe_restart_cause(state)}"),)
+        )
     if member.pod is None or is_terminating(member.pod):
         return None
-    return Plan(steps=(Delete.of("Pod", member.pod, f"it restarts: {why(state)}", drained=True),))
+    return Plan(
+        steps=(Delete.of("Pod", member.pod, f"it restarts: {describe_restart_cause(state)}", drain_first=True),)
+    )
 
 
 def next_to_restart(state: ClusterState) -> MemberState | None:
@@ -90,7 +98,7 @@ def next_to_restart(state: ClusterState) -> MemberState | None:
     change, only members that cannot run qualify, because the restart may allow them to join.
     """
     pending_members = members_to_restart(state)
-    if _members_change(state):
+    if _is_membership_changing(state):
         pending_members = tuple(member for member in pending_members if member.cannot_run)
     if not pending_members:
         return None
@@ -104,16 +112,16 @@ def next_to_restart(state: ClusterState) -> MemberState | None:
             desired.names.ordinal(member.name) or 0,
         ),
     )
-    return next((member for member in order if not blocked_by(state, member)), order[0])
+    return next((member for member in order if not restart_blocker(state, member)), order[0])
 
 
-def _members_change(state: ClusterState) -> bool:
-    if not state.membership.confirmed or restart_goes_first(state):
+def _is_membership_changing(state: ClusterState) -> bool:
+    if not state.membership.confirmed or restart_precedes_scale_up(state):
         return False
-    return bool(change_of_membership(state))
+    return bool(describe_membership_change(state))
 
 
-def blocked_by(state: ClusterState, member: MemberState) -> str:
+def restart_blocker(state: ClusterState, member: MemberState) -> str:
     """Return why the member must not restart now, or "" if it may.
 
     A member that cannot run serves no clients, and a restart may fix it. Even so, a second member gets a new spec only
@@ -122,12 +130,12 @@ def blocked_by(state: ClusterState, member: MemberState) -> str:
     if claim := deleted_claim(state, member):
         return f"PersistentVolumeClaim {claim} was deleted, and goes with all data when its pod ends"
     if member.cannot_run:
-        return _unproved(state, member)
-    if state.membership.alarmed:
+        return _unproven_spec_blocker(state, member)
+    if state.membership.has_corruption_alarm:
         return "the members' data differs (alarm CORRUPT)"
     for other in state.membership.members:
         if other is not member and not other.healthy:
-            return other.problem.message if other.problem else f"{other.name}: {other.why}"
+            return other.problem.message if other.problem else f"{other.name}: {other.unhealthy_reason}"
         if other is not member and not is_caught_up(state, other):
             return f"{other.name} is catching up"
         if other is not member and not (other.pod and is_ready(other.pod)):
@@ -135,18 +143,18 @@ def blocked_by(state: ClusterState, member: MemberState) -> str:
     return "" if state.membership.confirmed else "no quorum answers"
 
 
-def _unproved(state: ClusterState, member: MemberState) -> str:
+def _unproven_spec_blocker(state: ClusterState, member: MemberState) -> str:
     desired = state.desired
     if desired.target_revision == desired.revision:
         return ""
     for other in state.membership.members:
         answers = other.answer is not None and other.answer.status is not None
         if other is not member and desired.revision_of(other.name) == desired.target_revision and not answers:
-            return other.problem.message if other.problem else f"{other.name}: {other.why}"
+            return other.problem.message if other.problem else f"{other.name}: {other.unhealthy_reason}"
     return ""
 
 
-def move_file(desired: DesiredCluster, member: MemberState, reason: str) -> Apply:
+def update_member_config(desired: DesiredCluster, member: MemberState, reason: str) -> Apply:
     """Update the member's file to the target revision, and mark its pod as outdated. The pod template follows."""
     pod = member.pod["metadata"]["uid"] if member.pod else ""
     member_record = replace(desired.member_record(member.name), revision=desired.target_revision, outdated_pod=pod)
@@ -154,23 +162,23 @@ def move_file(desired: DesiredCluster, member: MemberState, reason: str) -> Appl
     return Apply(manifest=with_hash(config_map(updated_cluster)), absent=True, reason=reason)
 
 
-def why(state: ClusterState) -> str:
+def describe_restart_cause(state: ClusterState) -> str:
     """Describe the cause of the rolling restart for the user."""
-    if state.pending and must_restart_first(state.desired, state.observed.cluster.spec):
+    if state.pending and needs_snapshot_restart(state.desired, state.observed.cluster.spec):
         running, older = state.desired.spec.version, state.desired.log_version
         return f"on {running} once more, as {state.observed.cluster.spec.version} cannot read logs of {older}"
     if state.pending:
         return f"{', '.join(state.pending)} changed"
     if state.desired.target_revision not in ("", state.desired.revision):
         return "a restart was asked for"
-    if any(_is_taken_back(state, member) for member in state.membership.members):
+    if any(_is_reverting(state, member) for member in state.membership.members):
         return "a change was taken back"
-    if state.rotating is not None:
-        return f"the {state.rotating.side} authority is rotated"
+    if state.rotating_ca is not None:
+        return f"the {state.rotating_ca.side} authority is rotated"
     return "a pod was made from another spec than its member's file"
 
 
-def _is_taken_back(state: ClusterState, member: MemberState) -> bool:
+def _is_reverting(state: ClusterState, member: MemberState) -> bool:
     """Whether the member is restarting to return to the applied spec after the user reverted a change.
 
     Once its file is correct again, the only evidence is a pod that is newer than the Progressing condition.
@@ -180,78 +188,83 @@ def _is_taken_back(state: ClusterState, member: MemberState) -> bool:
         return False
     if desired.revision_of(member.name) != desired.revision:
         return True
-    if member_record.replaces(member.pod):
+    if member_record.is_outdated_pod(member.pod):
         return True
-    since = _told_since(state)
-    if since is None or not member_record.outdated_pod or _is_back(member):
+    since = _restart_reported_since(state)
+    if since is None or not member_record.outdated_pod or _has_recovered(member):
         return False
     return member.pod is None or datetime.fromisoformat(member.pod["metadata"]["creationTimestamp"]) >= since
 
 
-def _is_back(member: MemberState) -> bool:
+def _has_recovered(member: MemberState) -> bool:
     return member.healthy and member.pod is not None and is_ready(member.pod)
 
 
-def _told_since(state: ClusterState) -> datetime | None:
+def _restart_reported_since(state: ClusterState) -> datetime | None:
     """Return the last transition time of Progressing if it reports a rolling restart, otherwise `None`."""
     conditions = state.observed.cluster.status.conditions if state.observed.cluster.status else ()
     matches = (
-        condition for condition in conditions if condition.type == "Progressing" and condition.reason == RESTARTING
+        condition
+        for condition in conditions
+        if condition.type == "Progressing" and condition.reason == ROLLING_RESTART_REASON
     )
     return next((condition.last_transition_time for condition in matches), None)
 
 
-def restart_under_way(state: ClusterState) -> str:
+def describe_rolling_restart(state: ClusterState) -> str:
     """Describe the progress of the rolling restart, or return "" if there is none."""
     desired, members = state.desired, state.membership.members
     pending_members = members_to_restart(state)
     unready_members = [member for member in members if member not in pending_members and is_restarting(state, member)]
     if not desired.bootstrapped or not (pending_members or unready_members or desired.log_index):
         return ""
-    message = _what_restarts(state, f"{len(members) - len(pending_members) - len(unready_members)} of {len(members)}")
+    message = _restart_summary(state, f"{len(members) - len(pending_members) - len(unready_members)} of {len(members)}")
     if not pending_members and not unready_members:
         return f"{message}; waiting until etcd has saved snapshots"
     if unready_members:
-        return f"{message}; {unready_members[0].name} comes back: {unready_members[0].why or 'it is not ready yet'}"
+        return (
+            f"{message}; {unready_members[0].name} comes back: "
+            f"{unready_members[0].unhealthy_reason or 'it is not ready yet'}"
+        )
     member = next_to_restart(state)
     if member is None:
         return message
-    reason = blocked_by(state, member)
+    reason = restart_blocker(state, member)
     return f"{message}; {member.name} waits: {reason}" if reason else f"{message}; {member.name} restarts"
 
 
-def _what_restarts(state: ClusterState, done: str) -> str:
-    desired, rotating_ca = state.desired, state.rotating
+def _restart_summary(state: ClusterState, done: str) -> str:
+    desired, rotating_ca = state.desired, state.rotating_ca
     if rotating_ca is None or desired.target_revision not in ("", desired.revision):
-        return f"Restarting members, {done} done: {why(state)}"
+        return f"Restarting members, {done} done: {describe_restart_cause(state)}"
     purpose = "trust the new one" if rotating_ca.phase is Phase.TRUST else "forget the old one"
     return f"Rotating the {rotating_ca.side} authority: {done} restarted to {purpose}"
 
 
 def is_restarting(state: ClusterState, member: MemberState) -> bool:
     """Whether the member was restarted for a change in progress, and has not recovered yet."""
-    return not _is_back(member) and (_is_taken_back(state, member) or runs_what_is_new(state, member))
+    return not _has_recovered(member) and (_is_reverting(state, member) or is_unready_after_update(state, member))
 
 
-def runs_what_is_new(state: ClusterState, member: MemberState) -> bool:
+def is_unready_after_update(state: ClusterState, member: MemberState) -> bool:
     """Whether the member has not recovered since it got a new spec or CA bundle, which may be the cause."""
     desired = state.desired
     in_progress = desired.target_revision not in ("", desired.revision)
     has_new_spec = in_progress and desired.revision_of(member.name) == desired.target_revision
-    return not _is_back(member) and (has_new_spec or _restarts_for_trust(state, member))
+    return not _has_recovered(member) and (has_new_spec or _was_restarted_for_rotation(state, member))
 
 
-def _restarts_for_trust(state: ClusterState, member: MemberState) -> bool:
+def _was_restarted_for_rotation(state: ClusterState, member: MemberState) -> bool:
     """Whether the status reports a rolling restart during a CA rotation, and the restart has reached this member."""
-    if state.rotating is None or state.rotating.phase is Phase.REISSUE:
+    if state.rotating_ca is None or state.rotating_ca.phase is Phase.REISSUE:
         return False
-    if _told_since(state) is None:
+    if _restart_reported_since(state) is None:
         return False
     pod_deleted = member.pod is None or is_terminating(member.pod)
     return pod_deleted or not sides_to_restart_for(state.desired, member.pod or {})
 
 
-def fill_log(state: ClusterState) -> Plan | None:
+def pad_raft_log(state: ClusterState) -> Plan | None:
     """Append no-op entries if clients write too little to trigger the Raft snapshots that an upgrade needs.
 
     See `state.desired.upgrade`.
@@ -260,13 +273,13 @@ def fill_log(state: ClusterState) -> Plan | None:
     report = leader.answer.status if leader and leader.answer else None
     if leader is None or report is None or not state.membership.confirmed or report.raft_applied_index >= index:
         return None
-    if state.observed.refusal:
+    if state.observed.membership_refusal:
         return None
     entries = index - report.raft_applied_index
-    reason = f"etcd saves a snapshot after every {SNAPSHOT_COUNT} entries"
-    return Plan(steps=(FillLog(member=leader.name, entries=entries, through=leader.name, reason=reason),))
+    reason = f"etcd saves a snapshot after every {UPGRADE_SNAPSHOT_ENTRIES} entries"
+    return Plan(steps=(FillLog(member=leader.name, entries=entries, via_member=leader.name, reason=reason),))
 
 
 def wait_for_restart(state: ClusterState) -> Plan | None:
-    message = restart_under_way(state)
+    message = describe_rolling_restart(state)
     return Plan(waiting=message) if message else None

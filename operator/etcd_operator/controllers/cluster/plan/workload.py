@@ -8,18 +8,18 @@ from collections import Counter
 from datetime import datetime, timedelta
 
 from etcd_operator.controllers.cluster.plan.bootstrap import wait_for_bootstrap
-from etcd_operator.controllers.cluster.plan.common.drift import applies, only_shrinks
+from etcd_operator.controllers.cluster.plan.common.drift import apply_steps, only_shrinks
 from etcd_operator.controllers.cluster.plan.common.steps import Annotate, Delete, Plan, Step
-from etcd_operator.controllers.cluster.plan.tls.issuance import access_due, secret_steps
+from etcd_operator.controllers.cluster.plan.tls.issuance import client_access_steps, secret_metadata_steps
 from etcd_operator.controllers.cluster.resources.config_map import config_map
 from etcd_operator.controllers.cluster.resources.pod_disruption_budget import pod_disruption_budget
 from etcd_operator.controllers.cluster.resources.services import client_service, peer_service
 from etcd_operator.controllers.cluster.resources.stateful_set import stateful_set
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
-from etcd_operator.controllers.cluster.state.observation import Named
+from etcd_operator.controllers.cluster.state.observation import ManifestsByName
 from etcd_operator.controllers.cluster.state.ownership import is_copy
 from etcd_operator.controllers.cluster.state.preflight import Scope
-from etcd_operator.controllers.cluster.state.proxies import leads_to_proxy
+from etcd_operator.controllers.cluster.state.proxies import should_route_through_proxy
 from etcd_operator.controllers.cluster.state.records.cluster import (
     annotations,
     is_leftover,
@@ -33,7 +33,7 @@ from etcd_operator.core.kube.compare import is_satisfied
 from etcd_operator.core.kube.names import Manifest
 
 #: How long pods may be missing before the StatefulSet is resynced, and the longest interval between two resyncs.
-NUDGE_AT_LEAST, NUDGE_AT_MOST = timedelta(seconds=3), timedelta(minutes=1)
+MIN_STATEFUL_SET_RESYNC_DELAY, MAX_STATEFUL_SET_RESYNC_DELAY = timedelta(seconds=3), timedelta(minutes=1)
 
 
 def stop_copied_workloads(state: ClusterState) -> Plan | None:
@@ -82,7 +82,7 @@ def wait_for_leftovers(state: ClusterState) -> Plan | None:
     leftovers = [
         f"{manifest['kind']} {manifest['metadata']['name']}"
         for manifest in state.observed.objects.all()
-        if is_leftover(state.observed, manifest) and n.CLEANS not in annotations(manifest)
+        if is_leftover(state.observed, manifest) and n.CLEANUP_TARGETS not in annotations(manifest)
     ]
     if leftovers:
         return Plan(waiting=f"Waiting for {leftovers[0]} of a deleted EtcdCluster to be gone ({len(leftovers)} left)")
@@ -110,13 +110,13 @@ def delete_superseded_objects(state: ClusterState) -> Plan | None:
     return None
 
 
-def refuse_disputed_records(state: ClusterState) -> Plan | None:
-    if state.proof.disputes:
-        return Plan(waiting="; ".join(state.proof.disputes))
+def halt_on_conflicting_records(state: ClusterState) -> Plan | None:
+    if state.proof.conflicts:
+        return Plan(waiting="; ".join(state.proof.conflicts))
     return None
 
 
-def put_labels_back(state: ClusterState) -> Plan | None:
+def restore_selector_labels(state: ClusterState) -> Plan | None:
     """Restore selector labels on member pods while scaled to zero. The StatefulSet deletes only pods it selects."""
     names = state.desired.names
     stateful_set = state.observed.objects.stateful_sets.get(names.stateful_set)
@@ -131,28 +131,28 @@ def put_labels_back(state: ClusterState) -> Plan | None:
     return Plan(steps=steps) if steps else None
 
 
-def lay_foundation(state: ClusterState) -> Plan | None:
+def initialize_cluster(state: ClusterState) -> Plan | None:
     """Create the ConfigMap before any other object, so that all later reconciles use the same bootstrap ID."""
     if state.initialized:
         return None
-    steps = applies(state, state.observed.objects.config_maps, [config_map(state.desired)])
+    steps = apply_steps(state, state.observed.objects.config_maps, [config_map(state.desired)])
     return Plan(steps=tuple(steps)) if steps else None
 
 
-def lower_budget(state: ClusterState) -> Plan | None:
+def lower_disruption_budget(state: ClusterState) -> Plan | None:
     """Lower maxUnavailable before a scale-down. A drain could otherwise evict a quorum of the remaining members."""
-    if allowed_now(state) <= evicted_at_once(state):
+    if live_max_unavailable(state) <= desired_max_unavailable(state):
         return None
     steps = _correct_budget(state)
     return Plan(steps=tuple(steps)) if steps else None
 
 
 def _correct_budget(state: ClusterState) -> list[Step]:
-    budget = pod_disruption_budget(state.desired, evicted_at_once(state))
-    return applies(state, state.observed.objects.disruption_budgets, [budget])
+    budget = pod_disruption_budget(state.desired, desired_max_unavailable(state))
+    return apply_steps(state, state.observed.objects.disruption_budgets, [budget])
 
 
-def keep_objects_right(state: ClusterState) -> Plan | None:
+def sync_workload(state: ClusterState) -> Plan | None:
     """Apply the ConfigMap and the peer Service, then the StatefulSet.
 
     A StatefulSet that only shrinks is applied at once, because the pods of removed members keep restarting until then.
@@ -162,21 +162,21 @@ def keep_objects_right(state: ClusterState) -> Plan | None:
     wanted = stateful_set(desired)
     if prerequisites and not only_shrinks(observed.objects.stateful_sets.get(desired.names.stateful_set), wanted):
         return Plan(steps=tuple(prerequisites))
-    steps = (*prerequisites, *applies(state, observed.objects.stateful_sets, [wanted]))
+    steps = (*prerequisites, *apply_steps(state, observed.objects.stateful_sets, [wanted]))
     return Plan(steps=steps) if steps else None
 
 
 def _pod_prerequisites(state: ClusterState) -> list[Step]:
     """Return the writes that must precede a new pod: its configuration and its DNS name."""
     objects = state.observed.objects
-    steps = applies(state, objects.config_maps, [config_map(state.desired)])
+    steps = apply_steps(state, objects.config_maps, [config_map(state.desired)])
     service = peer_service(state.desired)
     if not _has_desired_spec(objects.services, service):
-        steps += applies(state, objects.services, [service])
+        steps += apply_steps(state, objects.services, [service])
     return steps
 
 
-def _has_desired_spec(live: Named, manifest: n.Manifest) -> bool:
+def _has_desired_spec(live: ManifestsByName, manifest: n.Manifest) -> bool:
     existing = live.get(manifest["metadata"]["name"])
     return existing is not None and is_satisfied(manifest["spec"], existing["spec"])
 
@@ -188,12 +188,12 @@ def is_pod_configuration_current(state: ClusterState) -> bool:
     return _has_desired_spec(state.observed.objects.stateful_sets, stateful_set(state.desired))
 
 
-def keep_supporting_objects(state: ClusterState) -> Plan | None:
+def sync_supporting_objects(state: ClusterState) -> Plan | None:
     """Correct what pods can start without: the PodDisruptionBudget, and metadata of Secrets and the peer Service."""
     steps = (
         *_correct_budget(state),
-        *secret_steps(state.observed, state.desired),
-        *applies(state, state.observed.objects.services, [peer_service(state.desired)]),
+        *secret_metadata_steps(state.observed, state.desired),
+        *apply_steps(state, state.observed.objects.services, [peer_service(state.desired)]),
     )
     return Plan(steps=steps) if steps else None
 
@@ -213,18 +213,18 @@ def refresh_mounted_files(state: ClusterState) -> Plan | None:
             "Pod",
             member.pod,
             "its configuration file is the fuse now",
-            annotations={n.FILES_REFRESHED: desired.refreshed(member.name)},
+            annotations={n.FILES_REFRESHED: desired.bootstrap_guard_marker(member.name)},
         )
         for member in state.membership.members
         if member.pod is not None
         and not is_terminating(member.pod)
-        and desired.refreshed(member.name)
-        and annotations(member.pod).get(n.FILES_REFRESHED) != desired.refreshed(member.name)
+        and desired.bootstrap_guard_marker(member.name)
+        and annotations(member.pod).get(n.FILES_REFRESHED) != desired.bootstrap_guard_marker(member.name)
     )
     return Plan(steps=steps) if steps else None
 
 
-def shield_from_foreign_members(state: ClusterState) -> Plan | None:
+def isolate_foreign_members(state: ClusterState) -> Plan | None:
     """Exclude a member from the client Service for as long as it serves another cluster's data."""
     steps: list[Step] = []
     for member in state.membership.members:
@@ -233,7 +233,7 @@ def shield_from_foreign_members(state: ClusterState) -> Plan | None:
         serving = "false" if member.foreign else "true"
         metadata = member.pod["metadata"]
         if (metadata.get("labels") or {}).get(n.SERVING_LABEL) != serving:
-            reason = member.why if member.foreign else "it serves this cluster's data"
+            reason = member.unhealthy_reason if member.foreign else "it serves this cluster's data"
             label = ((n.SERVING_LABEL, serving),)
             steps.append(Annotate(kind="Pod", name=member.name, uid=metadata["uid"], labels=label, reason=reason))
     return Plan(steps=tuple(steps)) if steps else None
@@ -249,12 +249,12 @@ def publish_access(state: ClusterState) -> Plan | None:
     recorded = any(record.cluster_id == desired.cluster_id for record in volume_records(observed).values())
     if not desired.bootstrapped or not (recorded or desired.in_memory):
         return None
-    service = client_service(desired, through_proxy=leads_to_proxy(state))
-    steps = (*applies(state, observed.objects.services, [service]), *access_due(observed, desired))
+    service = client_service(desired, through_proxy=should_route_through_proxy(state))
+    steps = (*apply_steps(state, observed.objects.services, [service]), *client_access_steps(observed, desired))
     return Plan(steps=steps) if steps else None
 
 
-def nudge_the_controller_of_missing_pods(state: ClusterState) -> Plan | None:
+def retry_pod_creation(state: ClusterState) -> Plan | None:
     """Annotate the StatefulSet at increasing intervals while pods are missing. Any write ends its controller's backoff.
 
     The controller backs off for up to 16 minutes when it cannot create a pod. It is not notified when the cause
@@ -266,12 +266,14 @@ def nudge_the_controller_of_missing_pods(state: ClusterState) -> Plan | None:
     since = _missing_since(state, live) if live is not None and missing else None
     if live is None or since is None:
         return None
-    resynced_at = annotations(live).get(n.NUDGED_AT)
+    resynced_at = annotations(live).get(n.SYNC_REQUESTED_AT)
     last = max(since, datetime.fromisoformat(resynced_at)) if resynced_at else since
-    if state.observed.at - last < min(max((last - since) / 2, NUDGE_AT_LEAST), NUDGE_AT_MOST):
+    if state.observed.at - last < min(
+        max((last - since) / 2, MIN_STATEFUL_SET_RESYNC_DELAY), MAX_STATEFUL_SET_RESYNC_DELAY
+    ):
         return None
     reason = f"{', '.join(missing)}: no pod was made"
-    step = Annotate.of("StatefulSet", live, reason, annotations={n.NUDGED_AT: timestamp(state.observed.at)})
+    step = Annotate.of("StatefulSet", live, reason, annotations={n.SYNC_REQUESTED_AT: timestamp(state.observed.at)})
     wait_plan = wait_for_members(state) if state.desired.bootstrapped else wait_for_bootstrap(state)
     return Plan(steps=(step,), waiting=wait_plan.waiting if wait_plan else "")
 
@@ -292,10 +294,10 @@ def wait_for_members(state: ClusterState) -> Plan | None:
     unhealthy = state.membership.unhealthy
     if not unhealthy:
         return None
-    return Plan(waiting="Waiting for " + "; ".join(f"{member.name}: {member.why}" for member in unhealthy))
+    return Plan(waiting="Waiting for " + "; ".join(f"{member.name}: {member.unhealthy_reason}" for member in unhealthy))
 
 
-def evicted_at_once(state: ClusterState) -> int:
+def desired_max_unavailable(state: ClusterState) -> int:
     """Return the largest number of members on one node, limited so that quorum holds before and after a scale-down.
 
     An evicted member with a node-local volume waits for its node. With a budget of one, draining a node that has two
@@ -306,12 +308,12 @@ def evicted_at_once(state: ClusterState) -> int:
     members_per_node = Counter(member.node for member in members if member.node)
     max_per_node = max(members_per_node.values(), default=1)
     if any(not member.node for member in members):
-        max_per_node = max(max_per_node, allowed_now(state))
+        max_per_node = max(max_per_node, live_max_unavailable(state))
     voters = min(state.membership.voter_count, state.observed.cluster.spec.members)
     return max(min(max_per_node, (voters - 1) // 2), 1)
 
 
-def allowed_now(state: ClusterState) -> int:
+def live_max_unavailable(state: ClusterState) -> int:
     """Return the live maxUnavailable, or 1 if it is missing or was externally changed to a percentage."""
     live: Manifest = state.observed.objects.disruption_budgets.get(state.desired.names.disruption_budget) or {}
     allowed = live.get("spec", {}).get("maxUnavailable")

@@ -13,7 +13,7 @@ A cluster that is created from a backup has the guard from the beginning, so its
 """
 
 from etcd_operator.api import EtcdClusterSpec
-from etcd_operator.controllers.cluster.resources.desired import DesiredCluster, foundation_annotations, owned_metadata
+from etcd_operator.controllers.cluster.resources.desired import DesiredCluster, owned_metadata, record_annotations
 from etcd_operator.core.etcd.config import Options, member_file, recovery_file
 from etcd_operator.core.kube.names import Manifest
 
@@ -25,12 +25,13 @@ def config_map(desired: DesiredCluster) -> Manifest:
     return {
         "apiVersion": "v1",
         "kind": "ConfigMap",
-        "metadata": owned_metadata(desired, desired.names.config_map, foundation_annotations(desired, "ConfigMap")),
-        "data": {f"{member}.yaml": _file(desired, member) for member in desired.members} | _recovery(desired),
+        "metadata": owned_metadata(desired, desired.names.config_map, record_annotations(desired, "ConfigMap")),
+        "data": {f"{member}.yaml": _member_config(desired, member) for member in desired.members}
+        | _recovery_config(desired),
     }
 
 
-def _recovery(desired: DesiredCluster) -> dict[str, str]:
+def _recovery_config(desired: DesiredCluster) -> dict[str, str]:
     """Build the force-new-cluster file, only while a quorum recovery is Forcing. No member pod reads it."""
     recovery = desired.recovery
     if recovery is None or recovery.state != "Forcing":
@@ -39,17 +40,17 @@ def _recovery(desired: DesiredCluster) -> dict[str, str]:
     text = recovery_file(
         name=member,
         data_dir=desired.names.data_directory(desired.member_record(member).directory_id),
-        version=desired.as_of(desired.revision_of(member)).spec.version,
+        version=desired.at_revision(desired.revision_of(member)).spec.version,
         peer_url=desired.peer_url(member),
         client_url=desired.client_url(member),
         token=desired.token,
-        options=options(desired.as_of(desired.revision_of(member)).spec),
+        options=etcd_options(desired.at_revision(desired.revision_of(member)).spec),
     )
     return {RECOVERY_FILE: text}
 
 
-def _file(desired: DesiredCluster, member: str) -> str:
-    record, desired = desired.member_record(member), desired.as_of(desired.revision_of(member))
+def _member_config(desired: DesiredCluster, member: str) -> str:
+    record, desired = desired.member_record(member), desired.at_revision(desired.revision_of(member))
     has_bootstrap_guard = desired.awaits_backup or (desired.bootstrapped and not record.joining)
     initial_members = (member,) if has_bootstrap_guard else desired.members
     return member_file(
@@ -63,11 +64,11 @@ def _file(desired: DesiredCluster, member: str) -> str:
         token=desired.token,
         tls_peer=desired.peer_tls,
         tls_client=desired.client_tls,
-        options=options(desired.spec),
+        options=etcd_options(desired.spec),
     )
 
 
-def options(spec: EtcdClusterSpec) -> Options:
+def etcd_options(spec: EtcdClusterSpec) -> Options:
     """Convert `spec.options` to etcd's units, bytes and milliseconds."""
     spec_options = spec.options
     compaction = spec_options.auto_compaction

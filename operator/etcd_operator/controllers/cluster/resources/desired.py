@@ -12,14 +12,15 @@ from etcd_operator.core.backup.restore_history import format_history
 from etcd_operator.core.etcd.options import version_number
 from etcd_operator.core.kube.names import (
     APPLIED_SPEC,
-    CLIENT_AUTHORITY,
+    CLIENT_CA_DIGEST,
     CLUSTER_ID,
+    DIRECTORY_ID_ANNOTATION,
     GROUP,
-    INCARNATION,
     LOG_INDEX,
     LOG_VERSION,
+    MEMBER_RECORDS_ANNOTATION,
     ORIGIN,
-    PEER_AUTHORITY,
+    PEER_CA_DIGEST,
     RECORDED_AT,
     RECOVERY,
     RESTART,
@@ -30,7 +31,6 @@ from etcd_operator.core.kube.names import (
     REVERTED_REVISION,
     REVISION,
     REVISIONS,
-    ROSTER,
     Manifest,
     Names,
     object_labels,
@@ -58,7 +58,7 @@ class MemberRecord:
     outdated_pod: str = ""
     pod: str = ""
 
-    def replaces(self, pod: Manifest | None) -> bool:
+    def is_outdated_pod(self, pod: Manifest | None) -> bool:
         """Whether `pod` predates the last change of the member's configuration file and must be replaced."""
         return pod is not None and pod["metadata"]["uid"] == self.outdated_pod
 
@@ -128,7 +128,7 @@ class DesiredCluster:
     members: tuple[str, ...]
     bootstrap_id: str
     #: The next member to add, if its pod and claim are created in advance. It is not in etcd's member list yet.
-    upcoming: str = ""
+    next_member: str = ""
     revision: str = ""
     revisions: Mapping[str, EtcdClusterSpec] = field(default_factory=dict)
     template_revision: str = ""
@@ -154,17 +154,17 @@ class DesiredCluster:
     #: Finished restore requests and former cluster IDs, see `restore_history`.
     restore_history: frozenset[str] = frozenset()
     #: Discovered external names and addresses for the server certificate, in addition to the user's extra SANs.
-    outside: tuple[str, ...] = ()
+    external_sans: tuple[str, ...] = ()
     #: Used in NetworkPolicies.
     operator_namespace: str = ""
     #: Digests of the CA bundles that a member would trust if it started now, or "" without a CA.
-    peer_authority: str = ""
-    client_authority: str = ""
+    peer_ca_digest: str = ""
+    client_ca_digest: str = ""
 
     @property
-    def authority_annotations(self) -> dict[str, str]:
+    def ca_annotations(self) -> dict[str, str]:
         """The annotations that record which CAs a new pod trusts."""
-        digests = {PEER_AUTHORITY: self.peer_authority, CLIENT_AUTHORITY: self.client_authority}
+        digests = {PEER_CA_DIGEST: self.peer_ca_digest, CLIENT_CA_DIGEST: self.client_ca_digest}
         return {key: digest for key, digest in digests.items() if digest}
 
     @property
@@ -214,37 +214,37 @@ class DesiredCluster:
         return f"{self.names.name}-{self.bootstrap_id}"
 
     @property
-    def founding_id(self) -> str:
+    def initial_cluster_id(self) -> str:
         """The cluster ID, in hex, that results from bootstrapping these members with this token.
 
         This follows etcd's membership.computeMemberID and RaftCluster.genID, which are the same in 3.5 to 3.7.
         """
-        member_ids = sorted(self._founder(member) for member in self.members)
+        member_ids = sorted(self._initial_member_hash(member) for member in self.members)
         return _hex(_sha1(b"".join(member_ids)))
 
-    def founding_member_id(self, member: str) -> str:
+    def initial_member_id(self, member: str) -> str:
         """Return the ID, in hex, that etcd assigns to an initial member with this name."""
-        return _hex(self._founder(member))
+        return _hex(self._initial_member_hash(member))
 
-    def _founder(self, member: str) -> bytes:
+    def _initial_member_hash(self, member: str) -> bytes:
         return _sha1((self.peer_url(member) + self.token).encode())
 
     @property
-    def with_upcoming(self) -> tuple[str, ...]:
+    def members_with_next(self) -> tuple[str, ...]:
         """The names of all members that need a pod and a claim."""
-        return (*self.members, self.upcoming) if self.upcoming else self.members
+        return (*self.members, self.next_member) if self.next_member else self.members
 
     @property
     def replicas(self) -> int:
         """The StatefulSet's replicas. They cover the highest ordinal, even while a lower member is being replaced."""
         if self.stopped_for_restore or (self.recovery is not None and self.recovery.active):
             return 0
-        return max((self.names.ordinal(member) or 0 for member in self.with_upcoming), default=-1) + 1
+        return max((self.names.ordinal(member) or 0 for member in self.members_with_next), default=-1) + 1
 
     def member_record(self, member: str) -> MemberRecord:
         return self.member_records.get(member, MemberRecord(directory_id=self.bootstrap_id))
 
-    def as_of(self, revision: str) -> Self:
+    def at_revision(self, revision: str) -> Self:
         """Return a copy with the spec of `revision`. An unknown revision leaves the spec unchanged."""
         return replace(self, spec=self.revisions.get(revision, self.spec))
 
@@ -261,7 +261,7 @@ class DesiredCluster:
     def revision_of(self, member: str) -> str:
         return self.member_record(member).revision or self.revision
 
-    def refreshed(self, member: str) -> str:
+    def bootstrap_guard_marker(self, member: str) -> str:
         """Return the value that marks a pod as having the member's bootstrap guard, or "" if there is no guard yet."""
         record = self.member_record(member)
         return "" if record.joining or not self.bootstrapped else f"{self.cluster_id}.{record.directory_id}"
@@ -305,22 +305,22 @@ def owned_metadata(desired: DesiredCluster, name: str, annotations: Mapping[str,
     return metadata
 
 
-def foundation_annotations(desired: DesiredCluster, kind: Literal["ConfigMap", "StatefulSet"]) -> dict[str, str]:
+def record_annotations(desired: DesiredCluster, kind: Literal["ConfigMap", "StatefulSet"]) -> dict[str, str]:
     """Build the records that the StatefulSet and ConfigMap both store, so each can be recreated from the other."""
     bootstrap_record = (
         {CLUSTER_ID: desired.cluster_id, RECORDED_AT: desired.recorded_at} if desired.bootstrapped else {}
     )
     return {
         ORIGIN: desired.names.origin,
-        INCARNATION: desired.bootstrap_id,
+        DIRECTORY_ID_ANNOTATION: desired.bootstrap_id,
         APPLIED_SPEC: desired.applied_spec,
         REVISION: desired.revision,
         **({RESTART: desired.restart} if desired.restart else {}),
         **({LOG_VERSION: desired.log_version} if desired.log_version else {}),
         **({LOG_INDEX: str(desired.log_index)} if desired.log_index else {}),
-        ROSTER: _roster(desired),
-        **_revisions(desired),
-        **_reverted(desired.reverted),
+        MEMBER_RECORDS_ANNOTATION: _member_records_json(desired),
+        **_revisions_annotation(desired),
+        **_reverted_annotations(desired.reverted),
         **({RECOVERY: _json(desired.recovery)} if desired.recovery else {}),
         **({RESTORE: _json(desired.restore)} if desired.restore else {}),
         **({RESTORED: _json(desired.restored)} if desired.restored else {}),
@@ -334,11 +334,11 @@ def _json(record: Recovery | Restore | Restored) -> str:
     return json.dumps(asdict(record), separators=(",", ":"), sort_keys=True)
 
 
-def _reverted(rollout: RevertedRollout | None) -> dict[str, str]:
+def _reverted_annotations(rollout: RevertedRollout | None) -> dict[str, str]:
     return {REVERTED_REVISION: rollout.revision, REVERTED_CAUSE: rollout.cause} if rollout else {}
 
 
-def _revisions(desired: DesiredCluster) -> dict[str, str]:
+def _revisions_annotation(desired: DesiredCluster) -> dict[str, str]:
     """Build the annotation with the specs in use other than the applied one. It is absent in steady state."""
     revisions_in_use = {desired.revision_of(member) for member in desired.members} - {desired.revision}
     specs = {
@@ -349,7 +349,7 @@ def _revisions(desired: DesiredCluster) -> dict[str, str]:
     return {REVISIONS: json.dumps(specs, separators=(",", ":"), sort_keys=True)} if specs else {}
 
 
-def _roster(desired: DesiredCluster) -> str:
+def _member_records_json(desired: DesiredCluster) -> str:
     entries = {}
     for member in desired.members:
         record = desired.member_record(member)

@@ -5,7 +5,7 @@ needs no reload. It checks etcd's /readyz (a linearizable read), so a member wit
 """
 
 from etcd_operator.api import ProxySpec
-from etcd_operator.core.kube.names import CLIENT_PORT, HTTP_PORT, METRICS_PORT, MOST_MEMBERS, Names
+from etcd_operator.core.kube.names import CLIENT_PORT, HTTP_PORT, MAX_MEMBERS, METRICS_PORT, Names
 
 #: Serves /haproxy_stats, /metrics, /livez and /readyz.
 STATS_PORT = 9000
@@ -16,13 +16,13 @@ BALANCE = {"RoundRobin": "roundrobin", "LeastConnections": "leastconn", "First":
 #: The name of the member port for each HAProxy backend.
 BACKENDS = {"members": "client", "members-http": "http"}
 #: How long a stopping proxy waits for connections to close. It must be below the pod's grace period.
-HARD_STOP_AFTER = 20
+HARD_STOP_SECONDS = 20
 #: A connection uses two descriptors. HAProxy derives its connection limit from this value and the container's limit,
 #: and allocates memory for all descriptors at startup.
-MOST_FILES = 20000
+MAX_FILE_DESCRIPTORS = 20000
 
 #: How long members keep their addresses during a DNS outage. TLS detects an address that was reassigned.
-NAMES_KEPT = "1h"
+DNS_HOLD_PERIOD = "1h"
 
 #: Check intervals for a member that is up, changing state, or down. Every check by every proxy costs the member a
 #: linearizable read, which matters most when etcd is overloaded.
@@ -60,10 +60,10 @@ def haproxy_config(names: Names, spec: ProxySpec) -> str:
     timeouts = spec.timeouts
     return f"""\
 global
-  fd-hard-limit {MOST_FILES}
+  fd-hard-limit {MAX_FILE_DESCRIPTORS}
   # Else one for each processor of the node. One passes on what several members answer, at less cost to each request.
   nbthread 1
-  hard-stop-after {HARD_STOP_AFTER}s
+  hard-stop-after {HARD_STOP_SECONDS}s
 
 defaults
   mode tcp
@@ -85,9 +85,9 @@ resolvers kubernetes
   hold valid 1s
   hold obsolete 2s
   # While the name service is away members keep their addresses: their checks tell whether they serve.
-  hold timeout {NAMES_KEPT}
-  hold refused {NAMES_KEPT}
-  hold other {NAMES_KEPT}
+  hold timeout {DNS_HOLD_PERIOD}
+  hold refused {DNS_HOLD_PERIOD}
+  hold other {DNS_HOLD_PERIOD}
 
 frontend grpc
   bind :{CLIENT_PORT}
@@ -112,5 +112,5 @@ backend {name}
   http-check expect status 200
   default-server check port {METRICS_PORT} {checks} fall 2 rise 1 on-marked-down shutdown-sessions \
 resolvers kubernetes init-addr none resolve-opts allow-dup-ip
-  server-template member {MOST_MEMBERS} _{BACKENDS[name]}._tcp.{names.members_domain}
+  server-template member {MAX_MEMBERS} _{BACKENDS[name]}._tcp.{names.members_domain}
 """

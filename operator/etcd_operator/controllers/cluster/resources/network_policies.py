@@ -24,8 +24,8 @@ def members_policy(desired: DesiredCluster) -> Manifest | None:
         _rule([_pods(members)], "peer"),
         _rule([_pods(proxies)], "client", "http", "metrics"),
         _rule([_operator(desired)], "client", "http", "metrics", "peer"),
-        _clients(desired),
-        *_metrics(desired, "metrics"),
+        _client_rule(desired),
+        *_metrics_rules(desired, "metrics"),
     ]
     return _policy(desired, desired.names.members_policy, members, rules)
 
@@ -35,7 +35,7 @@ def proxy_policy(desired: DesiredCluster) -> Manifest | None:
     if not desired.proxy.enabled:
         return None
     selector = proxy_selector(desired.names.name)
-    rules = [_clients(desired), _rule([_operator(desired)], "stats"), *_metrics(desired, "stats")]
+    rules = [_client_rule(desired), _rule([_operator(desired)], "stats"), *_metrics_rules(desired, "stats")]
     return _policy(desired, desired.names.proxy, selector, rules)
 
 
@@ -62,12 +62,12 @@ def _rule(peers: Sequence[Manifest], *ports: str) -> Manifest:
     return {"from": list(peers), "ports": policy_ports} if peers else {"ports": policy_ports}
 
 
-def _metrics(desired: DesiredCluster, port: str) -> list[Manifest]:
+def _metrics_rules(desired: DesiredCluster, port: str) -> list[Manifest]:
     peers = _peers(desired.spec.access.metrics_from)
     return [_rule(peers, port)] if peers else []
 
 
-def _clients(desired: DesiredCluster) -> Manifest:
+def _client_rule(desired: DesiredCluster) -> Manifest:
     """Allow `spec.access.from`, labeled client pods and binding namespaces, or all sources if `from` is empty."""
     access = desired.spec.access
     labeled_clients = _pods({CLIENT_OF: desired.names.name})

@@ -24,11 +24,11 @@ MERGE_KEYS = {
 #: The keyed lists of the pod spec and of the etcd container.
 POD_LISTS = ("containers", "initContainers", "ephemeralContainers", "volumes", "imagePullSecrets", "hostAliases")
 CONTAINER_LISTS = ("env", "volumeMounts")
-OWN_VOLUMES = {"data", "config", "server", "peer"}
-OWN_PATHS = tuple(PurePosixPath(path) for path in ("/var/lib/etcd", "/etc/etcd", "/tls"))
+RESERVED_VOLUMES = {"data", "config", "server", "peer"}
+RESERVED_PATHS = tuple(PurePosixPath(path) for path in ("/var/lib/etcd", "/etc/etcd", "/tls"))
 #: Users cannot set these on the etcd container. Its arguments and files determine which data it serves, and Services
 #: and probes refer to its port names.
-OWN_CONTAINER_FIELDS = (
+RESERVED_CONTAINER_FIELDS = (
     "command",
     "args",
     "image",
@@ -38,7 +38,7 @@ OWN_CONTAINER_FIELDS = (
     "readinessProbe",
     "workingDir",
 )
-OWN_POD_FIELDS = ("hostname", "subdomain", "restartPolicy", "setHostnameAsFQDN", "hostNetwork")
+RESERVED_POD_FIELDS = ("hostname", "subdomain", "restartPolicy", "setHostnameAsFQDN", "hostNetwork")
 
 
 def merge(base: Any, patch: Any, *, key: str = "") -> Any:
@@ -81,15 +81,17 @@ def overlay_problems(overlay: Manifest) -> list[str]:
         for name in metadata.get("annotations") or {}
         if name.startswith(f"{GROUP}/")
     ]
-    problems += [f"spec.podTemplate.spec.{field} belongs to the operator" for field in OWN_POD_FIELDS if field in pod]
+    problems += [
+        f"spec.podTemplate.spec.{field} belongs to the operator" for field in RESERVED_POD_FIELDS if field in pod
+    ]
     lists = {name: items for name, items in pod.items() if name in POD_LISTS and items is not None}
-    problems += _unkeyed("spec.podTemplate.spec", lists)
+    problems += _merge_key_problems("spec.podTemplate.spec", lists)
     problems += [
         f"spec.podTemplate.spec.volumes: the name {volume['name']} is taken by the operator"
-        for volume in _keyed(pod.get("volumes"), "name")
-        if volume["name"] in OWN_VOLUMES
+        for volume in _keyed_items(pod.get("volumes"), "name")
+        if volume["name"] in RESERVED_VOLUMES
     ]
-    for container in _keyed(pod.get("containers"), "name"):
+    for container in _keyed_items(pod.get("containers"), "name"):
         if container["name"] == "etcd":
             problems += _container_problems(container)
     return problems
@@ -103,30 +105,32 @@ def _container_problems(container: Manifest) -> list[str]:
     }
     problems = [
         f"{path}.{field} belongs to the operator; {alternatives.get(field, 'use spec.options for settings of etcd')}"
-        for field in OWN_CONTAINER_FIELDS
+        for field in RESERVED_CONTAINER_FIELDS
         if field in container
     ]
-    problems += _unkeyed(path, {name: items for name, items in container.items() if name in CONTAINER_LISTS})
+    problems += _merge_key_problems(path, {name: items for name, items in container.items() if name in CONTAINER_LISTS})
     problems += [
         f"{path}.volumeMounts: {mount['mountPath']} belongs to the operator"
-        for mount in _keyed(container.get("volumeMounts"), "mountPath")
-        if _is_own_path(mount["mountPath"])
+        for mount in _keyed_items(container.get("volumeMounts"), "mountPath")
+        if _is_reserved_path(mount["mountPath"])
     ]
     problems += [
         f"{path}.env: {variable['name']} belongs to the operator"
-        for variable in _keyed(container.get("env"), "name")
+        for variable in _keyed_items(container.get("env"), "name")
         if variable["name"] in ("POD_NAME", "POD_NAMESPACE")
     ]
     return problems
 
 
-def _is_own_path(path: str) -> bool:
+def _is_reserved_path(path: str) -> bool:
     """Whether a mount at `path` would hide one of the operator's mounts or be inside one."""
     mount = PurePosixPath(posixpath.normpath(f"/{path}".replace("//", "/")))
-    return any(mount == reserved or mount in reserved.parents or reserved in mount.parents for reserved in OWN_PATHS)
+    return any(
+        mount == reserved or mount in reserved.parents or reserved in mount.parents for reserved in RESERVED_PATHS
+    )
 
 
-def _unkeyed(path: str, lists: Manifest) -> list[str]:
+def _merge_key_problems(path: str, lists: Manifest) -> list[str]:
     """Report lists that cannot be merged by key and would replace the operator's entries."""
     return [
         f"{path}.{name} must be a list of objects, each with a {MERGE_KEYS[name]}"
@@ -135,5 +139,5 @@ def _unkeyed(path: str, lists: Manifest) -> list[str]:
     ]
 
 
-def _keyed(items: Any, key: str) -> list[Manifest]:
+def _keyed_items(items: Any, key: str) -> list[Manifest]:
     return [item for item in items if _is_keyed([item], key)] if isinstance(items, list) else []

@@ -5,14 +5,14 @@ from typing import NamedTuple
 
 from etcd_operator.controllers.cluster.resources.desired import DesiredCluster, owned_metadata
 from etcd_operator.controllers.cluster.resources.haproxy import (
-    HARD_STOP_AFTER,
+    HARD_STOP_SECONDS,
     STATS_PASSWORD,
     STATS_PORT,
     STATS_USER,
     haproxy_config,
 )
 from etcd_operator.controllers.cluster.resources.services import service_port
-from etcd_operator.controllers.cluster.resources.spreading import apart
+from etcd_operator.controllers.cluster.resources.spreading import spread_affinity
 from etcd_operator.core.kube.compare import digest
 from etcd_operator.core.kube.names import (
     CLIENT_PORT,
@@ -26,10 +26,10 @@ from etcd_operator.core.kube.names import (
 )
 
 #: The user of the official image.
-USER = 99
+HAPROXY_UID = 99
 #: How long a terminating proxy still accepts connections, so that every node can remove its endpoint.
-LINGER = 3
-_FOLDER = "/usr/local/etc/haproxy"
+PRE_STOP_SECONDS = 3
+_CONFIG_DIRECTORY = "/usr/local/etc/haproxy"
 
 
 class Login(NamedTuple):
@@ -126,15 +126,15 @@ def _pod(desired: DesiredCluster) -> Manifest:
     return {
         "automountServiceAccountToken": False,
         "enableServiceLinks": False,
-        "terminationGracePeriodSeconds": LINGER + HARD_STOP_AFTER + 5,
+        "terminationGracePeriodSeconds": PRE_STOP_SECONDS + HARD_STOP_SECONDS + 5,
         "imagePullSecrets": [{"name": secret.name} for secret in desired.spec.image.pull_secrets],
         "securityContext": {
             "runAsNonRoot": True,
-            "runAsUser": USER,
-            "runAsGroup": USER,
+            "runAsUser": HAPROXY_UID,
+            "runAsGroup": HAPROXY_UID,
             "seccompProfile": {"type": "RuntimeDefault"},
         },
-        "affinity": apart(proxy_selector(desired.names.name)),
+        "affinity": spread_affinity(proxy_selector(desired.names.name)),
         "containers": [_container(desired)],
         "volumes": [{"name": "config", "configMap": {"name": desired.names.proxy}}],
     }
@@ -145,7 +145,7 @@ def _container(desired: DesiredCluster) -> Manifest:
         "name": "haproxy",
         "image": desired.proxy.image,
         "imagePullPolicy": desired.proxy.pull_policy,
-        "command": ["haproxy", "-W", "-db", "-f", f"{_FOLDER}/haproxy.cfg"],
+        "command": ["haproxy", "-W", "-db", "-f", f"{_CONFIG_DIRECTORY}/haproxy.cfg"],
         "env": [
             _from_secret(desired, STATS_USER, "username"),
             _from_secret(desired, STATS_PASSWORD, "password"),
@@ -155,7 +155,7 @@ def _container(desired: DesiredCluster) -> Manifest:
             {"name": "http", "containerPort": HTTP_PORT},
             {"name": "stats", "containerPort": STATS_PORT},
         ],
-        "lifecycle": {"preStop": {"sleep": {"seconds": LINGER}}},
+        "lifecycle": {"preStop": {"sleep": {"seconds": PRE_STOP_SECONDS}}},
         "terminationMessagePolicy": "FallbackToLogsOnError",
         "securityContext": {
             "allowPrivilegeEscalation": False,
@@ -166,7 +166,7 @@ def _container(desired: DesiredCluster) -> Manifest:
         "livenessProbe": _probe("/livez", period=10, failures=3),
         "readinessProbe": _probe("/readyz", period=2, failures=2),
         "resources": dict(desired.proxy.resources),
-        "volumeMounts": [{"name": "config", "mountPath": _FOLDER, "readOnly": True}],
+        "volumeMounts": [{"name": "config", "mountPath": _CONFIG_DIRECTORY, "readOnly": True}],
     }
 
 

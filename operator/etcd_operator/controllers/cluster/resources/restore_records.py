@@ -10,7 +10,7 @@ from etcd_operator.core.backup.restore_history import request_key
 from etcd_operator.core.backup.revision_bump import MIN_GAP_REVISIONS
 
 #: The request ID that represents `spec.bootstrap.from`.
-BOOTSTRAP = "bootstrap"
+BOOTSTRAP_REQUEST_ID = "bootstrap"
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

@@ -33,7 +33,7 @@ Side = Literal["peer", "client"]
 LAST_MINOR_WITH_SAN_CHECK = (3, 5)
 
 
-NONE: Mapping[str, str] = MappingProxyType({})
+NO_ANNOTATIONS: Mapping[str, str] = MappingProxyType({})
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -48,15 +48,15 @@ class LeafRequest:
     server: bool = True
 
 
-def authority_name(desired: DesiredCluster, side: Side) -> str:
-    return desired.names.peer_authority if side == "peer" else desired.names.client_authority
+def ca_secret_name(desired: DesiredCluster, side: Side) -> str:
+    return desired.names.peer_ca if side == "peer" else desired.names.client_ca
 
 
 def rotate_annotation(side: Side) -> str:
     return ROTATE_PEER if side == "peer" else ROTATE_CLIENT
 
 
-def wanted_authorities(desired: DesiredCluster) -> tuple[Side, ...]:
+def tls_sides(desired: DesiredCluster) -> tuple[Side, ...]:
     sides: list[tuple[Side, bool]] = [("peer", desired.peer_tls), ("client", desired.client_tls)]
     return tuple(side for side, enabled in sides if enabled)
 
@@ -70,8 +70,8 @@ def peer_leaf(desired: DesiredCluster) -> LeafRequest:
 
 def server_leaf(desired: DesiredCluster) -> LeafRequest:
     names = desired.names
-    extra = dict.fromkeys((*desired.spec.tls.client.extra_sans, *desired.outside))
-    addresses = tuple(san for san in extra if is_address(san))
+    extra = dict.fromkeys((*desired.spec.tls.client.extra_sans, *desired.external_sans))
+    addresses = tuple(san for san in extra if is_ip_address(san))
     service = (names.client_service, f"{names.client_service}.{names.namespace}", names.client_host())
     return LeafRequest(
         secret=names.server_certificate,
@@ -122,7 +122,7 @@ def client_copy(desired: DesiredCluster, client: str, namespace: str, data: Mapp
     }
 
 
-def is_address(name: str) -> bool:
+def is_ip_address(name: str) -> bool:
     try:
         ipaddress.ip_address(name)
     except ValueError:
@@ -131,7 +131,12 @@ def is_address(name: str) -> bool:
 
 
 def secret(
-    desired: DesiredCluster, name: str, data: Mapping[str, bytes], *, issued_at: str, rotation: Mapping[str, str] = NONE
+    desired: DesiredCluster,
+    name: str,
+    data: Mapping[str, bytes],
+    *,
+    issued_at: str,
+    rotation: Mapping[str, str] = NO_ANNOTATIONS,
 ) -> Manifest:
     """Build a Secret that the cluster owns. `data` has raw bytes, and `rotation` has additional annotations."""
     return {

@@ -4,9 +4,9 @@ The operator controls restarts (`OnDelete`), members start concurrently (`Parall
 StatefulSet (`Retain`).
 """
 
-from etcd_operator.controllers.cluster.resources.desired import DesiredCluster, foundation_annotations, owned_metadata
+from etcd_operator.controllers.cluster.resources.desired import DesiredCluster, owned_metadata, record_annotations
 from etcd_operator.controllers.cluster.resources.overlay import merge
-from etcd_operator.controllers.cluster.resources.spreading import apart
+from etcd_operator.controllers.cluster.resources.spreading import spread_affinity
 from etcd_operator.core.kube.names import (
     CLIENT_PORT,
     CONFIG_LOOKUP_PATH,
@@ -22,9 +22,9 @@ from etcd_operator.core.kube.names import (
 )
 
 #: The upstream etcd image defines no user.
-USER = 65532
+ETCD_UID = 65532
 #: Readiness of a member that runs alone. It ignores a CORRUPT alarm in the data, which concerns other members.
-READABLE = "/readyz?exclude=data_corruption"
+STANDALONE_READINESS_PATH = "/readyz?exclude=data_corruption"
 #: The labels that the StatefulSet controller adds to a pod.
 _CONTROLLER_LABELS = ("statefulset.kubernetes.io/pod-name", "apps.kubernetes.io/pod-index", "controller-revision-hash")
 
@@ -32,12 +32,12 @@ _CONTROLLER_LABELS = ("statefulset.kubernetes.io/pod-name", "apps.kubernetes.io/
 def stateful_set(desired: DesiredCluster) -> Manifest:
     # Claim templates are immutable, so they do not follow the template revision.
     claims = [] if desired.in_memory else [_volume_claim(desired)]
-    desired = desired.as_of(desired.template_revision)
+    desired = desired.at_revision(desired.template_revision)
     overlay = desired.spec.pod_template.model_dump(by_alias=True, exclude_none=True, mode="json")
     return {
         "apiVersion": "apps/v1",
         "kind": "StatefulSet",
-        "metadata": owned_metadata(desired, desired.names.stateful_set, foundation_annotations(desired, "StatefulSet")),
+        "metadata": owned_metadata(desired, desired.names.stateful_set, record_annotations(desired, "StatefulSet")),
         "spec": {
             "serviceName": desired.names.peer_service,
             "replicas": desired.replicas,
@@ -85,7 +85,7 @@ def _pod_template(desired: DesiredCluster) -> Manifest:
     return {
         "metadata": {
             "labels": {**object_labels(desired.names.name), SERVING_LABEL: "true"},
-            "annotations": {REVISION: desired.template_revision, **desired.authority_annotations},
+            "annotations": {REVISION: desired.template_revision, **desired.ca_annotations},
         },
         "spec": {
             "automountServiceAccountToken": False,
@@ -93,13 +93,13 @@ def _pod_template(desired: DesiredCluster) -> Manifest:
             "imagePullSecrets": [{"name": secret.name} for secret in image.pull_secrets],
             "securityContext": {
                 "runAsNonRoot": True,
-                "runAsUser": USER,
-                "runAsGroup": USER,
-                "fsGroup": USER,
+                "runAsUser": ETCD_UID,
+                "runAsGroup": ETCD_UID,
+                "fsGroup": ETCD_UID,
                 "fsGroupChangePolicy": "OnRootMismatch",
                 "seccompProfile": {"type": "RuntimeDefault"},
             },
-            "affinity": apart(selector_labels(desired.names.name)),
+            "affinity": spread_affinity(selector_labels(desired.names.name)),
             "containers": [_etcd_container(desired)],
             "volumes": _volumes(desired),
         },

@@ -18,26 +18,26 @@ from typing import Self
 
 from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
 from etcd_operator.controllers.cluster.resources.secrets import Side
-from etcd_operator.core.kube.names import CLIENT_AUTHORITY, PEER_AUTHORITY, Manifest
-from etcd_operator.core.pki import Authority, PKIError, bundle, inspect, key_matches, split_bundle
+from etcd_operator.core.kube.names import CLIENT_CA_DIGEST, PEER_CA_DIGEST, Manifest
+from etcd_operator.core.pki import CAKeyPair, PKIError, bundle, inspect, key_matches, split_bundle
 
 
 class Phase(Enum):
     """The phase of a CA rotation."""
 
-    REST = "rest"
+    IDLE = "rest"
     TRUST = "trust"
     REISSUE = "reissue"
     DROP = "drop"
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class HeldAuthority:
+class StoredCA:
     """The contents of the peer or client CA Secret. `previous` and `dropped` are PEM certificates, or empty."""
 
     side: Side
-    signer: Authority
-    next: Authority | None = None
+    signer: CAKeyPair
+    next: CAKeyPair | None = None
     previous: bytes = b""
     dropped: bytes = b""
 
@@ -47,15 +47,15 @@ class HeldAuthority:
             return Phase.TRUST
         if self.previous:
             return Phase.REISSUE
-        return Phase.DROP if self.dropped else Phase.REST
+        return Phase.DROP if self.dropped else Phase.IDLE
 
     @property
-    def newest(self) -> Authority:
+    def newest(self) -> CAKeyPair:
         """The CA that signs after the rotation."""
         return self.next or self.signer
 
     @property
-    def trusted(self) -> bytes:
+    def trust_bundle(self) -> bytes:
         """The CAs to trust now. The older one is first, so the bundle does not change when the new one takes over."""
         return _bundle(self.previous, self.signer.cert_pem, self.next.cert_pem if self.next else b"")
 
@@ -67,45 +67,45 @@ class HeldAuthority:
         signer = {"tls.crt": self.signer.cert_pem, "tls.key": self.signer.key_pem}
         return signer | next_data | {key: value for key, value in old_certificates.items() if value}
 
-    def beside(self, next_ca: Authority) -> Self:
+    def start_rotation(self, next_ca: CAKeyPair) -> Self:
         """Return the TRUST phase of a rotation to `next_ca`."""
         return type(self)(side=self.side, signer=self.signer, next=next_ca)
 
-    def replaced(self, new_ca: Authority) -> Self:
+    def replace_expired(self, new_ca: CAKeyPair) -> Self:
         """Return the DROP phase directly, because an expired signer can no longer authenticate anyone."""
         return type(self)(side=self.side, signer=new_ca, dropped=self.signer.cert_pem)
 
-    def advanced(self) -> Self:
+    def advance_rotation(self) -> Self:
         """Return the next phase of the current rotation."""
         if self.next is not None:
             return type(self)(side=self.side, signer=self.next, previous=self.signer.cert_pem)
         return type(self)(side=self.side, signer=self.signer, dropped=self.previous)
 
 
-def held(side: Side, data: Mapping[str, bytes]) -> HeldAuthority | None:
+def parse_stored_ca(side: Side, data: Mapping[str, bytes]) -> StoredCA | None:
     """Parse the data of a CA Secret. Return `None` if the signing CA is unusable."""
-    if authority_problem(data):
+    if ca_secret_problem(data):
         return None
-    next_ca = Authority(cert_pem=data.get("next.crt", b""), key_pem=data.get("next.key", b""))
-    return HeldAuthority(
+    next_ca = CAKeyPair(cert_pem=data.get("next.crt", b""), key_pem=data.get("next.key", b""))
+    return StoredCA(
         side=side,
-        signer=Authority(cert_pem=data["tls.crt"], key_pem=data["tls.key"]),
-        next=None if pair_problem(next_ca.cert_pem, next_ca.key_pem) else next_ca,
-        previous=_readable(data.get("previous.crt", b"")),
-        dropped=_readable(data.get("dropped.crt", b"")),
+        signer=CAKeyPair(cert_pem=data["tls.crt"], key_pem=data["tls.key"]),
+        next=None if ca_key_pair_problem(next_ca.cert_pem, next_ca.key_pem) else next_ca,
+        previous=_bundle_or_empty(data.get("previous.crt", b"")),
+        dropped=_bundle_or_empty(data.get("dropped.crt", b"")),
     )
 
 
-def authority_problem(data: Mapping[str, bytes]) -> str:
+def ca_secret_problem(data: Mapping[str, bytes]) -> str:
     """Return why a Secret's data is not a CA that can sign, or "" if it is."""
-    return pair_problem(data.get("tls.crt", b""), data.get("tls.key", b""))
+    return ca_key_pair_problem(data.get("tls.crt", b""), data.get("tls.key", b""))
 
 
 @lru_cache(maxsize=4096)
-def pair_problem(cert: bytes, key: bytes) -> str:
+def ca_key_pair_problem(cert: bytes, key: bytes) -> str:
     """Return why the certificate and key do not form a CA, or "" if they do."""
     try:
-        if not inspect(cert).is_authority:
+        if not inspect(cert).is_ca:
             return "the certificate is no authority's"
         return "" if key_matches(cert, key) else "the key does not belong to the certificate"
     except PKIError as error:
@@ -144,25 +144,29 @@ def sides_to_restart_for(desired: DesiredCluster, pod: Manifest) -> tuple[Side, 
 
     A rolling restart cannot fix a pod whose CAs are unknown or have no overlap.
     """
-    return tuple(side for side, actual, expected in _trust(desired, pod) if actual != expected and actual & expected)
+    return tuple(
+        side
+        for side, actual, expected in _actual_and_desired_digests(desired, pod)
+        if actual != expected and actual & expected
+    )
 
 
 def trusts_only(pod: Manifest, side: Side, certificate: bytes) -> bool:
     """Whether `certificate` is the only CA that the pod trusts on this side."""
-    key = PEER_AUTHORITY if side == "peer" else CLIENT_AUTHORITY
+    key = PEER_CA_DIGEST if side == "peer" else CLIENT_CA_DIGEST
     return (pod["metadata"].get("annotations") or {}).get(key) == trust_digest(certificate)
 
 
-def trusts_strangers(desired: DesiredCluster, pod: Manifest) -> bool:
+def has_disjoint_trust(desired: DesiredCluster, pod: Manifest) -> bool:
     """Whether there is a side on which the pod trusts none of the desired CAs."""
-    return any(not actual & expected for _, actual, expected in _trust(desired, pod))
+    return any(not actual & expected for _, actual, expected in _actual_and_desired_digests(desired, pod))
 
 
-def _trust(desired: DesiredCluster, pod: Manifest) -> list[tuple[Side, set[str], set[str]]]:
+def _actual_and_desired_digests(desired: DesiredCluster, pod: Manifest) -> list[tuple[Side, set[str], set[str]]]:
     annotations = pod["metadata"].get("annotations") or {}
     sides: tuple[tuple[Side, str, str], ...] = (
-        ("peer", PEER_AUTHORITY, desired.peer_authority),
-        ("client", CLIENT_AUTHORITY, desired.client_authority),
+        ("peer", PEER_CA_DIGEST, desired.peer_ca_digest),
+        ("client", CLIENT_CA_DIGEST, desired.client_ca_digest),
     )
     return [
         (side, set(annotations.get(key, "").split(".")), set(expected.split(".")))
@@ -176,7 +180,7 @@ def _bundle(*pems: bytes) -> bytes:
     return bundle(*pems)
 
 
-def _readable(certificate: bytes) -> bytes:
+def _bundle_or_empty(certificate: bytes) -> bytes:
     try:
         return _bundle(certificate)
     except PKIError:

@@ -9,7 +9,13 @@ from collections.abc import Iterator, Mapping
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.observation import NamespacedName, Observation
 from etcd_operator.controllers.cluster.state.records.cluster import annotations, is_terminating
-from etcd_operator.core.kube.names import ACCEPTS_CLIENTS, ACCEPTS_SEPARATOR, CLIENT_UID, CLIENTS_ELSEWHERE, Manifest
+from etcd_operator.core.kube.names import (
+    ACCEPTS_CLIENTS,
+    ACCEPTS_SEPARATOR,
+    CLIENT_COPIES_FINALIZER,
+    CLIENT_UID,
+    Manifest,
+)
 
 
 def client_names(state: ClusterState) -> tuple[str, ...]:
@@ -17,7 +23,7 @@ def client_names(state: ClusterState) -> tuple[str, ...]:
     return tuple(client.name for client in state.observed.cluster.spec.clients) if state.desired.client_tls else ()
 
 
-def named_spots(state: ClusterState) -> dict[NamespacedName, str]:
+def requested_copies(state: ClusterState) -> dict[NamespacedName, str]:
     """Return the client name for each copy that the spec requests."""
     names, clients = state.observed.names, client_names(state)
     return {
@@ -28,75 +34,75 @@ def named_spots(state: ClusterState) -> dict[NamespacedName, str]:
     }
 
 
-def wanted_spots(state: ClusterState) -> dict[NamespacedName, str]:
+def allowed_copies(state: ClusterState) -> dict[NamespacedName, str]:
     """Return the requested copies whose namespaces exist and have opted in."""
-    copies = named_spots(state)
-    return {key: client for key, client in copies.items() if not obstacle(state.observed, key[0])}
+    copies = requested_copies(state)
+    return {key: client for key, client in copies.items() if not namespace_problem(state.observed, key[0])}
 
 
-def is_ours(observed: Observation, live: Manifest) -> bool:
+def is_own_copy(observed: Observation, live: Manifest) -> bool:
     """Whether a Secret is a copy that was written for this EtcdCluster's UID."""
     return annotations(live).get(CLIENT_UID) == observed.cluster.metadata.uid
 
 
-def is_held(observed: Observation) -> bool:
+def has_copies_finalizer(observed: Observation) -> bool:
     """Whether the EtcdCluster has the finalizer that waits for the deletion of its copies."""
-    return CLIENTS_ELSEWHERE in observed.cluster.metadata.finalizers
+    return CLIENT_COPIES_FINALIZER in observed.cluster.metadata.finalizers
 
 
-def stray_spots(state: ClusterState) -> dict[NamespacedName, str]:
+def obsolete_copies(state: ClusterState) -> dict[NamespacedName, str]:
     """Return the copies to delete, each with the reason."""
-    observed, requested, allowed = state.observed, named_spots(state), wanted_spots(state)
+    observed, requested, allowed = state.observed, requested_copies(state), allowed_copies(state)
     obsolete = {}
-    for key, live in observed.elsewhere.copies.items():
-        if not is_ours(observed, live) or is_terminating(live) or key in allowed:
+    for key, live in observed.client_secrets.copies.items():
+        if not is_own_copy(observed, live) or is_terminating(live) or key in allowed:
             continue
         if key not in requested:
             obsolete[key] = "spec.clients does not ask for it any more"
-        elif _refuses(observed, key[0]):
+        elif _rejects_copies(observed, key[0]):
             obsolete[key] = f"the namespace does not agree any more, as its label {ACCEPTS_CLIENTS} tells"
     return obsolete
 
 
-def obstacle(observed: Observation, namespace: str) -> str:
+def namespace_problem(observed: Observation, namespace: str) -> str:
     """Return why a namespace gets no copies and how to fix that, or "" if it gets them."""
-    if error := observed.elsewhere.unreadable.get(namespace):
+    if error := observed.client_secrets.read_errors.get(namespace):
         return (
             f"namespace {namespace} is not the operator's to serve ({error}): let it read and write there, or take the "
             "namespace out of spec.clients"
         )
-    live = observed.elsewhere.namespaces.get(namespace)
+    live = observed.client_secrets.namespaces.get(namespace)
     if live is None:
         return f"namespace {namespace} does not exist: create it, or take it out of spec.clients"
     if is_terminating(live):
         return f"namespace {namespace} is being deleted"
-    if _refuses(observed, namespace):
+    if _rejects_copies(observed, namespace):
         return (
             f"namespace {namespace} does not agree to get clients' Secrets from here; to agree: "
-            f"{_command(observed, live)}"
+            f"{_opt_in_command(observed, live)}"
         )
     return ""
 
 
-def _refuses(observed: Observation, namespace: str) -> bool:
+def _rejects_copies(observed: Observation, namespace: str) -> bool:
     """Whether the namespace is known not to have opted in."""
-    live = observed.elsewhere.namespaces.get(namespace)
-    if live is None or is_terminating(live) or namespace in observed.elsewhere.unreadable:
+    live = observed.client_secrets.namespaces.get(namespace)
+    if live is None or is_terminating(live) or namespace in observed.client_secrets.read_errors:
         return False
-    return not accepts(live, observed.names.namespace)
+    return not accepts_copies(live, observed.names.namespace)
 
 
-def accepts(namespace: Manifest | None, source_namespace: str) -> bool:
+def accepts_copies(namespace: Manifest | None, source_namespace: str) -> bool:
     """Whether the namespace exists and accepts client Secrets from EtcdClusters in `source_namespace`."""
-    return namespace is not None and source_namespace in _accepted(namespace).split(ACCEPTS_SEPARATOR)
+    return namespace is not None and source_namespace in _opt_in_label(namespace).split(ACCEPTS_SEPARATOR)
 
 
-def _accepted(namespace: Manifest) -> str:
+def _opt_in_label(namespace: Manifest) -> str:
     return str((namespace["metadata"].get("labels") or {}).get(ACCEPTS_CLIENTS, ""))
 
 
-def _command(observed: Observation, live: Manifest) -> str:
-    current, name = _accepted(live), live["metadata"]["name"]
+def _opt_in_command(observed: Observation, live: Manifest) -> str:
+    current, name = _opt_in_label(live), live["metadata"]["name"]
     value = ACCEPTS_SEPARATOR.join(filter(None, (current, observed.names.namespace)))
     return f"kubectl label {'--overwrite ' if current else ''}namespace {name} {ACCEPTS_CLIENTS}={value}"
 
@@ -107,29 +113,29 @@ def client_problems(state: ClusterState) -> str:
 
 
 def _problems(state: ClusterState) -> Iterator[str]:
-    observed, copies = state.observed, named_spots(state)
+    observed, copies = state.observed, requested_copies(state)
     if observed.cluster.spec.clients and not state.desired.client_tls:
         yield "spec.clients: no certificates are issued, as this etcd runs without TLS for clients"
     for client in client_names(state):
-        if (name := observed.names.client_secret(client)) in observed.elsewhere.taken:
+        if (name := observed.names.client_secret(client)) in observed.client_secrets.name_conflicts:
             yield (
                 f"Secret {name} exists and does not belong to this EtcdCluster: delete or rename it, or give client "
                 f"{client} another name"
             )
-    if error := observed.elsewhere.unlisted:
+    if error := observed.client_secrets.list_error:
         yield f"Secrets in other namespaces cannot be listed, so that none is taken back there: {error}"
-    yield from dict.fromkeys(filter(None, (obstacle(observed, namespace) for namespace, _ in copies)))
-    yield from _at_spots(state, wanted_spots(state), stray_spots(state))
+    yield from dict.fromkeys(filter(None, (namespace_problem(observed, namespace) for namespace, _ in copies)))
+    yield from _copy_problems(state, allowed_copies(state), obsolete_copies(state))
 
 
-def _at_spots(
+def _copy_problems(
     state: ClusterState, allowed: Mapping[NamespacedName, str], obsolete: Mapping[NamespacedName, str]
 ) -> Iterator[str]:
-    secrets = state.observed.elsewhere
+    secrets = state.observed.client_secrets
     for key in (*allowed, *obsolete):
         namespace, name = key
         live, refusal = secrets.copies.get(key), secrets.refusals.get(key)
-        if live is not None and not is_ours(state.observed, live):
+        if live is not None and not is_own_copy(state.observed, live):
             yield f"Secret {name} in namespace {namespace} exists and does not belong to this EtcdCluster: delete it"
         elif refusal:
             action = "written to" if key in allowed else "removed from"

@@ -9,7 +9,7 @@ from datetime import datetime, timedelta
 from typing import Any
 
 from etcd_operator.controllers.cluster.state.observation import WarningEvent
-from etcd_operator.core.etcd.failures import judge
+from etcd_operator.core.etcd.failures import diagnose_exit
 from etcd_operator.core.kube.names import Manifest
 
 #: The kubelet's waiting reasons for an unavailable image (from its image and container managers).
@@ -19,15 +19,15 @@ CREATE_REASONS = {"CreateContainerConfigError", "CreateContainerError", "RunCont
 
 
 #: Warning events about younger objects are ignored, because normal provisioning and mounting also produce them.
-PATIENCE = timedelta(seconds=8)
+WARNING_GRACE_PERIOD = timedelta(seconds=8)
 #: A younger pod does not count as unschedulable, because the scheduler may see the pod before its claim (observed).
-SCHEDULED_WITHIN = timedelta(seconds=3)
+SCHEDULING_GRACE_PERIOD = timedelta(seconds=3)
 #: etcd exited because its volume is full.
 DISK_FULL = "DiskFull"
 #: etcd found its data directory empty.
 DATA_MISSING = "DataMissing"
 #: etcd started before its configuration file was written.
-NO_FILE = "FileMissing"
+CONFIG_FILE_MISSING = "FileMissing"
 #: A webhook can reject a write with a message of any length.
 MAX_CAUSE_CHARACTERS = 800
 
@@ -40,12 +40,12 @@ class Problem:
     message: str
 
 
-def etcd_container(pod: Manifest) -> dict[str, Any]:
+def etcd_container_status(pod: Manifest) -> dict[str, Any]:
     """Return the status of the etcd container, or {} if the kubelet has not reported it."""
-    return container_of(pod, "etcd")
+    return find_container_status(pod, "etcd")
 
 
-def container_of(pod: Manifest, name: str) -> dict[str, Any]:
+def find_container_status(pod: Manifest, name: str) -> dict[str, Any]:
     """Return the status of a container or init container, or {} if the kubelet has not reported it."""
     pod_status = pod.get("status", {})
     for status in (*(pod_status.get("containerStatuses") or ()), *(pod_status.get("initContainerStatuses") or ())):
@@ -55,10 +55,10 @@ def container_of(pod: Manifest, name: str) -> dict[str, Any]:
 
 
 def is_running(pod: Manifest) -> bool:
-    return "running" in etcd_container(pod).get("state", {})
+    return "running" in etcd_container_status(pod).get("state", {})
 
 
-def is_unready_for_others(pod: Manifest) -> bool:
+def has_only_unready_sidecars(pod: Manifest) -> bool:
     """Whether etcd is ready but one of the user's containers keeps the pod unready.
 
     The container status alone is not enough. When a node becomes unreachable, only the Ready condition changes.
@@ -67,10 +67,10 @@ def is_unready_for_others(pod: Manifest) -> bool:
     has_unready_container = any(
         condition["type"] == "ContainersReady" and condition["status"] == "False" for condition in conditions
     )
-    return has_unready_container and bool(etcd_container(pod).get("ready"))
+    return has_unready_container and bool(etcd_container_status(pod).get("ready"))
 
 
-def told_change(pod: Manifest) -> str:
+def ready_transition_text(pod: Manifest) -> str:
     """Return the raw `lastTransitionTime` of the Ready condition, or "" if there is none."""
     conditions = pod.get("status", {}).get("conditions") or []
     return next(
@@ -78,29 +78,29 @@ def told_change(pod: Manifest) -> str:
     )
 
 
-def ready_changed(pod: Manifest) -> datetime | None:
+def ready_transition_time(pod: Manifest) -> datetime | None:
     """Return when the Ready condition last changed, or `None` if unknown."""
-    text = told_change(pod)
+    text = ready_transition_text(pod)
     return datetime.fromisoformat(text) if text else None
 
 
-def pod_trouble(pod: Manifest, events: tuple[WarningEvent, ...], now: datetime) -> Problem | None:
+def diagnose_pod(pod: Manifest, events: tuple[WarningEvent, ...], now: datetime) -> Problem | None:
     """Return the first problem in the order of pod startup, or `None` if the pod runs or starts normally."""
     name = pod["metadata"]["name"]
-    if age(pod, now) > SCHEDULED_WITHIN and (problem := unschedulable(name, pod)):
+    if age(pod, now) > SCHEDULING_GRACE_PERIOD and (problem := diagnose_scheduling(name, pod)):
         return problem
-    for check in (_held_up, _unusable_image, _uncreatable, _crashed):
+    for check in (_diagnose_init_containers, _diagnose_etcd_image, _diagnose_container_creation, _diagnose_crash):
         if problem := check(name, pod):
             return problem
-    if not is_running(pod) and age(pod, now) > PATIENCE:
-        stale_reasons = {"FailedScheduling"} if has_place(pod) else set[str]()
-        return _complained(name, tuple(event for event in events if event.reason not in stale_reasons))
+    if not is_running(pod) and age(pod, now) > WARNING_GRACE_PERIOD:
+        stale_reasons = {"FailedScheduling"} if has_nominated_node(pod) else set[str]()
+        return _diagnose_from_events(name, tuple(event for event in events if event.reason not in stale_reasons))
     return None
 
 
-def claim_trouble(claim: Manifest, events: tuple[WarningEvent, ...], now: datetime) -> Problem | None:
+def diagnose_claim(claim: Manifest, events: tuple[WarningEvent, ...], now: datetime) -> Problem | None:
     """Explain why a claim is not bound."""
-    if claim.get("status", {}).get("phase") == "Bound" or age(claim, now) < PATIENCE:
+    if claim.get("status", {}).get("phase") == "Bound" or age(claim, now) < WARNING_GRACE_PERIOD:
         return None
     name = claim["metadata"]["name"]
     for event in events:
@@ -109,7 +109,7 @@ def claim_trouble(claim: Manifest, events: tuple[WarningEvent, ...], now: dateti
     return None
 
 
-def refused_pods(events: tuple[WarningEvent, ...]) -> Problem | None:
+def diagnose_pod_creation(events: tuple[WarningEvent, ...]) -> Problem | None:
     """Explain why the StatefulSet cannot create pods, such as a quota, Pod Security or a missing service account."""
     for event in events:
         if event.kind == "StatefulSet" and event.reason == "FailedCreate":
@@ -117,14 +117,14 @@ def refused_pods(events: tuple[WarningEvent, ...]) -> Problem | None:
     return None
 
 
-def has_place(pod: Manifest) -> bool:
+def has_nominated_node(pod: Manifest) -> bool:
     """Whether the scheduler chose a node and waits for the volume. The PodScheduled condition is then stale."""
     return bool(pod.get("status", {}).get("nominatedNodeName"))
 
 
-def unschedulable(name: str, pod: Manifest) -> Problem | None:
+def diagnose_scheduling(name: str, pod: Manifest) -> Problem | None:
     """Return the scheduler's explanation if it finds no node for the pod."""
-    if has_place(pod):
+    if has_nominated_node(pod):
         return None
     for condition in pod.get("status", {}).get("conditions") or []:
         if condition["type"] == "PodScheduled" and condition["status"] == "False":
@@ -132,23 +132,25 @@ def unschedulable(name: str, pod: Manifest) -> Problem | None:
     return None
 
 
-def _held_up(name: str, pod: Manifest) -> Problem | None:
+def _diagnose_init_containers(name: str, pod: Manifest) -> Problem | None:
     """Explain why an init container does not complete."""
-    if _waiting(pod).get("reason") != "PodInitializing":
+    if _waiting_state(pod).get("reason") != "PodInitializing":
         return None
     for status in pod["status"].get("initContainerStatuses") or []:
         container, state = status["name"], status.get("state") or {}
-        if problem := unusable_image(name, pod, container) or _uncreatable(name, pod, container):
+        if problem := diagnose_image(name, pod, container) or _diagnose_container_creation(name, pod, container):
             return problem
         terminated = (
             {} if "running" in state else state.get("terminated") or status.get("lastState", {}).get("terminated")
         )
         if terminated and terminated.get("exitCode"):
-            return Problem(reason="InitFailed", message=f"{name}: {container}: {last_words(terminated)[0]}")
+            return Problem(
+                reason="InitFailed", message=f"{name}: {container}: {parse_termination_error(terminated)[0]}"
+            )
     return None
 
 
-def last_words(terminated: Manifest) -> tuple[str, bool]:
+def parse_termination_error(terminated: Manifest) -> tuple[str, bool]:
     """Return the error of a terminated container other than etcd, and whether the error is permanent.
 
     Agents write a JSON object with `error` and `final`. For other programs, the error is the last line of the log.
@@ -162,31 +164,31 @@ def last_words(terminated: Manifest) -> tuple[str, bool]:
         return last_line or str(terminated.get("reason") or f"exit code {terminated.get('exitCode')}"), False
 
 
-def _unusable_image(name: str, pod: Manifest) -> Problem | None:
-    return unusable_image(name, pod, "etcd")
+def _diagnose_etcd_image(name: str, pod: Manifest) -> Problem | None:
+    return diagnose_image(name, pod, "etcd")
 
 
-def unusable_image(name: str, pod: Manifest, container: str) -> Problem | None:
+def diagnose_image(name: str, pod: Manifest, container: str) -> Problem | None:
     """Explain why a container's image is unavailable."""
-    waiting = _waiting(pod, container)
+    waiting = _waiting_state(pod, container)
     if waiting.get("reason") not in IMAGE_REASONS:
         return None
     containers = (*pod["spec"].get("initContainers", ()), *pod["spec"]["containers"])
     image = next((c["image"] for c in containers if c["name"] == container), "?")
-    cause = _said(waiting)
+    cause = _waiting_message(waiting)
     return Problem(reason="ImageUnavailable", message=f"{name}: image {image} cannot be used: {cause}")
 
 
-def _uncreatable(name: str, pod: Manifest, container: str = "etcd") -> Problem | None:
-    waiting = _waiting(pod, container)
+def _diagnose_container_creation(name: str, pod: Manifest, container: str = "etcd") -> Problem | None:
+    waiting = _waiting_state(pod, container)
     if waiting.get("reason") not in CREATE_REASONS:
         return None
-    return Problem(reason="ContainerRefused", message=f"{name} cannot start: {_said(waiting)}")
+    return Problem(reason="ContainerRefused", message=f"{name} cannot start: {_waiting_message(waiting)}")
 
 
-def _crashed(name: str, pod: Manifest) -> Problem | None:
+def _diagnose_crash(name: str, pod: Manifest) -> Problem | None:
     """Explain etcd's last exit until its startup probe passes. A container in a crash loop also runs briefly."""
-    status = etcd_container(pod)
+    status = etcd_container_status(pod)
     if "running" in status.get("state", {}) and status.get("started"):
         return None
     terminated = status.get("state", {}).get("terminated") or status.get("lastState", {}).get("terminated")
@@ -196,19 +198,23 @@ def _crashed(name: str, pod: Manifest) -> Problem | None:
         return Problem(reason="OutOfMemory", message=f"{name} was killed for using more memory than its limit")
     if terminated.get("exitCode", 0) == 0:
         return None
-    failure = judge(terminated.get("message", ""), terminated.get("exitCode", 0))
-    return Problem(reason=_CRASH_REASONS.get(failure.kind, "EtcdExited"), message=f"{name}: {failure.sentence}")
+    failure = diagnose_exit(terminated.get("message", ""), terminated.get("exitCode", 0))
+    return Problem(reason=_CRASH_REASONS.get(failure.kind, "EtcdExited"), message=f"{name}: {failure.message}")
 
 
 def backs_off_without_file(pod: Manifest) -> bool:
     """Whether etcd is in CrashLoopBackOff, for up to 5 minutes, because its configuration file was missing."""
-    problem = _crashed("", pod)
-    return problem is not None and problem.reason == NO_FILE and _waiting(pod).get("reason") == "CrashLoopBackOff"
+    problem = _diagnose_crash("", pod)
+    return (
+        problem is not None
+        and problem.reason == CONFIG_FILE_MISSING
+        and _waiting_state(pod).get("reason") == "CrashLoopBackOff"
+    )
 
 
 _CRASH_REASONS = {
     "fuse": "DataMissing",
-    "no_file": NO_FILE,
+    "no_file": CONFIG_FILE_MISSING,
     "bad_option": "InvalidOption",
     "corrupt": "DataCorrupt",
     "foreign": "ForeignData",
@@ -224,7 +230,7 @@ _CRASH_REASONS = {
 }
 
 
-def _complained(name: str, events: tuple[WarningEvent, ...]) -> Problem | None:
+def _diagnose_from_events(name: str, events: tuple[WarningEvent, ...]) -> Problem | None:
     for event in events:
         # A failed probe concerns the previous container. It does not explain why none is running now.
         if event.kind == "Pod" and event.name == name and event.reason != "Unhealthy":
@@ -237,9 +243,9 @@ def age(manifest: Manifest, now: datetime) -> timedelta:
     return now - datetime.fromisoformat(manifest["metadata"]["creationTimestamp"])
 
 
-def _waiting(pod: Manifest, container: str = "etcd") -> dict[str, Any]:
-    return container_of(pod, container).get("state", {}).get("waiting") or {}
+def _waiting_state(pod: Manifest, container: str = "etcd") -> dict[str, Any]:
+    return find_container_status(pod, container).get("state", {}).get("waiting") or {}
 
 
-def _said(waiting: dict[str, Any]) -> str:
+def _waiting_message(waiting: dict[str, Any]) -> str:
     return str(waiting.get("message") or waiting.get("reason", ""))

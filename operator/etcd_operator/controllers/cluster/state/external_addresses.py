@@ -10,15 +10,15 @@ from functools import lru_cache
 from urllib.parse import urlsplit
 
 from etcd_operator.api import EtcdClusterSpec
-from etcd_operator.controllers.cluster.resources.secrets import is_address
-from etcd_operator.controllers.cluster.state.observation import MOST_NAMED, Node, Observation
-from etcd_operator.core.etcd.model import bracketed
+from etcd_operator.controllers.cluster.resources.secrets import is_ip_address
+from etcd_operator.controllers.cluster.state.observation import MAX_CERTIFICATE_NODES, Node, Observation
+from etcd_operator.core.etcd.model import bracket_ipv6
 from etcd_operator.core.kube.names import CLIENT_PORT, Manifest, Names
 from etcd_operator.core.kube.views import secret_data
 from etcd_operator.core.pki import PKIError, inspect
 
 #: Three addresses tolerate the loss of one node while another one is drained.
-FRONT_NODES = 3
+PUBLISHED_NODE_COUNT = 3
 
 
 def needs_nodes(spec: EtcdClusterSpec, names: Names, services: Iterable[str]) -> bool:
@@ -27,7 +27,7 @@ def needs_nodes(spec: EtcdClusterSpec, names: Names, services: Iterable[str]) ->
     return uses_node_port or any(map(names.member_of_service, services))
 
 
-def outside_names(observed: Observation) -> tuple[str, ...]:
+def discover_external_sans(observed: Observation) -> tuple[str, ...]:
     """Return the sorted Service and load balancer addresses, and the node addresses if a NodePort is used.
 
     If the node list is incomplete, the result also keeps the addresses in the status and in the current certificate.
@@ -35,13 +35,13 @@ def outside_names(observed: Observation) -> tuple[str, ...]:
     """
     spec, sans = observed.cluster.spec, set[str]()
     if needs_nodes(spec, observed.names, observed.objects.services):
-        sans |= {address for node in _nodes(observed) for address in node.addresses}
-        if not _all_known(observed):
-            hosts = (urlsplit(url).hostname or "" for url in _told(observed))
-            sans |= {*_named_now(observed), *(host for host in hosts if is_address(host))}
+        sans |= {address for node in _usable_nodes(observed) for address in node.addresses}
+        if not _is_node_list_complete(observed):
+            hosts = (urlsplit(url).hostname or "" for url in _published_urls(observed))
+            sans |= {*_current_ip_sans(observed), *(host for host in hosts if is_ip_address(host))}
     service = observed.objects.services.get(observed.names.client_service)
     if service is not None:
-        sans |= {*_cluster_addresses(service), *_balancer(service)}
+        sans |= {*_cluster_addresses(service), *_load_balancer_addresses(service)}
     return tuple(sorted(sans))
 
 
@@ -55,15 +55,19 @@ def external_urls(observed: Observation, scheme: str) -> tuple[str, ...]:
     if service is None or not spec.enabled:
         return ()
     if spec.service.type == "LoadBalancer":
-        return tuple(_url(scheme, name, CLIENT_PORT) for name in _balancer(service))
+        return tuple(_url(scheme, name, CLIENT_PORT) for name in _load_balancer_addresses(service))
     port = _node_port(service)
     if spec.service.type == "ClusterIP" or not port:
         return ()
     endpoints = observed.cluster.status.endpoints
     published_urls = (endpoints and endpoints.external) or ()
-    addresses = _front(_nodes(observed), published_urls)
-    unverified = [] if _all_known(observed) else [host for url in published_urls if (host := _host(url, scheme, port))]
-    unverified = [host for host in unverified if host not in addresses][: 2 * FRONT_NODES - len(addresses)]
+    addresses = _choose_addresses(_usable_nodes(observed), published_urls)
+    unverified = (
+        []
+        if _is_node_list_complete(observed)
+        else [host for url in published_urls if (host := _host(url, scheme, port))]
+    )
+    unverified = [host for host in unverified if host not in addresses][: 2 * PUBLISHED_NODE_COUNT - len(addresses)]
     return tuple(_url(scheme, address, port) for address in sorted([*addresses, *unverified]))
 
 
@@ -74,14 +78,14 @@ def external_member_urls(observed: Observation, scheme: str, members: Sequence[s
     ports = {
         member: _node_port(observed.objects.services.get(observed.names.member_service(member))) for member in members
     }
-    nodes = _nodes(observed)
+    nodes = _usable_nodes(observed)
     known = sorted(node.addresses[0] for node in nodes)
     ready = sorted(node.addresses[0] for node in nodes if node.ready) or known
     published_urls = {member.name: member.external or "" for member in observed.cluster.status.members}
     urls, usage = dict[str, str](), Counter[str]()
     for member, port in ports.items():
         previous = _host(published_urls.get(member, ""), scheme, port)
-        if previous and _all_known(observed) and previous not in known:
+        if previous and _is_node_list_complete(observed) and previous not in known:
             previous = ""
         if port and (previous or ready):
             address = previous or min(ready, key=lambda candidate: (usage[candidate], candidate))
@@ -90,60 +94,60 @@ def external_member_urls(observed: Observation, scheme: str, members: Sequence[s
     return urls
 
 
-def is_listed(observed: Observation, service: Manifest) -> bool:
+def may_be_used_by_api_server(observed: Observation, service: Manifest) -> bool:
     """Whether an API server may still use this Service's NodePort. True if the API servers' endpoints are unknown."""
     port = _node_port(service)
     if not port:
         return False
-    return observed.listed_servers is None or any(_port(url) == port for url in observed.listed_servers)
+    return observed.bound_etcd_urls is None or any(_port(url) == port for url in observed.bound_etcd_urls)
 
 
-def _all_known(observed: Observation) -> bool:
-    return observed.nodes is not None and len(observed.nodes) <= MOST_NAMED
+def _is_node_list_complete(observed: Observation) -> bool:
+    return observed.nodes is not None and len(observed.nodes) <= MAX_CERTIFICATE_NODES
 
 
-def _nodes(observed: Observation) -> list[Node]:
+def _usable_nodes(observed: Observation) -> list[Node]:
     """Return the nodes that have an address. If there are too many, return the published and enough ready ones."""
     nodes = [node for node in observed.nodes or () if node.addresses]
-    if _all_known(observed):
+    if _is_node_list_complete(observed):
         return nodes
-    hosts = {urlsplit(url).hostname for url in _told(observed)}
+    hosts = {urlsplit(url).hostname for url in _published_urls(observed)}
     current = [node for node in nodes if node.addresses[0].lower() in hosts]
     candidates = [node for node in nodes if node.ready and node not in current]
-    return [*current, *candidates[: max(0, FRONT_NODES - sum(node.ready for node in current))]]
+    return [*current, *candidates[: max(0, PUBLISHED_NODE_COUNT - sum(node.ready for node in current))]]
 
 
-def _told(observed: Observation) -> list[str]:
+def _published_urls(observed: Observation) -> list[str]:
     """Return all external URLs in the current status."""
     status = observed.cluster.status
     members = [member.external for member in status.members if member.external]
     return [*((status.endpoints and status.endpoints.external) or ()), *members]
 
 
-def _named_now(observed: Observation) -> tuple[str, ...]:
+def _current_ip_sans(observed: Observation) -> tuple[str, ...]:
     """Return the IP addresses in the current server certificate."""
     certificate = secret_data(observed.objects.secrets.get(observed.names.server_certificate)).get("tls.crt", b"")
-    return _addresses_in(certificate) if certificate else ()
+    return _parse_ip_sans(certificate) if certificate else ()
 
 
 @lru_cache(maxsize=1024)
-def _addresses_in(certificate: bytes) -> tuple[str, ...]:
+def _parse_ip_sans(certificate: bytes) -> tuple[str, ...]:
     try:
         return inspect(certificate).ip_addresses
     except PKIError:
         return ()
 
 
-def _front(nodes: Sequence[Node], published_urls: Sequence[str]) -> list[str]:
+def _choose_addresses(nodes: Sequence[Node], published_urls: Sequence[str]) -> list[str]:
     """Choose the node addresses to publish: first those already published, then those of ready nodes."""
     addresses = {node.addresses[0]: node for node in nodes}
-    current = [address for address in addresses if any(f"//{bracketed(address)}:" in url for url in published_urls)]
+    current = [address for address in addresses if any(f"//{bracket_ipv6(address)}:" in url for url in published_urls)]
     candidates = [address for address, node in addresses.items() if address not in current and node.ready]
-    return sorted([*current, *candidates][:FRONT_NODES])
+    return sorted([*current, *candidates][:PUBLISHED_NODE_COUNT])
 
 
 def _url(scheme: str, host: str, port: int) -> str:
-    return f"{scheme}://{bracketed(host)}:{port}"
+    return f"{scheme}://{bracket_ipv6(host)}:{port}"
 
 
 def _host(url: str, scheme: str, port: int) -> str:
@@ -172,6 +176,6 @@ def _cluster_addresses(service: Manifest) -> Iterator[str]:
     )
 
 
-def _balancer(service: Manifest) -> Iterator[str]:
+def _load_balancer_addresses(service: Manifest) -> Iterator[str]:
     for ingress in (service.get("status", {}).get("loadBalancer") or {}).get("ingress") or []:
         yield from (ingress[key] for key in ("ip", "hostname") if ingress.get(key))

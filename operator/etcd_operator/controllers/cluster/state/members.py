@@ -11,21 +11,21 @@ from typing import Literal
 
 from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
 from etcd_operator.controllers.cluster.state.diagnosis import (
+    CONFIG_FILE_MISSING,
     DATA_MISSING,
     DISK_FULL,
-    NO_FILE,
     Problem,
-    claim_trouble,
+    diagnose_claim,
+    diagnose_pod,
+    diagnose_pod_creation,
+    has_only_unready_sidecars,
     is_running,
-    is_unready_for_others,
-    pod_trouble,
-    ready_changed,
-    refused_pods,
+    ready_transition_time,
 )
-from etcd_operator.controllers.cluster.state.observation import AWAY, Observation
+from etcd_operator.controllers.cluster.state.observation import UNAVAILABLE_NODE_STATES, Observation
 from etcd_operator.controllers.cluster.state.records.cluster import is_terminating, volume_record
 from etcd_operator.controllers.cluster.state.records.members import member_list
-from etcd_operator.core.etcd.model import Alarm, AlarmKind, Answer, Member, MemberList, hex_id
+from etcd_operator.core.etcd.model import Alarm, AlarmKind, Member, MemberList, MemberProbe, hex_id
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.kube.views import is_ready
 
@@ -33,7 +33,7 @@ Role = Literal["Voter", "Learner"]
 
 #: How long a running member must be unready before it counts as down. This avoids false reports of quorum loss: with
 #: too little CPU, all members can miss a probe together (observed for 2.3 s), or an election can outlast our timeout.
-SILENCE = timedelta(seconds=5)
+UNREADY_GRACE_PERIOD = timedelta(seconds=5)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -49,17 +49,17 @@ class MemberState:
 
     name: str
     pod: Manifest | None
-    answer: Answer | None
-    listed: Member | None
+    answer: MemberProbe | None
+    list_entry: Member | None
     healthy: bool
     down: bool
     foreign: bool
-    why: str
+    unhealthy_reason: str
     problem: Problem | None
 
     @property
     def role(self) -> Role:
-        return "Learner" if self.listed and self.listed.is_learner else "Voter"
+        return "Learner" if self.list_entry and self.list_entry.is_learner else "Voter"
 
     @property
     def cannot_start(self) -> bool:
@@ -72,7 +72,7 @@ class MemberState:
         return self.cannot_start and self.pod is not None and not is_terminating(self.pod)
 
     @property
-    def is_full(self) -> bool:
+    def is_disk_full(self) -> bool:
         """Whether etcd exited because its volume is full."""
         return self.cannot_run and self.problem is not None and self.problem.reason == DISK_FULL
 
@@ -128,17 +128,17 @@ class Membership:
         return tuple(member for member in self.members if member.role == "Learner")
 
     @property
-    def connected(self) -> MemberState | None:
+    def request_target(self) -> MemberState | None:
         """The member to send requests to: a healthy voter that passed a linearizable read, preferably the leader."""
         candidates = [member for member in self.healthy if member.answer and member.answer.linearizable]
         return self.leader if self.leader in candidates else next(iter(candidates), None)
 
-    def survives_without(self, voter: MemberState) -> bool:
+    def has_quorum_without(self, voter: MemberState) -> bool:
         """Whether the healthy voters would form a quorum after this voter's removal (invariant 1)."""
         remaining = self.voter_count - 1
         return sum(member.healthy for member in self.voters if member is not voter) >= remaining // 2 + 1
 
-    def survives_with(self, learner: MemberState) -> bool:
+    def has_quorum_with(self, learner: MemberState) -> bool:
         """Whether the healthy voters would form a quorum after this learner's promotion (invariant 1)."""
         return learner.healthy and len(self.healthy) + 1 >= (self.voter_count + 1) // 2 + 1
 
@@ -149,31 +149,31 @@ class Membership:
         return frozenset(alarm for report in reports for alarm in report.alarms)
 
     @property
-    def alarmed(self) -> bool:
+    def has_corruption_alarm(self) -> bool:
         """Whether a CORRUPT alarm makes etcd reject writes."""
         return any(alarm.kind is AlarmKind.CORRUPT for alarm in self.alarms)
 
     @property
-    def answering(self) -> int:
+    def responding_count(self) -> int:
         """The number of members that returned their status."""
         return sum(member.answer is not None and member.answer.status is not None for member in self.members)
 
     @property
-    def needed(self) -> int:
+    def quorum_size(self) -> int:
         return self.voter_count // 2 + 1
 
     @property
     def quorum(self) -> Quorum:
         # One linearizable read is enough, because it needs a quorum.
-        if self.confirmed or len(self.healthy) >= self.needed:
+        if self.confirmed or len(self.healthy) >= self.quorum_size:
             return Quorum.HEALTHY
         possible = len(self.healthy) + sum(not member.down for member in self.voters if not member.healthy)
-        return Quorum.UNKNOWN if possible >= self.needed else Quorum.LOST
+        return Quorum.UNKNOWN if possible >= self.quorum_size else Quorum.LOST
 
     @property
-    def tolerated(self) -> int:
+    def tolerated_failures(self) -> int:
         """How many more members may fail before writes stop."""
-        return max(0, len(self.healthy) - self.needed)
+        return max(0, len(self.healthy) - self.quorum_size)
 
     @property
     def leader(self) -> MemberState | None:
@@ -181,18 +181,18 @@ class Membership:
         reports = [m.answer.status for m in self.members if m.healthy and m.answer and m.answer.status]
         for report in sorted(reports, key=lambda report: report.raft_term, reverse=True):
             for member in self.members:
-                if report.leader_id and member.listed and member.listed.id == report.leader_id:
+                if report.leader_id and member.list_entry and member.list_entry.id == report.leader_id:
                     return member
         return None
 
 
-def membership(observed: Observation, desired: DesiredCluster) -> Membership:
+def evaluate_membership(observed: Observation, desired: DesiredCluster) -> Membership:
     """Evaluate each member of `desired` against the observation."""
     etcd_list, confirmed = member_list(observed, desired.cluster_id)
     by_name = {member.name: member for member in etcd_list.members} if etcd_list else {}
     by_url = {url: member for member in (etcd_list.members if etcd_list else ()) for url in member.peer_urls}
     members = tuple(
-        _seen_member(observed, desired, name, by_url.get(desired.peer_url(name)) or by_name.get(name))
+        _evaluate_member(observed, desired, name, by_url.get(desired.peer_url(name)) or by_name.get(name))
         for name in desired.members
     )
     return Membership(
@@ -203,29 +203,31 @@ def membership(observed: Observation, desired: DesiredCluster) -> Membership:
     )
 
 
-def _seen_member(observed: Observation, desired: DesiredCluster, name: str, list_entry: Member | None) -> MemberState:
+def _evaluate_member(
+    observed: Observation, desired: DesiredCluster, name: str, list_entry: Member | None
+) -> MemberState:
     pod, answer = observed.objects.pods.get(name), observed.answers.get(name)
     foreign = _is_foreign(answer, desired.cluster_id)
-    problem = _foreign_volume(observed, desired, name) or _trouble(observed, name, pod)
-    if problem and problem.reason == NO_FILE and desired.member_record(name).joining:
+    problem = _diagnose_foreign_volume(observed, desired, name) or _diagnose_member(observed, name, pod)
+    if problem and problem.reason == CONFIG_FILE_MISSING and desired.member_record(name).joining:
         problem = None  # The pod was created in advance. It finds its file on the next start.
     if problem and desired.awaits_backup and problem.reason == DATA_MISSING:
         problem = None  # The bootstrap guard stops the member until the backup is staged.
-    reason = _why(pod, answer, foreign=foreign, listed=list_entry, plan=desired, trouble=problem)
+    reason = _unhealthy_reason(pod, answer, foreign=foreign, list_entry=list_entry, desired=desired, problem=problem)
     return MemberState(
         name=name,
         pod=pod,
         answer=answer,
-        listed=list_entry,
+        list_entry=list_entry,
         healthy=not reason,
         down=bool(reason) and _is_down(observed, name, pod, answer),
         foreign=foreign,
-        why=reason,
+        unhealthy_reason=reason,
         problem=problem,
     )
 
 
-def _foreign_volume(observed: Observation, desired: DesiredCluster, name: str) -> Problem | None:
+def _diagnose_foreign_volume(observed: Observation, desired: DesiredCluster, name: str) -> Problem | None:
     """Return a problem if the member's claim records the data of another etcd cluster."""
     claim = observed.objects.claims.get(observed.names.claim(name))
     record = volume_record(claim, name) if claim else None
@@ -238,26 +240,28 @@ def _foreign_volume(observed: Observation, desired: DesiredCluster, name: str) -
     )
 
 
-def _trouble(observed: Observation, name: str, pod: Manifest | None) -> Problem | None:
+def _diagnose_member(observed: Observation, name: str, pod: Manifest | None) -> Problem | None:
     claim = observed.objects.claims.get(observed.names.claim(name))
-    claim_problem = claim_trouble(claim, observed.complaints, observed.at) if claim else None
+    claim_problem = diagnose_claim(claim, observed.warning_events, observed.at) if claim else None
     return claim_problem or (
-        pod_trouble(pod, observed.complaints, observed.at) if pod else refused_pods(observed.complaints)
+        diagnose_pod(pod, observed.warning_events, observed.at)
+        if pod
+        else diagnose_pod_creation(observed.warning_events)
     )
 
 
-def _is_foreign(answer: Answer | None, cluster_id: str) -> bool:
+def _is_foreign(answer: MemberProbe | None, cluster_id: str) -> bool:
     return bool(cluster_id and answer and answer.status and hex_id(answer.status.cluster_id) != cluster_id)
 
 
-def _why(
+def _unhealthy_reason(
     pod: Manifest | None,
-    answer: Answer | None,
+    answer: MemberProbe | None,
     *,
     foreign: bool,
-    listed: Member | None,
-    plan: DesiredCluster,
-    trouble: Problem | None,
+    list_entry: Member | None,
+    desired: DesiredCluster,
+    problem: Problem | None,
 ) -> str:
     """Return why a member is unhealthy, or "" if it is healthy."""
     if pod is None:
@@ -268,17 +272,17 @@ def _why(
         return f"it serves the data of another etcd cluster ({hex_id(answer.status.cluster_id)})"
     if answer is None:
         fallback = "it could not be asked" if is_running(pod) else "its pod is starting"
-        return trouble.reason if trouble else fallback
-    if answer.status and listed and answer.status.member_id != listed.id:
+        return problem.reason if problem else fallback
+    if answer.status and list_entry and answer.status.member_id != list_entry.id:
         return "it still runs as the member that was removed"
     if answer.status and any(_is_corrupt(alarm, answer.status.member_id) for alarm in answer.status.alarms):
         return "etcd found that its data differs from that of the others"
     if answer.linearizable:
         return ""
-    if listed and listed.is_learner and answer.status:
+    if list_entry and list_entry.is_learner and answer.status:
         return "" if answer.status.leader_id else "it is a learner without a leader"
-    if trouble:
-        return trouble.reason
+    if problem:
+        return problem.reason
     if answer.status and not answer.status.leader_id:
         return "it has no leader"
     return answer.error.message if answer.error else "it cannot reach a quorum"
@@ -288,16 +292,18 @@ def _is_corrupt(alarm: Alarm, member_id: int) -> bool:
     return alarm.kind is AlarmKind.CORRUPT and alarm.member_id == member_id
 
 
-def _is_down(observed: Observation, name: str, pod: Manifest | None, answer: Answer | None) -> bool:
+def _is_down(observed: Observation, name: str, pod: Manifest | None, answer: MemberProbe | None) -> bool:
     """Whether the member is proven down, as the module docstring defines. The readiness probe needs a quorum."""
     if pod is None or is_terminating(pod) or not is_running(pod):
         return True
     if answer and answer.error and answer.error.kind == "refused":
         return True
-    placement = observed.places.get(name)
-    stale = placement is not None and placement.node in AWAY  # The kubelet no longer updates the container statuses.
-    if is_ready(pod) or (is_unready_for_others(pod) and not stale):
+    placement = observed.placements.get(name)
+    stale = (
+        placement is not None and placement.pod_node_state in UNAVAILABLE_NODE_STATES
+    )  # The kubelet no longer updates the container statuses.
+    if is_ready(pod) or (has_only_unready_sidecars(pod) and not stale):
         return False
-    changed_at = ready_changed(pod)
+    changed_at = ready_transition_time(pod)
     # A future time comes from a node whose clock is ahead, so it gives no duration.
-    return changed_at is None or not timedelta(0) <= observed.at - changed_at < SILENCE
+    return changed_at is None or not timedelta(0) <= observed.at - changed_at < UNREADY_GRACE_PERIOD

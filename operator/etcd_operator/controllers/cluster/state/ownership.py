@@ -50,9 +50,9 @@ def derived_names(names: Names, spec: EtcdClusterSpec) -> list[tuple[str, str]]:
     if spec.members > 1:
         derived.append(("PodDisruptionBudget", names.disruption_budget))
     if spec.tls.peer.mode != "Off":
-        derived += [("Secret", names.peer_authority), ("Secret", names.peer_certificate)]
+        derived += [("Secret", names.peer_ca), ("Secret", names.peer_certificate)]
     if spec.tls.client.mode != "Off":
-        derived += [("Secret", names.client_authority), ("Secret", names.server_certificate)]
+        derived += [("Secret", names.client_ca), ("Secret", names.server_certificate)]
     if spec.access.members == "NodePort":
         derived += [("Service", names.member_service(member)) for member in names.members(spec.members)]
     if spec.access.network_policy != "Off":

@@ -13,9 +13,9 @@ from etcd_operator.controllers.cluster.state.ownership import CLAIM, is_copy, me
 from etcd_operator.controllers.cluster.state.records.cluster import (
     MEMBER_REMOVED,
     annotations,
-    foundation,
-    foundation_objects,
+    find_cluster_record,
     is_terminating,
+    record_objects,
 )
 from etcd_operator.controllers.cluster.state.records.formats import (
     CONFIGURATION_RECORDS,
@@ -81,20 +81,22 @@ def _has_replicas(observed: Observation) -> bool:
 
 
 def _unreadable_records(observed: Observation, desired: DesiredCluster) -> Iterator[Blocker]:
-    carriers = [manifest for manifest in foundation_objects(observed) if manifest is not None]
+    carriers = [manifest for manifest in record_objects(observed) if manifest is not None]
     claims = [claim for claim in observed.objects.claims.values() if not is_terminating(claim)]
-    is_initialized = foundation(observed) is not None
+    is_initialized = find_cluster_record(observed) is not None
     is_running = is_initialized and desired.bootstrapped and desired.replicas > 0 and _has_replicas(observed)
     # Only the unreadable record could say whether stopped members may start, and on which data.
     scope = Scope.DATA_OPERATIONS if is_running else Scope.EVERYTHING
-    yield from _unreadable(carriers, CONFIGURATION_RECORDS, Scope.EVERYTHING)
-    yield from _unreadable(carriers, OPERATION_RECORDS, scope)
-    yield from _unreadable(claims, VOLUME_RECORDS, scope)
+    yield from _unreadable_annotations(carriers, CONFIGURATION_RECORDS, Scope.EVERYTHING)
+    yield from _unreadable_annotations(carriers, OPERATION_RECORDS, scope)
+    yield from _unreadable_annotations(claims, VOLUME_RECORDS, scope)
     if not is_initialized:
         yield from _incomplete_volume_records(claims)
 
 
-def _unreadable(manifests: Iterable[n.Manifest], parsers: Mapping[str, Parser], scope: Scope) -> Iterator[Blocker]:
+def _unreadable_annotations(
+    manifests: Iterable[n.Manifest], parsers: Mapping[str, Parser], scope: Scope
+) -> Iterator[Blocker]:
     if scope is Scope.EVERYTHING:
         effect = "The operator makes no changes to this cluster, and does not heal it."
     else:
@@ -116,7 +118,7 @@ def _incomplete_volume_records(claims: Iterable[n.Manifest]) -> Iterator[Blocker
         recorded = annotations(claim)
         if not recorded.get(n.CLUSTER_ID) or recorded.get(n.MEMBER_STATE) == MEMBER_REMOVED:
             continue
-        if missing := [key for key in (n.MEMBER_STATE, n.INCARNATION) if not recorded.get(key)]:
+        if missing := [key for key in (n.MEMBER_STATE, n.DIRECTORY_ID_ANNOTATION) if not recorded.get(key)]:
             value = (
                 '"member"' if missing[0] == n.MEMBER_STATE else "the name of the current data directory on the volume"
             )
@@ -128,12 +130,12 @@ def _incomplete_volume_records(claims: Iterable[n.Manifest]) -> Iterator[Blocker
 
 
 def _copied_records(observed: Observation) -> Iterator[Blocker]:
-    for manifest in (*foundation_objects(observed), *observed.objects.claims.values()):
+    for manifest in (*record_objects(observed), *observed.objects.claims.values()):
         if manifest is not None and is_copy(manifest, observed.names):
-            yield _copied(manifest, observed.names, Scope.EVERYTHING)
+            yield _copied_data_blocker(manifest, observed.names, Scope.EVERYTHING)
 
 
-def _copied(manifest: n.Manifest, names: n.Names, scope: Scope) -> Blocker:
+def _copied_data_blocker(manifest: n.Manifest, names: n.Names, scope: Scope) -> Blocker:
     recorded = annotations(manifest)[n.ORIGIN].rpartition("/")[0]
     # If only the checksum differs, the names were replaced in the text of the copy.
     source = "another cluster" if recorded == names.address else recorded[:400]
@@ -154,7 +156,7 @@ def _conflicts(observed: Observation, desired: DesiredCluster) -> Iterator[Block
         if scope is None:
             continue
         if is_copy(manifest, observed.names):
-            yield _copied(manifest, observed.names, scope)
+            yield _copied_data_blocker(manifest, observed.names, scope)
         else:
             yield Blocker(reason=n.NAME_TAKEN, message=_conflict_message(desired, manifest, scope), scope=scope)
 

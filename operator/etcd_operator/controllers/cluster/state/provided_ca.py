@@ -7,41 +7,41 @@ CA starts a rotation. An unusable CA is reported, and the cluster keeps its curr
 from datetime import timedelta
 
 from etcd_operator.controllers.cluster.resources.secrets import Side
-from etcd_operator.controllers.cluster.state.ca import pair_problem
+from etcd_operator.controllers.cluster.state.ca import ca_key_pair_problem
 from etcd_operator.controllers.cluster.state.observation import Observation
 from etcd_operator.core.kube.views import secret_data
-from etcd_operator.core.pki import Authority, PKIError, inspect, signed_by, split_bundle
+from etcd_operator.core.pki import CAKeyPair, PKIError, inspect, signed_by, split_bundle
 
 #: Replacing a CA takes two rolling restarts, so it must remain valid for at least this long.
-AT_LEAST = timedelta(hours=1)
+MIN_CA_VALIDITY = timedelta(hours=1)
 
 
-def secret_of(observed: Observation, side: Side) -> str:
+def provided_ca_secret_name(observed: Observation, side: Side) -> str:
     """Return the name of the Secret that the spec refers to, or "" if this side has no provided CA."""
     tls = observed.cluster.spec.tls.peer if side == "peer" else observed.cluster.spec.tls.client
     return tls.secret_ref.name if tls.mode == "Provided" and tls.secret_ref else ""
 
 
-def provided(observed: Observation, side: Side) -> Authority | None:
+def load_provided_ca(observed: Observation, side: Side) -> CAKeyPair | None:
     """Return the provided CA, or `None` if it is absent or unusable."""
-    if not secret_of(observed, side) or _problem(observed, side):
+    if not provided_ca_secret_name(observed, side) or _problem(observed, side):
         return None
-    data = secret_data(observed.provided.get(side))
-    return Authority(cert_pem=split_bundle(data["tls.crt"])[0], key_pem=data["tls.key"])
+    data = secret_data(observed.provided_ca_secrets.get(side))
+    return CAKeyPair(cert_pem=split_bundle(data["tls.crt"])[0], key_pem=data["tls.key"])
 
 
-def provided_problems(observed: Observation) -> list[str]:
+def provided_ca_problems(observed: Observation) -> list[str]:
     """Return one message, with the remedy, for each unusable provided CA."""
     sides: tuple[Side, ...] = ("client", "peer")
     return [
-        f"Secret {secret_of(observed, side)} (spec.tls.{side}.secretRef): {problem}"
+        f"Secret {provided_ca_secret_name(observed, side)} (spec.tls.{side}.secretRef): {problem}"
         for side in sides
-        if secret_of(observed, side) and (problem := _problem(observed, side))
+        if provided_ca_secret_name(observed, side) and (problem := _problem(observed, side))
     ]
 
 
 def _problem(observed: Observation, side: Side) -> str:
-    live = observed.provided.get(side)
+    live = observed.provided_ca_secrets.get(side)
     if live is None:
         return f"it does not exist; create it in namespace {observed.names.namespace}"
     data = secret_data(live)
@@ -52,15 +52,15 @@ def _problem(observed: Observation, side: Side) -> str:
         info = inspect(data["tls.crt"])
     except PKIError as error:
         return f"tls.crt: {error}; put the authority's certificate there"
-    if problem := pair_problem(data["tls.crt"], data["tls.key"]):
+    if problem := ca_key_pair_problem(data["tls.crt"], data["tls.key"]):
         field = "tls.crt" if "authority" in problem else "tls.key"
         return f"{field}: {problem}"
     if not signed_by(info.pem, info.pem):
         return "tls.crt: it is signed by another authority; put a self-signed one there"
-    if info.limited:  # Certificates also name `localhost`, and client names have no domain.
+    if info.has_name_constraints:  # Certificates also name `localhost`, and client names have no domain.
         return "tls.crt: it may not sign for every name (name constraints); put one there that may"
     if observed.at < info.not_before:
         return f"tls.crt: it is not valid before {info.not_before:%Y-%m-%d %H:%M} UTC"
-    if observed.at > info.not_after - AT_LEAST:
+    if observed.at > info.not_after - MIN_CA_VALIDITY:
         return f"tls.crt: it is valid until {info.not_after:%Y-%m-%d %H:%M} UTC only; put one there that lasts longer"
     return ""

@@ -3,22 +3,22 @@
 from datetime import timedelta
 
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
-from etcd_operator.controllers.cluster.state.diagnosis import age, unschedulable, unusable_image
+from etcd_operator.controllers.cluster.state.diagnosis import age, diagnose_image, diagnose_scheduling
 from etcd_operator.controllers.cluster.state.members import Quorum
 from etcd_operator.controllers.cluster.state.records.cluster import is_terminating
 from etcd_operator.core.kube.names import Manifest, proxy_selector
 from etcd_operator.core.kube.views import is_ready
 
 #: How long a new proxy may be unready before the status reports it.
-STARTS_WITHIN = timedelta(seconds=20)
+PROXY_STARTUP_GRACE_PERIOD = timedelta(seconds=20)
 
 
 def ready_proxies(state: ClusterState) -> list[Manifest]:
     """Return the ready proxy pods. A proxy is ready if it has a healthy backend."""
-    return [pod for pod in proxies(state) if is_ready(pod)]
+    return [pod for pod in active_proxy_pods(state) if is_ready(pod)]
 
 
-def proxies(state: ClusterState) -> list[Manifest]:
+def active_proxy_pods(state: ClusterState) -> list[Manifest]:
     """Return the proxy pods that are not terminating."""
     selector = proxy_selector(state.desired.names.name).items()
     return [
@@ -28,7 +28,7 @@ def proxies(state: ClusterState) -> list[Manifest]:
     ]
 
 
-def leads_to_proxy(state: ClusterState) -> bool:
+def should_route_through_proxy(state: ClusterState) -> bool:
     """Whether the client Service should select the proxies instead of the members.
 
     Clients bypass the proxies until one is ready, and whenever none is ready despite a quorum. A missing proxy image
@@ -51,15 +51,17 @@ def proxy_problem(state: ClusterState) -> str:
     if not desired.proxy.enabled or state.membership.quorum is not Quorum.HEALTHY:
         return ""
     ready, replicas = len(ready_proxies(state)), desired.proxy.replicas
-    reasons = [reason for pod in proxies(state) if not is_ready(pod) and (reason := _why(state, pod))]
-    reasons += _why_not_made(state)
+    reasons = [
+        reason for pod in active_proxy_pods(state) if not is_ready(pod) and (reason := _unready_reason(state, pod))
+    ]
+    reasons += _pod_creation_errors(state)
     if not reasons:
         return ""
     effect = "" if ready else "; clients are led to the members themselves meanwhile"
     return f"{ready} of {replicas} proxies are ready: {'; '.join(reasons)}{effect}"
 
 
-def _why_not_made(state: ClusterState) -> list[str]:
+def _pod_creation_errors(state: ClusterState) -> list[str]:
     """Return the Deployment's errors about creating pods, such as an exceeded quota."""
     deployment = state.observed.objects.deployments.get(state.desired.names.proxy) or {}
     conditions = deployment.get("status", {}).get("conditions") or []
@@ -70,9 +72,9 @@ def _why_not_made(state: ClusterState) -> list[str]:
     ]
 
 
-def _why(state: ClusterState, pod: Manifest) -> str:
+def _unready_reason(state: ClusterState, pod: Manifest) -> str:
     """Return why a proxy is not ready, or "" while it starts normally."""
     name = pod["metadata"]["name"]
-    if problem := unschedulable(name, pod) or unusable_image(name, pod, "haproxy"):
+    if problem := diagnose_scheduling(name, pod) or diagnose_image(name, pod, "haproxy"):
         return problem.message
-    return f"{name} is not ready" if age(pod, state.observed.at) > STARTS_WITHIN else ""
+    return f"{name} is not ready" if age(pod, state.observed.at) > PROXY_STARTUP_GRACE_PERIOD else ""

@@ -7,23 +7,23 @@ from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
 from etcd_operator.controllers.cluster.resources.secrets import (
     LeafRequest,
     Side,
-    authority_name,
+    ca_secret_name,
     peer_leaf,
     server_leaf,
 )
-from etcd_operator.controllers.cluster.state.ca import HeldAuthority, authority_problem, has_expired, held
+from etcd_operator.controllers.cluster.state.ca import StoredCA, ca_secret_problem, has_expired, parse_stored_ca
 from etcd_operator.controllers.cluster.state.observation import Observation
 from etcd_operator.core.kube.views import secret_data
 from etcd_operator.core.pki import PKIError, key_matches, signed_by, split_bundle
 
 
-def expired_ca(observed: Observation, desired: DesiredCluster, side: Side) -> HeldAuthority | None:
+def expired_ca(observed: Observation, desired: DesiredCluster, side: Side) -> StoredCA | None:
     """Return the side's CA if it has expired by both the operator's and the API server's clock, otherwise `None`.
 
     One clock can be wrong, and replacing a CA too early breaks the quorum. An expired CA from an external change does
     not count, because the members trust another CA that is still valid.
     """
-    ca = held(side, secret_data(observed.objects.secrets.get(authority_name(desired, side))))
+    ca = parse_stored_ca(side, secret_data(observed.objects.secrets.get(ca_secret_name(desired, side))))
     if ca is None or not has_expired(ca.signer.cert_pem, earliest_time(observed)):
         return None
     trusted, next_cert = trusted_bundle(observed, desired, side), ca.next.cert_pem if ca.next else b""
@@ -37,10 +37,10 @@ def earliest_time(observed: Observation) -> datetime:
 
 def is_ca_usable(observed: Observation, desired: DesiredCluster, side: Side) -> bool:
     """Whether the CA Secret has an unexpired CA that can sign and is in the members' trust bundle, if one exists."""
-    data = secret_data(observed.objects.secrets.get(authority_name(desired, side)))
+    data = secret_data(observed.objects.secrets.get(ca_secret_name(desired, side)))
     trusted = trusted_bundle(observed, desired, side)
     return (
-        not authority_problem(data)
+        not ca_secret_problem(data)
         and is_in_bundle(data["tls.crt"], trusted)
         and not expired_ca(observed, desired, side)
     )
@@ -59,11 +59,11 @@ def bundle_certificates(certificates: bytes) -> tuple[bytes, ...]:
         return ()
 
 
-def authority(observed: Observation, desired: DesiredCluster, side: Side) -> HeldAuthority | None:
+def signing_ca(observed: Observation, desired: DesiredCluster, side: Side) -> StoredCA | None:
     """Return the CA that signs this side's certificates, or `None` if it is unusable."""
     if not is_ca_usable(observed, desired, side):
         return None
-    return held(side, secret_data(observed.objects.secrets.get(authority_name(desired, side))))
+    return parse_stored_ca(side, secret_data(observed.objects.secrets.get(ca_secret_name(desired, side))))
 
 
 def trusted_bundle(observed: Observation, desired: DesiredCluster, side: Side) -> bytes:

@@ -3,9 +3,9 @@
 from dataclasses import replace
 
 from etcd_operator.api import EtcdClusterStatus
-from etcd_operator.controllers.cluster.plan.membership.changes import change_of_membership
-from etcd_operator.controllers.cluster.plan.rollout import restart_under_way
-from etcd_operator.controllers.cluster.plan.tls.ca_rotation import rotation_under_way
+from etcd_operator.controllers.cluster.plan.membership.changes import describe_membership_change
+from etcd_operator.controllers.cluster.plan.rollout import describe_rolling_restart
+from etcd_operator.controllers.cluster.plan.tls.ca_rotation import describe_ca_rotation
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.members import Quorum
 from etcd_operator.controllers.cluster.state.preflight import Scope
@@ -54,4 +54,4 @@ def _never_started(state: ClusterState) -> bool:
 
 
 def _is_changing_members(state: ClusterState) -> bool:
-    return bool(change_of_membership(state) or restart_under_way(state) or rotation_under_way(state))
+    return bool(describe_membership_change(state) or describe_rolling_restart(state) or describe_ca_rotation(state))

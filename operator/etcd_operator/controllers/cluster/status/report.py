@@ -9,33 +9,33 @@ from typing import Any
 
 from etcd_operator.api import Bootstrap, Endpoints, EtcdClusterStatus, MemberStatus, Quantity, RestoreProgress
 from etcd_operator.controllers.cluster.plan.common.steps import Outcome
-from etcd_operator.controllers.cluster.plan.healing.grace_period import unwell
-from etcd_operator.controllers.cluster.plan.recovery.preconditions import named_loss, told_recovery
-from etcd_operator.controllers.cluster.plan.storage.cluster_id import is_marked
+from etcd_operator.controllers.cluster.plan.healing.grace_period import unhealthy_period
+from etcd_operator.controllers.cluster.plan.recovery.preconditions import build_recovery_status, quorum_loss_status
+from etcd_operator.controllers.cluster.plan.storage.cluster_id import claims_have_new_cluster_id
 from etcd_operator.controllers.cluster.resources.secrets import client_endpoints
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.external_addresses import external_member_urls, external_urls
 from etcd_operator.controllers.cluster.state.members import MemberState
-from etcd_operator.controllers.cluster.status.available import available
+from etcd_operator.controllers.cluster.status.available import available_condition
 from etcd_operator.controllers.cluster.status.blocked import blocked_conditions, blocked_fields
-from etcd_operator.controllers.cluster.status.degraded import degraded
-from etcd_operator.controllers.cluster.status.progressing import pending_changes, progressing
-from etcd_operator.controllers.cluster.status.restore import progress, reported_history
-from etcd_operator.controllers.cluster.status.summary import summary
+from etcd_operator.controllers.cluster.status.degraded import degraded_condition
+from etcd_operator.controllers.cluster.status.progressing import pending_changes, progressing_condition
+from etcd_operator.controllers.cluster.status.restore import build_restore_progress, reported_history
+from etcd_operator.controllers.cluster.status.summary import summarize_cluster
 from etcd_operator.core.etcd.model import hex_id
 from etcd_operator.core.etcd.options import version_number
 from etcd_operator.core.kube.conditions import conditions
 from etcd_operator.core.kube.names import CLUSTER_LABEL
 
 #: Member fields that change in steady state.
-DRIFTING = ("dbSize", "dbInUse")
+VOLATILE_MEMBER_FIELDS = ("dbSize", "dbInUse")
 
 
-def status(judged: ClusterState, outcome: Outcome) -> EtcdClusterStatus:
+def build_cluster_status(state: ClusterState, outcome: Outcome) -> EtcdClusterStatus:
     """Build the complete status. Unchanged conditions keep their transition times."""
-    observed, desired, members = judged.observed, judged.desired, judged.membership
+    observed, desired, members = state.observed, state.desired, state.membership
     condition_states = blocked_conditions(
-        judged, available(judged), progressing(judged, outcome), degraded(judged, outcome)
+        state, available_condition(state), progressing_condition(state, outcome), degraded_condition(state, outcome)
     )
     leader = members.leader
     voters = members.voter_count
@@ -44,20 +44,20 @@ def status(judged: ClusterState, outcome: Outcome) -> EtcdClusterStatus:
         observed_generation=observed.cluster.metadata.generation,
         ready_members=len(members.healthy),
         selector=f"{CLUSTER_LABEL}={desired.names.name}",
-        summary=summary(judged, outcome),
+        summary=summarize_cluster(state, outcome),
         cluster_id=desired.cluster_id or None,
-        version=_version(judged),
+        version=_version(state),
         leader=leader.name if leader else None,
         quorum=f"{len(members.healthy)}/{voters}",
-        tolerated_failures=members.tolerated,
-        endpoints=_endpoints(judged),
-        members=tuple(_member(judged, member, external.get(member.name)) for member in members.members),
-        pending=pending_changes(judged),
-        bootstrap=_bootstrap(judged),
-        quorum_lost=named_loss(judged, lost=condition_states[0].reason == "QuorumLost"),
-        recovery=told_recovery(judged),
-        restore=_restore(judged, outcome),
-        restore_history=reported_history(judged),
+        tolerated_failures=members.tolerated_failures,
+        endpoints=_endpoints(state),
+        members=tuple(_member_status(state, member, external.get(member.name)) for member in members.members),
+        pending=pending_changes(state),
+        bootstrap=_bootstrap(state),
+        quorum_lost=quorum_loss_status(state, lost=condition_states[0].reason == "QuorumLost"),
+        recovery=build_recovery_status(state),
+        restore=_restore(state, outcome),
+        restore_history=reported_history(state),
         conditions=conditions(
             condition_states,
             observed.cluster.status.conditions,
@@ -65,12 +65,12 @@ def status(judged: ClusterState, outcome: Outcome) -> EtcdClusterStatus:
             at=observed.at,
         ),
     )
-    return blocked_fields(judged, new_status)
+    return blocked_fields(state, new_status)
 
 
 def _restore(state: ClusterState, outcome: Outcome) -> RestoreProgress | None:
     """Return the progress of the restore, with the rejected write that blocks it."""
-    restore = progress(state)
+    restore = build_restore_progress(state)
     if restore is None or outcome.error is None or restore.state in ("Done", "Failed", "RolledBack"):
         return restore
     return restore.model_copy(update={"message": outcome.error.message, "trouble": outcome.error.message})
@@ -78,23 +78,24 @@ def _restore(state: ClusterState, outcome: Outcome) -> RestoreProgress | None:
 
 def has_changed(new: dict[str, Any], current: dict[str, Any] | None) -> bool:
     """Whether two serialized statuses differ in anything but `VOLATILE_MEMBER_FIELDS`."""
-    return _without_drift(new) != _without_drift(current or {})
+    return _without_volatile_fields(new) != _without_volatile_fields(current or {})
 
 
-def _without_drift(fields: dict[str, Any]) -> dict[str, Any]:
+def _without_volatile_fields(fields: dict[str, Any]) -> dict[str, Any]:
     members = [
-        {key: value for key, value in member.items() if key not in DRIFTING} for member in fields.get("members") or []
+        {key: value for key, value in member.items() if key not in VOLATILE_MEMBER_FIELDS}
+        for member in fields.get("members") or []
     ]
     return {**fields, "members": members}
 
 
-def _member(state: ClusterState, member: MemberState, external: str | None) -> MemberStatus:
+def _member_status(state: ClusterState, member: MemberState, external: str | None) -> MemberStatus:
     report = member.answer.status if member.answer else None
-    leader, period = state.membership.leader, unwell(state, member)
+    leader, period = state.membership.leader, unhealthy_period(state, member)
     return MemberStatus(
         name=member.name,
-        id=hex_id(member.listed.id) if member.listed else None,
-        role=member.role if member.listed else None,
+        id=hex_id(member.list_entry.id) if member.list_entry else None,
+        role=member.role if member.list_entry else None,
         healthy=True if member.healthy else (False if member.down else None),
         leader=True if leader and leader.name == member.name else None,
         external=external,
@@ -102,7 +103,7 @@ def _member(state: ClusterState, member: MemberState, external: str | None) -> M
         db_size=Quantity.from_bytes(report.db_size) if report else None,
         db_in_use=Quantity.from_bytes(report.db_size_in_use) if report else None,
         node=member.node,
-        reason=member.why or None,
+        reason=member.unhealthy_reason or None,
         unwell_since=period.since if period else None,
         unwell_until=period.until if period else None,
     )
@@ -132,7 +133,7 @@ def _bootstrap(state: ClusterState) -> Bootstrap | None:
     desired = state.desired
     if not desired.bootstrapped:
         return None
-    if desired.is_switched and not is_marked(state):
+    if desired.is_switched and not claims_have_new_cluster_id(state):
         # The claims must record the new cluster ID first, because they outlive all other records.
         return state.observed.cluster.status.bootstrap
     at = datetime.fromisoformat(desired.recorded_at) if desired.recorded_at else None

@@ -4,24 +4,24 @@ from datetime import datetime, timedelta
 
 from etcd_operator.api import RestoreProgress
 from etcd_operator.api.cluster.restore import RestoreState
-from etcd_operator.controllers.cluster.plan.common.shutdown import standing_pods, still_there
-from etcd_operator.controllers.cluster.plan.restore.relay import relay_trouble
+from etcd_operator.controllers.cluster.plan.common.shutdown import describe_pending_shutdown, pods_using_member_volumes
+from etcd_operator.controllers.cluster.plan.restore.relay import describe_relay_problem
 from etcd_operator.controllers.cluster.plan.restore.request import (
     ABANDONED_MESSAGE,
-    asked,
-    awaited,
-    fill_of,
+    describe_cutover_blocker,
+    describe_missing_backup,
+    hash_restore_request,
     is_abandoned,
-    malformed,
-    objection,
-    passed_over,
-    standing,
-    unreachable,
-    wish_of,
+    is_bootstrap_backup_skipped,
+    pending_restore_request,
+    requested_restore,
+    restore_annotation_error,
+    restore_request_problem,
+    staging_volume_of,
 )
-from etcd_operator.controllers.cluster.plan.restore.rollback import sources_of_rollback
-from etcd_operator.controllers.cluster.plan.restore.staging import told_filling
-from etcd_operator.controllers.cluster.resources.restore_records import BOOTSTRAP, Restore, Restored
+from etcd_operator.controllers.cluster.plan.restore.rollback import rollback_sources
+from etcd_operator.controllers.cluster.plan.restore.staging import describe_staging
+from etcd_operator.controllers.cluster.resources.restore_records import BOOTSTRAP_REQUEST_ID, Restore, Restored
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.diagnosis import Problem
 from etcd_operator.controllers.cluster.state.members import Quorum
@@ -29,46 +29,51 @@ from etcd_operator.controllers.cluster.status.etcd_errors import denied_read
 from etcd_operator.core.backup.restore_history import ABANDONED_SUFFIX, request_key
 
 #: How long members may take to stop or start during a cutover before the status reports a problem.
-COMES_UP = timedelta(seconds=60)
+CUTOVER_GRACE_PERIOD = timedelta(seconds=60)
 #: Reported if a cluster should have been created from a backup but adopted existing data.
-PASSED_OVER = (
+BACKUP_SKIPPED_MESSAGE = (
     "the backup of spec.bootstrap.from was not restored, as volumes of a former EtcdCluster of this name were kept;"
     " their data is served. An EtcdRestore with clusterRef brings the backup in; or delete this EtcdCluster and its"
     " PersistentVolumeClaims, and apply it again"
 )
 
 
-def refusal(state: ClusterState) -> str:
+def restore_refusal_message(state: ClusterState) -> str:
     """Return why the requested restore is refused, or "" if it can proceed or there is no request."""
-    if parse_error := malformed(state):
+    if parse_error := restore_annotation_error(state):
         return parse_error
-    request, restore = standing(state), state.desired.restore
+    request, restore = pending_restore_request(state), state.desired.restore
     if request is None:
         return ""
-    if restore is not None and restore.state == "Failed" and restore.wish == wish_of(request):
+    if restore is not None and restore.state == "Failed" and restore.wish == hash_restore_request(request):
         return restore.problem
-    return "" if restore is not None else objection(state, request)
+    return "" if restore is not None else restore_request_problem(state, request)
 
 
-def founding_problem(state: ClusterState) -> Problem | None:
+def bootstrap_restore_problem(state: ClusterState) -> Problem | None:
     """Return the problem that a person must resolve before the cluster can be created from its backup, if any."""
     if not state.desired.awaits_backup:
         return None
-    if cause := refusal(state):
+    if cause := restore_refusal_message(state):
         return Problem(reason="RestoreRefused", message=cause)
-    problem = state.observed.no_backup
-    return Problem(reason=problem.reason, message=problem.message) if problem and not problem.waits else None
+    problem = state.observed.backup_problem
+    return Problem(reason=problem.reason, message=problem.message) if problem and not problem.transient else None
 
 
-def is_switching(state: ClusterState) -> bool:
+def is_in_cutover(state: ClusterState) -> bool:
     """Whether the members are stopped for a cutover, or are starting after one within the grace period."""
     restored, quorum = state.desired.restored, state.membership.quorum
     if state.desired.stopped_for_restore:
         return True
-    return restored is not None and restored.state == "Starting" and quorum is not Quorum.HEALTHY and _is_young(state)
+    return (
+        restored is not None
+        and restored.state == "Starting"
+        and quorum is not Quorum.HEALTHY
+        and _is_within_grace_period(state)
+    )
 
 
-def stuck(state: ClusterState) -> str:
+def cutover_delay_message(state: ClusterState) -> str:
     """Return why the members are still stopped for a cutover, or "" if it is not delayed."""
     desired = state.desired
     if not desired.stopped_for_restore:
@@ -76,49 +81,53 @@ def stuck(state: ClusterState) -> str:
     if state.observed.cluster.spec.paused:
         return "the members are stopped for a restore, which goes on when spec.paused is false"
     record = desired.restore or desired.restored
-    if record is None or state.observed.at - datetime.fromisoformat(record.since) < COMES_UP:
+    if record is None or state.observed.at - datetime.fromisoformat(record.since) < CUTOVER_GRACE_PERIOD:
         return ""
-    details = still_there(state, standing_pods(state))
+    details = describe_pending_shutdown(state, pods_using_member_volumes(state))
     return f"the members are stopped for a restore: {details}" if details else ""
 
 
-def _is_young(state: ClusterState) -> bool:
+def _is_within_grace_period(state: ClusterState) -> bool:
     restored = state.desired.restored
-    return restored is not None and state.observed.at - datetime.fromisoformat(restored.since) < COMES_UP
+    return restored is not None and state.observed.at - datetime.fromisoformat(restored.since) < CUTOVER_GRACE_PERIOD
 
 
-def progress(state: ClusterState) -> RestoreProgress | None:
+def build_restore_progress(state: ClusterState) -> RestoreProgress | None:
     """Return the progress of the requested restore, or else of the last one. Return `None` if there is neither."""
-    desired, request = state.desired, asked(state)
+    desired, request = state.desired, requested_restore(state)
     restored = desired.restored
     if request is None and desired.awaits_backup:
-        return _told(state, BOOTSTRAP, "Filling", awaited(state))
-    if request is None and passed_over(state):
-        return _told(state, BOOTSTRAP, "Failed", PASSED_OVER)
+        return _build_progress(state, BOOTSTRAP_REQUEST_ID, "Filling", describe_missing_backup(state))
+    if request is None and is_bootstrap_backup_skipped(state):
+        return _build_progress(state, BOOTSTRAP_REQUEST_ID, "Failed", BACKUP_SKIPPED_MESSAGE)
     if request is None:
-        return _after(state, restored) if restored else None
-    if standing(state) is None:
+        return _progress_after_cutover(state, restored) if restored else None
+    if pending_restore_request(state) is None:
         if request_key(request.id, rollback=request.rollback) in desired.restore_history:
             if restored and restored.id == request.id:
-                return _after(state, restored)
+                return _progress_after_cutover(state, restored)
             message = "it was carried out before, and nothing is done again"
             phase: RestoreState = "RolledBack" if request.rollback else "Done"
-            return _told(state, request.id, phase, message)
+            return _build_progress(state, request.id, phase, message)
         if is_abandoned(state, request):
-            return _told(state, request.id, "Failed", ABANDONED_MESSAGE)
-        return _told(state, request.id, "RolledBack", "nothing was restored: the members serve what they did before")
-    if cause := refusal(state):
+            return _build_progress(state, request.id, "Failed", ABANDONED_MESSAGE)
+        return _build_progress(
+            state, request.id, "RolledBack", "nothing was restored: the members serve what they did before"
+        )
+    if cause := restore_refusal_message(state):
         effect = (
             "the members serve what they did before"
             if desired.bootstrapped
             else "nothing is founded until it is corrected"
         )
-        return _told(state, request.id, "Failed", f"{cause}; {effect}")
+        return _build_progress(state, request.id, "Failed", f"{cause}; {effect}")
     if desired.restore is None or desired.restore.id != request.id:
         busy_message = f"EtcdCluster {state.observed.cluster.metadata.name} finishes what it is doing first"
         wait_reason = "spec.paused is true" if state.observed.cluster.spec.paused else busy_message
-        return _told(state, request.id, "RollingBack" if request.rollback else "Filling", f"waiting: {wait_reason}")
-    return _before(state, desired.restore)
+        return _build_progress(
+            state, request.id, "RollingBack" if request.rollback else "Filling", f"waiting: {wait_reason}"
+        )
+    return _progress_before_cutover(state, desired.restore)
 
 
 def reported_history(state: ClusterState) -> tuple[str, ...] | None:
@@ -127,67 +136,72 @@ def reported_history(state: ClusterState) -> tuple[str, ...] | None:
     An EtcdRestore withdraws its request when the status reports the end. The same write must therefore record it.
     """
     history = set(state.desired.restore_history)
-    current = progress(state)
-    if current and current.state in ("Failed", "RolledBack") and current.id not in (BOOTSTRAP, *history):
+    current = build_restore_progress(state)
+    if current and current.state in ("Failed", "RolledBack") and current.id not in (BOOTSTRAP_REQUEST_ID, *history):
         history.add(current.id + ABANDONED_SUFFIX)
     return tuple(sorted(history)) or None
 
 
-def _before(state: ClusterState, restore: Restore) -> RestoreProgress:
+def _progress_before_cutover(state: ClusterState, restore: Restore) -> RestoreProgress:
     problem = None
     if restore.state == "Stopping":
         phase: RestoreState = "Stopping"
-        message = stuck(state) or f"all volumes are filled; the members stop, to start again with {_data(restore)}"
+        message = (
+            cutover_delay_message(state)
+            or f"all volumes are filled; the members stop, to start again with {_describe_data(restore)}"
+        )
     else:
         phase = "Filling"
-        volumes = [fill_of(state, restore, member) for member in restore.members]
-        message = told_filling(state, restore, volumes)
-        pod_problems = (f"{volume.member}: {volume.trouble}" for volume in volumes if volume.pod and volume.trouble)
-        problem = relay_trouble(state) or unreachable(state) or next(pod_problems, None)
-    result = _told(state, restore.id, "RollingBack" if restore.rollback else phase, message)
+        volumes = [staging_volume_of(state, restore, member) for member in restore.members]
+        message = describe_staging(state, restore, volumes)
+        pod_problems = (f"{volume.member}: {volume.problem}" for volume in volumes if volume.pod and volume.problem)
+        problem = describe_relay_problem(state) or describe_cutover_blocker(state) or next(pod_problems, None)
+    result = _build_progress(state, restore.id, "RollingBack" if restore.rollback else phase, message)
     return result.model_copy(update={"trouble": problem})
 
 
-def _data(restore: Restore | Restored) -> str:
+def _describe_data(restore: Restore | Restored) -> str:
     return "the data of before" if restore.rollback else "the restored data"
 
 
-def _after(state: ClusterState, restored: Restored) -> RestoreProgress:
+def _progress_after_cutover(state: ClusterState, restored: Restored) -> RestoreProgress:
     revision, rollback = restored.revision, restored.rollback
     match restored.state:
         case "Done" if rollback:
             warning = f"; its last writes may be missing, as not all could be read ({restored.problem})"
             message = f"the data of before is served again{warning if restored.problem else ''}"
-            result = _told(state, restored.id, "RolledBack", message)
+            result = _build_progress(state, restored.id, "RolledBack", message)
         case "Done":
-            result = _told(state, restored.id, "Done", "all members have the restored data")
+            result = _build_progress(state, restored.id, "Done", "all members have the restored data")
         case "Failed":
-            message = f"{restored.problem}; it is served all the same: {_ways_out(state)}"
-            result = _told(state, restored.id, "Failed", message)
+            message = f"{restored.problem}; it is served all the same: {_describe_remedies(state)}"
+            result = _build_progress(state, restored.id, "Failed", message)
         case _:
-            result = _told(state, restored.id, "RollingBack" if rollback else "Starting", _starting(state, restored))
+            result = _build_progress(
+                state, restored.id, "RollingBack" if rollback else "Starting", _starting_message(state, restored)
+            )
     return result.model_copy(update={"cluster_id": state.desired.cluster_id, "revision": revision})
 
 
-def _starting(state: ClusterState, restored: Restored) -> str:
+def _starting_message(state: ClusterState, restored: Restored) -> str:
     members = state.membership
-    if delay := stuck(state):
+    if delay := cutover_delay_message(state):
         return delay
     if denial := denied_read(state):
         return f"The restored data is not verified yet. {denial.message}"
-    if members.quorum is Quorum.HEALTHY and members.unhealthy and not _is_young(state):
-        details = "; ".join(f"{member.name}: {member.why}" for member in members.unhealthy)
+    if members.quorum is Quorum.HEALTHY and members.unhealthy and not _is_within_grace_period(state):
+        details = "; ".join(f"{member.name}: {member.unhealthy_reason}" for member in members.unhealthy)
         return f"the restored data is served, and is checked once all members are well ({details})"
-    if members.quorum is Quorum.HEALTHY or state.desired.stopped_for_restore or _is_young(state):
-        return f"the members start with {_data(restored)}, and are checked"
-    reasons = "; ".join(f"{member.name}: {member.why}" for member in members.unhealthy)
-    remedies = f"{_ways_out(state)}, spec.recovery.forceFrom goes on from one member"
+    if members.quorum is Quorum.HEALTHY or state.desired.stopped_for_restore or _is_within_grace_period(state):
+        return f"the members start with {_describe_data(restored)}, and are checked"
+    reasons = "; ".join(f"{member.name}: {member.unhealthy_reason}" for member in members.unhealthy)
+    remedies = f"{_describe_remedies(state)}, spec.recovery.forceFrom goes on from one member"
     return f"the restored etcd has no quorum ({reasons}): {remedies}"
 
 
-def _ways_out(state: ClusterState) -> str:
+def _describe_remedies(state: ClusterState) -> str:
     """Describe the user's options after a restore with a bad result."""
-    if not sources_of_rollback(state):
+    if not rollback_sources(state):
         return "an EtcdRestore with clusterRef puts other data in its place"
     return (
         "spec.rollback: true in this EtcdRestore brings back what was before, another one puts other data in its place"
@@ -195,7 +209,7 @@ def _ways_out(state: ClusterState) -> str:
     )
 
 
-def _told(state: ClusterState, request_id: str, phase: RestoreState, message: str) -> RestoreProgress:
+def _build_progress(state: ClusterState, request_id: str, phase: RestoreState, message: str) -> RestoreProgress:
     """Build the progress. `since` is preserved while the request and the phase stay the same."""
     previous = state.observed.cluster.status.restore
     is_unchanged = previous is not None and (previous.id, previous.state) == (request_id, phase)

@@ -8,27 +8,27 @@ import re
 from collections.abc import Iterable
 from datetime import UTC, datetime
 
-from etcd_operator.api import RESTORE_OVER, SCHEDULE_LABEL, EtcdBackup, EtcdBackupSchedule, EtcdRestore
+from etcd_operator.api import FINISHED_RESTORE_STATES, SCHEDULE_LABEL, EtcdBackup, EtcdBackupSchedule, EtcdRestore
 from etcd_operator.controllers.schedule.plan.runs import Run
-from etcd_operator.controllers.schedule.state.observation import CLOCKS_DIFFER, Made
+from etcd_operator.controllers.schedule.state.observation import MAX_CLOCK_SKEW, BackupRecord
 from etcd_operator.core.backup.identity import is_recreated
-from etcd_operator.core.kube.names import CORRUPT, GROUP, UNTRIED, WITHOUT_QUORUM, Manifest
+from etcd_operator.core.kube.names import CORRUPT, GROUP, RESTORE_NOT_TESTED, WITHOUT_QUORUM, Manifest
 
 #: Annotation with the comma-separated names of the unfinished backups that an EtcdBackup replaced.
-REPLACES = f"{GROUP}/replaces"
-_MOMENT = "%Y%m%d-%H%M"
-_NAME = re.compile(r"(.+)-(\d{8}-\d{4})")
+REPLACES_ANNOTATION = f"{GROUP}/replaces"
+_TIME_FORMAT = "%Y%m%d-%H%M"
+_NAME_PATTERN = re.compile(r"(.+)-(\d{8}-\d{4})")
 
 
-def backup(schedule: EtcdBackupSchedule, run: Run) -> Manifest:
+def build_backup(schedule: EtcdBackupSchedule, run: Run) -> Manifest:
     """Build the EtcdBackup for a run. It has no owner, so deleting the schedule keeps the backups."""
     spec, metadata = schedule.spec, schedule.metadata
-    replaces = {REPLACES: ",".join(record.name for record in run.replaces)} if run.replaces else {}
+    replaces = {REPLACES_ANNOTATION: ",".join(record.name for record in run.replaces)} if run.replaces else {}
     return {
         "apiVersion": f"{GROUP}/v1alpha1",
         "kind": "EtcdBackup",
         "metadata": {
-            "name": f"{metadata.name}-{run.moment:{_MOMENT}}",
+            "name": f"{metadata.name}-{run.scheduled_at:{_TIME_FORMAT}}",
             "namespace": metadata.namespace,
             "labels": {SCHEDULE_LABEL: metadata.name},
             "annotations": replaces,
@@ -41,19 +41,19 @@ def backup(schedule: EtcdBackupSchedule, run: Run) -> Manifest:
     }
 
 
-def schedule_of(name: str) -> str:
+def parse_schedule_name(name: str) -> str:
     """Return the schedule name within an EtcdBackup name, or "" if the name has a different format."""
-    match = _NAME.fullmatch(name)
+    match = _NAME_PATTERN.fullmatch(name)
     return match[1] if match else ""
 
 
-def made_of(raw: Manifest) -> Made:
+def parse_backup_record(raw: Manifest) -> BackupRecord:
     """Extract the fields of an EtcdBackup that the schedule's rules use."""
     etcd_backup = EtcdBackup.model_validate(raw)
     metadata, status = etcd_backup.metadata, etcd_backup.status
     created = metadata.creation_timestamp or datetime.now(UTC)
     if is_recreated(etcd_backup):
-        created = status.started_at or _moment(metadata.name) or created
+        created = status.started_at or _parse_scheduled_time(metadata.name) or created
     reasons = {condition.reason for condition in status.conditions}
     failure = next(
         (
@@ -63,49 +63,52 @@ def made_of(raw: Manifest) -> Made:
         ),
         "",
     )
-    return Made(
+    return BackupRecord(
         name=metadata.name,
         uid=metadata.uid,
-        version=metadata.resource_version,
-        scheduled=_moment(metadata.name) or created,
-        created=created,
+        resource_version=metadata.resource_version,
+        scheduled_at=_parse_scheduled_time(metadata.name) or created,
+        created_at=created,
         recreated=is_recreated(etcd_backup),
         running=status.state not in ("Complete", "Failed"),
-        waiting=(status.summary or "").removeprefix("Waiting: ") if status.state == "Waiting" else "",
+        wait_message=(status.summary or "").removeprefix("Waiting: ") if status.state == "Waiting" else "",
         good=status.state == "Complete" and status.verified not in (None, "None") and CORRUPT not in reasons,
-        confirmed=not reasons & {WITHOUT_QUORUM, UNTRIED},
-        untried=next((condition.message for condition in status.conditions if condition.reason == UNTRIED), ""),
-        going=metadata.deletion_timestamp is not None,
-        etcd=status.cluster_id or "",
+        confirmed=not reasons & {WITHOUT_QUORUM, RESTORE_NOT_TESTED},
+        test_restore_error=next(
+            (condition.message for condition in status.conditions if condition.reason == RESTORE_NOT_TESTED), ""
+        ),
+        terminating=metadata.deletion_timestamp is not None,
+        cluster_id=status.cluster_id or "",
         revision=status.revision or 0,
-        bytes=status.snapshot_bytes or 0,
-        replaces=frozenset(filter(None, metadata.annotations.get(REPLACES, "").split(","))),
-        policy=etcd_backup.spec.deletion_policy,
+        snapshot_bytes=status.snapshot_bytes or 0,
+        replaces=frozenset(filter(None, metadata.annotations.get(REPLACES_ANNOTATION, "").split(","))),
+        deletion_policy=etcd_backup.spec.deletion_policy,
         finalizers=metadata.finalizers,
-        why=failure or ("etcd says that its data is corrupt" if CORRUPT in reasons else "it was not verified"),
+        failure_message=failure
+        or ("etcd says that its data is corrupt" if CORRUPT in reasons else "it was not verified"),
     )
 
 
-def in_order(backups: Iterable[Made], at: datetime) -> tuple[Made, ...]:
+def sort_backups(backups: Iterable[BackupRecord], at: datetime) -> tuple[BackupRecord, ...]:
     """Sort the backups, oldest first. `at` is the current time.
 
     A creation time in the future comes from a wrong clock. Such a backup sorts first, because it would otherwise count
     as the newest until that time.
     """
     return tuple(
-        sorted(backups, key=lambda record: (record.created <= at + CLOCKS_DIFFER, record.created, record.name))
+        sorted(backups, key=lambda record: (record.created_at <= at + MAX_CLOCK_SKEW, record.created_at, record.name))
     )
 
 
-def _moment(name: str) -> datetime | None:
-    match = _NAME.fullmatch(name)
+def _parse_scheduled_time(name: str) -> datetime | None:
+    match = _NAME_PATTERN.fullmatch(name)
     try:
-        return datetime.strptime(match[2], _MOMENT).replace(tzinfo=UTC) if match else None
+        return datetime.strptime(match[2], _TIME_FORMAT).replace(tzinfo=UTC) if match else None
     except ValueError:
         return None
 
 
-def in_use(restores: Iterable[Manifest], clusters: Iterable[Manifest]) -> frozenset[str]:
+def backups_in_use(restores: Iterable[Manifest], clusters: Iterable[Manifest]) -> frozenset[str]:
     """Return the names of the backups that an unfinished restore or cluster bootstrap uses."""
     names = set()
     for cluster in clusters:
@@ -113,7 +116,7 @@ def in_use(restores: Iterable[Manifest], clusters: Iterable[Manifest]) -> frozen
         if not (cluster.get("status") or {}).get("bootstrap"):
             names |= {(source.get(field) or {}).get("name", "") for field in ("backupRef", "location")}
     for restore in map(EtcdRestore.model_validate, restores):
-        if restore.status.state not in RESTORE_OVER:
+        if restore.status.state not in FINISHED_RESTORE_STATES:
             names |= {
                 restore.status.backup or "",
                 restore.spec.from_.backup_ref.name if restore.spec.from_.backup_ref else "",

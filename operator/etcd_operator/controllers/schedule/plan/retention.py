@@ -8,11 +8,13 @@ from collections.abc import Iterator
 from datetime import timedelta
 
 from etcd_operator.api import Retention
-from etcd_operator.controllers.schedule.state.observation import Made
+from etcd_operator.controllers.schedule.state.observation import BackupRecord
 from etcd_operator.controllers.schedule.state.timetable import Timetable
 
 
-def expired(backups: tuple[Made, ...], retention: Retention | None, timetable: Timetable) -> tuple[Made, ...]:
+def expired_backups(
+    backups: tuple[BackupRecord, ...], retention: Retention | None, timetable: Timetable
+) -> tuple[BackupRecord, ...]:
     """Return the backups to delete. Both the input and the result are sorted oldest first.
 
     For each etcd cluster ID, the last good backup and the one with the highest revision are always kept. They differ if
@@ -23,46 +25,48 @@ def expired(backups: tuple[Made, ...], retention: Retention | None, timetable: T
     """
     if retention is None:
         return ()
-    good = [record for record in backups if record.good and not record.going]
+    good = [record for record in backups if record.good and not record.terminating]
     confirmed = [record for record in good if record.confirmed]
     by_revision = sorted(good, key=lambda record: record.revision)
     protected_names = {
         record.name
         for group in (good, confirmed, by_revision)
-        for record in {record.etcd: record for record in group}.values()
+        for record in {record.cluster_id: record for record in group}.values()
     }
     # A failed lookup says nothing about the stored data, which may be the last good backup of an earlier etcd.
     protected_names |= {backup.name for backup in backups if backup.recreated and not backup.good}
     return tuple(
         record
-        for record, newer_count, age in reversed(list(_aged(backups, timetable)))
+        for record, newer_count, age in reversed(list(_with_ages(backups, timetable)))
         if newer_count
         and not record.running
         and record.name not in protected_names
-        and _has_had_its_time(newer_count, age, retention)
+        and _is_expired(newer_count, age, retention)
     )
 
 
-def _aged(backups: tuple[Made, ...], timetable: Timetable) -> Iterator[tuple[Made, int, timedelta]]:
+def _with_ages(
+    backups: tuple[BackupRecord, ...], timetable: Timetable
+) -> Iterator[tuple[BackupRecord, int, timedelta]]:
     """Yield (backup, number of newer good backups, age), newest first.
 
     The time between two good backups is capped at the longest scheduled interval encountered so far.
     """
     newer_count, successor_age, max_interval = 0, timedelta(), timedelta()
-    successor: Made | None = None
+    successor: BackupRecord | None = None
     for record in reversed(backups):
         age = successor_age
         if successor is not None:
-            gap = max(successor.created - record.created, timedelta())
+            gap = max(successor.created_at - record.created_at, timedelta())
             if gap > max_interval:
-                max_interval = max(max_interval, timetable.pause(record.scheduled))
+                max_interval = max(max_interval, timetable.interval(record.scheduled_at))
             age += min(gap, max_interval)
         yield record, newer_count, age
-        if record.good and record.confirmed and not record.going:
+        if record.good and record.confirmed and not record.terminating:
             newer_count, successor_age, successor = newer_count + 1, age, record
 
 
-def _has_had_its_time(newer_count: int, age: timedelta, retention: Retention) -> bool:
+def _is_expired(newer_count: int, age: timedelta, retention: Retention) -> bool:
     """Return whether a backup exceeds every configured retention limit."""
     exceeds_count = retention.keep_last is None or newer_count >= retention.keep_last
     exceeds_age = retention.max_age is None or age.total_seconds() > retention.max_age.total_seconds()

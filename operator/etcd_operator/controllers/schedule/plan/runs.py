@@ -6,65 +6,65 @@ Past runs are known only from the API server: the existing EtcdBackups and `stat
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 
-from etcd_operator.controllers.schedule.state.observation import CLOCKS_DIFFER, Made, Observation
+from etcd_operator.controllers.schedule.state.observation import MAX_CLOCK_SKEW, BackupRecord, Observation
 from etcd_operator.controllers.schedule.state.timetable import Timetable
 
 #: Without `spec.maxBackupAge`, a schedule is overdue after this many consecutive runs without a good backup.
-MOST_IN_VAIN = 3
+MAX_FAILED_RUNS = 3
 #: Every schedule runs at least once in this period, except schedules for leap days.
-A_YEAR = timedelta(days=366)
+MAX_LOOKBACK = timedelta(days=366)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Run:
     """A backup to start now, with its scheduled time and the unfinished backups that it replaces."""
 
-    moment: datetime
-    replaces: tuple[Made, ...] = ()
+    scheduled_at: datetime
+    replaces: tuple[BackupRecord, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
-class Waits:
+class BlockedRun:
     """A run that is due but is delayed or skipped."""
 
-    why: str
+    message: str
 
 
-def due(observed: Observation, timetable: Timetable) -> Run | Waits | None:
+def find_due_run(observed: Observation, timetable: Timetable) -> Run | BlockedRun | None:
     """Return the run that is due, or None. If several runs were missed, only the latest is due."""
-    spec, until = observed.schedule.spec, observed.at - observed.delay
-    run_time = None if spec.suspend else timetable.last(_handled(observed), until)
+    spec, until = observed.schedule.spec, observed.at - observed.jitter
+    run_time = None if spec.suspend else timetable.last(_handled_until(observed), until)
     if run_time is None:
         return None
     if spec.starting_deadline and (until - run_time).total_seconds() > spec.starting_deadline.total_seconds():
-        return Waits(f"the run of {run_time:%Y-%m-%d %H:%M} UTC was left out: spec.startingDeadline was over")
-    return _beside(observed.running, run_time, spec.concurrency_policy)
+        return BlockedRun(f"the run of {run_time:%Y-%m-%d %H:%M} UTC was left out: spec.startingDeadline was over")
+    return _apply_concurrency_policy(observed.running_backups, run_time, spec.concurrency_policy)
 
 
-def _beside(running: tuple[Made, ...], run_time: datetime, policy: str) -> Run | Waits:
+def _apply_concurrency_policy(running: tuple[BackupRecord, ...], run_time: datetime, policy: str) -> Run | BlockedRun:
     """Apply `spec.concurrencyPolicy` to a due run.
 
     A backup that is still waiting to start is replaced under every policy. It could otherwise wait forever because of
     a mistake that has since been corrected in the schedule.
     """
-    active = [backup for backup in running if not backup.waiting]
+    active = [backup for backup in running if not backup.wait_message]
     if not active or policy == "Allow":
-        return Run(moment=run_time, replaces=tuple(backup for backup in running if backup.waiting))
+        return Run(scheduled_at=run_time, replaces=tuple(backup for backup in running if backup.wait_message))
     names = ", ".join(backup.name for backup in active)
     if policy == "Forbid":
-        return Waits(f"the next backup waits for {names}")
+        return BlockedRun(f"the next backup waits for {names}")
     if any(backup.replaces for backup in active):
-        return Waits(f"the next backup waits for {names}, which took the place of one that had not ended either")
-    return Run(moment=run_time, replaces=running)
+        return BlockedRun(f"the next backup waits for {names}, which took the place of one that had not ended either")
+    return Run(scheduled_at=run_time, replaces=running)
 
 
-def _handled(observed: Observation) -> datetime:
+def _handled_until(observed: Observation) -> datetime:
     """Return the time up to which all runs are handled. Future times come from a wrong clock and are ignored."""
     start = observed.schedule.metadata.creation_timestamp or observed.at
     # The operator's clock may be permanently behind. That must not delay backups.
-    if start > observed.at + CLOCKS_DIFFER:
-        start = observed.at - A_YEAR
-    times = (start, observed.schedule.status.last_schedule_time, *(time.scheduled for time in observed.backups))
+    if start > observed.at + MAX_CLOCK_SKEW:
+        start = observed.at - MAX_LOOKBACK
+    times = (start, observed.schedule.status.last_schedule_time, *(time.scheduled_at for time in observed.backups))
     return max((time for time in times if time is not None and time <= observed.at), default=observed.at)
 
 
@@ -74,37 +74,37 @@ def too_old_at(observed: Observation, timetable: Timetable) -> datetime | None:
     Without a good backup, the schedule's creation time is used. Backups dated in the future are ignored, because their
     age is unknown. Without `spec.maxBackupAge`, an unfinished run counts as failed when the next run is due.
     """
-    times = [backup.created for backup in observed.good if backup.created <= observed.at + CLOCKS_DIFFER]
+    times = [backup.created_at for backup in observed.good_backups if backup.created_at <= observed.at + MAX_CLOCK_SKEW]
     start = times[-1] if times else observed.schedule.metadata.creation_timestamp or observed.at
     if limit := observed.schedule.spec.max_backup_age:
         return start + timedelta(seconds=limit.total_seconds())
     later_backups = [
         backup
         for backup in observed.backups
-        if start < backup.created <= observed.at + CLOCKS_DIFFER and not backup.going
+        if start < backup.created_at <= observed.at + MAX_CLOCK_SKEW and not backup.terminating
     ]
-    if sum(not backup.running for backup in later_backups) >= MOST_IN_VAIN:
+    if sum(not backup.running for backup in later_backups) >= MAX_FAILED_RUNS:
         return observed.at
     run_time: datetime | None = start
-    for _ in range(MOST_IN_VAIN + 1):
+    for _ in range(MAX_FAILED_RUNS + 1):
         run_time = timetable.next(run_time) if run_time else None
     return run_time
 
 
-def coming(observed: Observation, timetable: Timetable) -> datetime | None:
+def next_run_time(observed: Observation, timetable: Timetable) -> datetime | None:
     """Return the scheduled time of the next run, or None if the schedule is suspended or has no more runs."""
     return (
         None
         if observed.schedule.spec.suspend
-        else timetable.next(max(_handled(observed), observed.at - observed.delay))
+        else timetable.next(max(_handled_until(observed), observed.at - observed.jitter))
     )
 
 
-def next_look(observed: Observation, timetable: Timetable) -> float | None:
+def requeue_delay(observed: Observation, timetable: Timetable) -> float | None:
     """Return the seconds until the next run starts or the last backup becomes too old. None if neither is ahead."""
-    run_time, stale_at = coming(observed, timetable), too_old_at(observed, timetable)
+    run_time, stale_at = next_run_time(observed, timetable), too_old_at(observed, timetable)
     deadlines = [
-        time for time in (run_time and run_time + observed.delay, stale_at) if time is not None and time > observed.at
+        time for time in (run_time and run_time + observed.jitter, stale_at) if time is not None and time > observed.at
     ]
     # Add a margin so that the deadline has passed when the reconcile runs.
     return (min(deadlines) - observed.at).total_seconds() + 0.01 if deadlines else None

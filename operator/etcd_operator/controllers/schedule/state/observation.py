@@ -9,11 +9,11 @@ from etcd_operator.api import EtcdBackupSchedule
 from etcd_operator.core.kube.names import Manifest
 
 #: How far the API server's clock can be ahead of the operator's.
-CLOCKS_DIFFER = timedelta(minutes=10)
+MAX_CLOCK_SKEW = timedelta(minutes=10)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Made:
+class BackupRecord:
     """An EtcdBackup that belongs to the schedule.
 
     Attributes:
@@ -31,22 +31,22 @@ class Made:
 
     name: str
     uid: str
-    version: str
-    scheduled: datetime
-    created: datetime
+    resource_version: str
+    scheduled_at: datetime
+    created_at: datetime
     running: bool
     good: bool
-    waiting: str = ""
+    wait_message: str = ""
     confirmed: bool = True
-    untried: str = ""
-    going: bool = False
-    etcd: str = ""
+    test_restore_error: str = ""
+    terminating: bool = False
+    cluster_id: str = ""
     revision: int = 0
-    bytes: int = 0
+    snapshot_bytes: int = 0
     replaces: frozenset[str] = frozenset()
-    policy: Literal["Retain", "Delete"] = "Retain"
+    deletion_policy: Literal["Retain", "Delete"] = "Retain"
     finalizers: tuple[str, ...] = ()
-    why: str = ""
+    failure_message: str = ""
     #: The object refers to a backup that was stored earlier. `created_at` is then the time of that backup.
     recreated: bool = False
 
@@ -59,10 +59,10 @@ class Observation:
     raw: Manifest
     at: datetime
     #: The schedule's EtcdBackups, oldest first. See `sort_backups`.
-    backups: tuple[Made, ...] = ()
+    backups: tuple[BackupRecord, ...] = ()
 
     @property
-    def delay(self) -> timedelta:
+    def jitter(self) -> timedelta:
         """A fixed delay of 0 to 59 seconds after each scheduled time, derived from the schedule's UID.
 
         Without it, a thousand schedules with `0 * * * *` would start a thousand pods at once.
@@ -70,37 +70,39 @@ class Observation:
         return timedelta(seconds=crc32(self.schedule.metadata.uid.encode()) % 60)
 
     @property
-    def good(self) -> tuple[Made, ...]:
+    def good_backups(self) -> tuple[BackupRecord, ...]:
         """The restorable backups, oldest first.
 
         An unconfirmed backup is excluded if an earlier one has a higher revision. Without a quorum, it may come from a
         member that was days behind.
         """
-        restorable, max_revisions = list[Made](), dict[str, int]()
+        restorable, max_revisions = list[BackupRecord](), dict[str, int]()
         for backup in self.backups:
-            if not backup.good or backup.going:
+            if not backup.good or backup.terminating:
                 continue
-            if backup.confirmed or backup.revision >= max_revisions.get(backup.etcd, 0):
+            if backup.confirmed or backup.revision >= max_revisions.get(backup.cluster_id, 0):
                 restorable.append(backup)
-            max_revisions[backup.etcd] = max(backup.revision, max_revisions.get(backup.etcd, 0))
+            max_revisions[backup.cluster_id] = max(backup.revision, max_revisions.get(backup.cluster_id, 0))
         return tuple(restorable)
 
     @property
-    def last_good(self) -> Made | None:
+    def last_good(self) -> BackupRecord | None:
         """The backup that a restore by `scheduleRef` uses. It is unknown while a newer one is being looked up."""
-        if not self.good:
+        if not self.good_backups:
             return None
-        last = self.good[-1]
+        last = self.good_backups[-1]
         newer = self.backups[self.backups.index(last) + 1 :]
-        return None if any(backup.recreated and backup.running and not backup.going for backup in newer) else last
+        return None if any(backup.recreated and backup.running and not backup.terminating for backup in newer) else last
 
     @property
-    def running(self) -> tuple[Made, ...]:
+    def running_backups(self) -> tuple[BackupRecord, ...]:
         """Unfinished runs. A recreated EtcdBackup is not a run: replacing it would delete a complete backup."""
-        return tuple(backup for backup in self.backups if backup.running and not backup.going and not backup.recreated)
+        return tuple(
+            backup for backup in self.backups if backup.running and not backup.terminating and not backup.recreated
+        )
 
     @property
-    def replaced(self) -> tuple[Made, ...]:
+    def replaced_backups(self) -> tuple[BackupRecord, ...]:
         """Unfinished backups that a later run replaced, except those that are already fully stored."""
         names = {name for backup in self.backups for name in backup.replaces}
-        return tuple(backup for backup in self.running if backup.name in names and not backup.revision)
+        return tuple(backup for backup in self.running_backups if backup.name in names and not backup.revision)

@@ -22,12 +22,12 @@ MACROS = {
 }
 #: Initial window of the backward search for the last run. The window widens on each pass, so a year of missed runs
 #: costs no more for a schedule that runs every minute than for a yearly one.
-FIRST_WINDOW = timedelta(hours=1)
+INITIAL_SEARCH_WINDOW = timedelta(hours=1)
 #: Arbitrary starting point for checking that an expression ever matches.
-_ANY_DAY = datetime(2026, 1, 1, tzinfo=UTC)
+_REFERENCE_DATE = datetime(2026, 1, 1, tzinfo=UTC)
 
 
-class UnusableError(Exception):
+class InvalidScheduleError(Exception):
     """The cron expression or time zone is invalid. The message is shown to the user."""
 
 
@@ -40,13 +40,15 @@ class Timetable:
         try:
             self._zone = ZoneInfo(zone)
         except (KeyError, ValueError, OSError):  # The name is unknown, malformed, or a directory.
-            raise UnusableError(f"spec.timeZone {zone!r} is no time zone; write it as Europe/Berlin or UTC") from None
+            raise InvalidScheduleError(
+                f"spec.timeZone {zone!r} is no time zone; write it as Europe/Berlin or UTC"
+            ) from None
         try:
-            CronSim(self._expression, _ANY_DAY)
+            CronSim(self._expression, _REFERENCE_DATE)
         except CronSimError as error:
-            raise UnusableError(f"spec.schedule {expression!r} is no cron expression: {error}") from None
-        if self.next(_ANY_DAY) is None:
-            raise UnusableError(f"spec.schedule {expression!r} names a day that never comes")
+            raise InvalidScheduleError(f"spec.schedule {expression!r} is no cron expression: {error}") from None
+        if self.next(_REFERENCE_DATE) is None:
+            raise InvalidScheduleError(f"spec.schedule {expression!r} names a day that never comes")
 
     def next(self, after: datetime) -> datetime | None:
         """Return the first run time later than `after`, or None if there is none within 50 years."""
@@ -56,14 +58,14 @@ class Timetable:
                 return run_time
         return None
 
-    def pause(self, after: datetime) -> timedelta:
+    def interval(self, after: datetime) -> timedelta:
         """Return the time from `after` to the next run, or `timedelta.max` if there is none."""
         run_time = self.next(after)
         return run_time - after if run_time else timedelta.max
 
     def last(self, after: datetime, until: datetime) -> datetime | None:
         """Return the last run time in the interval (after, until], or None if there is none."""
-        window = FIRST_WINDOW
+        window = INITIAL_SEARCH_WINDOW
         while after < until:
             start = max(after, until - window)
             run_time = None

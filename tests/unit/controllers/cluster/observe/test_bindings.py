@@ -8,11 +8,11 @@ import pytest
 
 from etcd_operator.clients.kube import Forbidden, Kube, KubeError, Manifest, Unavailable
 from etcd_operator.clients.kube.resources import APISERVERBINDINGS, Resource
-from etcd_operator.controllers.cluster.observe.bindings import behind, listed
-from etcd_operator.core.pki.digests import authority_digest, certificate_digest
+from etcd_operator.controllers.cluster.observe.bindings import find_outdated_bindings, list_etcd_server_urls
+from etcd_operator.core.pki.digests import ca_bundle_digest, certificate_digest
 
 CLUSTER = {"metadata": {"name": "a", "namespace": "ns"}, "spec": {"access": {"bindings": ["other"]}}}
-NEW, NEWEST = authority_digest(b"new"), certificate_digest({"tls.crt": b"newest"})
+NEW, NEWEST = ca_bundle_digest(b"new"), certificate_digest({"tls.crt": b"newest"})
 
 
 def binding(name: str = "b", namespace: str = "ns", *, reference: Manifest | None = None, **status: Any) -> Manifest:
@@ -62,7 +62,10 @@ def test_configured_bindings_without_new_ca_are_reported(found: Manifest, expect
         return [found]
 
     kube = cast(Kube, SimpleNamespace(list=listed))
-    assert asyncio.run(behind(kube, (), CLUSTER, trusted=b"new", access={"tls.crt": b"newest"})) == expected
+    assert (
+        asyncio.run(find_outdated_bindings(kube, (), CLUSTER, trusted=b"new", access={"tls.crt": b"newest"}))
+        == expected
+    )
 
 
 def test_forbidden_namespace_does_not_block_rotation() -> None:
@@ -70,7 +73,9 @@ def test_forbidden_namespace_does_not_block_rotation() -> None:
         raise Forbidden(status=403, reason="Forbidden", message="no", details={}, request="list")
 
     kube = cast(Kube, SimpleNamespace(list=refused))
-    assert asyncio.run(behind(kube, ("ns",), CLUSTER, trusted=b"new", access={"tls.crt": b"newest"})) == ()
+    assert (
+        asyncio.run(find_outdated_bindings(kube, ("ns",), CLUSTER, trusted=b"new", access={"tls.crt": b"newest"})) == ()
+    )
 
 
 def test_servers_are_collected_from_arguments_and_instances() -> None:
@@ -83,7 +88,7 @@ def test_servers_are_collected_from_arguments_and_instances() -> None:
         return bindings[str(namespace)]
 
     kube = cast(Kube, SimpleNamespace(list=list_bindings))
-    assert asyncio.run(listed(kube, ("ns", "other"))) == frozenset(
+    assert asyncio.run(list_etcd_server_urls(kube, ("ns", "other"))) == frozenset(
         {
             "https://192.0.2.1:30000",
             "https://192.0.2.1:30001",
@@ -99,4 +104,4 @@ def test_unreadable_namespace_makes_server_list_unknown(kind: type[KubeError]) -
             return [binding(arguments=["--etcd-servers=https://192.0.2.1:30000"])]
         raise kind(status=0, reason="x", message="no", details={}, request="list")
 
-    assert asyncio.run(listed(cast(Kube, SimpleNamespace(list=refused)), ("ns", "other"))) is None
+    assert asyncio.run(list_etcd_server_urls(cast(Kube, SimpleNamespace(list=refused)), ("ns", "other"))) is None

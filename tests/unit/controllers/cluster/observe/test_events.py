@@ -6,7 +6,7 @@ from typing import Any, cast
 import pytest
 
 from etcd_operator.clients.kube import Kube
-from etcd_operator.controllers.cluster.observe.events import complaints
+from etcd_operator.controllers.cluster.observe.events import read_warning_events
 from etcd_operator.controllers.cluster.state.observation import Objects
 from etcd_operator.core.kube.names import Manifest
 from support.builders import EARLIER, edited, observation, pod, without
@@ -23,7 +23,7 @@ def test_event_before_last_readiness_change_is_ignored() -> None:
         async def list(self, *_: Any, **__: Any) -> list[Manifest]:
             return [{"metadata": {}, **event} for event in (before, after)]
 
-    warnings = asyncio.run(complaints(cast(Kube, Events()), "ns", "a", Objects(pods={"a-1": waiting_pod})))
+    warnings = asyncio.run(read_warning_events(cast(Kube, Events()), "ns", "a", Objects(pods={"a-1": waiting_pod})))
     assert [warning.reason for warning in warnings] == ["FailedMount"]
 
 
@@ -41,7 +41,7 @@ def test_claim_deletion_event_counts_only_while_claim_is_terminating(going: bool
         observed = edited(
             observed, "claims", "data-a-0", lambda claim: claim["metadata"].update(deletionTimestamp=EARLIER)
         )
-    warnings = asyncio.run(complaints(cast(Kube, Events()), "ns", "a", observed.objects))
+    warnings = asyncio.run(read_warning_events(cast(Kube, Events()), "ns", "a", observed.objects))
     assert [warning.message for warning in warnings] == ([message] if going else [])
 
 
@@ -56,5 +56,5 @@ def test_secret_cache_sync_event_is_ignored() -> None:
                 {"metadata": {}, "reason": "FailedMount", "message": text, "lastTimestamp": at} for text, at in told
             ]
 
-    told = asyncio.run(complaints(cast(Kube, Events()), "ns", "a", Objects(pods={"a-1": waiting_pod})))
+    told = asyncio.run(read_warning_events(cast(Kube, Events()), "ns", "a", Objects(pods={"a-1": waiting_pod})))
     assert [warning.message for warning in told] == ['secret "a-server" not found']

@@ -18,10 +18,12 @@ from support.builders import UID, observation, pod
 def observer_with(kube: Any) -> Observer:
     images = AgentImage(cast(Kube, kube), given="operator:1", namespace="", pod="")
     etcd = cast(EtcdClient, SimpleNamespace())
-    return Observer(kube=cast(Kube, kube), etcd=etcd, domain="cluster.local", served=(), images=images, namespace="o")
+    return Observer(
+        kube=cast(Kube, kube), etcd=etcd, domain="cluster.local", watch_namespaces=(), images=images, namespace="o"
+    )
 
 
-class ReadsSideBySide:
+class RacingApi:
     """A fake API server whose StatefulSet is deleted between the pod list and the StatefulSet list."""
 
     server_time = None
@@ -50,15 +52,15 @@ class ReadsSideBySide:
 
 
 def test_pods_orphaned_during_read_are_still_observed() -> None:
-    kube = ReadsSideBySide()
+    kube = RacingApi()
     observer = observer_with(kube)
-    live = asyncio.run(observer.picture("ns", "a", None))
+    live = asyncio.run(observer.read_objects("ns", "a", None))
     assert live is not None
     assert sorted(live.objects.pods) == ["a-0", "a-1", "a-2"]
     assert kube.lists_of_pods == 2
 
 
-class Unlabelled(ReadsSideBySide):
+class UnlabeledPodApi(RacingApi):
     """A fake API server in which a pod has lost its cluster label."""
 
     async def list(self, resource: Resource, namespace: str, **_: Any) -> list[Manifest]:
@@ -68,15 +70,15 @@ class Unlabelled(ReadsSideBySide):
 
 @pytest.mark.parametrize(("medium", "seen"), [("Memory", ["a-0", "a-1", "a-2"]), ("Disk", ["a-0", "a-2"])])
 def test_unlabeled_pod_is_looked_up_for_memory_storage(medium: str, seen: list[str]) -> None:
-    kube = Unlabelled(medium)
+    kube = UnlabeledPodApi(medium)
     kube.unlabelled = {"a-1"}
     observer = observer_with(kube)
-    live = asyncio.run(observer.picture("ns", "a", None))
+    live = asyncio.run(observer.read_objects("ns", "a", None))
     assert live is not None
     assert sorted(live.objects.pods) == seen
 
 
-class Stopped(Unlabelled):
+class ScaledToZeroApi(UnlabeledPodApi):
     """Like `UnlabeledPodApi`, with the StatefulSet scaled to zero."""
 
     async def list(self, resource: Resource, namespace: str, **_: Any) -> list[Manifest]:
@@ -88,14 +90,14 @@ class Stopped(Unlabelled):
 
 
 def test_unlabeled_pod_is_looked_up_while_scaled_to_zero() -> None:
-    kube = Stopped()
+    kube = ScaledToZeroApi()
     kube.unlabelled = {"a-1"}
-    live = asyncio.run(observer_with(kube).picture("ns", "a", None))
+    live = asyncio.run(observer_with(kube).read_objects("ns", "a", None))
     assert live is not None
     assert sorted(live.objects.pods) == ["a-0", "a-1", "a-2"]
 
 
-class Outside(ReadsSideBySide):
+class NodePortApi(RacingApi):
     """A fake API server with per-member Services, one binding, and nodes that are initially unreadable."""
 
     def __init__(self, *members: str, access: str) -> None:
@@ -121,12 +123,12 @@ class Outside(ReadsSideBySide):
         return await super().list(resource, namespace or "", **selected)
 
 
-async def looks(kube: Outside, *refresh: bool) -> list[Observation]:
+async def observe_repeatedly(kube: NodePortApi, *refresh: bool) -> list[Observation]:
     observer = observer_with(kube)
-    live = await observer.picture("ns", "a", None)
+    live = await observer.read_objects("ns", "a", None)
     assert live is not None
     kube.unreadable = False
-    return [await observer.observation(live, {}, anew=item) for item in refresh]
+    return [await observer.observe(live, {}, refresh=item) for item in refresh]
 
 
 @pytest.mark.parametrize(
@@ -141,14 +143,14 @@ async def looks(kube: Outside, *refresh: bool) -> list[Observation]:
 def test_bindings_are_read_only_for_obsolete_member_services(
     members: tuple[str, ...], access: str, reads: bool
 ) -> None:
-    kube = Outside(*members, access=access)
+    kube = NodePortApi(*members, access=access)
     listed = frozenset({"https://192.0.2.1:30000"}) if reads else None
-    assert [item.listed_servers for item in asyncio.run(looks(kube, False, False, True))] == [listed] * 3
+    assert [item.bound_etcd_urls for item in asyncio.run(observe_repeatedly(kube, False, False, True))] == [listed] * 3
     assert kube.asked.count("ApiServerBinding") == (2 if reads else 0), (
         "not at every look, but before something is done"
     )
 
 
 def test_unreadable_nodes_are_retried_in_steady_state() -> None:
-    kube = Outside(access="NodePort")
-    assert [item.nodes and item.nodes[0].name for item in asyncio.run(looks(kube, False))] == ["n1"]
+    kube = NodePortApi(access="NodePort")
+    assert [item.nodes and item.nodes[0].name for item in asyncio.run(observe_repeatedly(kube, False))] == ["n1"]

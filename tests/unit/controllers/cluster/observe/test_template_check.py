@@ -11,24 +11,24 @@ from etcd_operator.clients.kube.errors import Forbidden, Invalid, Unavailable
 from etcd_operator.controllers.cluster.observe.template_check import TemplateCheck
 from etcd_operator.controllers.cluster.plan.common.steps import Delete, Outcome
 from etcd_operator.controllers.cluster.state.observation import Observation
-from etcd_operator.controllers.cluster.status.progressing import progressing
+from etcd_operator.controllers.cluster.status.progressing import progressing_condition
 from etcd_operator.core.kube import names as n
-from support.builders import edited, judged, live, observation, with_object, with_spec
-from support.plans import carried_out, planned, the_step
+from support.builders import edited, live, make_state, observation, with_object, with_spec
+from support.plans import apply_plans, only_step, plan_for
 
-TOO_MUCH = {"requests": {"memory": "2Gi"}, "limits": {"memory": "1Gi"}}
-SAID = "requests: must be less than or equal to memory limit of 1Gi"
-
-
-def changed() -> Observation:
-    return with_spec(observation(), resources=TOO_MUCH)
+INVALID_RESOURCES = {"requests": {"memory": "2Gi"}, "limits": {"memory": "1Gi"}}
+REJECTION_MESSAGE = "requests: must be less than or equal to memory limit of 1Gi"
 
 
-def refused(observed: Observation) -> Observation:
-    return replace(observed, refused_pods={judged(observed).desired.target_revision: SAID})
+def with_invalid_resources() -> Observation:
+    return with_spec(observation(), resources=INVALID_RESOURCES)
 
 
-def error(kind: type[KubeError], message: str = SAID) -> KubeError:
+def with_rejected_template(observed: Observation) -> Observation:
+    return replace(observed, template_rejections={make_state(observed).desired.target_revision: REJECTION_MESSAGE})
+
+
+def error(kind: type[KubeError], message: str = REJECTION_MESSAGE) -> KubeError:
     return kind(status=422, reason="Invalid", message=message)
 
 
@@ -50,22 +50,22 @@ class Api:
 async def test_template_change_is_dry_run_once() -> None:
     api = Api()
     check = TemplateCheck(cast(Kube, api))
-    assert await check.refusals(judged(observation())) == {}
+    assert await check.find_rejections(make_state(observation())) == {}
     assert api.asked == []
     for _ in range(2):
-        assert await check.refusals(judged(changed())) == {}
+        assert await check.find_rejections(make_state(with_invalid_resources())) == {}
     (asked,) = api.asked
-    assert asked["spec"]["template"]["spec"]["containers"][0]["resources"] == TOO_MUCH
+    assert asked["spec"]["template"]["spec"]["containers"][0]["resources"] == INVALID_RESOURCES
 
 
 async def test_running_revision_is_not_dry_run() -> None:
-    observed = changed()
-    revision = judged(observed).desired.target_revision
+    observed = with_invalid_resources()
+    revision = make_state(observed).desired.target_revision
     observed = edited(
         observed, "pods", "a-1", lambda pod: pod["metadata"]["annotations"].update({n.REVISION: revision})
     )
     api = Api(error(Invalid))
-    assert await TemplateCheck(cast(Kube, api)).refusals(judged(observed)) == {}
+    assert await TemplateCheck(cast(Kube, api)).find_rejections(make_state(observed)) == {}
     assert api.asked == []
 
 
@@ -73,20 +73,22 @@ async def test_rejected_dry_run_is_retried_after_delay(monkeypatch: pytest.Monke
     clock = SimpleNamespace(now=0.0)
     monkeypatch.setattr("etcd_operator.controllers.cluster.observe.template_check.monotonic", lambda: clock.now)
     api = Api(error(Invalid))
-    check, observed = TemplateCheck(cast(Kube, api)), changed()
+    check, observed = TemplateCheck(cast(Kube, api)), with_invalid_resources()
     for clock.now in (1.0, 2.0):
-        assert await check.refusals(judged(observed)) == {judged(observed).desired.target_revision: SAID}
+        assert await check.find_rejections(make_state(observed)) == {
+            make_state(observed).desired.target_revision: REJECTION_MESSAGE
+        }
     assert len(api.asked) == 1
     api.answer, clock.now = None, 100.0
-    assert await check.refusals(judged(observed)) == {}
+    assert await check.find_rejections(make_state(observed)) == {}
 
 
 async def test_dry_run_is_retried_after_api_server_outage() -> None:
     api = Api(error(Unavailable))
     check = TemplateCheck(cast(Kube, api))
-    assert await check.refusals(judged(changed())) == {}
+    assert await check.find_rejections(make_state(with_invalid_resources())) == {}
     api.answer = error(Invalid)
-    assert await check.refusals(judged(changed()))
+    assert await check.find_rejections(make_state(with_invalid_resources()))
 
 
 @pytest.mark.parametrize(
@@ -98,23 +100,28 @@ async def test_dry_run_is_retried_after_api_server_outage() -> None:
     ],
 )
 async def test_only_template_errors_count_as_rejections(answer: KubeError, counts: bool) -> None:
-    assert bool(await TemplateCheck(cast(Kube, Api(answer))).refusals(judged(changed()))) is counts
+    assert (
+        bool(await TemplateCheck(cast(Kube, Api(answer))).find_rejections(make_state(with_invalid_resources())))
+        is counts
+    )
 
 
 def test_rejected_template_is_reported_and_restarts_no_member() -> None:
-    observed = refused(changed())
-    assert planned(observed).steps == ()
-    condition = progressing(judged(observed), Outcome(plan=planned(observed)))
+    observed = with_rejected_template(with_invalid_resources())
+    assert plan_for(observed).steps == ()
+    condition = progressing_condition(make_state(observed), Outcome(plan=plan_for(observed)))
     assert condition.reason == "InvalidSpec"
-    assert SAID in condition.message
+    assert REJECTION_MESSAGE in condition.message
 
 
 def test_config_file_is_reverted_after_template_rejection() -> None:
-    step = the_step(changed())
+    step = only_step(with_invalid_resources())
     assert "a-1 is next" in step.reason
-    observed = carried_out(refused(with_object(changed(), "config_maps", live(step.manifest))))
-    assert judged(observed).desired.revision_of("a-1") == judged(observed).desired.revision
-    step = the_step(observed)
+    observed = apply_plans(
+        with_rejected_template(with_object(with_invalid_resources(), "config_maps", live(step.manifest)))
+    )
+    assert make_state(observed).desired.revision_of("a-1") == make_state(observed).desired.revision
+    step = only_step(observed)
     assert isinstance(step, Delete), "it may have read the changed file"
     observed = edited(observed, "pods", "a-1", lambda pod: pod["metadata"].update(uid="new"))
-    assert planned(observed).steps == ()
+    assert plan_for(observed).steps == ()

@@ -17,30 +17,30 @@ from etcd_operator.controllers.cluster.plan.common.steps import (
     Step,
 )
 from etcd_operator.controllers.cluster.plan.phases import plan
-from etcd_operator.controllers.cluster.plan.storage.expansion import growth_problem
+from etcd_operator.controllers.cluster.plan.storage.expansion import describe_expansion_problem
 from etcd_operator.controllers.cluster.state.observation import Observation
 from etcd_operator.controllers.cluster.state.records.cluster import timestamp
-from etcd_operator.controllers.cluster.status.degraded import degraded
+from etcd_operator.controllers.cluster.status.degraded import degraded_condition
 from etcd_operator.core.kube import names as n
 from etcd_operator.core.kube.names import Manifest
 from support.builders import (
     NAMES,
     NOW,
     annotated,
-    blueprint,
     claim,
     edited,
-    judged,
+    make_desired,
+    make_state,
+    no_response,
     observation,
-    silent,
     with_answer,
     with_object,
     with_pod,
     with_spec,
     without,
 )
-from support.lists import removed
-from support.plans import carried_out
+from support.lists import without_member
+from support.plans import apply_plans
 from unit.controllers.cluster.plan import test_rollout as restart
 from unit.controllers.cluster.plan.healing import test_replacement as healing
 from unit.controllers.cluster.plan.membership import test_changes as membership
@@ -51,10 +51,10 @@ LATELY, LONG_AGO = timestamp(NOW - timedelta(seconds=20)), timestamp(NOW - timed
 
 
 def steps(observed: Observation) -> tuple[Step, ...]:
-    return plan(judged(observed)).steps
+    return plan(make_state(observed)).steps
 
 
-def deleted(made: Iterable[Step]) -> set[str]:
+def deleted_claim_names(made: Iterable[Step]) -> set[str]:
     return {step.name for step in made if isinstance(step, Delete) and step.kind == "PersistentVolumeClaim"}
 
 
@@ -72,9 +72,9 @@ def corrupt(observed: Observation) -> Observation:
 
 
 def test_corruption_blocks_deletion_of_small_volume() -> None:
-    observed = growth.removed(growth.unexpandable(), "a-1")
-    assert deleted(steps(observed)) == {"data-a-1"}
-    assert not deleted(steps(corrupt(observed))), "it may be the one that is right"
+    observed = growth.without_member(growth.unexpandable(), "a-1")
+    assert deleted_claim_names(steps(observed)) == {"data-a-1"}
+    assert not deleted_claim_names(steps(corrupt(observed))), "it may be the one that is right"
 
 
 @pytest.mark.parametrize(("keep", "goes"), [("168h", False), ("Never", False), ("1h", True)])
@@ -83,8 +83,10 @@ def test_small_volume_is_kept_until_old_data_expires(keep: str, goes: bool) -> N
     observed = with_spec(growth.unexpandable(), healing={"keepOldData": keep})
     observed = annotated(observed, "claims", "data-a-1", old_data=retained)
     observed = replace(observed, agent_image="operator:1")
-    assert bool(deleted(steps(growth.removed(observed, "a-1")))) is goes
-    assert ("data of a former member is kept on it (before)" in growth_problem(judged(observed))) is not goes
+    assert bool(deleted_claim_names(steps(growth.without_member(observed, "a-1")))) is goes
+    assert (
+        "data of a former member is kept on it (before)" in describe_expansion_problem(make_state(observed))
+    ) is not goes
     chosen = [step.member for step in steps(observed) if isinstance(step, RemoveMember)]
     assert (chosen == ["a-1"]) is goes, "a follower without old data goes first"
 
@@ -92,13 +94,13 @@ def test_small_volume_is_kept_until_old_data_expires(keep: str, goes: bool) -> N
 def test_corruption_blocks_volume_deletion_after_scale_down() -> None:
     observed = observation(storage={"deletionPolicy": "Delete"})
     for name in ("a-1", "a-2"):
-        observed = removed(observed, name)
+        observed = without_member(observed, name)
     observed = with_spec(replace(observed, answers={"a-0": observed.answers["a-0"]}), members=1)
     for name in NAMES.members(3):
-        observed = edited(observed, "claims", f"data-{name}", membership._owned)
-    observed = annotated(without(carried_out(observed), "pods", "a-1", "a-2"), "claims", "data-a-0", members="a-0")
-    assert deleted(steps(observed)) == {"data-a-1", "data-a-2"}
-    assert not deleted(steps(corrupt(observed)))
+        observed = edited(observed, "claims", f"data-{name}", membership._set_owner)
+    observed = annotated(without(apply_plans(observed), "pods", "a-1", "a-2"), "claims", "data-a-0", members="a-0")
+    assert deleted_claim_names(steps(observed)) == {"data-a-1", "data-a-2"}
+    assert not deleted_claim_names(steps(corrupt(observed)))
     retained = annotated(observed, "claims", "data-a-1", old_data="before=2026-11-20T12:00:00Z")
     assert [step.name for step in steps(retained) if isinstance(step, Annotate)] == ["data-a-1"]
     assert not [step for step in steps(corrupt(retained)) if isinstance(step, Annotate)]
@@ -106,46 +108,52 @@ def test_corruption_blocks_volume_deletion_after_scale_down() -> None:
 
 def test_volume_retained_by_quorum_recovery_is_not_deleted() -> None:
     observed = observation(members=1, storage={"deletionPolicy": "Delete"})
-    observed = edited(observed, "claims", "data-a-0", membership._owned)
-    of_three = replace(blueprint(), cluster_id=judged(observed).desired.cluster_id)
+    observed = edited(observed, "claims", "data-a-0", membership._set_owner)
+    of_three = replace(make_desired(), cluster_id=make_state(observed).desired.cluster_id)
     retained = claim(of_three, "a-1", **{n.MEMBER_STATE: "removed"})
-    membership._owned(retained)
-    assert not deleted(steps(with_object(observed, "claims", retained)))
+    membership._set_owner(retained)
+    assert not deleted_claim_names(steps(with_object(observed, "claims", retained)))
 
 
 # --- unreachable members ----------------------------------------------------------------------------------------------
 
 
-def away(observed: Observation, *members: str) -> Observation:
+def with_unreachable_members(observed: Observation, *members: str) -> Observation:
     for name in members:
-        observed = healing.counted(healing.ill(observed, name, place=healing.AWAY), name)
+        observed = healing.with_unhealthy_interval(
+            healing.with_unhealthy_member(observed, name, place=healing.NODE_NOT_READY), name
+        )
     return observed
 
 
 def test_unreachable_member_is_replaced_during_blocked_scale_down() -> None:
-    observed = with_spec(away(observation(members=5), "a-0", "a-1"), members=3)
-    next_plan = plan(judged(observed))
-    assert next_plan.rule == "replace_unwell_member"
+    observed = with_spec(with_unreachable_members(observation(members=5), "a-0", "a-1"), members=3)
+    next_plan = plan(make_state(observed))
+    assert next_plan.rule == "replace_unhealthy_member"
 
 
 def test_unreachable_member_is_replaced_during_blocked_scale_up() -> None:
-    observed = with_spec(away(observation(), "a-1"), members=5)
-    assert plan(judged(observed)).rule == "replace_unwell_member"
+    observed = with_spec(with_unreachable_members(observation(), "a-1"), members=5)
+    assert plan(make_state(observed)).rule == "replace_unhealthy_member"
 
 
 def test_past_replacement_deadline_is_not_reported() -> None:
-    observed = away(observation(), "a-1", "a-2")
-    message = degraded(judged(with_spec(observed, healing={"replaceAfter": "2h"})), Outcome(plan=Plan())).message
+    observed = with_unreachable_members(observation(), "a-1", "a-2")
+    message = degraded_condition(
+        make_state(with_spec(observed, healing={"replaceAfter": "2h"})), Outcome(plan=Plan())
+    ).message
     assert "unless it is back by" in message
-    message = degraded(judged(with_spec(away(observation(members=5), "a-1"), members=5)), Outcome(plan=Plan())).message
+    message = degraded_condition(
+        make_state(with_spec(with_unreachable_members(observation(members=5), "a-1"), members=5)), Outcome(plan=Plan())
+    ).message
     assert "a new member takes its place as soon as the others can do without it" in message
 
 
 @pytest.mark.parametrize(("since", "planned"), [(LATELY, True), (LONG_AGO, False)])
 def test_stuck_terminating_pod_stops_counting_as_planned_restart(since: str, planned: bool) -> None:
-    observed = restart.applied(restart.applied(restart.changed()))
-    observed = with_pod(with_answer(observed, "a-1", silent()), "a-1", deletionTimestamp=since)
-    condition = degraded(judged(observed), Outcome(plan=Plan()))
+    observed = restart.apply_next_plan(restart.apply_next_plan(restart.with_changed_option()))
+    observed = with_pod(with_answer(observed, "a-1", no_response()), "a-1", deletionTimestamp=since)
+    condition = degraded_condition(make_state(observed), Outcome(plan=Plan()))
     assert (condition.reason == "Restarting") is planned, condition
 
 
@@ -157,9 +165,9 @@ def test_recovery_waits_for_stateful_set_observed_generation() -> None:
         manifest["metadata"]["generation"] = 2
         manifest["status"] = {"observedGeneration": 1}
 
-    late = edited(recovery.under_way("Stopping"), "stateful_sets", "a", generations)
+    late = edited(recovery.recovery_in_state("Stopping"), "stateful_sets", "a", generations)
     assert not steps(late)
-    assert "Kubernetes has not taken note yet" in plan(judged(late)).waiting
+    assert "Kubernetes has not taken note yet" in plan(make_state(late)).waiting
     known = edited(late, "stateful_sets", "a", lambda manifest: manifest["status"].update(observedGeneration=2))
     assert steps(known)
 
@@ -169,14 +177,16 @@ def test_recovery_cannot_be_canceled_after_member_records_change() -> None:
         annotations = manifest["metadata"]["annotations"]
         annotations[n.RECOVERY] = json.dumps({**json.loads(annotations[n.RECOVERY]), "alone": True})
 
-    observed = edited(recovery.asking(recovery.under_way("Stopping")), "config_maps", "a-config", apart)
+    observed = edited(
+        recovery.with_recovery_spec(recovery.recovery_in_state("Stopping")), "config_maps", "a-config", apart
+    )
     (step,) = steps(observed)
     assert isinstance(step, Apply)
     assert recovery.record_of(step.manifest)["member"] == "a-2", "the StatefulSet follows the record, which stands"
 
 
 def test_previous_recovery_pod_is_deleted_while_stopping() -> None:
-    observed = with_object(recovery.under_way("Stopping"), "other_pods", recovery.one_off())
+    observed = with_object(recovery.recovery_in_state("Stopping"), "other_pods", recovery.live_recovery_pod())
     (step,) = steps(observed)
     assert isinstance(step, Delete)
     assert (step.kind, step.name) == ("Pod", "a-2-recovery")

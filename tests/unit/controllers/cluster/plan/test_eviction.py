@@ -3,13 +3,13 @@
 import pytest
 
 from etcd_operator.controllers.cluster.plan.common.steps import Apply
-from etcd_operator.controllers.cluster.plan.workload import evicted_at_once
+from etcd_operator.controllers.cluster.plan.workload import desired_max_unavailable
 from etcd_operator.controllers.cluster.state.observation import Observation
-from support.builders import judged, observation, with_object, with_spec, without
-from support.plans import planned
+from support.builders import make_state, observation, with_object, with_spec, without
+from support.plans import plan_for
 
 
-def placed(*nodes: str, budget: int = 1) -> Observation:
+def members_on_nodes(*nodes: str, budget: int = 1) -> Observation:
     """Build one member per node name. "" means that the pod is not scheduled."""
     observed = observation(members=len(nodes))
     for number, node in enumerate(nodes):
@@ -32,27 +32,27 @@ def placed(*nodes: str, budget: int = 1) -> Observation:
     ],
 )
 def test_budget_covers_colocated_members_but_preserves_quorum(nodes: tuple[str, ...], at_once: int) -> None:
-    assert evicted_at_once(judged(placed(*nodes))) == at_once
+    assert desired_max_unavailable(make_state(members_on_nodes(*nodes))) == at_once
 
 
 @pytest.mark.parametrize(("budget", "at_once"), [(1, 1), (2, 2), (5, 2)])
 def test_unscheduled_member_does_not_lower_budget_during_drain(budget: int, at_once: int) -> None:
-    assert evicted_at_once(judged(placed("", "x", "y", "y2", "z", budget=budget))) == at_once
+    assert desired_max_unavailable(make_state(members_on_nodes("", "x", "y", "y2", "z", budget=budget))) == at_once
 
 
 def test_missing_budget_defaults_to_one() -> None:
-    observed = without(placed("", "x", "y"), "disruption_budgets")
-    assert evicted_at_once(judged(observed)) == 1
+    observed = without(members_on_nodes("", "x", "y"), "disruption_budgets")
+    assert desired_max_unavailable(make_state(observed)) == 1
 
 
 def test_budget_is_lowered_before_scale_down() -> None:
-    plan = planned(with_spec(placed("x", "x", "y", "y", "z", budget=2), members=3))
-    assert plan.rule == "lower_budget"
+    plan = plan_for(with_spec(members_on_nodes("x", "x", "y", "y", "z", budget=2), members=3))
+    assert plan.rule == "lower_disruption_budget"
     assert [step.manifest["spec"]["maxUnavailable"] for step in plan.steps if isinstance(step, Apply)] == [1]
 
 
 def test_percentage_budget_is_ignored() -> None:
-    observed = placed("", "x", "x", "y", "z")
+    observed = members_on_nodes("", "x", "x", "y", "z")
     live = observed.objects.disruption_budgets["a"]
     observed = with_object(observed, "disruption_budgets", {**live, "spec": {**live["spec"], "maxUnavailable": "50%"}})
-    assert evicted_at_once(judged(observed)) == 2
+    assert desired_max_unavailable(make_state(observed)) == 2

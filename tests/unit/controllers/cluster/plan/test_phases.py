@@ -20,25 +20,25 @@ from etcd_operator.controllers.cluster.resources.secrets import client_leaf, ser
 from etcd_operator.controllers.cluster.state.observation import Observation
 from etcd_operator.core.kube.names import Manifest, selector_labels
 from support.builders import (
+    BOOTSTRAP_TIME,
     NOW,
-    RECORDED,
     TLS_OFF,
     UID,
     annotated,
     answer,
-    authority_secret,
-    blueprint,
     claim,
     down,
     edited,
     etcd_cluster,
     leaderless,
     leaf_secret,
+    make_ca_secret,
+    make_desired,
     member_list,
+    no_response,
     observation,
-    silent,
     terminated,
-    unfounded,
+    uninitialized,
     with_answer,
     with_object,
     with_pod,
@@ -46,18 +46,18 @@ from support.builders import (
     without,
     without_status,
 )
-from support.plans import planned
+from support.plans import plan_for
 
-NEW = blueprint(cluster_id=None)
+BOOTSTRAPPING_CLUSTER = make_desired(cluster_id=None)
 
 
-def applied(plan: Plan) -> list[str]:
+def applied_objects(plan: Plan) -> list[str]:
     return [
         f"{step.manifest['kind']} {step.manifest['metadata']['name']}" for step in plan.steps if isinstance(step, Apply)
     ]
 
 
-def deleted(made: Plan) -> list[str]:
+def deleted_objects(made: Plan) -> list[str]:
     return [f"{step.kind} {step.name}" for step in made.steps if isinstance(step, Delete)]
 
 
@@ -75,7 +75,7 @@ def owned_by(uid: str) -> Any:
 @pytest.mark.parametrize("members", [1, 3, 5, 7])
 @pytest.mark.parametrize("tls", [{}, TLS_OFF])
 def test_healthy_cluster_is_in_steady_state(members: int, tls: dict[str, Any]) -> None:
-    assert planned(observation(members=members, tls=tls)) == Plan(rule="at_rest")
+    assert plan_for(observation(members=members, tls=tls)) == Plan(rule="at_rest")
 
 
 def test_rules_are_unique() -> None:
@@ -85,9 +85,11 @@ def test_rules_are_unique() -> None:
 # --- blocking rules ---------------------------------------------------------------------------------------------------
 
 
-@pytest.mark.parametrize("seen", [unfounded(paused=True), with_spec(without(observation(), "services"), paused=True)])
+@pytest.mark.parametrize(
+    "seen", [uninitialized(paused=True), with_spec(without(observation(), "services"), paused=True)]
+)
 def test_paused_means_nothing_is_changed(seen: Observation) -> None:
-    plan = planned(seen)
+    plan = plan_for(seen)
     assert (plan.rule, plan.steps) == ("wait_when_paused", ())
 
 
@@ -96,28 +98,28 @@ def test_paused_means_nothing_is_changed(seen: Observation) -> None:
     [("stateful_sets", "a"), ("config_maps", "a-config"), ("secrets", "a-client"), ("claims", "data-a-1")],
 )
 def test_objects_of_deleted_cluster_with_same_name_block_plan(kind: str, name: str) -> None:
-    plan = planned(edited(observation(), kind, name, owned_by("uid-of-the-dead")))
+    plan = plan_for(edited(observation(), kind, name, owned_by("uid-of-the-dead")))
     assert (plan.rule, plan.steps) == ("wait_for_leftovers", ())
     assert name in plan.waiting
 
 
 def test_terminating_stateful_set_blocks_plan() -> None:
     def edit(manifest: Manifest) -> None:
-        manifest["metadata"]["deletionTimestamp"] = RECORDED
+        manifest["metadata"]["deletionTimestamp"] = BOOTSTRAP_TIME
 
-    assert planned(edited(observation(), "stateful_sets", "a", edit)).rule == "wait_for_leftovers"
+    assert plan_for(edited(observation(), "stateful_sets", "a", edit)).rule == "wait_for_leftovers"
 
 
 def test_records_that_disagree_stop_everything() -> None:
-    plan = planned(without(annotated(observation(), "stateful_sets", "a", cluster_id="beef"), "services"))
-    assert (plan.rule, plan.steps) == ("refuse_disputed_records", ())
+    plan = plan_for(without(annotated(observation(), "stateful_sets", "a", cluster_id="beef"), "services"))
+    assert (plan.rule, plan.steps) == ("halt_on_conflicting_records", ())
 
 
 def test_invalid_spec_blocks_bootstrap_but_not_drift_correction() -> None:
     bad = {"extra": {"no-such-option": 1}}
-    assert planned(unfounded(options=bad)).rule == "refuse_to_found_on_bad_input"
-    assert planned(with_spec(observation(), options=bad)).rule == "at_rest"
-    assert planned(without(with_spec(observation(), options=bad), "services", "a")).rule == "publish_access"
+    assert plan_for(uninitialized(options=bad)).rule == "wait_for_valid_spec"
+    assert plan_for(with_spec(observation(), options=bad)).rule == "at_rest"
+    assert plan_for(without(with_spec(observation(), options=bad), "services", "a")).rule == "publish_access"
 
 
 # --- bootstrap --------------------------------------------------------------------------------------------------------
@@ -125,75 +127,78 @@ def test_invalid_spec_blocks_bootstrap_but_not_drift_correction() -> None:
 
 def test_pod_dependencies_are_created_before_stateful_set() -> None:
     observed = replace(
-        unfounded(), objects=replace(unfounded().objects, secrets=observation(recorded=False).objects.secrets)
+        uninitialized(), objects=replace(uninitialized().objects, secrets=observation(recorded=False).objects.secrets)
     )
-    plan = planned(observed)
-    assert (plan.rule, applied(plan)) == ("lay_foundation", ["ConfigMap a-config"])
+    plan = plan_for(observed)
+    assert (plan.rule, applied_objects(plan)) == ("initialize_cluster", ["ConfigMap a-config"])
     assert all(step.absent for step in plan.steps if isinstance(step, Apply))
-    plan = planned(replace(without(observation(recorded=False), "services", "a-peers"), answers={}))
-    assert (plan.rule, applied(plan)) == ("keep_objects_right", ["Service a-peers"])
+    plan = plan_for(replace(without(observation(recorded=False), "services", "a-peers"), answers={}))
+    assert (plan.rule, applied_objects(plan)) == ("sync_workload", ["Service a-peers"])
     assert all(step.absent for step in plan.steps if isinstance(step, Apply))
     observed = replace(without(observation(recorded=False), "stateful_sets", "a"), answers={})
-    assert applied(planned(without(observed, "disruption_budgets"))) == ["StatefulSet a"]
+    assert applied_objects(plan_for(without(observed, "disruption_budgets"))) == ["StatefulSet a"]
     observed = replace(without(observation(recorded=False), "disruption_budgets"), answers={})
-    assert applied(planned(observed)) == ["PodDisruptionBudget a"]
+    assert applied_objects(plan_for(observed)) == ["PodDisruptionBudget a"]
 
 
 def test_bootstrap_is_recorded_when_all_have_joined() -> None:
-    plan = planned(observation(recorded=False))
+    plan = plan_for(observation(recorded=False))
     assert plan.rule == "record_bootstrap"
     (step,) = plan.steps
     assert isinstance(step, RecordBootstrap)
-    assert (step.cluster_id, step.incarnation) == (NEW.founding_id, "first")
+    assert (step.cluster_id, step.bootstrap_id) == (BOOTSTRAPPING_CLUSTER.initial_cluster_id, "first")
     assert step.recorded_at == "2026-11-21T12:00:00Z"
 
 
-def answering(observed: Observation, **changes: Any) -> Observation:
+def with_responses(observed: Observation, **changes: Any) -> Observation:
     """Make all members respond with these overrides."""
     for member in list(observed.answers):
-        observed = with_answer(observed, member, answer(NEW, member, **changes))
+        observed = with_answer(observed, member, answer(BOOTSTRAPPING_CLUSTER, member, **changes))
     return observed
 
 
 def test_bootstrap_waits_for_unpublished_member() -> None:
     """Initial members have names before they start. The bootstrap guard would lock out a member that never ran."""
-    observed = answering(observation(recorded=False), listed=member_list(NEW, unpublished=["a-2"]))
-    assert planned(observed).rule == "wait_for_bootstrap"
+    observed = with_responses(
+        observation(recorded=False), listed=member_list(BOOTSTRAPPING_CLUSTER, unpublished=["a-2"])
+    )
+    assert plan_for(observed).rule == "wait_for_bootstrap"
 
 
 def test_bootstrap_waits_for_confirmed_member_list() -> None:
     observed = observation(recorded=False)
     for member, answered in observed.answers.items():
         observed = with_answer(observed, member, replace(answered, linearizable=False))
-    assert planned(observed).rule == "wait_for_bootstrap"
+    assert plan_for(observed).rule == "wait_for_bootstrap"
 
 
 def test_bootstrap_is_not_recorded_with_extra_members() -> None:
-    observed = answering(observation(recorded=False), listed=member_list(blueprint(members=5, cluster_id=None)))
-    assert planned(observed).rule != "record_bootstrap"
+    observed = with_responses(observation(recorded=False), listed=member_list(make_desired(members=5, cluster_id=None)))
+    assert plan_for(observed).rule != "record_bootstrap"
 
 
 def test_abandoned_bootstrap_is_not_recorded() -> None:
     """Orphaned pods that the new StatefulSet adopted still run the abandoned etcd cluster."""
     observed = annotated(observation(recorded=False), "config_maps", "a-config", incarnation="second")
     observed = annotated(observed, "stateful_sets", "a", incarnation="second")
-    plan = planned(observed)
+    plan = plan_for(observed)
     assert plan.rule == "remove_abandoned_members"
-    assert deleted(plan) == ["Pod a-0", "Pod a-1", "Pod a-2"]
+    assert deleted_objects(plan) == ["Pod a-0", "Pod a-1", "Pod a-2"]
 
 
 def test_stateful_set_of_abandoned_bootstrap_is_deleted() -> None:
     """Its pods may use the new files, but it was built from another spec and cannot be updated to match."""
     observed = annotated(observation(recorded=False), "stateful_sets", "a", incarnation="zeroth")
-    assert deleted(planned(observed)) == ["StatefulSet a"]
+    assert deleted_objects(plan_for(observed)) == ["StatefulSet a"]
 
 
 def test_spec_change_restarts_incomplete_bootstrap() -> None:
     observed = with_spec(
-        answering(observation(recorded=False), listed=member_list(NEW, unpublished=["a-2"])), members=5
+        with_responses(observation(recorded=False), listed=member_list(BOOTSTRAPPING_CLUSTER, unpublished=["a-2"])),
+        members=5,
     )
-    plan = planned(observed)
-    assert plan.rule == "refound_after_change"
+    plan = plan_for(observed)
+    assert plan.rule == "restart_bootstrap_after_change"
     (step,) = plan.steps
     assert isinstance(step, Apply)
     assert step.manifest["metadata"]["annotations"]["externaletcd.io/incarnation"] == "fresh"
@@ -202,7 +207,7 @@ def test_spec_change_restarts_incomplete_bootstrap() -> None:
 
 
 def test_a_bootstrap_that_is_complete_is_recorded_even_if_the_spec_changed() -> None:
-    assert planned(with_spec(observation(recorded=False), members=5)).rule == "record_bootstrap"
+    assert plan_for(with_spec(observation(recorded=False), members=5)).rule == "record_bootstrap"
 
 
 def stuck(seconds: float) -> Observation:
@@ -215,19 +220,19 @@ def stuck(seconds: float) -> Observation:
 
 
 def test_leaderless_bootstrap_restarts_after_timeout() -> None:
-    assert planned(stuck(29)).rule == "wait_for_bootstrap"
-    assert planned(stuck(31)).rule == "refound_when_stuck"
+    assert plan_for(stuck(29)).rule == "wait_for_bootstrap"
+    assert plan_for(stuck(31)).rule == "restart_stuck_bootstrap"
 
 
 def test_bootstrap_timeout_counts_from_last_member_start() -> None:
     started = (NOW - timedelta(seconds=5)).isoformat()
     observed = with_pod(stuck(300), "a-1", state={"running": {"startedAt": started}})
-    assert planned(observed).rule == "wait_for_bootstrap"
+    assert plan_for(observed).rule == "wait_for_bootstrap"
 
 
 def test_bootstrap_does_not_restart_while_a_member_is_down() -> None:
-    assert planned(with_answer(stuck(300), "a-1", silent())).rule == "wait_for_bootstrap"
-    plan = planned(with_answer(without(stuck(300), "pods", "a-1"), "a-1", None))
+    assert plan_for(with_answer(stuck(300), "a-1", no_response())).rule == "wait_for_bootstrap"
+    plan = plan_for(with_answer(without(stuck(300), "pods", "a-1"), "a-1", None))
     assert plan.waiting == "Bootstrapping: 2 of 3 members answer"
 
 
@@ -238,17 +243,19 @@ def crashed(observed: Observation, member: str, error: str) -> Observation:
 
 def test_unusable_directory_restarts_only_unrecorded_bootstrap() -> None:
     words = "member 1 has already been bootstrapped"
-    unpublished = answering(observation(recorded=False), listed=member_list(NEW, unpublished=["a-1"]))
-    assert planned(crashed(unpublished, "a-1", words)).rule == "refound_when_stuck"
-    assert planned(crashed(observation(), "a-1", words)).rule != "refound_when_stuck"
+    unpublished = with_responses(
+        observation(recorded=False), listed=member_list(BOOTSTRAPPING_CLUSTER, unpublished=["a-1"])
+    )
+    assert plan_for(crashed(unpublished, "a-1", words)).rule == "restart_stuck_bootstrap"
+    assert plan_for(crashed(observation(), "a-1", words)).rule != "restart_stuck_bootstrap"
 
 
 def test_abandoned_bootstrap_is_cleaned_up_without_another_restart() -> None:
     observed = annotated(stuck(300), "config_maps", "a-config", incarnation="second")
-    observed = with_object(observed, "claims", claim(NEW, "a-1", phase="Pending"))
-    plan = planned(observed)
+    observed = with_object(observed, "claims", claim(BOOTSTRAPPING_CLUSTER, "a-1", phase="Pending"))
+    plan = plan_for(observed)
     assert plan.rule == "remove_abandoned_members"
-    assert deleted(plan) == ["StatefulSet a", "PersistentVolumeClaim data-a-1"]
+    assert deleted_objects(plan) == ["StatefulSet a", "PersistentVolumeClaim data-a-1"]
     first = plan.steps[0]
     assert isinstance(first, Delete)
     assert first.propagation == "Foreground"
@@ -262,11 +269,11 @@ def test_recorded_cluster_never_bootstraps_again() -> None:
         down(observation(), "a-0", "a-1", "a-2"),
         crashed(crashed(observation(), "a-0", "cannot fetch cluster info from peer urls"), "a-1", "x"),
     ):
-        plan = planned(observed)
+        plan = plan_for(observed)
         files = [step.manifest["data"] for step in plan.steps if isinstance(step, Apply) and "data" in step.manifest]
         assert not any('"new"' in text for data in files for text in data.values())
         assert not any(isinstance(step, RecordBootstrap) for step in plan.steps)
-        assert deleted(plan) == []
+        assert deleted_objects(plan) == []
 
 
 # --- after the bootstrap is recorded ----------------------------------------------------------------------------------
@@ -276,10 +283,10 @@ def test_claims_are_annotated_before_bootstrap_guard_is_written() -> None:
     """At first only the status has the record. Claims come next because they outlive all other objects."""
     observed = observation(recorded=False)
     observed = replace(observed, cluster=observation().cluster)
-    plan = planned(observed)
+    plan = plan_for(observed)
     assert (plan.rule, annotated_by(plan)) == ("record_volumes", ["data-a-0", "data-a-1", "data-a-2"])
-    plan = planned(replace(observed, objects=replace(observed.objects, claims=observation().objects.claims)))
-    assert applied(plan) == ["ConfigMap a-config"]
+    plan = plan_for(replace(observed, objects=replace(observed.objects, claims=observation().objects.claims)))
+    assert applied_objects(plan) == ["ConfigMap a-config"]
     step = plan.steps[0]
     assert isinstance(step, Apply)
     assert all("existing" in text for text in step.manifest["data"].values())
@@ -287,7 +294,7 @@ def test_claims_are_annotated_before_bootstrap_guard_is_written() -> None:
 
 def test_claim_is_annotated_with_member_identity() -> None:
     observed = annotated(observation(), "claims", "data-a-1", cluster_id=None)
-    plan = planned(observed)
+    plan = plan_for(observed)
     assert (plan.rule, annotated_by(plan)) == ("record_volumes", ["data-a-1"])
     (step,) = plan.steps
     assert isinstance(step, Annotate)
@@ -297,34 +304,34 @@ def test_claim_is_annotated_with_member_identity() -> None:
 
 
 def test_claim_is_annotated_only_after_member_confirms_cluster_id() -> None:
-    for unsure in (None, silent(), answer(blueprint(incarnation="other"), "a-1")):
+    for unsure in (None, no_response(), answer(make_desired(bootstrap_id="other"), "a-1")):
         observed = annotated(observation(), "claims", "data-a-1", cluster_id=None)
-        assert planned(with_answer(observed, "a-1", unsure)).rule != "record_volumes"
+        assert plan_for(with_answer(observed, "a-1", unsure)).rule != "record_volumes"
 
 
 def test_client_service_requires_a_volume_record() -> None:
     observed = without(observation(), "services", "a")
-    plan = planned(observed)
-    assert (plan.rule, applied(plan)) == ("publish_access", ["Service a"])
+    plan = plan_for(observed)
+    assert (plan.rule, applied_objects(plan)) == ("publish_access", ["Service a"])
     for name in list(observed.objects.claims):
         observed = annotated(observed, "claims", name, cluster_id=None)
     for member in list(observed.answers):
-        observed = with_answer(observed, member, silent())
-    assert planned(observed).rule == "wait_for_members"
+        observed = with_answer(observed, member, no_response())
+    assert plan_for(observed).rule == "wait_for_members"
 
 
 def test_no_client_access_before_bootstrap() -> None:
     observed = without(observation(recorded=False), "pods")
     for member in list(observed.answers):
         observed = with_answer(observed, member, None)
-    assert planned(observed).waiting == "Bootstrapping: 0 of 3 members answer"
+    assert plan_for(observed).waiting == "Bootstrapping: 0 of 3 members answer"
 
 
 def test_pods_from_bootstrap_are_refreshed_to_mount_guard() -> None:
     observed = with_pod(observation(), "a-1", annotations={})
-    plan = planned(observed)
+    plan = plan_for(observed)
     assert (plan.rule, annotated_by(plan)) == ("refresh_mounted_files", ["a-1"])
-    assert planned(with_pod(observation(recorded=False), "a-1", annotations={})).rule != "refresh_mounted_files"
+    assert plan_for(with_pod(observation(recorded=False), "a-1", annotations={})).rule != "refresh_mounted_files"
 
 
 # --- drift correction -------------------------------------------------------------------------------------------------
@@ -341,19 +348,19 @@ def test_pods_from_bootstrap_are_refreshed_to_mount_guard() -> None:
     ],
 )
 def test_deleted_or_changed_object_is_restored(kind: str, name: str, object_: str) -> None:
-    assert applied(planned(without(observation(), kind, name))) == [object_]
+    assert applied_objects(plan_for(without(observation(), kind, name))) == [object_]
 
     def edit(manifest: Manifest) -> None:
         manifest["metadata"]["annotations"]["externaletcd.io/digest"] = "of another wish"
 
-    assert applied(planned(edited(observation(), kind, name, edit))) == [object_]
+    assert applied_objects(plan_for(edited(observation(), kind, name, edit))) == [object_]
 
 
 def test_external_scale_is_reverted() -> None:
     def edit(manifest: Manifest) -> None:
         manifest["spec"]["replicas"] = 1
 
-    assert applied(planned(edited(observation(), "stateful_sets", "a", edit))) == ["StatefulSet a"]
+    assert applied_objects(plan_for(edited(observation(), "stateful_sets", "a", edit))) == ["StatefulSet a"]
 
 
 def test_externally_added_fields_are_kept() -> None:
@@ -362,7 +369,7 @@ def test_externally_added_fields_are_kept() -> None:
         manifest["metadata"]["annotations"]["theirs"] = "1"
         manifest["spec"]["internalTrafficPolicy"] = "Cluster"
 
-    assert planned(edited(observation(), "services", "a", edit)).rule == "at_rest"
+    assert plan_for(edited(observation(), "services", "a", edit)).rule == "at_rest"
 
 
 def test_secret_labels_are_restored_without_changing_data() -> None:
@@ -370,16 +377,16 @@ def test_secret_labels_are_restored_without_changing_data() -> None:
         del manifest["metadata"]["labels"]
 
     observed = edited(observation(), "secrets", "a-server", edit)
-    plan = planned(observed)
-    assert applied(plan) == ["Secret a-server"]
+    plan = plan_for(observed)
+    assert applied_objects(plan) == ["Secret a-server"]
     assert isinstance(plan.steps[0], Apply)
     assert plan.steps[0].manifest["data"] == observed.objects.secrets["a-server"]["data"]
 
 
 def test_member_is_excluded_from_service_while_foreign() -> None:
-    observed = with_answer(observation(), "a-1", answer(blueprint(incarnation="other"), "a-1"))
-    plan = planned(observed)
-    assert plan.rule == "shield_from_foreign_members"
+    observed = with_answer(observation(), "a-1", answer(make_desired(bootstrap_id="other"), "a-1"))
+    plan = plan_for(observed)
+    assert plan.rule == "isolate_foreign_members"
     assert [dict(step.labels) for step in plan.steps if isinstance(step, Annotate)] == [
         {"externaletcd.io/serving": "false"}
     ]
@@ -387,85 +394,85 @@ def test_member_is_excluded_from_service_while_foreign() -> None:
     def edit(manifest: Manifest) -> None:
         manifest["metadata"]["labels"]["externaletcd.io/serving"] = "false"
 
-    plan = planned(edited(observation(), "pods", "a-1", edit))
+    plan = plan_for(edited(observation(), "pods", "a-1", edit))
     assert [dict(step.labels) for step in plan.steps if isinstance(step, Annotate)] == [
         {"externaletcd.io/serving": "true"}
     ]
 
 
 def test_claim_ownership_follows_deletion_policy() -> None:
-    plan = planned(with_spec(observation(), storage={"deletionPolicy": "Delete"}))
+    plan = plan_for(with_spec(observation(), storage={"deletionPolicy": "Delete"}))
     assert plan.rule == "own_volumes"
     assert [step.claim for step in plan.steps if isinstance(step, SetOwner)] == ["data-a-0", "data-a-1", "data-a-2"]
     (owner,) = plan.steps[0].owners  # type: ignore[union-attr]
     assert dict(owner)["uid"] == UID
-    plan = planned(with_spec(edited(observation(), "claims", "data-a-1", owned_by(UID)), paused=True))
+    plan = plan_for(with_spec(edited(observation(), "claims", "data-a-1", owned_by(UID)), paused=True))
     assert plan.rule == "release_volumes"
     assert [(step.claim, step.owners) for step in plan.steps if isinstance(step, SetOwner)] == [("data-a-1", ())]
 
 
 def test_volumes_are_released_even_while_paused() -> None:
-    plan = planned(edited(with_spec(observation(), paused=True), "claims", "data-a-1", owned_by(UID)))
+    plan = plan_for(edited(with_spec(observation(), paused=True), "claims", "data-a-1", owned_by(UID)))
     assert plan.rule == "release_volumes"
 
 
 def test_a_volume_with_another_clusters_data_is_never_owned() -> None:
     observed = with_spec(down(observation(), "a-1"), storage={"deletionPolicy": "Delete"})
     observed = annotated(observed, "claims", "data-a-1", cluster_id="beef")
-    assert [step.claim for step in planned(observed).steps if isinstance(step, SetOwner)] == ["data-a-0", "data-a-2"]
+    assert [step.claim for step in plan_for(observed).steps if isinstance(step, SetOwner)] == ["data-a-0", "data-a-2"]
 
 
 def test_members_restart_for_new_ca_only_when_leaderless_and_unready() -> None:
     old = {
-        "externaletcd.io/revision": blueprint().revision,
+        "externaletcd.io/revision": make_desired().revision,
         "externaletcd.io/peer-authority": "old",
-        "externaletcd.io/files-refreshed": blueprint().refreshed("a-0"),
+        "externaletcd.io/files-refreshed": make_desired().bootstrap_guard_marker("a-0"),
     }
     observed = observation()
     for member in ("a-0", "a-1", "a-2"):
         observed = with_pod(observed, member, annotations=old)
-    assert planned(observed).rule == "at_rest"
+    assert plan_for(observed).rule == "at_rest"
     silent_ = observed
     for member in observed.answers:
-        silent_ = with_answer(silent_, member, silent())
-    assert planned(silent_).steps == (), "silence proves nothing"
+        silent_ = with_answer(silent_, member, no_response())
+    assert plan_for(silent_).steps == (), "silence proves nothing"
     for member, answered in observed.answers.items():
         observed = with_answer(observed, member, leaderless(answered))
-    assert planned(observed).steps == (), "an election proves nothing"
+    assert plan_for(observed).steps == (), "an election proves nothing"
     for member in observed.answers:
         observed = with_pod(observed, member, annotations=old, ready=False)
-    plan = planned(observed)
-    assert plan.rule == "restart_members_of_a_lost_authority"
-    assert deleted(plan) == ["Pod a-0", "Pod a-1", "Pod a-2"]
+    plan = plan_for(observed)
+    assert plan.rule == "restart_all_after_ca_loss"
+    assert deleted_objects(plan) == ["Pod a-0", "Pod a-1", "Pod a-2"]
 
 
 def test_selector_labels_are_restored_while_scaled_to_zero() -> None:
     observed = with_pod(observation(), "a-1", labels={})
-    assert planned(observed).rule != "put_labels_back"
-    (step,) = planned(edited(observed, "stateful_sets", "a", lambda live: live["spec"].update(replicas=0))).steps
+    assert plan_for(observed).rule != "restore_selector_labels"
+    (step,) = plan_for(edited(observed, "stateful_sets", "a", lambda live: live["spec"].update(replicas=0))).steps
     assert isinstance(step, Annotate)
     assert (step.name, dict(step.labels)) == ("a-1", selector_labels("a"))
 
 
 def test_waiting_message_names_unhealthy_member() -> None:
-    plan = planned(down(observation(), "a-1"))
+    plan = plan_for(down(observation(), "a-1"))
     assert (plan.rule, plan.steps) == ("wait_for_members", ())
     assert plan.waiting == "Waiting for a-1: its pod is missing"
 
 
 def test_losing_the_whole_status_changes_nothing_else() -> None:
-    assert planned(without_status(observation())).rule == "at_rest"
+    assert plan_for(without_status(observation())).rule == "at_rest"
 
 
 def test_client_certificate_waits_for_ca() -> None:
-    desired = blueprint()
+    desired = make_desired()
     observed = without(observation(), "secrets", "a-client-ca", "a-client")
-    assert not any(isinstance(step, IssueLeaf) for step in planned(observed).steps)
+    assert not any(isinstance(step, IssueLeaf) for step in plan_for(observed).steps)
     observed = with_object(
-        with_object(observed, "secrets", authority_secret(desired, "client")), "secrets", _server(desired)
+        with_object(observed, "secrets", make_ca_secret(desired, "client")), "secrets", _server(desired)
     )
-    assert [type(step).__name__ for step in planned(observed).steps] == ["IssueLeaf"]
-    assert planned(with_object(observed, "secrets", leaf_secret(desired, client_leaf(desired)))).rule == "at_rest"
+    assert [type(step).__name__ for step in plan_for(observed).steps] == ["IssueLeaf"]
+    assert plan_for(with_object(observed, "secrets", leaf_secret(desired, client_leaf(desired)))).rule == "at_rest"
 
 
 def _server(desired: Any) -> Manifest:
@@ -498,13 +505,13 @@ def degraded_for(seconds: int, *, nudged: int | None = None) -> Observation:
     ],
 )
 def test_stateful_set_controller_is_nudged_with_backoff(seen: Observation, nudged: bool) -> None:
-    plan = planned(seen)
+    plan = plan_for(seen)
     assert annotated_by(plan) == (["a"] if nudged else [])
     assert plan.waiting.startswith("Waiting for a-1: its pod is missing")
 
 
 def test_no_nudge_before_status_reports_missing_pod() -> None:
-    assert planned(with_answer(without(observation(), "pods", "a-1"), "a-1", None)).rule == "wait_for_members"
+    assert plan_for(with_answer(without(observation(), "pods", "a-1"), "a-1", None)).rule == "wait_for_members"
 
 
 # --- missing pods -----------------------------------------------------------------------------------------------------
@@ -537,43 +544,48 @@ def missing_for(seconds: float, *, nudged: float | None = None) -> Observation:
 def test_the_controller_of_missing_pods_is_nudged_less_and_less_often(
     seconds: float, nudged: float | None, nudges: bool
 ) -> None:
-    plan = planned(missing_for(seconds, nudged=nudged))
-    assert (plan.rule == "nudge_the_controller_of_missing_pods") is nudges
+    plan = plan_for(missing_for(seconds, nudged=nudged))
+    assert (plan.rule == "retry_pod_creation") is nudges
     assert annotated_by(plan) == (["a"] if nudges else [])
     assert plan.waiting == "Waiting for a-1: its pod is missing"
 
 
 def test_no_nudge_when_all_pods_exist() -> None:
-    observed = with_answer(missing_for(100), "a-1", silent())
+    observed = with_answer(missing_for(100), "a-1", no_response())
     observed = with_object(observed, "pods", observation().objects.pods["a-1"])
-    assert planned(observed).steps == ()
+    assert plan_for(observed).steps == ()
 
 
 # --- recreated CAs ----------------------------------------------------------------------------------------------------
 
 
-def refusing(*members: str) -> Observation:
+def with_old_client_ca(*members: str) -> Observation:
     """Make these members trust a lost client CA, so that they reject certificates from the new CA."""
     observed = observation()
     for member in members:
-        observed = with_answer(annotated(observed, "pods", member, client_authority="another"), member, silent("tls"))
+        observed = with_answer(
+            annotated(observed, "pods", member, client_authority="another"), member, no_response("tls")
+        )
     return observed
 
 
 def test_members_restart_together_if_all_reject_operator() -> None:
-    assert deleted(planned(refusing("a-0", "a-1", "a-2"))) == ["Pod a-0", "Pod a-1", "Pod a-2"]
+    assert deleted_objects(plan_for(with_old_client_ca("a-0", "a-1", "a-2"))) == ["Pod a-0", "Pod a-1", "Pod a-2"]
 
 
 def test_members_restart_one_at_a_time_if_some_reject_operator() -> None:
-    assert deleted(planned(refusing("a-1", "a-2"))) == ["Pod a-1"]
+    assert deleted_objects(plan_for(with_old_client_ca("a-1", "a-2"))) == ["Pod a-1"]
 
 
 @pytest.mark.parametrize("other", ["a-0", "a-2"])
 def test_ca_restart_waits_for_other_members_to_be_ready(other: str) -> None:
-    assert deleted(planned(with_pod(refusing("a-1", "a-2"), other, ready=False))) == []
-    assert deleted(planned(with_pod(refusing("a-1", "a-2"), other, deletionTimestamp=RECORDED))) == []
+    assert deleted_objects(plan_for(with_pod(with_old_client_ca("a-1", "a-2"), other, ready=False))) == []
+    assert (
+        deleted_objects(plan_for(with_pod(with_old_client_ca("a-1", "a-2"), other, deletionTimestamp=BOOTSTRAP_TIME)))
+        == []
+    )
 
 
 def test_member_with_current_ca_is_not_restarted_for_tls_error() -> None:
     """The member may still serve an old certificate, and a restart would not deliver the new one sooner."""
-    assert deleted(planned(with_answer(observation(), "a-1", silent("tls")))) == []
+    assert deleted_objects(plan_for(with_answer(observation(), "a-1", no_response("tls")))) == []

@@ -7,30 +7,30 @@ from typing import Any
 import pytest
 
 from etcd_operator.controllers.cluster.plan.common.steps import Apply, Delete, MoveLeader, Outcome
-from etcd_operator.controllers.cluster.plan.healing.grace_period import Cure, cure
+from etcd_operator.controllers.cluster.plan.healing.grace_period import Remediation, choose_remediation
 from etcd_operator.controllers.cluster.plan.rollout import (
-    RESTARTING,
+    ROLLING_RESTART_REASON,
+    describe_rolling_restart,
     is_restarting,
     members_to_restart,
-    restart_under_way,
 )
 from etcd_operator.controllers.cluster.state.observation import Observation
-from etcd_operator.controllers.cluster.status.degraded import degraded
-from etcd_operator.controllers.cluster.status.progressing import progressing
+from etcd_operator.controllers.cluster.status.degraded import degraded_condition
+from etcd_operator.controllers.cluster.status.progressing import progressing_condition
 from etcd_operator.core.kube import names as n
 from etcd_operator.core.kube.conditions import ConditionState
 from support.builders import (
     NAMES,
     NOW,
     answer,
-    blueprint,
     edited,
     etcd_cluster,
-    judged,
     live,
+    make_desired,
+    make_state,
+    no_response,
     observation,
     pod,
-    silent,
     terminated,
     with_answer,
     with_object,
@@ -38,21 +38,21 @@ from support.builders import (
     with_spec,
     without,
 )
-from support.plans import planned, the_step
+from support.plans import only_step, plan_for
 
 OPTIONS = {"snapshotCount": 5000}
 BAD_FILE = '{"level":"fatal","msg":"failed to verify flags","error":"unknown"}'
 
 
-def changed() -> Observation:
+def with_changed_option() -> Observation:
     """Build a cluster with a changed etcd option. a-0 is the leader."""
     return with_spec(observation(), options=OPTIONS)
 
 
-def applied(observed: Observation) -> Observation:
+def apply_next_plan(observed: Observation) -> Observation:
     """Apply the current plan, which must contain only Apply steps."""
     kinds = {"ConfigMap": "config_maps", "StatefulSet": "stateful_sets"}
-    for step in planned(observed).steps:
+    for step in plan_for(observed).steps:
         assert isinstance(step, Apply), step
         observed = with_object(observed, kinds[step.manifest["kind"]], live(step.manifest))
     return observed
@@ -63,80 +63,80 @@ def template(observed: Observation) -> dict[str, str]:
     return annotations
 
 
-def recreated(observed: Observation, member: str) -> Observation:
+def with_recreated_pod(observed: Observation, member: str) -> Observation:
     """Recreate the member's pod from the current template."""
     before = observed.objects.pods[member]["metadata"]["annotations"]
     new_pod = pod(member, uid=f"new-{member}", annotations={**before, **template(observed)})
     return with_object(observed, "pods", new_pod)
 
 
-def restarted(observed: Observation, member: str) -> Observation:
+def simulate_restart(observed: Observation, member: str) -> Observation:
     """Simulate the complete restart of a member, which must be next in order."""
     for _ in range(4):
-        if isinstance(planned(observed).steps[0], Apply):
-            observed = applied(observed)
-    step = the_step(observed)
+        if isinstance(plan_for(observed).steps[0], Apply):
+            observed = apply_next_plan(observed)
+    step = only_step(observed)
     assert isinstance(step, Delete)
     assert (step.kind, step.name) == ("Pod", member)
-    return recreated(observed, member)
+    return with_recreated_pod(observed, member)
 
 
-def settled(seen: Observation) -> Observation:
+def sync_objects(seen: Observation) -> Observation:
     for _ in range(4):
-        if planned(seen).rule != "keep_objects_right":
+        if plan_for(seen).rule != "sync_workload":
             return seen
-        seen = applied(seen)
+        seen = apply_next_plan(seen)
     return seen
 
 
 def led_by(observed: Observation, leader: str) -> Observation:
     number = 0x10 + NAMES.members(7).index(leader)
     for member in list(observed.answers):
-        observed = with_answer(observed, member, answer(blueprint(), member, leader_id=number))
+        observed = with_answer(observed, member, answer(make_desired(), member, leader_id=number))
     return observed
 
 
 def test_restart_updates_file_then_template_then_deletes_pod() -> None:
-    observed = changed()
-    first = the_step(observed)
+    observed = with_changed_option()
+    first = only_step(observed)
     assert isinstance(first, Apply)
     files = first.manifest["data"]
     assert "snapshot-count: 5000" in files["a-1.yaml"]
     assert "snapshot-count: 5000" not in files["a-0.yaml"] + files["a-2.yaml"], "one member at a time"
-    observed = applied(observed)
-    step = the_step(observed)
+    observed = apply_next_plan(observed)
+    step = only_step(observed)
     assert step.manifest["kind"] == "StatefulSet"
-    observed = applied(observed)
-    step = the_step(observed)
+    observed = apply_next_plan(observed)
+    step = only_step(observed)
     assert isinstance(step, Delete)
     assert (step.kind, step.name) == ("Pod", "a-1")
 
 
 def test_leader_restarts_last_after_leadership_transfer() -> None:
-    observed = settled(restarted(changed(), "a-1"))
-    observed = settled(restarted(observed, "a-2"))
-    step = the_step(observed)
+    observed = sync_objects(simulate_restart(with_changed_option(), "a-1"))
+    observed = sync_objects(simulate_restart(observed, "a-2"))
+    step = only_step(observed)
     assert isinstance(step, MoveLeader)
-    assert step.through == "a-0"
-    observed = settled(restarted(led_by(observed, step.member), "a-0"))
-    assert planned(observed).rule == "at_rest"
+    assert step.via_member == "a-0"
+    observed = sync_objects(simulate_restart(led_by(observed, step.member), "a-0"))
+    assert plan_for(observed).rule == "at_rest"
     assert n.REVISIONS not in observed.objects.config_maps["a-config"]["metadata"]["annotations"], (
         "nothing is left over"
     )
-    assert judged(observed).pending == ()
+    assert make_state(observed).pending == ()
 
 
 def test_template_returns_to_known_good_revision_between_restarts() -> None:
-    observed = restarted(changed(), "a-1")
-    old = blueprint().revision
+    observed = simulate_restart(with_changed_option(), "a-1")
+    old = make_desired().revision
     assert template(observed)[n.REVISION] != old
-    step = the_step(observed)
+    step = only_step(observed)
     assert step.manifest["spec"]["template"]["metadata"]["annotations"][n.REVISION] == old
 
 
 @pytest.mark.parametrize("why", ["ill", "behind"])
 def test_next_restart_waits_for_previous_member(why: str) -> None:
-    observed = settled(restarted(changed(), "a-1"))
+    observed = sync_objects(simulate_restart(with_changed_option(), "a-1"))
     result = observed.answers["a-1"].status
     assert result is not None
     late = replace(observed.answers["a-1"], status=replace(result, raft_applied_index=1))
@@ -145,25 +145,25 @@ def test_next_restart_waits_for_previous_member(why: str) -> None:
         for member, response in observed.answers.items()
         if response.status
     }
-    observed = replace(observed, answers={**ahead, "a-1": late if why == "behind" else silent()})
-    plan = planned(observed)
+    observed = replace(observed, answers={**ahead, "a-1": late if why == "behind" else no_response()})
+    plan = plan_for(observed)
     assert plan.steps == ()
     assert plan.rule == "wait_for_restart"
     assert ("a-2 waits: a-1 is catching up" if why == "behind" else "a-1 comes back: no answer in time") in plan.waiting
 
 
 def test_failed_restart_halts_rollout_until_spec_is_corrected() -> None:
-    observed = settled(restarted(changed(), "a-1"))
+    observed = sync_objects(simulate_restart(with_changed_option(), "a-1"))
     broken = observed.objects.pods["a-1"]["metadata"]
     failing = pod("a-1", state=terminated(BAD_FILE), ready=False, uid=broken["uid"], annotations=broken["annotations"])
     observed = with_answer(with_object(observed, "pods", failing), "a-1", None)
-    assert planned(observed).steps == ()
-    condition = progressing(judged(observed), Outcome(plan=planned(observed)))
+    assert plan_for(observed).steps == ()
+    condition = progressing_condition(make_state(observed), Outcome(plan=plan_for(observed)))
     assert (condition.status, condition.reason) == ("False", "InvalidOption")
     assert "no other member is restarted until it is back" in condition.message
     edits: tuple[dict[str, Any], ...] = ({"options": {"snapshotCount": 7000}}, {"options": {}})
     for spec in edits:
-        step = the_step(with_spec(observed, **spec))
+        step = only_step(with_spec(observed, **spec))
         assert isinstance(step, Apply), "the member that is down goes first"
         value = spec["options"].get("snapshotCount")
         assert ("snapshot-count: 5000" in step.manifest["data"]["a-1.yaml"]) is False
@@ -171,18 +171,18 @@ def test_failed_restart_halts_rollout_until_spec_is_corrected() -> None:
 
 
 def test_reverted_change_is_reported_as_planned_restart() -> None:
-    observed = with_spec(settled(restarted(changed(), "a-1")), options={})
-    assert the_step(observed).reason == "a-1 is next: a change was taken back"
-    condition = progressing(judged(observed), Outcome(plan=planned(observed)))
-    assert condition.reason == RESTARTING
-    existing = {"type": "Progressing", "status": "True", "reason": RESTARTING, "message": condition.message}
+    observed = with_spec(sync_objects(simulate_restart(with_changed_option(), "a-1")), options={})
+    assert only_step(observed).reason == "a-1 is next: a change was taken back"
+    condition = progressing_condition(make_state(observed), Outcome(plan=plan_for(observed)))
+    assert condition.reason == ROLLING_RESTART_REASON
+    existing = {"type": "Progressing", "status": "True", "reason": ROLLING_RESTART_REASON, "message": condition.message}
     moment = "2026-11-21T11:59:59Z"
     conditions = etcd_cluster(status={"conditions": [{**existing, "lastTransitionTime": moment}]}).status.conditions
     status = observed.cluster.status.model_copy(update={"conditions": conditions})
-    back = restarted(observed, "a-1")
+    back = simulate_restart(observed, "a-1")
     annotations = back.objects.pods["a-1"]["metadata"]["annotations"]
     starting = pod("a-1", ready=False, uid="new", created=moment, annotations=annotations)
-    back = with_answer(with_object(back, "pods", starting), "a-1", silent("refused"))
+    back = with_answer(with_object(back, "pods", starting), "a-1", no_response("refused"))
     assert condition_of(back).reason == "MembersUnhealthy", "nothing says that it was restarted for this"
     back = replace(back, cluster=back.cluster.model_copy(update={"status": status}))
     assert condition_of(back).reason == "Restarting"
@@ -190,41 +190,47 @@ def test_reverted_change_is_reported_as_planned_restart() -> None:
 
 def test_earlier_restart_does_not_block_replacement() -> None:
     """A member record keeps the pod UID from its last restart, which does not mean that it is restarting now."""
-    observed = settled(restarted(settled(restarted(changed(), "a-1")), "a-2"))
+    observed = sync_objects(simulate_restart(sync_objects(simulate_restart(with_changed_option(), "a-1")), "a-2"))
     observed = with_spec(observed, options={})
     for name in ("a-1", "a-2"):
         again = edited(
-            restarted(observed, name), "pods", name, lambda manifest: manifest["metadata"].update(uid="a third")
+            simulate_restart(observed, name), "pods", name, lambda manifest: manifest["metadata"].update(uid="a third")
         )
-        observed = settled(again)
-    assert planned(observed).rule == "at_rest"
-    existing = {"type": "Progressing", "status": "True", "reason": RESTARTING, "message": "", "lastTransitionTime": NOW}
+        observed = sync_objects(again)
+    assert plan_for(observed).rule == "at_rest"
+    existing = {
+        "type": "Progressing",
+        "status": "True",
+        "reason": ROLLING_RESTART_REASON,
+        "message": "",
+        "lastTransitionTime": NOW,
+    }
     conditions = etcd_cluster(status={"conditions": [existing]}).status.conditions
     status = observed.cluster.status.model_copy(update={"conditions": conditions})
     observed = replace(observed, cluster=observed.cluster.model_copy(update={"status": status}))
-    assert judged(observed).desired.member_record("a-1").outdated_pod
-    hung = with_pod(with_answer(observed, "a-1", silent()), "a-1", ready=False)
-    state = judged(hung)
+    assert make_state(observed).desired.member_record("a-1").outdated_pod
+    hung = with_pod(with_answer(observed, "a-1", no_response()), "a-1", ready=False)
+    state = make_state(hung)
     member = next(entry for entry in state.membership.members if entry.name == "a-1")
     assert not is_restarting(state, member)
-    assert cure(state, member) is Cure.REPLACE
-    assert restart_under_way(state) == ""
+    assert choose_remediation(state, member) is Remediation.REPLACE
+    assert describe_rolling_restart(state) == ""
 
 
 def condition_of(observed: Observation) -> ConditionState:
-    return degraded(judged(observed), Outcome(plan=planned(observed)))
+    return degraded_condition(make_state(observed), Outcome(plan=plan_for(observed)))
 
 
 def test_storage_changes_need_no_restart() -> None:
     for spec in ({"storage": {"size": "9Gi"}}, {"storage": {"size": "8Gi", "deletionPolicy": "Retain"}}):
-        assert not members_to_restart(judged(with_spec(observation(), **spec)))
+        assert not members_to_restart(make_state(with_spec(observation(), **spec)))
 
 
 def test_annotation_triggers_rolling_restart() -> None:
     observed = observation()
     metadata = observed.cluster.metadata.model_copy(update={"annotations": {n.RESTART: "now"}})
     observed = replace(observed, cluster=observed.cluster.model_copy(update={"metadata": metadata}))
-    step = the_step(observed)
+    step = only_step(observed)
     assert step.reason == "a-1 is next: a restart was asked for"
 
 
@@ -232,29 +238,33 @@ def test_pod_with_mismatched_revision_is_recreated() -> None:
     observed = observation()
     before = observed.objects.pods["a-2"]["metadata"]["annotations"]
     observed = with_object(observed, "pods", pod("a-2", annotations={**before, n.REVISION: "other"}))
-    step = the_step(observed)
+    step = only_step(observed)
     assert isinstance(step, Delete)
     assert step.name == "a-2"
 
 
 def test_invalid_spec_restarts_no_member() -> None:
     observed = with_spec(observation(), options={"extra": {"no-such-thing": 1}})
-    assert planned(observed).steps == ()
+    assert plan_for(observed).steps == ()
 
 
 def test_updated_member_keeps_revision_while_spec_is_invalid() -> None:
     """A pod created from the previous template would be outdated again and would restart endlessly."""
-    observed = with_spec(settled(restarted(changed(), "a-1")), options={"extra": {"no-such-thing": 1}})
-    gone = applied(without(observed, "pods", "a-1"))
-    observed = applied(recreated(with_object(gone, "pods", observed.objects.pods["a-1"]), "a-1"))
-    assert planned(observed).rule == "at_rest"
+    observed = with_spec(
+        sync_objects(simulate_restart(with_changed_option(), "a-1")), options={"extra": {"no-such-thing": 1}}
+    )
+    gone = apply_next_plan(without(observed, "pods", "a-1"))
+    observed = apply_next_plan(with_recreated_pod(with_object(gone, "pods", observed.objects.pods["a-1"]), "a-1"))
+    assert plan_for(observed).rule == "at_rest"
 
 
 def test_member_records_survive_config_map_deletion() -> None:
-    observed = changed()
-    member_records = json.loads(observed.objects.config_maps["a-config"]["metadata"]["annotations"][n.ROSTER])
+    observed = with_changed_option()
+    member_records = json.loads(
+        observed.objects.config_maps["a-config"]["metadata"]["annotations"][n.MEMBER_RECORDS_ANNOTATION]
+    )
     assert set(member_records) == set(NAMES.members(3))
-    assert judged(without(observed, "config_maps")).desired.members == NAMES.members(3)
+    assert make_state(without(observed, "config_maps")).desired.members == NAMES.members(3)
 
 
 # --- versions ---------------------------------------------------------------------------------------------------------
@@ -276,39 +286,39 @@ def test_member_records_survive_config_map_deletion() -> None:
 def test_unsupported_version_change_is_refused(running: str, wanted: str, words: str) -> None:
     observed = with_spec(observation(version=running), version=wanted)
     for member in NAMES.members(3):
-        observed = with_answer(observed, member, answer(blueprint(version=running), member))
-    refused = judged(observed).refused
+        observed = with_answer(observed, member, answer(make_desired(version=running), member))
+    refused = make_state(observed).version_problem
     assert words in refused
     assert bool(refused) == bool(words)
-    assert bool(planned(observed).steps) == (not words)
+    assert bool(plan_for(observed).steps) == (not words)
     if words:
-        condition = progressing(judged(observed), Outcome(plan=planned(observed)))
+        condition = progressing_condition(make_state(observed), Outcome(plan=plan_for(observed)))
         assert (condition.status, condition.reason) == ("False", "UpgradeRefused")
 
 
 def test_downgrade_is_allowed_while_a_member_runs_old_version() -> None:
     observed = with_spec(observation(version="3.7.3"), version="3.6.16")
-    observed = with_answer(observed, "a-2", answer(blueprint(), "a-2", version="3.6.16"))
-    assert judged(observed).refused == ""
+    observed = with_answer(observed, "a-2", answer(make_desired(), "a-2", version="3.6.16"))
+    assert make_state(observed).version_problem == ""
 
 
 def downgrading(target: str, *storage: str) -> Observation:
     """Request 3.6 on a 3.7 cluster, with this etcd downgrade target and these per-member storage versions."""
     observed = with_spec(observation(version="3.7.3"), version="3.6.16")
     for member, version in zip(NAMES.members(3), storage, strict=True):
-        result = answer(blueprint(version="3.7.3"), member, downgrade_target=target, storage_version=version)
+        result = answer(make_desired(version="3.7.3"), member, downgrade_target=target, storage_version=version)
         observed = with_answer(observed, member, result)
     return observed
 
 
 def test_downgrade_is_allowed_after_all_storage_is_downgraded() -> None:
     observed = downgrading("3.6.0", "3.6.0", "3.6.0", "3.6.0")
-    assert judged(observed).refused == ""
-    assert the_step(observed).reason == "a-1 is next: spec.version changed"
+    assert make_state(observed).version_problem == ""
+    assert only_step(observed).reason == "a-1 is next: spec.version changed"
     begun = downgrading("3.6.0", "3.6.0", "3.6.0", "3.7.0")
-    assert "once etcd has taken the storage of all of them to 3.6" in judged(begun).refused
-    assert planned(begun).steps == ()
+    assert "once etcd has taken the storage of all of them to 3.6" in make_state(begun).version_problem
+    assert plan_for(begun).steps == ()
 
 
 def test_downgrade_is_refused_for_different_etcd_target() -> None:
-    assert "etcdctl downgrade enable 3.6" in judged(downgrading("3.5.0", "3.7.0", "3.7.0", "3.7.0")).refused
+    assert "etcdctl downgrade enable 3.6" in make_state(downgrading("3.5.0", "3.7.0", "3.7.0", "3.7.0")).version_problem

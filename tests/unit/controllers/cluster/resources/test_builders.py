@@ -15,13 +15,13 @@ from etcd_operator.controllers.cluster.resources.secrets import (
     peer_leaf,
     secret,
     server_leaf,
-    wanted_authorities,
+    tls_sides,
 )
 from etcd_operator.controllers.cluster.resources.services import client_service, peer_service
 from etcd_operator.controllers.cluster.resources.stateful_set import stateful_set
 from etcd_operator.core.kube.names import Manifest, selector_labels
 from etcd_operator.core.kube.views import secret_data
-from support.builders import NAMES, TLS_OFF, UID, blueprint
+from support.builders import NAMES, TLS_OFF, UID, make_desired
 
 
 def file_of(desired: DesiredCluster, member: str) -> dict[str, Any]:
@@ -38,7 +38,7 @@ def etcd_of(manifest: Manifest) -> Manifest:
 
 
 def test_bootstrap_config_lists_all_members_as_new() -> None:
-    file = file_of(blueprint(cluster_id=None), "a-1")
+    file = file_of(make_desired(cluster_id=None), "a-1")
     assert file["initial-cluster-state"] == "new"
     assert file["initial-cluster"].count("=") == 3
     assert "a-2=https://a-2.a-peers.ns.svc.cluster.local:2380" in file["initial-cluster"]
@@ -46,30 +46,32 @@ def test_bootstrap_config_lists_all_members_as_new() -> None:
 
 def test_config_has_bootstrap_guard_after_bootstrap() -> None:
     for member in ("a-0", "a-1", "a-2"):
-        file = file_of(blueprint(), member)
+        file = file_of(make_desired(), member)
         assert file["initial-cluster-state"] == "existing"
         assert file["initial-cluster"] == f"{member}=https://{member}.a-peers.ns.svc.cluster.local:2380"
 
 
 def test_data_dir_and_token_include_bootstrap_id() -> None:
-    file = file_of(blueprint(incarnation="second"), "a-0")
+    file = file_of(make_desired(bootstrap_id="second"), "a-0")
     assert file["data-dir"] == "/var/lib/etcd/a-peers.ns.svc.cluster.local/second"
     assert file["initial-cluster-token"] == "a-second"
 
 
 def test_member_can_have_own_directory_id() -> None:
-    desired = replace(blueprint(), member_records={"a-1": MemberRecord(directory_id="later")})
+    desired = replace(make_desired(), member_records={"a-1": MemberRecord(directory_id="later")})
     assert file_of(desired, "a-1")["data-dir"] == "/var/lib/etcd/a-peers.ns.svc.cluster.local/later"
     assert file_of(desired, "a-0")["data-dir"] == "/var/lib/etcd/a-peers.ns.svc.cluster.local/first"
 
 
 def test_computed_cluster_id_matches_etcd() -> None:
     """etcd 3.7.3 reported this ID for three members with the same token and peer URLs."""
-    assert blueprint(members=3, cluster_id=None, incarnation="first").founding_id == "33667767a9ed8d69"
+    assert make_desired(members=3, cluster_id=None, bootstrap_id="first").initial_cluster_id == "33667767a9ed8d69"
 
 
 def test_cluster_id_depends_on_bootstrap_id() -> None:
-    assert blueprint(incarnation="first").founding_id != blueprint(incarnation="second").founding_id
+    assert (
+        make_desired(bootstrap_id="first").initial_cluster_id != make_desired(bootstrap_id="second").initial_cluster_id
+    )
 
 
 def test_options_are_converted_to_etcd_units() -> None:
@@ -81,7 +83,7 @@ def test_options_are_converted_to_etcd_units() -> None:
         "autoCompaction": {"mode": "Periodic", "retention": "1h"},
         "extra": {"log-level": "debug"},
     }
-    file = file_of(blueprint(options=options), "a-0")
+    file = file_of(make_desired(options=options), "a-0")
     assert file["quota-backend-bytes"] == 2**30
     assert (file["heartbeat-interval"], file["election-timeout"], file["snapshot-count"]) == (200, 2000, 5)
     assert (file["auto-compaction-mode"], file["auto-compaction-retention"]) == ("periodic", "1h")
@@ -89,11 +91,11 @@ def test_options_are_converted_to_etcd_units() -> None:
 
 
 def test_auto_compaction_is_omitted_by_default() -> None:
-    assert "auto-compaction-mode" not in file_of(blueprint(), "a-0")
+    assert "auto-compaction-mode" not in file_of(make_desired(), "a-0")
 
 
 def test_config_map_and_stateful_set_carry_cluster_record() -> None:
-    desired = blueprint()
+    desired = make_desired()
     for manifest in (config_map(desired), stateful_set(desired)):
         recorded = manifest["metadata"]["annotations"]
         assert recorded["externaletcd.io/incarnation"] == "first"
@@ -102,24 +104,24 @@ def test_config_map_and_stateful_set_carry_cluster_record() -> None:
 
 
 def test_cluster_id_is_not_annotated_before_bootstrap() -> None:
-    assert "externaletcd.io/cluster-id" not in config_map(blueprint(cluster_id=None))["metadata"]["annotations"]
+    assert "externaletcd.io/cluster-id" not in config_map(make_desired(cluster_id=None))["metadata"]["annotations"]
 
 
 # --- Services ---------------------------------------------------------------------------------------------------------
 
 
 def test_peer_service_publishes_unready_members() -> None:
-    spec = peer_service(blueprint())["spec"]
+    spec = peer_service(make_desired())["spec"]
     assert spec["clusterIP"] == "None"
     assert spec["publishNotReadyAddresses"] is True
 
 
 def test_no_client_service_before_bootstrap() -> None:
-    assert client_service(blueprint(cluster_id=None)) is None
+    assert client_service(make_desired(cluster_id=None)) is None
 
 
 def test_client_service_selects_serving_members() -> None:
-    service = client_service(blueprint())
+    service = client_service(make_desired())
     assert service is not None
     assert service["metadata"]["name"] == "a"
     assert service["spec"]["selector"] == {**selector_labels("a"), "externaletcd.io/serving": "true"}
@@ -131,7 +133,7 @@ def test_client_service_selects_serving_members() -> None:
 
 
 def test_stateful_set_uses_on_delete_and_retains_claims() -> None:
-    spec = stateful_set(blueprint(members=5))["spec"]
+    spec = stateful_set(make_desired(members=5))["spec"]
     assert spec["replicas"] == 5
     assert spec["podManagementPolicy"] == "Parallel"
     assert spec["updateStrategy"] == {"type": "OnDelete"}
@@ -140,19 +142,19 @@ def test_stateful_set_uses_on_delete_and_retains_claims() -> None:
 
 
 def test_pod_labels_match_selectors() -> None:
-    labels = stateful_set(blueprint())["spec"]["template"]["metadata"]["labels"]
+    labels = stateful_set(make_desired())["spec"]["template"]["metadata"]["labels"]
     assert selector_labels("a").items() <= labels.items()
     assert labels["externaletcd.io/serving"] == "true"
 
 
 def test_recording_bootstrap_does_not_change_pod_template() -> None:
     """Otherwise the pods of every new cluster would be outdated immediately."""
-    before, after = (stateful_set(blueprint(cluster_id=given)) for given in (None, ""))
+    before, after = (stateful_set(make_desired(cluster_id=given)) for given in (None, ""))
     assert before["spec"] == after["spec"]
 
 
 def test_probes_do_not_kill_members_while_quorum_is_lost() -> None:
-    etcd = etcd_of(stateful_set(blueprint()))
+    etcd = etcd_of(stateful_set(make_desired()))
     assert etcd["startupProbe"]["httpGet"]["path"] == "/livez"
     assert etcd["livenessProbe"]["httpGet"]["path"] == "/livez?exclude=serializable_read"  # Survives defragmentation.
     assert etcd["readinessProbe"]["httpGet"]["path"] == "/readyz"
@@ -162,10 +164,10 @@ def test_probes_do_not_kill_members_while_quorum_is_lost() -> None:
 
 
 def test_pods_meet_the_restricted_pod_security_standard() -> None:
-    template = stateful_set(blueprint())["spec"]["template"]["spec"]
+    template = stateful_set(make_desired())["spec"]["template"]["spec"]
     assert template["securityContext"]["runAsNonRoot"] is True
     assert template["securityContext"]["seccompProfile"] == {"type": "RuntimeDefault"}
-    context = etcd_of(stateful_set(blueprint()))["securityContext"]
+    context = etcd_of(stateful_set(make_desired()))["securityContext"]
     assert context["allowPrivilegeEscalation"] is False
     assert context["capabilities"] == {"drop": ["ALL"]}
     assert context["readOnlyRootFilesystem"] is True
@@ -173,26 +175,26 @@ def test_pods_meet_the_restricted_pod_security_standard() -> None:
 
 
 def test_termination_message_falls_back_to_logs() -> None:
-    assert etcd_of(stateful_set(blueprint()))["terminationMessagePolicy"] == "FallbackToLogsOnError"
+    assert etcd_of(stateful_set(make_desired()))["terminationMessagePolicy"] == "FallbackToLogsOnError"
 
 
 def test_the_image_is_the_repository_and_the_version() -> None:
     manifest = stateful_set(
-        blueprint(version="3.6.16", image={"repository": "mirror/etcd", "pullSecrets": [{"name": "s"}]})
+        make_desired(version="3.6.16", image={"repository": "mirror/etcd", "pullSecrets": [{"name": "s"}]})
     )
     assert etcd_of(manifest)["image"] == "mirror/etcd:v3.6.16"
     assert manifest["spec"]["template"]["spec"]["imagePullSecrets"] == [{"name": "s"}]
 
 
 def test_members_prefer_separate_nodes_and_zones() -> None:
-    affinity = stateful_set(blueprint())["spec"]["template"]["spec"]["affinity"]["podAntiAffinity"]
+    affinity = stateful_set(make_desired())["spec"]["template"]["spec"]["affinity"]["podAntiAffinity"]
     assert list(affinity) == ["preferredDuringSchedulingIgnoredDuringExecution"]
     keys = [term["podAffinityTerm"]["topologyKey"] for term in affinity.popitem()[1]]
     assert keys == ["kubernetes.io/hostname", "topology.kubernetes.io/zone"]
 
 
 def test_claim_template_matches_storage_spec() -> None:
-    template = stateful_set(blueprint(storage={"size": "9Gi", "storageClassName": "fast"}))["spec"][
+    template = stateful_set(make_desired(storage={"size": "9Gi", "storageClassName": "fast"}))["spec"][
         "volumeClaimTemplates"
     ]
     assert template[0]["metadata"]["name"] == "data"
@@ -201,7 +203,7 @@ def test_claim_template_matches_storage_spec() -> None:
 
 
 def test_without_a_storage_class_the_default_one_is_left_to_kubernetes() -> None:
-    assert "storageClassName" not in stateful_set(blueprint())["spec"]["volumeClaimTemplates"][0]["spec"]
+    assert "storageClassName" not in stateful_set(make_desired())["spec"]["volumeClaimTemplates"][0]["spec"]
 
 
 # --- TLS --------------------------------------------------------------------------------------------------------------
@@ -221,31 +223,31 @@ OFF, MANAGED = {"mode": "Off"}, {"mode": "Managed"}
 def test_only_certificates_that_are_used_are_made_and_mounted(
     tls: dict[str, Any], mounted: set[str], authorities: tuple[str, ...]
 ) -> None:
-    desired = blueprint(tls=tls)
+    desired = make_desired(tls=tls)
     template = stateful_set(desired)["spec"]["template"]["spec"]
     assert {volume["name"] for volume in template["volumes"]} == {"config", *mounted}
     assert {mount["name"] for mount in etcd_of(stateful_set(desired))["volumeMounts"]} == {"data", "config", *mounted}
-    assert wanted_authorities(desired) == authorities
+    assert tls_sides(desired) == authorities
 
 
 def test_url_scheme_follows_tls_mode() -> None:
-    assert client_endpoints(blueprint()) == "https://a.ns.svc:2379"
-    desired = blueprint(tls=TLS_OFF)
+    assert client_endpoints(make_desired()) == "https://a.ns.svc:2379"
+    desired = make_desired(tls=TLS_OFF)
     assert client_endpoints(desired) == "http://a.ns.svc:2379"
     assert desired.peer_url("a-0").startswith("http://a-0.")
 
 
 def test_from_3_6_on_a_wildcard_names_all_peers() -> None:
-    assert peer_leaf(blueprint(version="3.6.16")).dns_names == ("*.a-peers.ns.svc.cluster.local",)
+    assert peer_leaf(make_desired(version="3.6.16")).dns_names == ("*.a-peers.ns.svc.cluster.local",)
 
 
 def test_3_5_checks_peers_by_name_so_each_is_named() -> None:
-    names = peer_leaf(blueprint(version="3.5.35")).dns_names
+    names = peer_leaf(make_desired(version="3.5.35")).dns_names
     assert names == tuple(f"a-{i}.a-peers.ns.svc.cluster.local" for i in range(3))
 
 
 def test_the_server_certificate_carries_every_name_that_clients_use() -> None:
-    request = server_leaf(blueprint(tls={"client": {"extraSANs": ["etcd.example.com", "10.1.2.3", "fd00::1"]}}))
+    request = server_leaf(make_desired(tls={"client": {"extraSANs": ["etcd.example.com", "10.1.2.3", "fd00::1"]}}))
     assert {"a", "a.ns", "a.ns.svc", "a.ns.svc.cluster.local", "localhost", "etcd.example.com"} <= set(
         request.dns_names
     )
@@ -254,13 +256,13 @@ def test_the_server_certificate_carries_every_name_that_clients_use() -> None:
 
 
 def test_client_certificate_has_no_server_usage() -> None:
-    request = client_leaf(blueprint())
+    request = client_leaf(make_desired())
     assert request.secret == "a-client"
     assert not request.server
 
 
 def test_secret_data_round_trips_and_skips_invalid_base64() -> None:
-    manifest = secret(blueprint(), "s", {"tls.crt": b"\x00\xff"}, issued_at="now")
+    manifest = secret(make_desired(), "s", {"tls.crt": b"\x00\xff"}, issued_at="now")
     manifest["data"]["tls.key"] = "not base64!"
     assert secret_data(manifest) == {"tls.crt": b"\x00\xff"}
     assert secret_data(None) == {}
@@ -270,17 +272,17 @@ def test_secret_data_round_trips_and_skips_invalid_base64() -> None:
 
 
 def test_budget_sets_max_unavailable() -> None:
-    budget = pod_disruption_budget(blueprint(), 2)
+    budget = pod_disruption_budget(make_desired(), 2)
     assert budget is not None
     assert budget["spec"] == {"maxUnavailable": 2, "selector": {"matchLabels": selector_labels("a")}}
 
 
 def test_single_member_has_no_budget() -> None:
-    assert pod_disruption_budget(blueprint(members=1)) is None
+    assert pod_disruption_budget(make_desired(members=1)) is None
 
 
 def test_all_objects_are_owned_by_cluster() -> None:
-    desired = blueprint()
+    desired = make_desired()
     result = [
         config_map(desired),
         peer_service(desired),
@@ -297,12 +299,12 @@ def test_all_objects_are_owned_by_cluster() -> None:
 
 def test_claim_template_has_no_owner() -> None:
     """Deleting the cluster by accident must not delete volumes. deletionPolicy Delete adds the owner later."""
-    assert "ownerReferences" not in stateful_set(blueprint())["spec"]["volumeClaimTemplates"][0]["metadata"]
+    assert "ownerReferences" not in stateful_set(make_desired())["spec"]["volumeClaimTemplates"][0]["metadata"]
 
 
 @pytest.mark.parametrize(("namespace", "finds_file"), [("ns", True), ("staging", False)])
 def test_pod_finds_its_configuration_only_in_its_own_namespace(namespace: str, finds_file: bool) -> None:
-    (etcd,) = stateful_set(blueprint())["spec"]["template"]["spec"]["containers"]
+    (etcd,) = stateful_set(make_desired())["spec"]["template"]["spec"]["containers"]
     fields = {"metadata.name": "a-0", "metadata.namespace": namespace}
     argument = etcd["command"][-1]
     for variable in etcd["env"]:

@@ -3,15 +3,15 @@
 from dataclasses import replace
 from typing import Any
 
-from etcd_operator.controllers.backup.resources import saving_job
+from etcd_operator.controllers.backup.resources import build_save_job
 from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
 from etcd_operator.controllers.cluster.resources.network_policies import members_policy, proxy_policy
 from etcd_operator.core.kube.names import Manifest
-from support.backups import seen
-from support.builders import blueprint, etcd_cluster
+from support.backups import backup_observation
+from support.builders import etcd_cluster, make_desired
 
 PROMETHEUS = {"namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": "monitoring"}}}
-BESIDE = {"podSelector": {"matchLabels": {"externaletcd.io/client-of": "a"}}}
+LABELED_CLIENTS = {"podSelector": {"matchLabels": {"externaletcd.io/client-of": "a"}}}
 NETWORK = {"ipBlock": {"cidr": "10.0.0.0/8", "except": ["10.1.0.0/16"]}}
 EVERYBODY = "everybody"
 
@@ -36,12 +36,12 @@ def _name(peer: Manifest) -> Any:
     return peer
 
 
-def plan(**spec: Any) -> DesiredCluster:
-    return replace(blueprint(**spec), operator_namespace="operators")
+def desired_with(**spec: Any) -> DesiredCluster:
+    return replace(make_desired(**spec), operator_namespace="operators")
 
 
 def test_clients_can_reach_members_and_proxies_by_default() -> None:
-    desired = plan(proxy={"enabled": True})
+    desired = desired_with(proxy={"enabled": True})
     assert allowed(members_policy(desired)) == {
         "peer": ["etcd", "operator"],
         "client": ["etcd-proxy", "operator", EVERYBODY],
@@ -52,30 +52,34 @@ def test_clients_can_reach_members_and_proxies_by_default() -> None:
 
 
 def test_access_from_admits_listed_peers_and_labeled_pods() -> None:
-    desired = plan(proxy={"enabled": True}, access={"from": [NETWORK], "metricsFrom": [PROMETHEUS]})
+    desired = desired_with(proxy={"enabled": True}, access={"from": [NETWORK], "metricsFrom": [PROMETHEUS]})
     members, proxies = allowed(members_policy(desired)), allowed(proxy_policy(desired))
-    assert members["client"] == members["http"] == ["etcd-proxy", "operator", NETWORK, BESIDE]
+    assert members["client"] == members["http"] == ["etcd-proxy", "operator", NETWORK, LABELED_CLIENTS]
     assert members["metrics"] == ["etcd-proxy", "operator", PROMETHEUS]
     assert members["peer"] == ["etcd", "operator"]
-    assert proxies == {"client": [NETWORK, BESIDE], "http": [NETWORK, BESIDE], "stats": ["operator", PROMETHEUS]}
+    assert proxies == {
+        "client": [NETWORK, LABELED_CLIENTS],
+        "http": [NETWORK, LABELED_CLIENTS],
+        "stats": ["operator", PROMETHEUS],
+    }
 
 
 def test_disabled_policies_are_not_built() -> None:
-    desired = plan(proxy={"enabled": True}, access={"networkPolicy": "Off"})
+    desired = desired_with(proxy={"enabled": True}, access={"networkPolicy": "Off"})
     assert members_policy(desired) is proxy_policy(desired) is None
-    assert proxy_policy(plan()) is None
+    assert proxy_policy(desired_with()) is None
 
 
 def test_binding_namespaces_are_admitted_automatically() -> None:
     bound = {"namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": "tenant"}}}
-    named = plan(proxy={"enabled": True}, access={"from": [NETWORK], "bindings": ["tenant"]})
-    assert allowed(members_policy(named))["client"] == ["etcd-proxy", "operator", NETWORK, BESIDE, bound]
-    assert allowed(proxy_policy(named))["client"] == [NETWORK, BESIDE, bound]
-    everybody = plan(proxy={"enabled": True}, access={"bindings": ["tenant"]})
+    named = desired_with(proxy={"enabled": True}, access={"from": [NETWORK], "bindings": ["tenant"]})
+    assert allowed(members_policy(named))["client"] == ["etcd-proxy", "operator", NETWORK, LABELED_CLIENTS, bound]
+    assert allowed(proxy_policy(named))["client"] == [NETWORK, LABELED_CLIENTS, bound]
+    everybody = desired_with(proxy={"enabled": True}, access={"bindings": ["tenant"]})
     assert allowed(proxy_policy(everybody))["client"] == [EVERYBODY]
 
 
 def test_backup_pods_are_admitted_by_label() -> None:
-    assert BESIDE in allowed(members_policy(plan(access={"from": [NETWORK]})))["client"]
-    pod = saving_job(seen().backup, etcd_cluster(), image="operator:1")["spec"]["template"]
-    assert BESIDE["podSelector"]["matchLabels"].items() <= pod["metadata"]["labels"].items()
+    assert LABELED_CLIENTS in allowed(members_policy(desired_with(access={"from": [NETWORK]})))["client"]
+    pod = build_save_job(backup_observation().backup, etcd_cluster(), image="operator:1")["spec"]["template"]
+    assert LABELED_CLIENTS["podSelector"]["matchLabels"].items() <= pod["metadata"]["labels"].items()

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 
 from etcd_operator.controllers.cluster.resources.overlay import merge, overlay_problems
 from etcd_operator.controllers.cluster.resources.stateful_set import stateful_set
-from support.builders import blueprint
+from support.builders import make_desired
 
 NAMES = st.sampled_from(["containers", "volumes", "env", "volumeMounts", "imagePullSecrets", "name", "mountPath"])
 #: Arbitrary JSON that uses the keys and values with special handling.
@@ -77,7 +77,7 @@ def test_merge_does_not_mutate_inputs() -> None:
 
 def test_the_overlay_reaches_the_pods() -> None:
     overlay = {"spec": {"priorityClassName": "high", "nodeSelector": {"disk": "nvme"}}}
-    pod = stateful_set(blueprint(podTemplate=overlay))["spec"]["template"]["spec"]
+    pod = stateful_set(make_desired(podTemplate=overlay))["spec"]["template"]["spec"]
     assert pod["priorityClassName"] == "high"
     assert pod["nodeSelector"] == {"disk": "nvme"}
 
@@ -88,8 +88,8 @@ def test_custom_affinity_keeps_default_anti_affinity() -> None:
     apart = [{"labelSelector": {"matchLabels": {"team": "a"}}, "topologyKey": "kubernetes.io/hostname"}]
     pods = {"requiredDuringSchedulingIgnoredDuringExecution": apart}
     overlay = {"spec": {"affinity": {"nodeAffinity": node, "podAntiAffinity": pods}}}
-    affinity = stateful_set(blueprint(podTemplate=overlay))["spec"]["template"]["spec"]["affinity"]
-    softly = stateful_set(blueprint())["spec"]["template"]["spec"]["affinity"]["podAntiAffinity"]
+    affinity = stateful_set(make_desired(podTemplate=overlay))["spec"]["template"]["spec"]["affinity"]
+    softly = stateful_set(make_desired())["spec"]["template"]["spec"]["affinity"]["podAntiAffinity"]
     assert affinity == {"nodeAffinity": node, "podAntiAffinity": {**softly, **pods}}
 
 
@@ -140,4 +140,4 @@ def test_other_fields_are_allowed(overlay: dict[str, Any]) -> None:
 )
 def test_arbitrary_overlay_does_not_raise(spec: dict[str, Any]) -> None:
     overlay_problems({"spec": spec})
-    stateful_set(blueprint(podTemplate={"spec": spec}))
+    stateful_set(make_desired(podTemplate={"spec": spec}))

@@ -13,16 +13,16 @@ from etcd_operator.controllers.cluster.resources.proxy import (
     proxy_disruption_budget,
 )
 from etcd_operator.controllers.cluster.resources.services import client_service
-from support.builders import NAMES, blueprint
+from support.builders import NAMES, make_desired
 
 
 def config(**proxy: Any) -> list[str]:
-    desired = blueprint(proxy={"enabled": True, **proxy})
+    desired = make_desired(proxy={"enabled": True, **proxy})
     return [line.strip() for line in haproxy_config(NAMES, desired.proxy).splitlines()]
 
 
 def pod(password: str = "known", **proxy: Any) -> Any:
-    manifest = proxy_deployment(blueprint(proxy={"enabled": True, **proxy}), Login("stats", password))
+    manifest = proxy_deployment(make_desired(proxy={"enabled": True, **proxy}), Login("stats", password))
     assert manifest is not None
     return manifest["spec"]["template"]
 
@@ -88,7 +88,7 @@ def test_config_or_password_change_updates_pod_template() -> None:
 
 def test_service_matches_spec() -> None:
     wanted = {"type": "NodePort", "nodePort": 32379, "annotations": {"x": "y"}}
-    manifest = client_service(blueprint(proxy={"enabled": True, "service": wanted}), through_proxy=True)
+    manifest = client_service(make_desired(proxy={"enabled": True, "service": wanted}), through_proxy=True)
     assert manifest is not None
     assert manifest["spec"]["type"] == "NodePort"
     assert manifest["spec"]["ports"][0]["nodePort"] == 32379
@@ -99,13 +99,13 @@ def test_service_matches_spec() -> None:
 def test_load_balancer_source_ranges_are_applied() -> None:
     networks = ["192.0.2.0/24", "2001:db8::/32"]
     wanted = {"type": "LoadBalancer", "loadBalancerSourceRanges": networks}
-    manifest = client_service(blueprint(proxy={"enabled": True, "service": wanted}), through_proxy=True)
+    manifest = client_service(make_desired(proxy={"enabled": True, "service": wanted}), through_proxy=True)
     assert manifest is not None
     assert manifest["spec"]["loadBalancerSourceRanges"] == networks
 
 
 def test_disabled_proxy_has_no_objects() -> None:
-    desired = blueprint()
+    desired = make_desired()
     assert (
         proxy_config_map(desired),
         proxy_deployment(desired, Login("x", "y")),

@@ -3,7 +3,16 @@
 import pytest
 
 from etcd_operator.controllers.cluster.state.observation import Observation
-from support.builders import annotated, blueprint, judged, observation, with_answer, with_spec, without, without_status
+from support.builders import (
+    annotated,
+    make_desired,
+    make_state,
+    observation,
+    with_answer,
+    with_spec,
+    without,
+    without_status,
+)
 
 
 def adopted(observed: Observation) -> Observation:
@@ -17,32 +26,32 @@ def adopted(observed: Observation) -> Observation:
 
 @pytest.mark.parametrize("members", [1, 3, 5])
 def test_adoption_starts_the_recorded_members_whatever_the_spec_says(members: int) -> None:
-    desired = judged(with_spec(adopted(observation()), members=members)).desired
+    desired = make_state(with_spec(adopted(observation()), members=members)).desired
     assert desired.members == ("a-0", "a-1", "a-2")
     assert desired.bootstrap_id == "first"
-    assert desired.cluster_id == blueprint().cluster_id
+    assert desired.cluster_id == make_desired().cluster_id
     assert desired.replicas == 3
 
 
 def test_adoption_starts_the_recorded_version() -> None:
-    desired = judged(with_spec(adopted(observation()), version="3.6.16")).desired
+    desired = make_state(with_spec(adopted(observation()), version="3.6.16")).desired
     assert desired.spec.version == "3.7.3"
 
 
 @pytest.mark.parametrize(("version", "older"), [("3.7.3", ""), ("3.6.16", "3.5"), ("3.5.35", "")])
 def test_adoption_assumes_log_may_be_from_older_version(version: str, older: str) -> None:
-    assert judged(adopted(observation(version=version))).desired.log_version == older
-    assert judged(observation(version=version)).desired.log_version == ""
+    assert make_state(adopted(observation(version=version))).desired.log_version == older
+    assert make_state(observation(version=version)).desired.log_version == ""
 
 
 def test_adoption_uses_each_members_directory_id() -> None:
-    desired = judged(adopted(annotated(observation(), "claims", "data-a-1", incarnation="later"))).desired
+    desired = make_state(adopted(annotated(observation(), "claims", "data-a-1", incarnation="later"))).desired
     assert desired.member_record("a-1").directory_id == "later"
     assert desired.member_record("a-0").directory_id == "first"
 
 
 def test_member_without_volume_is_still_adopted() -> None:
-    desired = judged(adopted(without(observation(), "claims", "data-a-2"))).desired
+    desired = make_state(adopted(without(observation(), "claims", "data-a-2"))).desired
     assert desired.members == ("a-0", "a-1", "a-2")
 
 
@@ -51,12 +60,12 @@ def test_removed_initial_member_is_not_adopted() -> None:
     observed = annotated(observation(), "claims", "data-a-2", members="a-2")
     for claim in ("data-a-0", "data-a-1"):
         observed = annotated(observed, "claims", claim, member_state="removed")
-    assert judged(adopted(observed)).desired.members == ("a-2",)
+    assert make_state(adopted(observed)).desired.members == ("a-2",)
 
 
 def test_directory_id_of_foreign_volume_is_ignored() -> None:
     observed = annotated(observation(), "claims", "data-a-1", cluster_id="beef", incarnation="theirs")
-    assert judged(observed).desired.member_record("a-1").directory_id == "first"
+    assert make_state(observed).desired.member_record("a-1").directory_id == "first"
 
 
 def test_status_alone_provides_bootstrap_id_size_and_version() -> None:
@@ -67,7 +76,7 @@ def test_status_alone_provides_bootstrap_id_size_and_version() -> None:
         observed = without(observed, kind)
     for member in list(observed.answers):
         observed = with_answer(observed, member, None)
-    desired = judged(with_spec(observed, members=5)).desired
+    desired = make_state(with_spec(observed, members=5)).desired
     assert desired.bootstrap_id == "first"
     assert desired.members == ("a-0", "a-1", "a-2")
     assert desired.spec.version == "3.7.2"
@@ -81,4 +90,4 @@ def test_initial_size_is_derived_from_bootstrap_record() -> None:
     for member in list(observed.answers):
         observed = with_answer(observed, member, None)
     for members in (1, 5):
-        assert judged(with_spec(observed, members=members)).desired.members == ("a-0", "a-1", "a-2")
+        assert make_state(with_spec(observed, members=members)).desired.members == ("a-0", "a-1", "a-2")

@@ -9,13 +9,13 @@ from etcd_operator.controllers.cluster.plan.access import proxy
 from etcd_operator.controllers.cluster.plan.common.steps import Apply, Delete
 from etcd_operator.controllers.cluster.resources.services import member_services
 from etcd_operator.controllers.cluster.state.external_addresses import (
+    discover_external_sans,
     external_member_urls,
     external_urls,
-    outside_names,
 )
-from etcd_operator.controllers.cluster.state.observation import MOST_NAMED, Node, Observation
+from etcd_operator.controllers.cluster.state.observation import MAX_CERTIFICATE_NODES, Node, Observation
 from etcd_operator.core.kube.names import POD_NAME, Manifest
-from support.builders import UID, blueprint, judged, live, observation, with_object
+from support.builders import UID, live, make_desired, make_state, observation, with_object
 
 MEMBERS = ("a-0", "a-1", "a-2")
 
@@ -82,7 +82,7 @@ def test_no_external_urls_without_node_port(seen: Observation) -> None:
     assert external_member_urls(seen, "https", MEMBERS) == {}
 
 
-def opened(*numbers: int, **status: Any) -> Observation:
+def with_member_node_ports(*numbers: int, **status: Any) -> Observation:
     observed = replace(observation(access={"members": "NodePort"}, status=status), nodes=nodes(*numbers))
     for index, member in enumerate(MEMBERS):
         observed = with_port(observed, f"{member}-node-port", 30000 + index)
@@ -90,7 +90,7 @@ def opened(*numbers: int, **status: Any) -> Observation:
 
 
 def test_members_are_spread_over_nodes() -> None:
-    urls = external_member_urls(opened(1, 2), "https", MEMBERS)
+    urls = external_member_urls(with_member_node_ports(1, 2), "https", MEMBERS)
     assert urls == {
         "a-0": "https://192.0.2.1:30000",
         "a-1": "https://192.0.2.2:30001",
@@ -103,20 +103,20 @@ def test_member_keeps_its_published_node() -> None:
         {"name": "a-2", "external": "https://192.0.2.7:30002"},
         {"name": "a-0", "external": "https://192.0.2.9:30000"},
     ]
-    urls = external_member_urls(opened(1, 2, 7, members=published), "https", ("a-0", "a-2"))
+    urls = external_member_urls(with_member_node_ports(1, 2, 7, members=published), "https", ("a-0", "a-2"))
     assert urls == {"a-0": "https://192.0.2.1:30000", "a-2": "https://192.0.2.7:30002"}
 
 
 def test_node_port_access_builds_one_service_per_member() -> None:
-    result = member_services(blueprint(access={"members": "NodePort"}))
+    result = member_services(make_desired(access={"members": "NodePort"}))
     assert [item["metadata"]["name"] for item in result] == [f"{member}-node-port" for member in MEMBERS]
     assert [item["spec"]["selector"][POD_NAME] for item in result] == list(MEMBERS)
-    assert member_services(blueprint()) == []
-    assert member_services(blueprint(cluster_id=None, access={"members": "NodePort"})) == []
+    assert member_services(make_desired()) == []
+    assert member_services(make_desired(cluster_id=None, access={"members": "NodePort"})) == []
 
 
 def test_services_follow_the_members() -> None:
-    wanted = proxy.keep_member_services(judged(observation(access={"members": "NodePort"})))
+    wanted = proxy.sync_member_services(make_state(observation(access={"members": "NodePort"})))
     assert wanted
     assert {step.manifest["metadata"]["name"] for step in wanted.steps if isinstance(step, Apply)} == {
         f"{member}-node-port" for member in MEMBERS
@@ -124,12 +124,12 @@ def test_services_follow_the_members() -> None:
 
 
 def test_service_of_removed_member_is_deleted_only_if_owned() -> None:
-    observed = replace(with_port(observation(), "a-7-node-port", 30007), listed_servers=frozenset())
-    gone = proxy.keep_member_services(judged(observed))
+    observed = replace(with_port(observation(), "a-7-node-port", 30007), bound_etcd_urls=frozenset())
+    gone = proxy.sync_member_services(make_state(observed))
     assert gone
     assert [(step.kind, step.name) for step in gone.steps if isinstance(step, Delete)] == [("Service", "a-7-node-port")]
     foreign = with_object(observed, "services", live({"kind": "Service", "metadata": {"name": "a-7-node-port"}}))
-    assert proxy.keep_member_services(judged(foreign)) is None
+    assert proxy.sync_member_services(make_state(foreign)) is None
 
 
 @pytest.mark.parametrize(
@@ -142,29 +142,29 @@ def test_service_of_removed_member_is_deleted_only_if_owned() -> None:
     ],
 )
 def test_service_is_kept_while_api_server_may_use_its_port(listed: frozenset[str] | None, stays: bool) -> None:
-    observed = replace(with_port(observation(), "a-7-node-port", 30007), listed_servers=listed)
-    assert (proxy.keep_member_services(judged(observed)) is None) == stays
+    observed = replace(with_port(observation(), "a-7-node-port", 30007), bound_etcd_urls=listed)
+    assert (proxy.sync_member_services(make_state(observed)) is None) == stays
 
 
 def test_obsolete_service_without_node_port_is_deleted() -> None:
-    assert proxy.keep_member_services(judged(with_port(observation(), "a-7-node-port", 0)))
+    assert proxy.sync_member_services(make_state(with_port(observation(), "a-7-node-port", 0)))
 
 
 def test_node_sans_are_kept_while_member_service_exists() -> None:
     observed = replace(with_port(observation(), "a-0-node-port", 30000), nodes=nodes(1))
-    assert outside_names(observed) == ("192.0.2.1", "198.51.100.1")
-    assert outside_names(replace(observation(), nodes=nodes(1))) == ()
+    assert discover_external_sans(observed) == ("192.0.2.1", "198.51.100.1")
+    assert discover_external_sans(replace(observation(), nodes=nodes(1))) == ()
 
 
 # --- unknown nodes ----------------------------------------------------------------------------------------------------
 
-TOLD = {"endpoints": {"external": [f"https://192.0.2.{each}:32379" for each in (7, 8, 9)]}}
-MANY = nodes(*range(1, MOST_NAMED + 2))
+PUBLISHED_STATUS = {"endpoints": {"external": [f"https://192.0.2.{each}:32379" for each in (7, 8, 9)]}}
+MANY_NODES = nodes(*range(1, MAX_CERTIFICATE_NODES + 2))
 
 
 def test_published_urls_are_kept_while_nodes_are_unknown() -> None:
-    observed = replace(with_port(exposed(status=TOLD), "a", 32379), nodes=None)
-    assert external_urls(observed, "https") == tuple(TOLD["endpoints"]["external"])
+    observed = replace(with_port(exposed(status=PUBLISHED_STATUS), "a", 32379), nodes=None)
+    assert external_urls(observed, "https") == tuple(PUBLISHED_STATUS["endpoints"]["external"])
     assert external_urls(with_port(observed, "a", 32380), "https") == ()
     assert external_urls(replace(observed, nodes=()), "https") == ()
 
@@ -175,7 +175,7 @@ def test_member_urls_are_kept_while_nodes_are_unknown() -> None:
         {"name": "a-1", "external": "https://192.0.2.9:31111"},
         {"name": "a-2", "external": "https://[2001:db8::1]:30002"},
     ]
-    observed = replace(opened(members=published), nodes=None)
+    observed = replace(with_member_node_ports(members=published), nodes=None)
     assert external_member_urls(observed, "https", MEMBERS) == {
         "a-0": "https://192.0.2.9:30000",
         "a-2": "https://[2001:db8::1]:30002",
@@ -184,29 +184,29 @@ def test_member_urls_are_kept_while_nodes_are_unknown() -> None:
 
 
 def test_large_cluster_uses_three_nodes_for_urls_and_sans() -> None:
-    observed = replace(with_port(exposed(), "a", 32379), nodes=MANY)
+    observed = replace(with_port(exposed(), "a", 32379), nodes=MANY_NODES)
     urls = tuple(f"https://192.0.2.{item}:32379" for item in (1, 2, 3))
     assert external_urls(observed, "https") == urls
     named = {address for node in nodes(1, 2, 3) for address in node.addresses}
-    assert named <= {*outside_names(observed)}
-    assert "192.0.2.4" not in outside_names(observed)
+    assert named <= {*discover_external_sans(observed)}
+    assert "192.0.2.4" not in discover_external_sans(observed)
 
 
 def test_large_cluster_keeps_published_nodes() -> None:
     published = {"endpoints": {"external": ["https://192.0.2.50:32379", "https://203.0.113.1:32379"]}}
-    observed = replace(with_port(exposed(status=published), "a", 32379), nodes=MANY)
+    observed = replace(with_port(exposed(status=published), "a", 32379), nodes=MANY_NODES)
     hosts = ("192.0.2.1", "192.0.2.2", "192.0.2.50", "203.0.113.1")
     assert external_urls(observed, "https") == tuple(f"https://{host}:32379" for host in hosts)
-    assert {*hosts} <= {*outside_names(observed)}
+    assert {*hosts} <= {*discover_external_sans(observed)}
 
 
 def test_large_cluster_member_urls_are_covered_by_sans() -> None:
     published = [{"name": "a-1", "external": "https://203.0.113.1:30001"}]
-    observed = replace(opened(members=published), nodes=MANY)
+    observed = replace(with_member_node_ports(members=published), nodes=MANY_NODES)
     urls = external_member_urls(observed, "https", MEMBERS)
     assert urls == {
         "a-0": "https://192.0.2.1:30000",
         "a-1": "https://203.0.113.1:30001",
         "a-2": "https://192.0.2.2:30002",
     }
-    assert {"192.0.2.1", "203.0.113.1", "192.0.2.2"} <= {*outside_names(observed)}
+    assert {"192.0.2.1", "203.0.113.1", "192.0.2.2"} <= {*discover_external_sans(observed)}

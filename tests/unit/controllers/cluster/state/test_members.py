@@ -6,21 +6,21 @@ from datetime import timedelta
 import pytest
 
 from etcd_operator.controllers.cluster.state.members import Membership, MemberState, Quorum
-from etcd_operator.controllers.cluster.state.observation import Nodes, Observation, Placement
-from etcd_operator.core.etcd.model import Answer
+from etcd_operator.controllers.cluster.state.observation import NodeAvailability, Observation, Placement
+from etcd_operator.core.etcd.model import MemberProbe
 from etcd_operator.core.kube.names import Manifest
 from support.builders import (
     NOW,
     answer,
-    blueprint,
     down,
     edited,
-    judged,
     leaderless,
+    make_desired,
+    make_state,
     member_list,
+    no_response,
     observation,
     pod,
-    silent,
     terminated,
     with_answer,
     with_object,
@@ -28,11 +28,11 @@ from support.builders import (
     without,
 )
 
-PLAN = blueprint()
+DESIRED = make_desired()
 
 
 def members(observed: Observation) -> Membership:
-    return judged(observed).membership
+    return make_state(observed).membership
 
 
 def member(seen: Observation, name: str = "a-1") -> MemberState:
@@ -40,7 +40,9 @@ def member(seen: Observation, name: str = "a-1") -> MemberState:
 
 
 def test_member_with_linearizable_read_is_healthy() -> None:
-    assert all(member.healthy and not member.down and not member.why for member in members(observation()).members)
+    assert all(
+        member.healthy and not member.down and not member.unhealthy_reason for member in members(observation()).members
+    )
 
 
 @pytest.mark.parametrize(
@@ -60,33 +62,33 @@ def test_member_with_linearizable_read_is_healthy() -> None:
             id="not running",
         ),
         pytest.param(
-            with_answer(observation(), "a-1", silent("refused", "connection refused")),
+            with_answer(observation(), "a-1", no_response("refused", "connection refused")),
             True,
             "connection refused",
             id="nothing listens",
         ),
-        pytest.param(with_answer(observation(), "a-1", silent()), False, "no answer in time", id="silence alone"),
+        pytest.param(with_answer(observation(), "a-1", no_response()), False, "no answer in time", id="silence alone"),
         pytest.param(
-            with_answer(with_pod(observation(), "a-1", ready=False), "a-1", silent()),
+            with_answer(with_pod(observation(), "a-1", ready=False), "a-1", no_response()),
             True,
             "no answer in time",
             id="silence, and the kubelet finds it not ready",
         ),
         pytest.param(
-            with_answer(observation(), "a-1", silent("tls", "the TLS handshake failed")),
+            with_answer(observation(), "a-1", no_response("tls", "the TLS handshake failed")),
             False,
             "the TLS handshake failed",
             id="it does not know us",
         ),
         pytest.param(with_answer(observation(), "a-1", None), False, "it could not be asked", id="it was not asked"),
         pytest.param(
-            with_answer(observation(), "a-1", leaderless(answer(PLAN, "a-1"))),
+            with_answer(observation(), "a-1", leaderless(answer(DESIRED, "a-1"))),
             False,
             "it has no leader",
             id="an election",
         ),
         pytest.param(
-            with_answer(with_pod(observation(), "a-1", ready=False), "a-1", leaderless(answer(PLAN, "a-1"))),
+            with_answer(with_pod(observation(), "a-1", ready=False), "a-1", leaderless(answer(DESIRED, "a-1"))),
             True,
             "it has no leader",
             id="no leader, and the kubelet finds it not ready",
@@ -97,7 +99,7 @@ def test_member_is_down_only_with_evidence(seen: Observation, is_down: bool, why
     member_state = member(seen)
     assert not member_state.healthy
     assert member_state.down is is_down
-    assert member_state.why == why
+    assert member_state.unhealthy_reason == why
 
 
 @pytest.mark.parametrize(("seconds", "is_down"), [(-300, True), (0, False), (4, False), (5, True), (60, True)])
@@ -111,7 +113,7 @@ def test_unresponsive_running_member_is_down_after_delay(seconds: int, is_down: 
         changed = (NOW - timedelta(seconds=seconds)).strftime("%Y-%m-%dT%H:%M:%SZ")
         manifest["status"]["conditions"] = [{"type": "Ready", "status": "False", "lastTransitionTime": changed}]
 
-    observed = edited(with_answer(observation(), "a-1", silent()), "pods", "a-1", unready)
+    observed = edited(with_answer(observation(), "a-1", no_response()), "pods", "a-1", unready)
     assert member(observed).down is is_down
 
 
@@ -129,24 +131,26 @@ def test_unready_sidecar_does_not_mark_member_down(containers: bool, etcd: bool,
         ]
         manifest["status"]["containerStatuses"][0]["ready"] = etcd
 
-    observed = edited(with_answer(observation(), "a-1", silent()), "pods", "a-1", unready)
+    observed = edited(with_answer(observation(), "a-1", no_response()), "pods", "a-1", unready)
     assert member(observed).down is is_down
-    away = Placement(home=Nodes.NOT_READY, node=Nodes.NOT_READY)
-    assert member(replace(observed, places={"a-1": away})).down, "what the kubelet of a dead node said last is stale"
+    away = Placement(volume_node_state=NodeAvailability.NOT_READY, pod_node_state=NodeAvailability.NOT_READY)
+    assert member(replace(observed, placements={"a-1": away})).down, (
+        "what the kubelet of a dead node said last is stale"
+    )
 
 
-def of(healthy: int, gone: int, unknown: int) -> Observation:
+def cluster_with(healthy: int, gone: int, unknown: int) -> Observation:
     """Build a cluster with this many members in each state."""
     observed = observation(members=healthy + gone + unknown)
     names = list(observed.answers)
     quorum = healthy > len(names) // 2
     for name in names[:healthy]:
-        answered: Answer = observed.answers[name]
+        answered: MemberProbe = observed.answers[name]
         observed = with_answer(observed, name, answered if quorum else leaderless(answered))
     for name in names[healthy : healthy + gone]:
         observed = with_answer(without(observed, "pods", name), name, None)
     for name in names[healthy + gone :]:
-        observed = with_answer(observed, name, silent())
+        observed = with_answer(observed, name, no_response())
     return observed
 
 
@@ -173,9 +177,9 @@ def of(healthy: int, gone: int, unknown: int) -> Observation:
     ],
 )
 def test_quorum(healthy: int, gone: int, unknown: int, quorum: Quorum, tolerated: int) -> None:
-    membership = members(of(healthy, gone, unknown))
+    membership = members(cluster_with(healthy, gone, unknown))
     assert membership.quorum is quorum
-    assert membership.tolerated == tolerated
+    assert membership.tolerated_failures == tolerated
 
 
 @pytest.mark.parametrize(("ready", "quorum"), [(True, Quorum.UNKNOWN), (False, Quorum.LOST)])
@@ -186,83 +190,83 @@ def test_leaderless_members_are_not_a_quorum(ready: bool, quorum: Quorum) -> Non
         observed = with_pod(with_answer(observed, name, leaderless(answered)), name, ready=ready)
     membership = members(observed)
     assert membership.quorum is quorum
-    assert membership.answering == 3
+    assert membership.responding_count == 3
     assert membership.leader is None
 
 
 def test_voters_are_counted_from_etcd_member_list() -> None:
     """A voter counts toward the quorum size even if it has no pod."""
-    five = blueprint(members=5, cluster_id=PLAN.cluster_id)
+    five = make_desired(members=5, cluster_id=DESIRED.cluster_id)
     observed = observation()
     for name in list(observed.answers):
-        observed = with_answer(observed, name, answer(PLAN, name, listed=member_list(five)))
+        observed = with_answer(observed, name, answer(DESIRED, name, listed=member_list(five)))
     membership = members(observed)
-    assert (membership.voter_count, membership.needed) == (5, 3)
+    assert (membership.voter_count, membership.quorum_size) == (5, 3)
     assert len(membership.members) == 5
 
 
 def test_a_confirmed_member_list_is_preferred() -> None:
-    old = replace(answer(PLAN, "a-0", listed=member_list(PLAN, unpublished=["a-2"])), linearizable=False)
+    old = replace(answer(DESIRED, "a-0", listed=member_list(DESIRED, unpublished=["a-2"])), linearizable=False)
     membership = members(with_answer(observation(), "a-0", old))
     assert membership.confirmed
-    assert membership.list == member_list(PLAN)
+    assert membership.list == member_list(DESIRED)
 
 
 def test_unconfirmed_member_list_is_used_without_quorum() -> None:
     observed = down(observation(), "a-1", "a-2")
     membership = members(observed)
     assert not membership.confirmed
-    assert membership.list == member_list(PLAN)
+    assert membership.list == member_list(DESIRED)
 
 
 def test_leader_comes_from_newest_term() -> None:
-    observed = with_answer(observation(), "a-2", answer(PLAN, "a-2", leader_id=0x12, raft_term=9))
+    observed = with_answer(observation(), "a-2", answer(DESIRED, "a-2", leader_id=0x12, raft_term=9))
     leader = members(observed).leader
     assert leader is not None
     assert leader.name == "a-2"
 
 
 def test_member_list_of_foreign_member_is_ignored() -> None:
-    other = blueprint(incarnation="other")
+    other = make_desired(bootstrap_id="other")
     theirs = answer(other, "a-1")
     membership = members(with_answer(observation(), "a-1", theirs))
     assert [member.foreign for member in membership.members] == [False, True, False]
-    assert "another etcd cluster" in membership.members[1].why
-    assert membership.list == member_list(PLAN)
+    assert "another etcd cluster" in membership.members[1].unhealthy_reason
+    assert membership.list == member_list(DESIRED)
     only_theirs = without(with_answer(down(observation(), "a-0", "a-2"), "a-1", theirs), "services")
     assert members(only_theirs).list is None
 
 
 def test_no_member_is_foreign_before_bootstrap() -> None:
-    observed = with_answer(observation(recorded=False), "a-1", answer(blueprint(incarnation="other"), "a-1"))
+    observed = with_answer(observation(recorded=False), "a-1", answer(make_desired(bootstrap_id="other"), "a-1"))
     assert not member(observed).foreign
 
 
 def test_learner_is_not_counted_as_voter() -> None:
-    listed = member_list(PLAN, learners=["a-2"])
+    listed = member_list(DESIRED, learners=["a-2"])
     observed = observation()
     for name in list(observed.answers):
-        observed = with_answer(observed, name, answer(PLAN, name, listed=listed))
-    learner = replace(answer(PLAN, "a-2", is_learner=True), members=None, linearizable=False)
+        observed = with_answer(observed, name, answer(DESIRED, name, listed=listed))
+    learner = replace(answer(DESIRED, "a-2", is_learner=True), members=None, linearizable=False)
     observed = with_answer(observed, "a-2", learner)
     membership = members(observed)
-    assert (membership.voter_count, len(membership.healthy), membership.tolerated) == (2, 2, 0)
+    assert (membership.voter_count, len(membership.healthy), membership.tolerated_failures) == (2, 2, 0)
     assert [member.role for member in membership.members] == ["Voter", "Voter", "Learner"]
     assert membership.unhealthy == ()
 
 
 def test_member_is_unhealthy_only_for_its_own_corruption_alarm() -> None:
     own, nobody = f"memberID:{0x11}  alarm:CORRUPT", "alarm:CORRUPT "
-    assert member(with_answer(observation(), "a-1", answer(PLAN, "a-1", errors=(own,)))).why
+    assert member(with_answer(observation(), "a-1", answer(DESIRED, "a-1", errors=(own,)))).unhealthy_reason
     for name, error in (("a-1", nobody), ("a-0", own)):
-        observed = with_answer(observation(), name, answer(PLAN, name, errors=(error,)))
-        assert all(entry.healthy for entry in judged(observed).membership.members)
-        assert judged(observed).membership.alarmed
+        observed = with_answer(observation(), name, answer(DESIRED, name, errors=(error,)))
+        assert all(entry.healthy for entry in make_state(observed).membership.members)
+        assert make_state(observed).membership.has_corruption_alarm
 
 
 def test_crash_is_reported_by_cause() -> None:
     guard_error = '{"level":"fatal","msg":"discovery failed","error":"cannot fetch cluster info from peer urls: x"}'
     crashed = pod("a-1", state=terminated(guard_error), ready=False)
     member_state = member(with_answer(with_object(observation(), "pods", crashed), "a-1", None))
-    assert member_state.why == "DataMissing"
+    assert member_state.unhealthy_reason == "DataMissing"
     assert member_state.down

@@ -9,112 +9,112 @@ import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 
-from etcd_operator.controllers.cluster.plan.common.steps import Apply, IssueAuthority, Outcome, Plan
+from etcd_operator.controllers.cluster.plan.common.steps import Apply, IssueCA, Outcome, Plan
 from etcd_operator.controllers.cluster.resources.secrets import peer_leaf
-from etcd_operator.controllers.cluster.state.ca import HeldAuthority
+from etcd_operator.controllers.cluster.state.ca import StoredCA
 from etcd_operator.controllers.cluster.state.observation import Observation
-from etcd_operator.controllers.cluster.status.degraded import degraded
-from etcd_operator.controllers.cluster.status.progressing import progressing
+from etcd_operator.controllers.cluster.status.degraded import degraded_condition
+from etcd_operator.controllers.cluster.status.progressing import progressing_condition
 from etcd_operator.core.kube import names as n
 from etcd_operator.core.kube.views import secret_data
-from etcd_operator.core.pki import Authority, new_authority
+from etcd_operator.core.pki import CAKeyPair, generate_ca
 from etcd_operator.core.pki.inspection import load_certificate, load_key
 from support.builders import (
     NOW,
     annotated,
-    authority,
-    blueprint,
-    judged,
     leaf,
     live,
+    make_ca,
+    make_desired,
+    make_state,
     observation,
-    unfounded,
+    uninitialized,
     with_object,
     with_spec,
     without,
 )
-from support.plans import planned
+from support.plans import plan_for
 
-OWN = new_authority("ours", NOW)
+USER_CA = generate_ca("ours", NOW)
 PROVIDED = {"client": {"mode": "Provided", "secretRef": {"name": "our-ca"}}}
 
 
-def providing(seen: Observation, of: Authority | None = OWN, **data: bytes | None) -> Observation:
+def with_provided_ca(seen: Observation, of: CAKeyPair | None = USER_CA, **data: bytes | None) -> Observation:
     """Set the user's CA Secret. `of=None` removes the Secret, and `tls_key=None` removes that field."""
     if of is None:
-        return replace(seen, provided={})
+        return replace(seen, provided_ca_secrets={})
     fields: dict[str, bytes | None] = {"tls.crt": of.cert_pem, "tls.key": of.key_pem}
     fields |= {key.replace("_", "."): value for key, value in data.items()}
     encoded = {key: base64.b64encode(value).decode() for key, value in fields.items() if value is not None}
-    return replace(seen, provided={"client": {"metadata": {"name": "our-ca"}, "data": encoded}})
+    return replace(seen, provided_ca_secrets={"client": {"metadata": {"name": "our-ca"}, "data": encoded}})
 
 
 def running(**provided: Any) -> Observation:
-    return providing(with_spec(observation(), tls=PROVIDED), **provided)
+    return with_provided_ca(with_spec(observation(), tls=PROVIDED), **provided)
 
 
 def test_new_cluster_uses_provided_ca() -> None:
-    observed = providing(unfounded(tls=PROVIDED))
-    (record_step,) = planned(observed).steps
+    observed = with_provided_ca(uninitialized(tls=PROVIDED))
+    (record_step,) = plan_for(observed).steps
     assert isinstance(record_step, Apply)
-    steps = planned(with_object(observed, "config_maps", live(record_step.manifest))).steps
-    assert [step.side for step in steps if isinstance(step, IssueAuthority)] == ["peer"]
+    steps = plan_for(with_object(observed, "config_maps", live(record_step.manifest))).steps
+    assert [step.side for step in steps if isinstance(step, IssueCA)] == ["peer"]
     (copied,) = (step for step in steps if isinstance(step, Apply))
     assert copied.manifest["metadata"]["name"] == "a-client-ca"
-    assert secret_data(copied.manifest) == {"tls.crt": OWN.cert_pem, "tls.key": OWN.key_pem}
+    assert secret_data(copied.manifest) == {"tls.crt": USER_CA.cert_pem, "tls.key": USER_CA.key_pem}
 
 
 def test_unusable_provided_ca_blocks_bootstrap() -> None:
-    observed = providing(unfounded(tls=PROVIDED), None)
-    assert planned(observed).rule == "refuse_to_found_on_bad_input"
-    message = progressing(judged(observed), Outcome(plan=planned(observed))).message
+    observed = with_provided_ca(uninitialized(tls=PROVIDED), None)
+    assert plan_for(observed).rule == "wait_for_valid_spec"
+    message = progressing_condition(make_state(observed), Outcome(plan=plan_for(observed))).message
     assert "Secret our-ca (spec.tls.client.secretRef): it does not exist" in message
 
 
 def test_different_provided_ca_starts_rotation() -> None:
-    (step,) = planned(running()).steps
+    (step,) = plan_for(running()).steps
     assert isinstance(step, Apply)
-    expected = HeldAuthority(side="client", signer=authority("client")).beside(OWN)
+    expected = StoredCA(side="client", signer=make_ca("client")).start_rotation(USER_CA)
     assert secret_data(step.manifest) == expected.data
     assert step.manifest["metadata"]["annotations"][n.PROVIDED_BY] == "our-ca"
 
 
 def test_identical_provided_ca_changes_nothing() -> None:
-    observed = running(of=authority("client"))
-    assert planned(observed).rule == "at_rest"
-    assert judged(observed).pending == ()
+    observed = running(of=make_ca("client"))
+    assert plan_for(observed).rule == "at_rest"
+    assert make_state(observed).pending == ()
 
 
 def test_removing_provided_ca_rotates_to_managed_ca() -> None:
     observed = annotated(observation(), "secrets", "a-client-ca", provided_by="our-ca")
-    (step,) = planned(observed).steps
-    assert isinstance(step, IssueAuthority)
-    assert step.beside == HeldAuthority(side="client", signer=authority("client"))
+    (step,) = plan_for(observed).steps
+    assert isinstance(step, IssueCA)
+    assert step.current_ca == StoredCA(side="client", signer=make_ca("client"))
 
 
 def test_deleted_copy_is_restored_from_provided_secret() -> None:
-    observed = without(running(of=authority("client")), "secrets", "a-client-ca")
-    (step,) = planned(observed).steps
+    observed = without(running(of=make_ca("client")), "secrets", "a-client-ca")
+    (step,) = plan_for(observed).steps
     assert isinstance(step, Apply)
-    assert secret_data(step.manifest)["tls.crt"] == authority("client").cert_pem
-    others = planned(without(running(), "secrets", "a-client-ca")).steps
+    assert secret_data(step.manifest)["tls.crt"] == make_ca("client").cert_pem
+    others = plan_for(without(running(), "secrets", "a-client-ca")).steps
     assert not any(isinstance(step, Apply) for step in others)
 
 
 def test_expired_ca_is_replaced_by_renewed_provided_ca() -> None:
     later = NOW + timedelta(days=3660)
-    renewed = new_authority("renewed", later - timedelta(days=1))
-    steps = planned(replace(running(of=renewed), at=later)).steps
+    renewed = generate_ca("renewed", later - timedelta(days=1))
+    steps = plan_for(replace(running(of=renewed), at=later)).steps
     (copied,) = (step for step in steps if isinstance(step, Apply))
-    old = authority("client").cert_pem
+    old = make_ca("client").cert_pem
     assert secret_data(copied.manifest) == {"tls.crt": renewed.cert_pem, "tls.key": renewed.key_pem, "dropped.crt": old}
-    steps = planned(replace(running(), at=later)).steps
+    steps = plan_for(replace(running(), at=later)).steps
     assert not any(isinstance(step, Apply) for step in steps), "that has expired as well"
 
 
-def ours(*more: x509.ExtensionType, signer: Authority = OWN) -> Authority:
+def reissue_user_ca(*more: x509.ExtensionType, signer: CAKeyPair = USER_CA) -> CAKeyPair:
     """Reissue the provided CA's certificate with this signer and these additional extensions."""
-    own, issuer = load_certificate(OWN.cert_pem), load_certificate(signer.cert_pem)
+    own, issuer = load_certificate(USER_CA.cert_pem), load_certificate(signer.cert_pem)
     builder = (
         x509.CertificateBuilder()
         .subject_name(own.subject)
@@ -127,15 +127,17 @@ def ours(*more: x509.ExtensionType, signer: Authority = OWN) -> Authority:
     for extension in (*(item.value for item in own.extensions), *more):
         builder = builder.add_extension(extension, critical=True)
     result = builder.sign(load_key(signer.key_pem), hashes.SHA256())
-    return Authority(cert_pem=result.public_bytes(serialization.Encoding.PEM), key_pem=OWN.key_pem)
+    return CAKeyPair(cert_pem=result.public_bytes(serialization.Encoding.PEM), key_pem=USER_CA.key_pem)
 
 
-LEAF = leaf("peer", peer_leaf(blueprint()))
-NO_AUTHORITY = Authority(cert_pem=LEAF.cert_pem, key_pem=LEAF.key_pem)
-CHAINED = ours(signer=authority("peer"))
-LIMITED = ours(x509.NameConstraints(permitted_subtrees=[x509.DNSName("corp.example")], excluded_subtrees=None))
-EXPIRED = new_authority("old", NOW - timedelta(days=9), timedelta(days=1))
-EARLY = new_authority("early", NOW + timedelta(days=9))
+LEAF = leaf("peer", peer_leaf(make_desired()))
+NOT_A_CA = CAKeyPair(cert_pem=LEAF.cert_pem, key_pem=LEAF.key_pem)
+CHAINED = reissue_user_ca(signer=make_ca("peer"))
+LIMITED = reissue_user_ca(
+    x509.NameConstraints(permitted_subtrees=[x509.DNSName("corp.example")], excluded_subtrees=None)
+)
+EXPIRED = generate_ca("old", NOW - timedelta(days=9), timedelta(days=1))
+EARLY = generate_ca("early", NOW + timedelta(days=9))
 
 
 @pytest.mark.parametrize(
@@ -146,8 +148,8 @@ EARLY = new_authority("early", NOW + timedelta(days=9))
         ({"tls_key": None}, "tls.key is missing"),
         ({"tls_crt": b"x"}, "tls.crt: not a certificate in PEM form"),
         ({"tls_key": b"x"}, "tls.key: the key does not belong to the certificate"),
-        ({"tls_key": authority("peer").key_pem}, "tls.key: the key does not belong to the certificate"),
-        ({"of": NO_AUTHORITY}, "tls.crt: the certificate is no authority's"),
+        ({"tls_key": make_ca("peer").key_pem}, "tls.key: the key does not belong to the certificate"),
+        ({"of": NOT_A_CA}, "tls.crt: the certificate is no authority's"),
         ({"of": CHAINED}, "tls.crt: it is signed by another authority; put a self-signed one there"),
         ({"of": LIMITED}, "tls.crt: it may not sign for every name (name constraints); put one there that may"),
         ({"of": EXPIRED}, "tls.crt: it is valid until 2026-11-13"),
@@ -156,8 +158,8 @@ EARLY = new_authority("early", NOW + timedelta(days=9))
 )
 def test_invalid_provided_ca_is_reported_and_current_ca_is_kept(provided: Any, told: str) -> None:
     observed = running(**provided)
-    assert planned(observed).rule == "at_rest"
-    condition = degraded(judged(observed), Outcome(plan=Plan()))
+    assert plan_for(observed).rule == "at_rest"
+    condition = degraded_condition(make_state(observed), Outcome(plan=Plan()))
     assert condition.reason == "AuthorityRefused"
     assert f"Secret our-ca (spec.tls.client.secretRef): {told}" in condition.message
     assert "the members keep the authority that they have" in condition.message

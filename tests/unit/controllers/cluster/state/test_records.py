@@ -3,10 +3,24 @@
 import pytest
 
 from etcd_operator.controllers.cluster.state.observation import Observation
-from etcd_operator.controllers.cluster.state.records.cluster import foundation, proof, recorded_members, volume_records
-from support.builders import NAMES, RECORDED, annotated, blueprint, observation, unfounded, without, without_status
+from etcd_operator.controllers.cluster.state.records.cluster import (
+    find_bootstrap_proof,
+    find_cluster_record,
+    recorded_members,
+    volume_records,
+)
+from support.builders import (
+    BOOTSTRAP_TIME,
+    NAMES,
+    annotated,
+    make_desired,
+    observation,
+    uninitialized,
+    without,
+    without_status,
+)
 
-ID = blueprint().cluster_id
+ID = make_desired().cluster_id
 
 
 def without_volume_records(observed: Observation) -> Observation:
@@ -31,42 +45,42 @@ def with_only(source: str) -> Observation:
 
 @pytest.mark.parametrize("source", ["status", "stateful_sets", "config_maps", "claims"])
 def test_any_single_record_proves_the_bootstrap(source: str) -> None:
-    proven = proof(with_only(source))
+    proven = find_bootstrap_proof(with_only(source))
     assert proven.cluster_id == ID
-    assert proven.disputes == ()
-    assert proven.recorded_at == (RECORDED if source != "claims" else "")
+    assert proven.conflicts == ()
+    assert proven.recorded_at == (BOOTSTRAP_TIME if source != "claims" else "")
 
 
 def test_a_single_volume_is_enough() -> None:
     observed = with_only("claims")
     observed = annotated(observed, "claims", "data-a-0", cluster_id=None)
     observed = annotated(observed, "claims", "data-a-1", cluster_id=None)
-    assert proof(observed).cluster_id == ID
+    assert find_bootstrap_proof(observed).cluster_id == ID
 
 
 def test_without_any_record_nothing_is_proved() -> None:
-    assert proof(unfounded()).cluster_id == ""
-    assert proof(observation(recorded=False)).cluster_id == ""
+    assert find_bootstrap_proof(uninitialized()).cluster_id == ""
+    assert find_bootstrap_proof(observation(recorded=False)).cluster_id == ""
 
 
 @pytest.mark.parametrize(("kind", "name"), [("stateful_sets", "a"), ("config_maps", "a-config")])
 def test_disagreeing_objects_are_a_conflict(kind: str, name: str) -> None:
-    proven = proof(annotated(observation(), kind, name, cluster_id="beef"))
+    proven = find_bootstrap_proof(annotated(observation(), kind, name, cluster_id="beef"))
     assert proven.cluster_id == ""
-    assert len(proven.disputes) == 1
-    assert "beef" in proven.disputes[0]
-    assert ID in proven.disputes[0]
+    assert len(proven.conflicts) == 1
+    assert "beef" in proven.conflicts[0]
+    assert ID in proven.conflicts[0]
 
 
 def test_disagreeing_volumes_are_a_conflict_without_other_records() -> None:
     observed = annotated(with_only("claims"), "claims", "data-a-2", cluster_id="beef")
-    assert "PersistentVolumeClaim data-a-2 says beef" in proof(observed).disputes[0]
+    assert "PersistentVolumeClaim data-a-2 says beef" in find_bootstrap_proof(observed).conflicts[0]
 
 
 def test_foreign_volume_does_not_override_object_records() -> None:
-    proven = proof(annotated(observation(), "claims", "data-a-2", cluster_id="beef"))
+    proven = find_bootstrap_proof(annotated(observation(), "claims", "data-a-2", cluster_id="beef"))
     assert proven.cluster_id == ID
-    assert not proven.disputes
+    assert not proven.conflicts
 
 
 @pytest.mark.parametrize("missing", ["cluster_id", "member_state", "incarnation"])
@@ -83,9 +97,9 @@ def test_volumes_of_only_removed_members_block_bootstrap() -> None:
     observed = without(with_only("claims"), "claims", "data-a-0")
     for name in ("data-a-1", "data-a-2"):
         observed = annotated(observed, "claims", name, member_state="removed")
-    (dispute,) = proof(observed).disputes
+    (dispute,) = find_bootstrap_proof(observed).conflicts
     assert f"PersistentVolumeClaims data-a-1, data-a-2 hold what removed members of etcd cluster {ID} had" in dispute
-    assert not proof(annotated(observed, "claims", "data-a-2", member_state="member")).disputes
+    assert not find_bootstrap_proof(annotated(observed, "claims", "data-a-2", member_state="member")).conflicts
 
 
 def test_volume_record_lists_members_without_volumes() -> None:
@@ -97,15 +111,17 @@ def test_volume_record_lists_members_without_volumes() -> None:
 
 def test_cluster_record_prefers_bootstrapped_object_then_config_map() -> None:
     observed = annotated(observation(recorded=False), "config_maps", "a-config", incarnation="next")
-    record = foundation(observed)
+    record = find_cluster_record(observed)
     assert record is not None
     assert record.bootstrap_id == "next"
-    record = foundation(annotated(observation(), "config_maps", "a-config", incarnation="next", cluster_id=None))
+    record = find_cluster_record(
+        annotated(observation(), "config_maps", "a-config", incarnation="next", cluster_id=None)
+    )
     assert record is not None
     assert record.bootstrap_id == "first"
 
 
 def test_unreadable_cluster_record_is_none() -> None:
     observed = without(observation(recorded=False), "stateful_sets")
-    assert foundation(annotated(observed, "config_maps", "a-config", applied_spec="{")) is None
-    assert foundation(annotated(observed, "config_maps", "a-config", incarnation=None)) is None
+    assert find_cluster_record(annotated(observed, "config_maps", "a-config", applied_spec="{")) is None
+    assert find_cluster_record(annotated(observed, "config_maps", "a-config", incarnation=None)) is None

@@ -5,7 +5,11 @@ from typing import Any
 import pytest
 
 from etcd_operator.api import EtcdClusterSpec
-from etcd_operator.controllers.cluster.state.desired.revision import pending, problems, settled_json
+from etcd_operator.controllers.cluster.state.desired.revision import (
+    applied_spec_json,
+    find_spec_problems,
+    pending_spec_paths,
+)
 
 
 def spec(**fields: Any) -> EtcdClusterSpec:
@@ -26,7 +30,7 @@ def spec(**fields: Any) -> EtcdClusterSpec:
     ],
 )
 def test_pending_change_is_reported_by_field_path(change: dict[str, Any], path: str) -> None:
-    assert pending(spec(**change), spec()) == (path,)
+    assert pending_spec_paths(spec(**change), spec()) == (path,)
 
 
 @pytest.mark.parametrize(
@@ -39,16 +43,18 @@ def test_pending_change_is_reported_by_field_path(change: dict[str, Any], path: 
     ],
 )
 def test_a_change_that_applies_at_once_is_not_pending(change: dict[str, Any]) -> None:
-    assert pending(spec(**change), spec()) == ()
-    assert settled_json(spec(**change)) == settled_json(spec())
+    assert pending_spec_paths(spec(**change), spec()) == ()
+    assert applied_spec_json(spec(**change)) == applied_spec_json(spec())
 
 
 def test_applied_spec_round_trips_through_json() -> None:
     wanted = spec(options={"extra": {"log-level": "debug"}, "autoCompaction": {"retention": "1h"}}, members=5)
-    assert settled_json(EtcdClusterSpec.model_validate_json(settled_json(wanted))) == settled_json(wanted)
+    assert applied_spec_json(EtcdClusterSpec.model_validate_json(applied_spec_json(wanted))) == applied_spec_json(
+        wanted
+    )
 
 
 def test_invalid_spec_lists_each_problem() -> None:
     bad = spec(options={"extra": {"no-such-thing": 1}}, podTemplate={"spec": {"hostNetwork": True}})
-    assert len(problems(bad)) == 2
-    assert problems(spec()) == []
+    assert len(find_spec_problems(bad)) == 2
+    assert find_spec_problems(spec()) == []

@@ -9,33 +9,39 @@ from collections.abc import Iterable
 from etcd_operator.controllers.cluster.plan.common.steps import (
     Apply,
     ClientStep,
+    CopySecret,
     Delete,
-    Deliver,
+    DeleteCopy,
     Plan,
     SetFinalizers,
     Step,
-    TakeBack,
 )
-from etcd_operator.controllers.cluster.plan.tls.issuance import leaf_due, restated
+from etcd_operator.controllers.cluster.plan.tls.issuance import leaf_certificate_steps, with_secret_metadata
 from etcd_operator.controllers.cluster.resources.secrets import client_copy, client_endpoints, named_client_leaf
-from etcd_operator.controllers.cluster.state.clients import client_names, is_held, is_ours, stray_spots, wanted_spots
+from etcd_operator.controllers.cluster.state.clients import (
+    allowed_copies,
+    client_names,
+    has_copies_finalizer,
+    is_own_copy,
+    obsolete_copies,
+)
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.observation import NamespacedName
 from etcd_operator.controllers.cluster.state.records.cluster import is_terminating, owner_uids
 from etcd_operator.core.kube.compare import is_satisfied
-from etcd_operator.core.kube.names import CLIENTS_ELSEWHERE
+from etcd_operator.core.kube.names import CLIENT_COPIES_FINALIZER
 from etcd_operator.core.kube.views import secret_data
 
-KEYS = ("ca.crt", "tls.crt", "tls.key", "endpoints")
+COPIED_SECRET_KEYS = ("ca.crt", "tls.crt", "tls.key", "endpoints")
 
 
-def keep_client_secrets(state: ClusterState) -> Plan | None:
+def sync_client_secrets(state: ClusterState) -> Plan | None:
     """Issue and renew client certificates in the cluster's namespace, and delete the Secrets of removed clients."""
     observed, desired = state.observed, state.desired
     if not desired.bootstrapped or desired.names.client_access not in observed.objects.secrets:
         return None
     clients = client_names(state)
-    steps = [step for client in clients for step in _secret_due(state, client)]
+    steps = [step for client in clients for step in _client_secret_steps(state, client)]
     for name, live in observed.objects.secrets.items():
         client = desired.names.client_of_secret(name)
         owned = desired.uid in owner_uids(live) and not is_terminating(live)
@@ -44,73 +50,73 @@ def keep_client_secrets(state: ClusterState) -> Plan | None:
     return Plan(steps=tuple(steps)) if steps else None
 
 
-def _secret_due(state: ClusterState, client: str) -> Iterable[Step]:
+def _client_secret_steps(state: ClusterState, client: str) -> Iterable[Step]:
     observed, desired = state.observed, state.desired
     request = named_client_leaf(desired, client)
     live = observed.objects.secrets.get(request.secret)
-    if request.secret in observed.elsewhere.taken:
+    if request.secret in observed.client_secrets.name_conflicts:
         return ()
-    if steps := leaf_due(observed, desired, request, {"endpoints": client_endpoints(desired).encode()}):
+    if steps := leaf_certificate_steps(observed, desired, request, {"endpoints": client_endpoints(desired).encode()}):
         return steps
-    if live is None or is_satisfied(wanted := restated(desired, request.secret, live), live):
+    if live is None or is_satisfied(wanted := with_secret_metadata(desired, request.secret, live), live):
         return ()
     return (Apply(manifest=wanted, absent=False, reason=f"Secret {request.secret} lost its labels or owner"),)
 
 
-def hold_for_copies(state: ClusterState) -> Plan | None:
+def add_copies_finalizer(state: ClusterState) -> Plan | None:
     """Add the finalizer before the first Secret is copied to another namespace."""
-    if is_held(state.observed) or not state.desired.bootstrapped or not wanted_spots(state):
+    if has_copies_finalizer(state.observed) or not state.desired.bootstrapped or not allowed_copies(state):
         return None
-    finalizers = (*state.observed.cluster.metadata.finalizers, CLIENTS_ELSEWHERE)
-    return _finalizers(state, finalizers, "clients in other namespaces are to get Secrets")
+    finalizers = (*state.observed.cluster.metadata.finalizers, CLIENT_COPIES_FINALIZER)
+    return _set_finalizers(state, finalizers, "clients in other namespaces are to get Secrets")
 
 
-def deliver_copies(state: ClusterState) -> Plan | None:
+def sync_secret_copies(state: ClusterState) -> Plan | None:
     """Write the Secret copies that are missing or outdated, and delete those that should not exist."""
     observed, desired = state.observed, state.desired
-    if not desired.bootstrapped or not is_held(observed):
+    if not desired.bootstrapped or not has_copies_finalizer(observed):
         return None
     steps: list[ClientStep] = []
-    for target, client in wanted_spots(state).items():
+    for target, client in allowed_copies(state).items():
         data, live = (
             secret_data(observed.objects.secrets.get(desired.names.client_secret(client))),
-            observed.elsewhere.copies.get(target),
+            observed.client_secrets.copies.get(target),
         )
-        if not set(KEYS) <= data.keys() or _is_out_of_bounds(state, target):
+        if not set(COPIED_SECRET_KEYS) <= data.keys() or _must_skip_copy(state, target):
             continue
-        copy = client_copy(desired, client, target[0], {key: data[key] for key in KEYS})
+        copy = client_copy(desired, client, target[0], {key: data[key] for key in COPIED_SECRET_KEYS})
         if not is_satisfied(copy, live):
             reason = f"client {client} is to have Secret {target[1]} in namespace {target[0]}"
-            steps.append(Deliver(manifest=copy, uid=live["metadata"]["uid"] if live else "", reason=reason))
-    for target, reason in stray_spots(state).items():
-        if not _is_out_of_bounds(state, target):
-            uid = observed.elsewhere.copies[target]["metadata"]["uid"]
-            steps.append(TakeBack(spot=target, uid=uid, reason=reason))
+            steps.append(CopySecret(manifest=copy, uid=live["metadata"]["uid"] if live else "", reason=reason))
+    for target, reason in obsolete_copies(state).items():
+        if not _must_skip_copy(state, target):
+            uid = observed.client_secrets.copies[target]["metadata"]["uid"]
+            steps.append(DeleteCopy(target=target, uid=uid, reason=reason))
     return Plan(steps=tuple(steps)) if steps else None
 
 
-def _is_out_of_bounds(state: ClusterState, target: NamespacedName) -> bool:
+def _must_skip_copy(state: ClusterState, target: NamespacedName) -> bool:
     """Whether the target Secret is unowned or terminating, or a write to it was recently rejected."""
-    observed, live = state.observed, state.observed.elsewhere.copies.get(target)
-    if live is not None and (not is_ours(observed, live) or is_terminating(live)):
+    observed, live = state.observed, state.observed.client_secrets.copies.get(target)
+    if live is not None and (not is_own_copy(observed, live) or is_terminating(live)):
         return True
-    refusal = observed.elsewhere.refusals.get(target)
-    return refusal is not None and observed.at < refusal.again_at
+    refusal = observed.client_secrets.refusals.get(target)
+    return refusal is not None and observed.at < refusal.retry_at
 
 
-def let_go_without_copies(state: ClusterState) -> Plan | None:
+def remove_copies_finalizer(state: ClusterState) -> Plan | None:
     """Remove the finalizer once it is confirmed that no copies exist and none are desired."""
     observed = state.observed
-    copies = [live for live in observed.elsewhere.copies.values() if is_ours(observed, live)]
-    if not is_held(observed) or copies or observed.elsewhere.unlisted or wanted_spots(state):
+    copies = [live for live in observed.client_secrets.copies.values() if is_own_copy(observed, live)]
+    if not has_copies_finalizer(observed) or copies or observed.client_secrets.list_error or allowed_copies(state):
         return None
     finalizers = tuple(
-        finalizer for finalizer in observed.cluster.metadata.finalizers if finalizer != CLIENTS_ELSEWHERE
+        finalizer for finalizer in observed.cluster.metadata.finalizers if finalizer != CLIENT_COPIES_FINALIZER
     )
-    return _finalizers(state, finalizers, "no client in another namespace has a Secret any more")
+    return _set_finalizers(state, finalizers, "no client in another namespace has a Secret any more")
 
 
-def _finalizers(state: ClusterState, finalizers: tuple[str, ...], reason: str) -> Plan:
+def _set_finalizers(state: ClusterState, finalizers: tuple[str, ...], reason: str) -> Plan:
     metadata = state.observed.cluster.metadata
     step = SetFinalizers(
         uid=metadata.uid, finalizers=finalizers, resource_version=metadata.resource_version, reason=reason

@@ -5,8 +5,8 @@ These rules run late, so that etcd never waits for the proxy.
 
 from collections.abc import Iterator
 
-from etcd_operator.controllers.cluster.plan.common.drift import applies
-from etcd_operator.controllers.cluster.plan.common.helper_pods import relay_of
+from etcd_operator.controllers.cluster.plan.common.drift import apply_steps
+from etcd_operator.controllers.cluster.plan.common.helper_pods import find_relay_pod
 from etcd_operator.controllers.cluster.plan.common.steps import Delete, Plan
 from etcd_operator.controllers.cluster.resources.network_policies import members_policy, proxy_policy, relay_policy
 from etcd_operator.controllers.cluster.resources.proxy import (
@@ -19,26 +19,26 @@ from etcd_operator.controllers.cluster.resources.proxy import (
 )
 from etcd_operator.controllers.cluster.resources.services import member_services
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
-from etcd_operator.controllers.cluster.state.external_addresses import is_listed
+from etcd_operator.controllers.cluster.state.external_addresses import may_be_used_by_api_server
 from etcd_operator.controllers.cluster.state.records.cluster import is_terminating, owner_uids
 from etcd_operator.core.kube.names import Manifest, proxy_selector
 from etcd_operator.core.kube.views import secret_data
 
 
-def keep_proxy_right(state: ClusterState) -> Plan | None:
+def sync_proxy(state: ClusterState) -> Plan | None:
     """Apply missing or changed proxy objects. The Deployment comes after the objects that its pods use."""
     observed, desired = state.observed, state.desired
     login = _login(state)
     prerequisites = (
-        *applies(state, observed.objects.secrets, [proxy_secret(desired, login)]),
-        *applies(state, observed.objects.config_maps, [proxy_config_map(desired)]),
-        *applies(state, observed.objects.services, [members_service(desired)]),
+        *apply_steps(state, observed.objects.secrets, [proxy_secret(desired, login)]),
+        *apply_steps(state, observed.objects.config_maps, [proxy_config_map(desired)]),
+        *apply_steps(state, observed.objects.services, [members_service(desired)]),
     )
     if prerequisites:
         return Plan(steps=prerequisites)
     steps = (
-        *applies(state, observed.objects.deployments, [proxy_deployment(desired, login)]),
-        *applies(state, observed.objects.disruption_budgets, [proxy_disruption_budget(desired)]),
+        *apply_steps(state, observed.objects.deployments, [proxy_deployment(desired, login)]),
+        *apply_steps(state, observed.objects.disruption_budgets, [proxy_disruption_budget(desired)]),
     )
     return Plan(steps=steps) if steps else None
 
@@ -50,7 +50,7 @@ def _login(state: ClusterState) -> Login:
     return state.observed.fresh_login._replace(**existing)
 
 
-def keep_member_services(state: ClusterState) -> Plan | None:
+def sync_member_services(state: ClusterState) -> Plan | None:
     """Maintain a Service for each externally exposed member, and delete the other per-member Services.
 
     A Service stays while an API server still lists its port. Otherwise another Service could take the port and receive
@@ -62,22 +62,22 @@ def keep_member_services(state: ClusterState) -> Plan | None:
     deletions = (
         Delete.of("Service", service, "no member is to be reached by it any more")
         for name, service in live.items()
-        if desired.names.member_of_service(name) and name not in names and _is_own(state, service)
-        if not is_listed(state.observed, service)
+        if desired.names.member_of_service(name) and name not in names and _is_owned(state, service)
+        if not may_be_used_by_api_server(state.observed, service)
     )
-    steps = (*applies(state, live, wanted), *deletions)
+    steps = (*apply_steps(state, live, wanted), *deletions)
     return Plan(steps=steps) if steps else None
 
 
-def keep_network_policies(state: ClusterState) -> Plan | None:
+def sync_network_policies(state: ClusterState) -> Plan | None:
     """Apply the NetworkPolicies. This rule runs late, so that a rejected policy does not delay etcd or the proxy."""
-    steps = applies(state, state.observed.objects.network_policies, _policies(state))
+    steps = apply_steps(state, state.observed.objects.network_policies, _policies(state))
     return Plan(steps=tuple(steps)) if steps else None
 
 
 def _policies(state: ClusterState) -> list[Manifest | None]:
     desired = state.desired
-    return [members_policy(desired), proxy_policy(desired), relay_policy(desired) if relay_of(state) else None]
+    return [members_policy(desired), proxy_policy(desired), relay_policy(desired) if find_relay_pod(state) else None]
 
 
 def remove_proxy(state: ClusterState) -> Plan | None:
@@ -100,13 +100,13 @@ def remove_proxy(state: ClusterState) -> Plan | None:
     }
     steps = tuple(
         Delete.of(manifest["kind"], manifest, "it is not needed any more")
-        for manifest in _made(state)
+        for manifest in _owned_objects(state)
         if (manifest["kind"], manifest["metadata"]["name"]) not in wanted
     )
     return Plan(steps=steps) if steps else None
 
 
-def _made(state: ClusterState) -> Iterator[Manifest]:
+def _owned_objects(state: ClusterState) -> Iterator[Manifest]:
     """Yield the existing proxy objects and NetworkPolicies that this EtcdCluster owns."""
     objects, names = state.observed.objects, state.desired.names
     candidates = (
@@ -121,10 +121,10 @@ def _made(state: ClusterState) -> Iterator[Manifest]:
     )
     for kind, name in candidates:
         live = kind.get(name)
-        if live is not None and _is_own(state, live):
+        if live is not None and _is_owned(state, live):
             yield live
 
 
-def _is_own(state: ClusterState, live: Manifest) -> bool:
+def _is_owned(state: ClusterState, live: Manifest) -> bool:
     """Whether this EtcdCluster owns the object and the object is not terminating."""
     return state.desired.uid in owner_uids(live) and not is_terminating(live)

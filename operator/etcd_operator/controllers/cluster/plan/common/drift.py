@@ -4,7 +4,7 @@ from collections.abc import Iterable
 
 from etcd_operator.controllers.cluster.plan.common.steps import Apply, Step
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
-from etcd_operator.controllers.cluster.state.observation import Named
+from etcd_operator.controllers.cluster.state.observation import ManifestsByName
 from etcd_operator.core.kube import names as n
 from etcd_operator.core.kube.compare import differences, is_satisfied, with_hash
 
@@ -16,7 +16,7 @@ def only_shrinks(live: n.Manifest | None, wanted: n.Manifest) -> bool:
     return is_satisfied(wanted["spec"]["template"], live["spec"]["template"])
 
 
-def applies(state: ClusterState, live: Named, wanted: Iterable[n.Manifest | None]) -> list[Step]:
+def apply_steps(state: ClusterState, live: ManifestsByName, wanted: Iterable[n.Manifest | None]) -> list[Step]:
     """Return an Apply step for each desired object that is missing or has drifted. `None` entries are skipped."""
     steps: list[Step] = []
     for manifest in wanted:
@@ -25,12 +25,12 @@ def applies(state: ClusterState, live: Named, wanted: Iterable[n.Manifest | None
         name, desired = manifest["metadata"]["name"], with_hash(manifest)
         existing = live.get(name)
         if not is_satisfied(desired, existing) and not state.observed.is_accepted(desired, existing):
-            change = "is needed" if existing is None else _what_changes(desired, existing)
+            change = "is needed" if existing is None else _describe_changes(desired, existing)
             steps.append(Apply(manifest=desired, absent=existing is None, reason=f"{manifest['kind']} {name} {change}"))
     return steps
 
 
-def _what_changes(desired: n.Manifest, existing: n.Manifest) -> str:
+def _describe_changes(desired: n.Manifest, existing: n.Manifest) -> str:
     """Summarize the changed fields for an event. The cause can be a spec change or drift."""
     fields = differences(desired, existing)
     more = f" and {len(fields) - 2} more" if len(fields) > 2 else ""

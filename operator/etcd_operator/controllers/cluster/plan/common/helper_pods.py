@@ -3,16 +3,16 @@
 from datetime import timedelta
 
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
-from etcd_operator.controllers.cluster.state.diagnosis import age, last_words
-from etcd_operator.controllers.cluster.state.observation import AWAY
+from etcd_operator.controllers.cluster.state.diagnosis import age, parse_termination_error
+from etcd_operator.controllers.cluster.state.observation import UNAVAILABLE_NODE_STATES
 from etcd_operator.core.kube import names as n
 
 #: How long a pod may take to mount its volumes and pull its image before the status refers the user to its events.
 #: Some causes, such as a volume that is still attached to another node, appear only there.
-STARTS_WITHIN = timedelta(seconds=60)
+HELPER_START_TIMEOUT = timedelta(seconds=60)
 
 
-def held_up(
+def diagnose_helper_pod(
     state: ClusterState, member: str, pod: n.Manifest, known: tuple[str, bool] | None = None
 ) -> tuple[str, bool]:
     """Return why a helper pod makes no progress ("" if no problem is known), and whether the problem is permanent.
@@ -21,10 +21,13 @@ def held_up(
         member: The member whose volume the pod uses.
         known: The caller's own diagnosis, which takes precedence.
     """
-    problem, permanent = known or _trouble(pod)
-    if (placement := state.observed.places.get(member)) is not None and AWAY & {placement.home, placement.node}:
+    problem, permanent = known or _reported_problem(pod)
+    if (placement := state.observed.placements.get(member)) is not None and UNAVAILABLE_NODE_STATES & {
+        placement.volume_node_state,
+        placement.pod_node_state,
+    }:
         problem = problem or "its node does not answer"
-    if not problem and not _has_begun(pod) and age(pod, state.observed.at) > STARTS_WITHIN:
+    if not problem and not _has_started(pod) and age(pod, state.observed.at) > HELPER_START_TIMEOUT:
         name = pod["metadata"]["name"]
         problem = f"its pod does not start yet: `kubectl describe pod {name}` tells why"
     return problem, permanent
@@ -34,30 +37,32 @@ def has_failed(pod: n.Manifest) -> bool:
     return bool(pod.get("status", {}).get("phase") == "Failed")
 
 
-def end(status: n.Manifest) -> n.Manifest:
+def terminated_state(status: n.Manifest) -> n.Manifest:
     """Return a container's `terminated` state, or an empty dict if it has not terminated."""
     return (status.get("state") or {}).get("terminated") or {}
 
 
-def statuses(pod: n.Manifest) -> list[n.Manifest]:
+def all_container_statuses(pod: n.Manifest) -> list[n.Manifest]:
     """Return the statuses of all containers, including init containers."""
     status = pod.get("status", {})
     return [*(status.get("initContainerStatuses") or []), *(status.get("containerStatuses") or [])]
 
 
-def _has_begun(pod: n.Manifest) -> bool:
-    return any({"running", "terminated"} & (container.get("state") or {}).keys() for container in statuses(pod))
+def _has_started(pod: n.Manifest) -> bool:
+    return any(
+        {"running", "terminated"} & (container.get("state") or {}).keys() for container in all_container_statuses(pod)
+    )
 
 
-def _trouble(pod: n.Manifest) -> tuple[str, bool]:
+def _reported_problem(pod: n.Manifest) -> tuple[str, bool]:
     """Return the problem that a container, the kubelet or the scheduler reports, and whether it is permanent."""
-    for container in statuses(pod):
+    for container in all_container_statuses(pod):
         state, last_state = container.get("state") or {}, container.get("lastState") or {}
         terminated, waiting = state.get("terminated") or {}, state.get("waiting") or {}
         if terminated and terminated.get("exitCode") != 0:
-            return last_words(terminated)
+            return parse_termination_error(terminated)
         if waiting and last_state.get("terminated"):
-            return last_words(last_state["terminated"])[0], False  # The container is in a crash loop.
+            return parse_termination_error(last_state["terminated"])[0], False  # The container is in a crash loop.
         if waiting.get("message"):
             return str(waiting["message"]), False
     status = pod.get("status", {})
@@ -67,6 +72,6 @@ def _trouble(pod: n.Manifest) -> tuple[str, bool]:
     return (str(status.get("message") or "its pod failed") if has_failed(pod) else ""), False
 
 
-def relay_of(state: ClusterState) -> n.Manifest | None:
+def find_relay_pod(state: ClusterState) -> n.Manifest | None:
     """Return the restore's relay pod, or `None` if there is none."""
     return state.observed.objects.other_pods.get(state.desired.names.relay)

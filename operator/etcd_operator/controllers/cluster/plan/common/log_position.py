@@ -4,30 +4,30 @@ import json
 from collections.abc import Mapping
 from typing import Any
 
-from etcd_operator.controllers.cluster.plan.common.helper_pods import end
-from etcd_operator.controllers.cluster.resources.helpers.volume_pod import LOOK
+from etcd_operator.controllers.cluster.plan.common.helper_pods import terminated_state
+from etcd_operator.controllers.cluster.resources.helpers.volume_pod import LOG_READER_CONTAINER
 from etcd_operator.core.kube import names as n
 
 #: Term and index of a member's last log entry. Raft compares logs by these values.
-End = tuple[int, int]
-UNKNOWN: End = (0, 0)
+LogPosition = tuple[int, int]
+UNKNOWN_LOG_POSITION: LogPosition = (0, 0)
 
 
-def last_entry(pod: n.Manifest) -> End | None:
+def last_entry(pod: n.Manifest) -> LogPosition | None:
     """Return the log position that the pod reported, or `None` if it has not finished."""
-    result = _look(pod)
+    result = _inspection_result(pod)
     return None if result is None else (int(result.get("term", 0)), int(result.get("index", 0)))
 
 
-def unread(pod: n.Manifest) -> str:
+def log_read_error(pod: n.Manifest) -> str:
     """Return why the pod could not read the log, or "" if it succeeded or has not finished."""
-    return str((_look(pod) or {}).get("unread", ""))
+    return str((_inspection_result(pod) or {}).get("unread", ""))
 
 
-def _look(pod: n.Manifest) -> Mapping[str, Any] | None:
+def _inspection_result(pod: n.Manifest) -> Mapping[str, Any] | None:
     for status in pod.get("status", {}).get("containerStatuses") or []:
-        terminated = end(status)
-        if status["name"] == LOOK and terminated.get("exitCode") == 0:
+        terminated = terminated_state(status)
+        if status["name"] == LOG_READER_CONTAINER and terminated.get("exitCode") == 0:
             try:
                 result: Mapping[str, Any] = json.loads(terminated.get("message") or "")["done"]
                 return result

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from typing import NamedTuple, assert_never
 
 from etcd_operator.controllers.cluster.plan.common import steps
-from etcd_operator.controllers.cluster.resources.secrets import authority_name
+from etcd_operator.controllers.cluster.resources.secrets import ca_secret_name
 from etcd_operator.controllers.cluster.state.diagnosis import Problem
 
 FIRST_RETRY_SECONDS = 2.0
@@ -36,7 +36,7 @@ STATUS_WRITE = Write(rule="", action="update the status of the EtcdCluster")
 class Rejection:
     """The reason why a write was rejected, and whether it is time to retry it."""
 
-    trouble: Problem
+    problem: Problem
     retry_due: bool
 
 
@@ -45,7 +45,7 @@ Rejections = Mapping[Write, Rejection]
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class _Failure:
-    trouble: Problem
+    problem: Problem
     first_attempt_at: float
     retry_at: float
     #: Zero while the failure may be transient.
@@ -72,7 +72,7 @@ class FailedWrites:
             backoff = min(max(doubled, FIRST_RETRY_SECONDS), MAX_RETRY_SECONDS)
             delay = max(backoff, SLOW_FAILURE_FACTOR * (now - started_at))
         self._failures[write] = _Failure(
-            trouble=problem, first_attempt_at=first_attempt_at, retry_at=now + delay, backoff_seconds=backoff
+            problem=problem, first_attempt_at=first_attempt_at, retry_at=now + delay, backoff_seconds=backoff
         )
         return backoff > 0
 
@@ -83,7 +83,7 @@ class FailedWrites:
     def rejections(self, now: float) -> Rejections:
         """Return the failures that count as rejections, oldest first."""
         return {
-            write: Rejection(trouble=failure.trouble, retry_due=now >= failure.retry_at)
+            write: Rejection(problem=failure.problem, retry_due=now >= failure.retry_at)
             for write, failure in self._failures.items()
             if failure.backoff_seconds
         }
@@ -94,7 +94,7 @@ def summarize(rejections: Rejections) -> Problem | None:
     by_rule: dict[str, Problem] = {}
     for write, rejection in rejections.items():
         if write != STATUS_WRITE:
-            by_rule.setdefault(write.rule, rejection.trouble)
+            by_rule.setdefault(write.rule, rejection.problem)
     problems = list(dict.fromkeys(by_rule.values()))
     if not problems:
         return None
@@ -109,15 +109,15 @@ def write_of(rule: str, step: steps.Step | steps.Check) -> Write:
 def _action(step: steps.Step | steps.Check) -> str:
     """Describe a step in words that can follow "Cannot"."""
     match step:
-        case steps.Apply() | steps.Deliver():
+        case steps.Apply() | steps.CopySecret():
             return f"apply {step.manifest['kind']} {step.manifest['metadata']['name']}"
-        case steps.IssueAuthority():
-            return f"apply Secret {authority_name(step.blueprint, step.side)}"
+        case steps.IssueCA():
+            return f"apply Secret {ca_secret_name(step.desired, step.side)}"
         case steps.IssueLeaf():
             return f"apply Secret {step.request.secret}"
         case steps.Annotate():
             return f"patch {step.kind} {step.name}"
-        case steps.SetOwner() | steps.GrowVolume():
+        case steps.SetOwner() | steps.ExpandVolume():
             return f"patch PersistentVolumeClaim {step.claim}"
         case steps.RetainVolume():
             return f"patch PersistentVolume {step.volume}"
@@ -127,8 +127,8 @@ def _action(step: steps.Step | steps.Check) -> str:
             return f"delete {step.old['kind']} {step.old['metadata']['name']} (dry run)"
         case steps.CheckReplacement():
             return f"replace {step.old['kind']} {step.old['metadata']['name']} (a dry run was rejected)"
-        case steps.TakeBack():
-            return f"delete Secret {'/'.join(step.spot)}"
+        case steps.DeleteCopy():
+            return f"delete Secret {'/'.join(step.target)}"
         case steps.RecordBootstrap() | steps.SetFinalizers():
             return "update the EtcdCluster"
         case _:
@@ -144,7 +144,7 @@ def _etcd_action(step: steps.EtcdStep) -> str:
         case steps.PromoteMember():
             return f"promote learner {step.member}"
         case steps.MoveLeader():
-            return f"transfer leadership from {step.through}"
+            return f"transfer leadership from {step.via_member}"
         case steps.DisarmAlarm():
             return f"disarm the {step.alarm.kind} alarm"
         case steps.Defragment():

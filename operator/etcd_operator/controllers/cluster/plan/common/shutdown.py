@@ -10,13 +10,13 @@ from etcd_operator.controllers.cluster.resources.config_map import config_map
 from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
 from etcd_operator.controllers.cluster.resources.stateful_set import stateful_set
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
-from etcd_operator.controllers.cluster.state.observation import Named
+from etcd_operator.controllers.cluster.state.observation import ManifestsByName
 from etcd_operator.controllers.cluster.state.records.cluster import is_terminating
 from etcd_operator.core.kube import names as n
 from etcd_operator.core.kube.compare import is_satisfied, with_hash
 
 
-def record(desired: DesiredCluster, reason: str) -> Plan:
+def record_desired_state(desired: DesiredCluster, reason: str) -> Plan:
     """Write the desired state to the ConfigMap, which pods start from. The next reconcile updates the StatefulSet."""
     return Plan(steps=(Apply(manifest=with_hash(config_map(desired)), absent=True, reason=reason),))
 
@@ -29,14 +29,14 @@ def correct_stateful_set(state: ClusterState, reason: str) -> tuple[Step, ...]:
     return _correct(state, stateful_set(state.desired), state.observed.objects.stateful_sets, reason)
 
 
-def _correct(state: ClusterState, manifest: n.Manifest, named: Named, reason: str) -> tuple[Step, ...]:
+def _correct(state: ClusterState, manifest: n.Manifest, named: ManifestsByName, reason: str) -> tuple[Step, ...]:
     desired, live = with_hash(manifest), named.get(manifest["metadata"]["name"])
     if is_satisfied(desired, live) or state.observed.is_accepted(desired, live):
         return ()
     return (Apply(manifest=desired, absent=live is None, reason=reason),)
 
 
-def standing_pods(state: ClusterState) -> list[n.Manifest]:
+def pods_using_member_volumes(state: ClusterState) -> list[n.Manifest]:
     """Return every pod that has a member's name or mounts a member's volume, regardless of its owner."""
     objects, names = state.observed.objects, state.desired.names
     return [
@@ -52,21 +52,21 @@ def _claims_of(pod: n.Manifest) -> list[str]:
     return [volume["persistentVolumeClaim"]["claimName"] for volume in volumes if "persistentVolumeClaim" in volume]
 
 
-def is_seen_by_its_controller(state: ClusterState) -> bool:
+def is_stateful_set_observed(state: ClusterState) -> bool:
     """Whether the StatefulSet controller has observed the latest spec. Until then, it may still create pods."""
     live = state.observed.objects.stateful_sets.get(state.desired.names.stateful_set) or {"metadata": {}}
     generation, observed = live["metadata"].get("generation", 0), live.get("status", {}).get("observedGeneration", 0)
     return bool(observed >= generation)
 
 
-def still_there(state: ClusterState, pods: Iterable[n.Manifest]) -> str:
+def describe_pending_shutdown(state: ClusterState, pods: Iterable[n.Manifest]) -> str:
     """Describe what the shutdown is waiting for, or return "" once it is confirmed that no member runs."""
-    if message := "; ".join(going(pod) for pod in pods):
+    if message := "; ".join(describe_stopping_pod(pod) for pod in pods):
         return message
-    return "" if is_seen_by_its_controller(state) else "Kubernetes has not taken note yet that no member is to run"
+    return "" if is_stateful_set_observed(state) else "Kubernetes has not taken note yet that no member is to run"
 
 
-def going(pod: n.Manifest) -> str:
+def describe_stopping_pod(pod: n.Manifest) -> str:
     """Describe the progress of a pod that must terminate."""
     name, node = pod["metadata"]["name"], pod.get("spec", {}).get("nodeName")
     if not is_terminating(pod):

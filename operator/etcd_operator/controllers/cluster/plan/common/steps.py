@@ -11,12 +11,12 @@ from typing import Literal, Self
 
 from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
 from etcd_operator.controllers.cluster.resources.secrets import LeafRequest, Side
-from etcd_operator.controllers.cluster.state.ca import HeldAuthority
+from etcd_operator.controllers.cluster.state.ca import StoredCA
 from etcd_operator.controllers.cluster.state.diagnosis import Problem
 from etcd_operator.controllers.cluster.state.observation import NamespacedName
 from etcd_operator.core.etcd.model import Alarm
 from etcd_operator.core.kube.names import Manifest
-from etcd_operator.core.pki import Authority
+from etcd_operator.core.pki import CAKeyPair
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -32,7 +32,7 @@ class Apply:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class IssueAuthority:
+class IssueCA:
     """Create a CA and store it in its own Secret.
 
     Attributes:
@@ -41,11 +41,11 @@ class IssueAuthority:
         rotation: The value of the rotation annotation that this step fulfills.
     """
 
-    blueprint: DesiredCluster
+    desired: DesiredCluster
     side: Side
     reason: str
-    beside: HeldAuthority | None = None
-    instead_of: HeldAuthority | None = None
+    current_ca: StoredCA | None = None
+    expired_ca: StoredCA | None = None
     rotation: str = ""
 
 
@@ -53,10 +53,10 @@ class IssueAuthority:
 class IssueLeaf:
     """Issue a certificate and write its Secret. `extra_data` holds the other keys, such as the CA bundle."""
 
-    blueprint: DesiredCluster
+    desired: DesiredCluster
     request: LeafRequest
-    authority: Authority
-    beside: dict[str, bytes]
+    ca: CAKeyPair
+    extra_data: dict[str, bytes]
     reason: str
 
 
@@ -65,7 +65,7 @@ class RecordBootstrap:
     """Record the completed bootstrap in the status, before it is recorded anywhere else."""
 
     cluster_id: str
-    incarnation: str
+    bootstrap_id: str
     recorded_at: str
     reason: str
 
@@ -118,9 +118,9 @@ class Delete:
     reason: str
     propagation: Literal["Background", "Foreground", "Orphan"] = "Background"
     #: Overrides the pod's grace period. 0 deletes the object without waiting for the kubelet to stop the processes.
-    grace: int | None = None
+    grace_seconds: int | None = None
     #: Whether the proxies must stop sending new connections to this member before its pod is deleted.
-    drained: bool = False
+    drain_first: bool = False
 
     @classmethod
     def of(
@@ -130,16 +130,24 @@ class Delete:
         reason: str,
         *,
         propagation: Literal["Background", "Foreground", "Orphan"] = "Background",
-        grace: int | None = None,
-        drained: bool = False,
+        grace_seconds: int | None = None,
+        drain_first: bool = False,
     ) -> Self:
         """Build the step for an observed object, with its UID as a precondition."""
         name, uid = live["metadata"]["name"], live["metadata"]["uid"]
-        return cls(kind=kind, name=name, uid=uid, reason=reason, propagation=propagation, grace=grace, drained=drained)
+        return cls(
+            kind=kind,
+            name=name,
+            uid=uid,
+            reason=reason,
+            propagation=propagation,
+            grace_seconds=grace_seconds,
+            drain_first=drain_first,
+        )
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class GrowVolume:
+class ExpandVolume:
     """Increase a claim's storage request. A rejection is input for the next plan, and does not fail the reconcile."""
 
     claim: str
@@ -163,7 +171,7 @@ class AddMember:
 
     member: str
     peer_url: str
-    through: str
+    via_member: str
     reason: str
 
 
@@ -173,7 +181,7 @@ class RemoveMember:
 
     member: str
     member_id: int
-    through: str
+    via_member: str
     reason: str
 
 
@@ -183,7 +191,7 @@ class PromoteMember:
 
     member: str
     member_id: int
-    through: str
+    via_member: str
     reason: str
 
 
@@ -193,7 +201,7 @@ class MoveLeader:
 
     member: str
     member_id: int
-    through: str
+    via_member: str
     reason: str
 
 
@@ -203,7 +211,7 @@ class DisarmAlarm:
 
     member: str
     alarm: Alarm
-    through: str
+    via_member: str
     reason: str
 
 
@@ -212,7 +220,7 @@ class Defragment:
     """Rewrite a member's database file to release unused space. `via_member` equals `member`."""
 
     member: str
-    through: str
+    via_member: str
     reason: str
 
 
@@ -221,7 +229,7 @@ class CommitDatabase:
     """Make all members commit their databases, so that they report current sizes. `member` receives the request."""
 
     member: str
-    through: str
+    via_member: str
     reason: str
 
 
@@ -231,12 +239,12 @@ class FillLog:
 
     member: str
     entries: int
-    through: str
+    via_member: str
     reason: str
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Deliver:
+class CopySecret:
     """Copy a client Secret to another namespace. `uid` identifies the existing copy, and is "" if there is none.
 
     A rejection is input for the next plan, and does not fail the reconcile.
@@ -247,15 +255,15 @@ class Deliver:
     reason: str
 
     @property
-    def spot(self) -> NamespacedName:
+    def target(self) -> NamespacedName:
         return self.manifest["metadata"]["namespace"], self.manifest["metadata"]["name"]
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class TakeBack:
+class DeleteCopy:
     """Delete a client Secret's copy if its UID still matches. A rejection does not fail the reconcile."""
 
-    spot: NamespacedName
+    target: NamespacedName
     uid: str
     reason: str
 
@@ -287,9 +295,9 @@ class CheckReplacement:
 
 Check = CheckDeletion | CheckReplacement
 EtcdStep = AddMember | RemoveMember | PromoteMember | MoveLeader | DisarmAlarm | Defragment | CommitDatabase | FillLog
-VolumeStep = GrowVolume | RetainVolume | SetOwner
-ClientStep = Deliver | TakeBack | SetFinalizers
-Step = Apply | IssueAuthority | IssueLeaf | RecordBootstrap | Annotate | Delete | VolumeStep | ClientStep | EtcdStep
+VolumeStep = ExpandVolume | RetainVolume | SetOwner
+ClientStep = CopySecret | DeleteCopy | SetFinalizers
+Step = Apply | IssueCA | IssueLeaf | RecordBootstrap | Annotate | Delete | VolumeStep | ClientStep | EtcdStep
 
 
 class Operation(Enum):
@@ -336,9 +344,9 @@ class Outcome:
 
     plan: Plan
     error: Problem | None = None
-    around: Problem | None = None
+    unrelated_rejection: Problem | None = None
 
     @property
     def rejection(self) -> Problem | None:
         """The rejected write, whether or not other work continues."""
-        return self.error or self.around
+        return self.error or self.unrelated_rejection

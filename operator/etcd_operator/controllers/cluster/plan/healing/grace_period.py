@@ -11,26 +11,30 @@ from enum import Enum
 
 from etcd_operator.api import MemberStatus
 from etcd_operator.controllers.cluster.plan.membership.changes import is_caught_up
-from etcd_operator.controllers.cluster.plan.rollout import runs_what_is_new
+from etcd_operator.controllers.cluster.plan.rollout import is_unready_after_update
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
-from etcd_operator.controllers.cluster.state.diagnosis import etcd_container, is_unready_for_others, ready_changed
+from etcd_operator.controllers.cluster.state.diagnosis import (
+    etcd_container_status,
+    has_only_unready_sidecars,
+    ready_transition_time,
+)
 from etcd_operator.controllers.cluster.state.members import MemberState
-from etcd_operator.controllers.cluster.state.observation import AWAY
+from etcd_operator.controllers.cluster.state.observation import UNAVAILABLE_NODE_STATES
 from etcd_operator.controllers.cluster.state.records.cluster import is_terminating
 from etcd_operator.core.etcd.model import hex_id
 from etcd_operator.core.kube.views import is_ready
 
 #: How many times the timer is saved during `replaceAfter`, and the minimum interval between those writes.
-STEP, SHORTEST_STEP = 10, timedelta(seconds=2)
+CHECKPOINTS_PER_GRACE_PERIOD, MIN_CHECKPOINT_INTERVAL = 10, timedelta(seconds=2)
 #: A degraded cluster is reconciled at least every 4 s, and a reconcile takes about as long when members hang.
 #: A longer interval is a gap in observation.
-BREAK = timedelta(seconds=8)
+OBSERVATION_GAP = timedelta(seconds=8)
 #: Problems that a replacement may fix. Only an unexplained exit is likely to be caused by the member's own data.
 #: Other problems need the user's action, or have a known reason to wait.
-CURABLE = {"EtcdExited"}
+REPLACEABLE_REASONS = {"EtcdExited"}
 
 
-class Cure(Enum):
+class Remediation(Enum):
     """The action to take on a member that stays unhealthy."""
 
     #: Replace it with a new member.
@@ -40,98 +44,106 @@ class Cure(Enum):
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Unwell:
+class UnhealthyPeriod:
     """A member's timer. `since` is its start, moved forward by each observation gap. `until` is the last checkpoint."""
 
     since: datetime
     until: datetime
 
 
-def unwell(state: ClusterState, member: MemberState) -> Unwell | None:
+def unhealthy_period(state: ClusterState, member: MemberState) -> UnhealthyPeriod | None:
     """Return the member's updated timer, or `None` if it is healthy or no remediation applies."""
-    grace_period, now = state.observed.cluster.spec.healing.patience, state.observed.at
-    if grace_period is None or member.healthy or member.listed is None or not state.desired.bootstrapped:
+    grace_period, now = state.observed.cluster.spec.healing.grace_period, state.observed.at
+    if grace_period is None or member.healthy or member.list_entry is None or not state.desired.bootstrapped:
         return None
     if member is state.membership.leader:
         return None  # The other members follow it, even if the operator cannot reach it.
-    previous = _standing(state, member)
+    previous = _recorded_period(state, member)
     if not state.membership.confirmed:
         return previous
-    if not _is_not_ready(state, member) or cure(state, member) is None:
+    if not _is_not_ready(state, member) or choose_remediation(state, member) is None:
         return None
     if previous is None or previous.until > now:
-        return Unwell(since=now, until=now)
-    elapsed, interval = now - previous.until, max(SHORTEST_STEP, grace_period / STEP)
+        return UnhealthyPeriod(since=now, until=now)
+    elapsed, interval = now - previous.until, max(MIN_CHECKPOINT_INTERVAL, grace_period / CHECKPOINTS_PER_GRACE_PERIOD)
     if elapsed < interval:
         return previous
-    if elapsed < interval + BREAK:
-        return Unwell(since=previous.since, until=now)
+    if elapsed < interval + OBSERVATION_GAP:
+        return UnhealthyPeriod(since=previous.since, until=now)
     stayed_unready = _was_not_ready_since(member, previous.until)
     # With hung members in hundreds of clusters, every interval is a gap. The timer must still advance.
-    return Unwell(since=previous.since + elapsed - interval if stayed_unready else now, until=now)
+    return UnhealthyPeriod(since=previous.since + elapsed - interval if stayed_unready else now, until=now)
 
 
-def unwell_for(state: ClusterState, member: MemberState) -> timedelta:
+def unhealthy_duration(state: ClusterState, member: MemberState) -> timedelta:
     """Return how long the member has been observed as continuously unhealthy."""
-    period = unwell(state, member)
+    period = unhealthy_period(state, member)
     return state.observed.at - period.since if period else timedelta(0)
 
 
-def cure_due(state: ClusterState, member: MemberState) -> datetime | None:
+def remediation_due_at(state: ClusterState, member: MemberState) -> datetime | None:
     """Return when the member is remediated unless it recovers, or `None` if no remediation applies.
 
     A restarted process gets the full grace period again.
     """
-    period, grace_period = unwell(state, member), state.observed.cluster.spec.healing.patience
+    period, grace_period = unhealthy_period(state, member), state.observed.cluster.spec.healing.grace_period
     if period is None or grace_period is None or not state.membership.confirmed:
         return None
-    started_at = _running_since(member) if cure(state, member) is Cure.RESTART else None
+    started_at = _running_since(member) if choose_remediation(state, member) is Remediation.RESTART else None
     return max(period.since, started_at or period.since) + grace_period
 
 
-def cure(state: ClusterState, member: MemberState) -> Cure | None:
+def choose_remediation(state: ClusterState, member: MemberState) -> Remediation | None:
     """Return the action that may fix the member, or `None` if nothing is wrong or the user must act.
 
     If the node is unavailable, a replacement runs on another node. Otherwise it has the same node, image and settings,
     so it fixes only problems with the old process or data directory.
     """
-    if state.observed.cluster.spec.paused or member.foreign or state.membership.alarmed:
+    if state.observed.cluster.spec.paused or member.foreign or state.membership.has_corruption_alarm:
         return None
-    if is_cut_off(state, member):
-        return Cure.REPLACE
+    if is_node_unavailable(state, member):
+        return Remediation.REPLACE
     if member.name in state.observed.defragmented:
         return None  # A member does not respond during defragmentation.
     if member.role == "Learner" or member.pod is None:
         return None
-    if is_terminating(member.pod) and member.name in state.observed.places:
+    if is_terminating(member.pod) and member.name in state.observed.placements:
         return None  # The node is available, so the pod terminates eventually.
-    if runs_what_is_new(state, member) and not state.desired.in_memory:
-        hangs = member.problem is None and etcd_container(member.pod).get("started") and not is_terminating(member.pod)
-        return Cure.RESTART if hangs and not _catches_up(state, member) else None
-    replaceable = "nodeName" in member.pod["spec"] and (member.problem is None or member.problem.reason in CURABLE)
-    return Cure.REPLACE if replaceable else None
+    if is_unready_after_update(state, member) and not state.desired.in_memory:
+        hangs = (
+            member.problem is None
+            and etcd_container_status(member.pod).get("started")
+            and not is_terminating(member.pod)
+        )
+        return Remediation.RESTART if hangs and not _is_catching_up(state, member) else None
+    replaceable = "nodeName" in member.pod["spec"] and (
+        member.problem is None or member.problem.reason in REPLACEABLE_REASONS
+    )
+    return Remediation.REPLACE if replaceable else None
 
 
-def _catches_up(state: ClusterState, member: MemberState) -> bool:
+def _is_catching_up(state: ClusterState, member: MemberState) -> bool:
     """Whether the member has a leader but lags. It may be receiving a snapshot, which a restart would interrupt."""
     report = member.answer.status if member.answer else None
     return report is not None and report.leader_id != 0 and not is_caught_up(state, member)
 
 
-def is_cut_off(state: ClusterState, member: MemberState) -> bool:
+def is_node_unavailable(state: ClusterState, member: MemberState) -> bool:
     """Whether no available node can mount the member's volume, or its pod's node is unavailable."""
-    placement = state.observed.places.get(member.name)
-    return placement is not None and not AWAY.isdisjoint({placement.home, placement.node})
+    placement = state.observed.placements.get(member.name)
+    return placement is not None and not UNAVAILABLE_NODE_STATES.isdisjoint(
+        {placement.volume_node_state, placement.pod_node_state}
+    )
 
 
-def whereabouts(state: ClusterState, member: MemberState) -> str:
+def describe_unavailable_node(state: ClusterState, member: MemberState) -> str:
     """Return a message suffix that names the member's unavailable node, or "" if there is none."""
-    placement = state.observed.places.get(member.name)
-    if placement is not None and placement.node in AWAY:
-        return f"; its node {member.node} is {placement.node.value}"
+    placement = state.observed.placements.get(member.name)
+    if placement is not None and placement.pod_node_state in UNAVAILABLE_NODE_STATES:
+        return f"; its node {member.node} is {placement.pod_node_state.value}"
     return (
-        f"; its volume is on {placement.homes}, which is {placement.home.value}"
-        if placement and placement.home in AWAY
+        f"; its volume is on {placement.volume_nodes}, which is {placement.volume_node_state.value}"
+        if placement and placement.volume_node_state in UNAVAILABLE_NODE_STATES
         else ""
     )
 
@@ -143,33 +155,35 @@ def has_just_started(member: MemberState, now: datetime, within: timedelta) -> b
 
 
 def _running_since(member: MemberState) -> datetime | None:
-    running = etcd_container(member.pod).get("state", {}).get("running") if member.pod else None
+    running = etcd_container_status(member.pod).get("state", {}).get("running") if member.pod else None
     return datetime.fromisoformat(running["startedAt"]) if running else None
 
 
-def _standing(state: ClusterState, member: MemberState) -> Unwell | None:
+def _recorded_period(state: ClusterState, member: MemberState) -> UnhealthyPeriod | None:
     """Return the timer in the status, or `None` if there is none for this member ID."""
     status: MemberStatus | None = next(
         (entry for entry in state.observed.cluster.status.members if entry.name == member.name), None
     )
-    if status is None or status.unwell_since is None or status.unwell_until is None or member.listed is None:
+    if status is None or status.unwell_since is None or status.unwell_until is None or member.list_entry is None:
         return None
     return (
-        Unwell(since=status.unwell_since, until=status.unwell_until) if status.id == hex_id(member.listed.id) else None
+        UnhealthyPeriod(since=status.unwell_since, until=status.unwell_until)
+        if status.id == hex_id(member.list_entry.id)
+        else None
     )
 
 
 def _is_not_ready(state: ClusterState, member: MemberState) -> bool:
     """Whether Kubernetes reports etcd itself as not ready, or its node as unavailable."""
-    if member.pod is None or is_terminating(member.pod) or is_cut_off(state, member):
+    if member.pod is None or is_terminating(member.pod) or is_node_unavailable(state, member):
         return True
-    return not is_ready(member.pod) and not is_unready_for_others(member.pod)
+    return not is_ready(member.pod) and not has_only_unready_sidecars(member.pod)
 
 
 def _was_not_ready_since(member: MemberState, moment: datetime) -> bool:
     """Whether the pod already existed at `moment`, and its readiness has not changed since."""
     pod = member.pod or {}
-    created_at, changed_at = pod.get("metadata", {}).get("creationTimestamp"), ready_changed(pod)
+    created_at, changed_at = pod.get("metadata", {}).get("creationTimestamp"), ready_transition_time(pod)
     return (
         created_at is not None
         and changed_at is not None

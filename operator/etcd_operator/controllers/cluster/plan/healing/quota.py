@@ -8,42 +8,42 @@ matters little while clients cannot write.
 
 from etcd_operator.api.units import Quantity
 from etcd_operator.controllers.cluster.plan.common.steps import CommitDatabase, Defragment, DisarmAlarm, Plan
-from etcd_operator.controllers.cluster.plan.membership.changes import is_caught_up, move_leader, told_through
+from etcd_operator.controllers.cluster.plan.membership.changes import is_caught_up, member_for_requests, move_leader
 from etcd_operator.controllers.cluster.plan.rollout import members_to_restart
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.members import MemberState
 from etcd_operator.core.etcd.model import Alarm, AlarmKind, MemberReport, hex_id
 
 #: The largest fraction of the quota at which the alarm is disarmed. Above it, the alarm would soon return.
-ROOM = 0.9
+DISARM_QUOTA_FRACTION = 0.9
 #: The fraction of the quota above which the user is warned.
-NEARLY = 0.8
+WARNING_QUOTA_FRACTION = 0.8
 
 
-def make_room(state: ClusterState) -> Plan | None:
+def resolve_nospace_alarm(state: ClusterState) -> Plan | None:
     """Defragment the members one at a time, then disarm the alarm. The leader transfers leadership and goes last.
 
     This rule keeps returning steps until the alarm is disarmed, so it runs after all other rules that make changes.
     """
-    alarms, via_member, members = _raised(state), told_through(state), state.membership
-    if members.alarmed:  # On 3.5, disarming NOSPACE would allow writes despite CORRUPT. See `corruption`.
+    alarms, via_member, members = _nospace_alarms(state), member_for_requests(state), state.membership
+    if members.has_corruption_alarm:  # On 3.5, disarming NOSPACE would allow writes despite CORRUPT. See `corruption`.
         return None
     if not alarms or via_member is None or members_to_restart(state):  # The restart may raise the quota.
         return None
     if any(not member.healthy or not is_caught_up(state, member) for member in members.members):
         return None
-    full = [(member, report) for member, report in _databases(state) if not _has_room(state, report.db_size)]
+    full = [(member, report) for member, report in _member_reports(state) if not _has_room(state, report.db_size)]
     if not full:
-        reason = f"there is room in {_quota(state)} again"
+        reason = f"there is room in {_describe_quota(state)} again"
         disarm = (
-            DisarmAlarm(member=hex_id(alarm.member_id), alarm=alarm, through=via_member.name, reason=reason)
+            DisarmAlarm(member=hex_id(alarm.member_id), alarm=alarm, via_member=via_member.name, reason=reason)
             for alarm in alarms
         )
         return Plan(steps=tuple(disarm))
     freeable = [(member, report) for member, report in full if _has_room(state, report.db_size_in_use)]
     if not freeable:
         reason = "members tell what is in use as of their last commit, and nobody writes"
-        return Plan(steps=(CommitDatabase(member=via_member.name, through=via_member.name, reason=reason),))
+        return Plan(steps=(CommitDatabase(member=via_member.name, via_member=via_member.name, reason=reason),))
     candidates = [pair for pair in freeable if pair[0].name not in state.observed.defragmented]
     if not candidates:
         return None
@@ -51,19 +51,19 @@ def make_room(state: ClusterState) -> Plan | None:
     if member is members.leader and len(members.members) > 1:
         return move_leader(state, member, (member,), f"{member.name} is to be defragmented")
     size, in_use = Quantity.from_bytes(report.db_size), Quantity.from_bytes(report.db_size_in_use)
-    reason = f"its database takes {size} of {_quota(state)}, and only {in_use} of that is in use"
-    return Plan(steps=(Defragment(member=member.name, through=member.name, reason=reason),))
+    reason = f"its database takes {size} of {_describe_quota(state)}, and only {in_use} of that is in use"
+    return Plan(steps=(Defragment(member=member.name, via_member=member.name, reason=reason),))
 
 
-def no_space(state: ClusterState) -> str:
+def describe_nospace_alarm(state: ClusterState) -> str:
     """Describe the NOSPACE alarm for the status, or return "" if there is none."""
-    if not _raised(state):
+    if not _nospace_alarms(state):
         return ""
-    prefix = f"etcd refuses writes as its database has reached {_quota(state)} (alarm NOSPACE)"
-    if all(_has_room(state, report.db_size_in_use) for _, report in _databases(state)):
+    prefix = f"etcd refuses writes as its database has reached {_describe_quota(state)} (alarm NOSPACE)"
+    if all(_has_room(state, report.db_size_in_use) for _, report in _member_reports(state)):
         if failure := _defragmentation_failure(state):
             return f"{prefix}. {failure}"
-        if names := _defragmented_in_vain(state):
+        if names := _full_after_defragmentation(state):
             return (
                 f"{prefix}; defragmenting {' and '.join(names)} gave nothing back: that takes room for the database a "
                 "second time on the volume, so raise spec.storage.size, or else spec.options.quotaBackendBytes"
@@ -77,7 +77,7 @@ def no_space(state: ClusterState) -> str:
 
 def _defragmentation_failure(state: ClusterState) -> str:
     """Describe a recent defragmentation that failed and left its member too large. Empty if there is none."""
-    for member in _defragmented_in_vain(state):
+    for member in _full_after_defragmentation(state):
         error = state.observed.defragmented[member]
         if error is None:
             continue
@@ -88,37 +88,38 @@ def _defragmentation_failure(state: ClusterState) -> str:
     return ""
 
 
-def _defragmented_in_vain(state: ClusterState) -> list[str]:
+def _full_after_defragmentation(state: ClusterState) -> list[str]:
     """Return the members that are still too large after defragmentation. After a timeout, the cause is unknown.
 
     A member that is still defragmenting is unhealthy, and so is excluded.
     """
     return [
         member.name
-        for member, report in _databases(state)
+        for member, report in _member_reports(state)
         if member.name in state.observed.defragmented and member.healthy and not _has_room(state, report.db_size)
     ]
 
 
-def nearly_full(state: ClusterState) -> str:
+def quota_usage_warning(state: ClusterState) -> str:
     """Return a warning that the quota is almost used up, or "" if there is enough space."""
-    threshold_bytes = NEARLY * state.desired.spec.options.quota_backend_bytes.bytes
-    names = [member.name for member, report in _databases(state) if report.db_size > threshold_bytes]
+    threshold_bytes = WARNING_QUOTA_FRACTION * state.desired.spec.options.quota_backend_bytes.bytes
+    names = [member.name for member, report in _member_reports(state) if report.db_size > threshold_bytes]
     if not names:
         return ""
     return (
-        f"the database of {' and '.join(names)} takes more than {NEARLY:.0%} of {_quota(state)}: "
+        f"the database of {' and '.join(names)} takes more than "
+        f"{WARNING_QUOTA_FRACTION:.0%} of {_describe_quota(state)}: "
         "etcd refuses writes when all of it is used up"
     )
 
 
-def _databases(state: ClusterState) -> list[tuple[MemberState, MemberReport]]:
+def _member_reports(state: ClusterState) -> list[tuple[MemberState, MemberReport]]:
     """Return each responding member with its status, which includes the database size."""
     members = state.membership.members
     return [(member, member.answer.status) for member in members if member.answer and member.answer.status]
 
 
-def _raised(state: ClusterState) -> list[Alarm]:
+def _nospace_alarms(state: ClusterState) -> list[Alarm]:
     """Return the NOSPACE alarms of current members. `disarm_stale_alarms` handles those of removed members."""
     listed = state.membership.list
     known_ids = {member.id for member in listed.members} if listed else set()
@@ -127,8 +128,8 @@ def _raised(state: ClusterState) -> list[Alarm]:
 
 
 def _has_room(state: ClusterState, size: int) -> bool:
-    return size <= ROOM * state.desired.spec.options.quota_backend_bytes.bytes
+    return size <= DISARM_QUOTA_FRACTION * state.desired.spec.options.quota_backend_bytes.bytes
 
 
-def _quota(state: ClusterState) -> str:
+def _describe_quota(state: ClusterState) -> str:
     return f"its quota of {state.desired.spec.options.quota_backend_bytes}"

@@ -10,129 +10,147 @@ from datetime import datetime, timedelta
 
 from etcd_operator.controllers.cluster.plan.common.steps import Annotate, Delete, Plan, RetainVolume, Step
 from etcd_operator.controllers.cluster.plan.healing.grace_period import (
-    Cure,
-    cure,
-    cure_due,
+    Remediation,
+    choose_remediation,
+    describe_unavailable_node,
     has_just_started,
-    is_cut_off,
-    unwell_for,
-    whereabouts,
+    is_node_unavailable,
+    remediation_due_at,
+    unhealthy_duration,
 )
 from etcd_operator.controllers.cluster.plan.membership.changes import (
-    behind,
-    kept_data,
+    describe_retained_data,
+    desired_member_names,
+    lacks_voters_to_add_member,
+    members_with_stale_list,
     missing_members,
-    removal,
-    restart_goes_first,
-    too_few_to_add,
-    wanted_members,
+    plan_member_removal,
+    restart_precedes_scale_up,
 )
-from etcd_operator.controllers.cluster.plan.rollout import move_file
+from etcd_operator.controllers.cluster.plan.rollout import update_member_config
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.members import MemberState
-from etcd_operator.controllers.cluster.state.observation import AWAY, Nodes, Placement
+from etcd_operator.controllers.cluster.state.observation import UNAVAILABLE_NODE_STATES, NodeAvailability, Placement
 from etcd_operator.controllers.cluster.state.records.cluster import annotations, is_terminating
 from etcd_operator.core.etcd.model import hex_id
 from etcd_operator.core.kube import names as n
 from etcd_operator.core.kube.views import is_ready
 
 #: A process that started this recently may be about to become healthy.
-STARTING = timedelta(seconds=60)
+STARTUP_GRACE_PERIOD = timedelta(seconds=60)
 #: How long a pod may outlast its deletion timestamp when the state of its node is unknown.
-OVERDUE = timedelta(seconds=30)
+POD_TERMINATION_TIMEOUT = timedelta(seconds=30)
 
 
-def replace_member_of_a_lost_node(state: ClusterState) -> Plan | None:
+def replace_member_on_deleted_node(state: ClusterState) -> Plan | None:
     """Replace a member immediately if all nodes that could mount its volume have been deleted."""
     for member in state.membership.members:
-        placement = state.observed.places.get(member.name)
-        if placement is None or placement.home is not Nodes.GONE or member.healthy or _is_given_up(state, member):
+        placement = state.observed.placements.get(member.name)
+        if (
+            placement is None
+            or placement.volume_node_state is not NodeAvailability.GONE
+            or member.healthy
+            or _is_claim_abandoned(state, member)
+        ):
             continue
-        reason = f"its volume is on {placement.homes}, which is no node of this Kubernetes any more"
-        if member.name in wanted_members(state) and (plan := _replacement(state, member, reason)):
+        reason = f"its volume is on {placement.volume_nodes}, which is no node of this Kubernetes any more"
+        if member.name in desired_member_names(state) and (plan := _plan_replacement(state, member, reason)):
             return plan
     return None
 
 
-def restart_member_that_hangs(state: ClusterState) -> Plan | None:
+def restart_hung_member(state: ClusterState) -> Plan | None:
     """Restart a member that has hung since a rollout restarted it. It blocks the rollout and other operations.
 
     A liveness probe cannot do this, because it would also kill members while quorum is lost.
     """
     for member in state.membership.members:
-        if not _is_due(state, member, Cure.RESTART) or member.pod is None:
+        if not _is_due(state, member, Remediation.RESTART) or member.pod is None:
             continue
-        if has_just_started(member, state.observed.at, STARTING) or not state.membership.survives_without(member):
+        if has_just_started(member, state.observed.at, STARTUP_GRACE_PERIOD) or not state.membership.has_quorum_without(
+            member
+        ):
             continue
         desired, grace_period = state.desired, state.observed.cluster.spec.healing.replace_after
-        reason = f"hangs since its restart, for longer than spec.healing.replaceAfter ({grace_period}): {member.why}"
+        reason = (
+            f"hangs since its restart, for longer than spec.healing.replaceAfter "
+            f"({grace_period}): {member.unhealthy_reason}"
+        )
         revision = desired.revision_of(member.name)
         if desired.template_revision != revision:
-            if revision != desired.target_revision or desired.member_record(member.name).replaces(member.pod):
+            if revision != desired.target_revision or desired.member_record(member.name).is_outdated_pod(member.pod):
                 continue  # The template is set for another member that has no pod. Other rules handle that.
-            return Plan(steps=(move_file(desired, member, f"{member.name} {reason}"),))
+            return Plan(steps=(update_member_config(desired, member, f"{member.name} {reason}"),))
         return Plan(steps=(Delete.of("Pod", member.pod, f"it {reason}"),))
     return None
 
 
-def _is_due(state: ClusterState, member: MemberState, remediation: Cure) -> bool:
-    due_at = cure_due(state, member)
-    return due_at is not None and due_at <= state.observed.at and cure(state, member) is remediation
+def _is_due(state: ClusterState, member: MemberState, remediation: Remediation) -> bool:
+    due_at = remediation_due_at(state, member)
+    return due_at is not None and due_at <= state.observed.at and choose_remediation(state, member) is remediation
 
 
-def replace_unwell_member(state: ClusterState) -> Plan | None:
+def replace_unhealthy_member(state: ClusterState) -> Plan | None:
     """Replace the member that has been unhealthy the longest, once spec.healing.replaceAfter has passed."""
-    for member in sorted(state.membership.members, key=lambda candidate: unwell_for(state, candidate), reverse=True):
-        if not _is_due(state, member, Cure.REPLACE) or _waits_its_turn(state, member):
+    for member in sorted(
+        state.membership.members, key=lambda candidate: unhealthy_duration(state, candidate), reverse=True
+    ):
+        if not _is_due(state, member, Remediation.REPLACE) or _must_defer_replacement(state, member):
             continue
-        if member.name not in wanted_members(state):
+        if member.name not in desired_member_names(state):
             continue
-        if has_just_started(member, state.observed.at, STARTING) and not is_cut_off(state, member):
+        if has_just_started(member, state.observed.at, STARTUP_GRACE_PERIOD) and not is_node_unavailable(state, member):
             continue
-        location = whereabouts(state, member)
+        location = describe_unavailable_node(state, member)
         grace_period = state.observed.cluster.spec.healing.replace_after
-        reason = f"unwell for longer than spec.healing.replaceAfter ({grace_period}): {member.why}{location}"
-        if plan := _replacement(state, member, reason):
+        reason = (
+            f"unwell for longer than spec.healing.replaceAfter ({grace_period}): {member.unhealthy_reason}{location}"
+        )
+        if plan := _plan_replacement(state, member, reason):
             return plan
     return None
 
 
-def _is_waited_for(state: ClusterState, member: MemberState) -> bool:
+def _blocks_additions(state: ClusterState, member: MemberState) -> bool:
     """Whether no member can be added until this one recovers or is replaced."""
-    return member.name in behind(state) or too_few_to_add(state) or restart_goes_first(state)
+    return (
+        member.name in members_with_stale_list(state)
+        or lacks_voters_to_add_member(state)
+        or restart_precedes_scale_up(state)
+    )
 
 
-def _waits_its_turn(state: ClusterState, member: MemberState) -> bool:
+def _must_defer_replacement(state: ClusterState, member: MemberState) -> bool:
     """Whether another membership change must finish first.
 
     Voters change one at a time. A learner never waits: it does not count toward quorum, and it may block others.
     """
     if member.role == "Learner":
         return False
-    return bool(state.membership.learners or (missing_members(state) and not _is_waited_for(state, member)))
+    return bool(state.membership.learners or (missing_members(state) and not _blocks_additions(state, member)))
 
 
-def _replacement(state: ClusterState, member: MemberState, reason: str) -> Plan | None:
+def _plan_replacement(state: ClusterState, member: MemberState, reason: str) -> Plan | None:
     """Remove the member, after marking its claim if its node is unavailable. Later reconciles add the replacement."""
-    retention_note = "" if is_cut_off(state, member) else kept_data(state, member)
-    plan = removal(state, member, (), reason + retention_note)
+    retention_note = "" if is_node_unavailable(state, member) else describe_retained_data(state, member)
+    plan = plan_member_removal(state, member, (), reason + retention_note)
     claim = state.observed.objects.claims.get(state.desired.names.claim(member.name))
-    if plan is None or claim is None or is_terminating(claim) or not is_cut_off(state, member):
+    if plan is None or claim is None or is_terminating(claim) or not is_node_unavailable(state, member):
         return plan
-    mark = _mark(member)
+    mark = _abandoned_mark(member)
     if annotations(claim).get(n.ABANDONED) == mark:
         return plan
     message = f"member {member.name} is given up: {reason}"
     return Plan(steps=(Annotate.of("PersistentVolumeClaim", claim, message, annotations={n.ABANDONED: mark}),))
 
 
-def _mark(member: MemberState) -> str:
+def _abandoned_mark(member: MemberState) -> str:
     """Return "<member ID>/<pod UID>". The UID keeps the mark from matching a later pod with the same name."""
     pod_uid = member.pod["metadata"]["uid"] if member.pod else ""
-    return f"{hex_id(member.listed.id) if member.listed else ''}/{pod_uid}"
+    return f"{hex_id(member.list_entry.id) if member.list_entry else ''}/{pod_uid}"
 
 
-def _abandoned(state: ClusterState, member: str) -> tuple[str, str]:
+def _read_abandoned_mark(state: ClusterState, member: str) -> tuple[str, str]:
     """Return the member ID and pod UID marked on the claim. Both are "" until etcd has removed that member."""
     claim = state.observed.objects.claims.get(state.desired.names.claim(member))
     member_id, _, pod_uid = annotations(claim).get(n.ABANDONED, "").partition("/")
@@ -146,50 +164,62 @@ def _abandoned(state: ClusterState, member: str) -> tuple[str, str]:
     )
 
 
-def _is_given_up(state: ClusterState, member: MemberState) -> bool:
+def _is_claim_abandoned(state: ClusterState, member: MemberState) -> bool:
     """Whether the claim is terminating or belongs to a removed member, and so says nothing about the new member."""
     claim = state.observed.objects.claims.get(state.desired.names.claim(member.name))
-    return is_terminating(claim) or bool(_abandoned(state, member.name)[0])
+    return is_terminating(claim) or bool(_read_abandoned_mark(state, member.name)[0])
 
 
-def move_volumes_of_removed_members(state: ClusterState) -> Plan | None:
+def delete_abandoned_claims(state: ClusterState) -> Plan | None:
     """Delete claims that tie a replacement member to an unavailable node. The PersistentVolumes are retained.
 
     If the node has recovered in the meantime, the new member starts there in a new data directory.
     """
     # Wait for the new member's configuration file. A pod created earlier would read the old one.
-    joining = [name for name in wanted_members(state) if state.desired.member_record(name).joining]
-    return _departures(state, (name for name in joining if _abandoned(state, name)[0]), AWAY)
+    joining = [name for name in desired_member_names(state) if state.desired.member_record(name).joining]
+    return _plan_claim_deletions(
+        state, (name for name in joining if _read_abandoned_mark(state, name)[0]), UNAVAILABLE_NODE_STATES
+    )
 
 
-def move_founders_of_lost_nodes(state: ClusterState) -> Plan | None:
+def reschedule_initial_members(state: ClusterState) -> Plan | None:
     """Delete claims that tie an initial member to a deleted node. The bootstrap would otherwise never finish.
 
     If etcd treats the new, empty directory as data loss, the bootstrap restarts.
     """
     if state.desired.bootstrapped:
         return None
-    return _departures(state, state.desired.members, (Nodes.GONE,))
+    return _plan_claim_deletions(state, state.desired.members, (NodeAvailability.GONE,))
 
 
-def _departures(state: ClusterState, members: Iterable[str], node_states: Container[Nodes]) -> Plan | None:
+def _plan_claim_deletions(
+    state: ClusterState, members: Iterable[str], node_states: Container[NodeAvailability]
+) -> Plan | None:
     """Retain the volume, then delete the claim, of each member whose volume's nodes are in one of `node_states`."""
     steps: list[Step] = []
     for name in members:
         claim, placement = (
             state.observed.objects.claims.get(state.desired.names.claim(name)),
-            state.observed.places.get(name),
+            state.observed.placements.get(name),
         )
-        if claim is None or placement is None or is_terminating(claim) or placement.home not in node_states:
+        if (
+            claim is None
+            or placement is None
+            or is_terminating(claim)
+            or placement.volume_node_state not in node_states
+        ):
             continue
         # A pending claim can name a PersistentVolume that is bound to another claim.
         if claim.get("status", {}).get("phase") == "Bound" and placement.volume == claim["spec"].get("volumeName"):
-            steps.append(_departure(claim, placement, name))
+            steps.append(_retain_volume_or_delete_claim(claim, placement, name))
     return Plan(steps=tuple(steps)) if steps else None
 
 
-def _departure(claim: n.Manifest, placement: Placement, member: str) -> Step:
-    location = f"on {placement.homes}, which is {'no node any more' if placement.home is Nodes.GONE else 'not ready'}"
+def _retain_volume_or_delete_claim(claim: n.Manifest, placement: Placement, member: str) -> Step:
+    location = (
+        f"on {placement.volume_nodes}, which is "
+        f"{'no node any more' if placement.volume_node_state is NodeAvailability.GONE else 'not ready'}"
+    )
     if not placement.retained:
         reason = f"it holds the old data of {member}, {location}"
         return RetainVolume(
@@ -199,15 +229,17 @@ def _departure(claim: n.Manifest, placement: Placement, member: str) -> Step:
     return Delete.of("PersistentVolumeClaim", claim, reason)
 
 
-def free_names_of_stranded_pods(state: ClusterState) -> Plan | None:
+def force_delete_stuck_pods(state: ClusterState) -> Plan | None:
     """Force-delete removed members' pods on unavailable nodes, so that the StatefulSet can reuse their names.
 
     A process that still runs there is harmless, because it is no longer an etcd member.
     """
     steps = tuple(
-        Delete.of("Pod", member.pod, "the member that it ran was removed, and its node does not answer", grace=0)
+        Delete.of(
+            "Pod", member.pod, "the member that it ran was removed, and its node does not answer", grace_seconds=0
+        )
         for member in state.membership.members
-        if member.pod is not None and _was_removed(state, member) and _is_stranded(state, member)
+        if member.pod is not None and _was_removed(state, member) and _is_pod_stuck(state, member)
     )
     return Plan(steps=steps) if steps else None
 
@@ -216,21 +248,21 @@ def _was_removed(state: ClusterState, member: MemberState) -> bool:
     """Whether the pod ran a removed member: the claim marks it, or it has a bootstrap guard while a new one joins."""
     if not state.membership.confirmed or member.pod is None:
         return False
-    if _abandoned(state, member.name)[1] == member.pod["metadata"]["uid"]:
+    if _read_abandoned_mark(state, member.name)[1] == member.pod["metadata"]["uid"]:
         return True
     had_guard = bool(annotations(member.pod).get(n.FILES_REFRESHED))
     return had_guard and state.desired.member_record(member.name).joining
 
 
-def _is_stranded(state: ClusterState, member: MemberState) -> bool:
-    placement = state.observed.places.get(member.name)
-    if placement is not None and placement.node is not None:
-        return placement.node in AWAY
+def _is_pod_stuck(state: ClusterState, member: MemberState) -> bool:
+    placement = state.observed.placements.get(member.name)
+    if placement is not None and placement.pod_node_state is not None:
+        return placement.pod_node_state in UNAVAILABLE_NODE_STATES
     deleted_at = (member.pod or {})["metadata"].get("deletionTimestamp")
-    return bool(deleted_at) and state.observed.at - datetime.fromisoformat(deleted_at) > OVERDUE
+    return bool(deleted_at) and state.observed.at - datetime.fromisoformat(deleted_at) > POD_TERMINATION_TIMEOUT
 
 
-def forget_what_was_given_up(state: ClusterState) -> Plan | None:
+def clear_abandoned_marks(state: ClusterState) -> Plan | None:
     """Clear the abandoned mark on claims whose member is healthy and ready."""
     steps = []
     for member in state.membership.members:

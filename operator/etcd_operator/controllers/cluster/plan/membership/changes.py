@@ -18,130 +18,145 @@ from etcd_operator.controllers.cluster.plan.common.steps import (
     RemoveMember,
     Step,
 )
-from etcd_operator.controllers.cluster.plan.membership.data_loss import fuse_tripped, gone_with_its_pod, irreplaceable
+from etcd_operator.controllers.cluster.plan.membership.data_loss import (
+    bootstrap_guard_error,
+    irreplaceable_members,
+    memory_loss_reason,
+)
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
-from etcd_operator.controllers.cluster.state.desired.volume_sizes import is_small
+from etcd_operator.controllers.cluster.state.desired.volume_sizes import is_undersized
 from etcd_operator.controllers.cluster.state.diagnosis import backs_off_without_file, is_running
 from etcd_operator.controllers.cluster.state.members import MemberState
 from etcd_operator.controllers.cluster.state.records.cluster import annotations, is_terminating
 from etcd_operator.core.etcd.model import hex_id
-from etcd_operator.core.etcd.options import MANY_LEARNERS, minor_number
+from etcd_operator.core.etcd.options import MULTIPLE_LEARNERS_VERSION, minor_number
 from etcd_operator.core.kube import names as n
 
 #: How far a member's applied index may lag behind the leader's index. etcd accepts a learner at 90% of the index,
 #: which can be far behind on a long log.
-IN_SYNC = 1000
+MAX_LAG_ENTRIES = 1000
 #: Problems that suggest that a joining member read an outdated configuration file, or none.
-STALE_FILE = {"DataMissing", "DataCorrupt", "MemberListRefused", "MemberRemoved", "InvalidOption"}
+STALE_CONFIG_REASONS = {"DataMissing", "DataCorrupt", "MemberListRefused", "MemberRemoved", "InvalidOption"}
 #: How long such a pod may fail before it is recreated. A joining member without DNS reports the same errors.
-STALE_AFTER = timedelta(seconds=10)
+STALE_CONFIG_TIMEOUT = timedelta(seconds=10)
 
 
-def wanted_members(state: ClusterState) -> tuple[str, ...]:
+def desired_member_names(state: ClusterState) -> tuple[str, ...]:
     return state.desired.names.members(state.observed.cluster.spec.members)
 
 
 def missing_members(state: ClusterState) -> tuple[str, ...]:
     """Return the desired members that are not in etcd's member list."""
-    listed = {member.name for member in state.membership.members if member.listed}
-    return tuple(name for name in wanted_members(state) if name not in listed)
+    listed = {member.name for member in state.membership.members if member.list_entry}
+    return tuple(name for name in desired_member_names(state) if name not in listed)
 
 
 def surplus_members(state: ClusterState) -> tuple[MemberState, ...]:
     """Return the members in etcd's member list that are no longer desired."""
-    wanted = wanted_members(state)
-    return tuple(member for member in state.membership.members if member.listed and member.name not in wanted)
+    wanted = desired_member_names(state)
+    return tuple(member for member in state.membership.members if member.list_entry and member.name not in wanted)
 
 
-def told_through(state: ClusterState) -> MemberState | None:
+def member_for_requests(state: ClusterState) -> MemberState | None:
     """Return the member to send changes to, or `None` unless a quorum confirmed the member list in this reconcile.
 
     The result is also `None` shortly after etcd rejected a change, so that other rules can run.
     """
     members = state.membership
-    if not state.desired.bootstrapped or not members.confirmed or members.list is None or state.observed.refusal:
+    if (
+        not state.desired.bootstrapped
+        or not members.confirmed
+        or members.list is None
+        or state.observed.membership_refusal
+    ):
         return None
-    return members.connected
+    return members.request_target
 
 
 def replace_member_without_data(state: ClusterState) -> Plan | None:
     """Remove a member whose data is proven lost. The next reconcile adds its replacement."""
     for member in sorted(state.membership.members, key=lambda member: member.healthy):
-        reason = _data_gone(state, member)
-        if not reason or member.name not in wanted_members(state) or (member.healthy and _is_incomplete(state)):
+        reason = _data_loss_reason(state, member)
+        if (
+            not reason
+            or member.name not in desired_member_names(state)
+            or (member.healthy and _is_addition_pending(state))
+        ):
             continue
-        if plan := removal(state, member, (), reason + kept_data(state, member)):
+        if plan := plan_member_removal(state, member, (), reason + describe_retained_data(state, member)):
             return with_checks(state, plan, pod_checks(state, member)) if member.healthy else plan
     return None
 
 
-def kept_data(state: ClusterState, member: MemberState) -> str:
+def describe_retained_data(state: ClusterState, member: MemberState) -> str:
     """Return an event suffix that says where a replaced member's data is retained, or "" if it is not."""
     claim = state.observed.objects.claims.get(state.desired.names.claim(member.name))
     data_missing = member.problem is not None and member.problem.reason == "DataMissing"
     if claim is None or data_missing or is_terminating(claim) or claim.get("status", {}).get("phase") != "Bound":
         return ""
-    if is_small(claim, state.observed.cluster.spec):
+    if is_undersized(claim, state.observed.cluster.spec):
         return ""  # The volume may be replaced with a larger one.
     retention_period = state.observed.cluster.spec.healing.keep_old_data
     directory, name = state.desired.member_record(member.name).directory_id, claim["metadata"]["name"]
     return f"; its old directory {directory} stays on {name} (spec.healing.keepOldData: {retention_period})"
 
 
-def _is_incomplete(state: ClusterState) -> bool:
+def _is_addition_pending(state: ClusterState) -> bool:
     """Whether a member is already being added or replaced. If so, a member that still serves must not be removed.
 
     Additions that wait for a rolling restart do not count, because the restart may be waiting for this replacement.
     """
-    return bool((missing_members(state) and not restart_goes_first(state)) or state.membership.learners)
+    return bool((missing_members(state) and not restart_precedes_scale_up(state)) or state.membership.learners)
 
 
-def _data_gone(state: ClusterState, member: MemberState) -> str:
+def _data_loss_reason(state: ClusterState, member: MemberState) -> str:
     """Return why the member can never serve its data again, or "" if that is not proven.
 
     The bootstrap guard error is proof only if the member has the guard. A joining member without DNS reports it too.
     """
-    if member.listed is None or (not member.listed.started and _is_joining(state, member)):
+    if member.list_entry is None or (not member.list_entry.started and _is_joining(state, member)):
         return ""
     claim = state.observed.objects.claims.get(state.desired.names.claim(member.name))
     if is_terminating(claim):
         return "its volume was deleted"
     if claim is not None and claim.get("status", {}).get("phase") == "Lost":
         return "its volume is lost"
-    return gone_with_its_pod(state, member) or fuse_tripped(state, member)
+    return memory_loss_reason(state, member) or bootstrap_guard_error(state, member)
 
 
-def removal(state: ClusterState, member: MemberState, surplus: Sequence[MemberState], reason: str) -> Plan | None:
+def plan_member_removal(
+    state: ClusterState, member: MemberState, surplus: Sequence[MemberState], reason: str
+) -> Plan | None:
     """Remove a member, or first transfer its leadership to a voter that is not in `surplus`.
 
     Returns `None` if that is not possible now, for example because no healthy quorum would remain.
     """
-    members, via_member = state.membership, told_through(state)
-    if via_member is None or member.listed is None:
+    members, via_member = state.membership, member_for_requests(state)
+    if via_member is None or member.list_entry is None:
         return None
-    if member.role == "Voter" and not members.survives_without(member):
+    if member.role == "Voter" and not members.has_quorum_without(member):
         return None
     if member is members.leader and member.role == "Voter":
         return move_leader(state, member, (*surplus, member), f"{member.name} is to be removed: {reason}")
     if member is via_member:
         return None  # The leader is currently unknown.
-    step = RemoveMember(member=member.name, member_id=member.listed.id, through=via_member.name, reason=reason)
+    step = RemoveMember(member=member.name, member_id=member.list_entry.id, via_member=via_member.name, reason=reason)
     return Plan(steps=(step,))
 
 
 def move_leader(state: ClusterState, leader: MemberState, excluded: Iterable[MemberState], reason: str) -> Plan | None:
     """Transfer leadership to the most advanced healthy voter not in `excluded`. Returns `None` if not possible now."""
-    if state.observed.refusal:
+    if state.observed.membership_refusal:
         return None
     candidates = [member for member in state.membership.healthy if member not in tuple(excluded)]
-    best = max(candidates, key=_progress, default=None)
-    if best is None or best.listed is None:
+    best = max(candidates, key=_raft_progress, default=None)
+    if best is None or best.list_entry is None:
         return None
-    step = MoveLeader(member=best.name, member_id=best.listed.id, through=leader.name, reason=reason)
+    step = MoveLeader(member=best.name, member_id=best.list_entry.id, via_member=leader.name, reason=reason)
     return Plan(steps=(step,))
 
 
-def _progress(member: MemberState) -> tuple[int, int]:
+def _raft_progress(member: MemberState) -> tuple[int, int]:
     report = member.answer.status if member.answer else None
     return (report.raft_applied_index, report.raft_index) if report else (0, 0)
 
@@ -156,40 +171,42 @@ def add_missing_members(state: ClusterState) -> Plan | None:
 
     The rule waits while too few voters are healthy for etcd to accept it, or any member may have a stale member list.
     """
-    missing, via_member = missing_members(state), told_through(state)
-    if via_member is None or not missing or too_few_to_add(state) or _promotion_goes_first(state):
+    missing, via_member = missing_members(state), member_for_requests(state)
+    if via_member is None or not missing or lacks_voters_to_add_member(state) or _should_promote_first(state):
         return None
     if any(_is_joining(state, member) and not member.cannot_start for member in state.membership.members):
         return None
-    if minor_number(state.desired.oldest_version) < MANY_LEARNERS and state.membership.learners:
+    if minor_number(state.desired.oldest_version) < MULTIPLE_LEARNERS_VERSION and state.membership.learners:
         return None
-    if _waits_for_restart(state) or _strangers(state) or behind(state):
+    if _waits_for_restart(state) or _unmanaged_members(state) or members_with_stale_list(state):
         return None
     name = missing[0]
     reason = f"{name} is to be one of {state.observed.cluster.spec.members} members"
-    step = AddMember(member=name, peer_url=state.desired.peer_url(name), through=via_member.name, reason=reason)
-    return Plan(steps=(step, *_pod_on_a_volume_that_goes(state, name)))
+    step = AddMember(member=name, peer_url=state.desired.peer_url(name), via_member=via_member.name, reason=reason)
+    return Plan(steps=(step, *_delete_pod_on_terminating_claim(state, name)))
 
 
-def _promotion_goes_first(state: ClusterState) -> bool:
+def _should_promote_first(state: ClusterState) -> bool:
     """Whether promoting the learners that are in sync would let the cluster tolerate one more failure."""
     members = state.membership
     ready = [
         learner
         for learner in members.learners
-        if learner.name in wanted_members(state) and is_caught_up(state, learner) and members.survives_with(learner)
+        if learner.name in desired_member_names(state)
+        and is_caught_up(state, learner)
+        and members.has_quorum_with(learner)
     ]
     required = 1 if members.voter_count % 2 == 0 else 2
     return len(ready) >= required
 
 
-def _pod_on_a_volume_that_goes(state: ClusterState, name: str) -> tuple[Step, ...]:
+def _delete_pod_on_terminating_claim(state: ClusterState, name: str) -> tuple[Step, ...]:
     """Delete the pod that holds a terminating claim, before the new member's configuration file is written."""
     claim = state.observed.objects.claims.get(state.desired.names.claim(name))
-    return end_of_pod(state, name) if is_terminating(claim) else ()
+    return delete_removed_member_pod(state, name) if is_terminating(claim) else ()
 
 
-def end_of_pod(state: ClusterState, name: str) -> tuple[Step, ...]:
+def delete_removed_member_pod(state: ClusterState, name: str) -> tuple[Step, ...]:
     """Return the step that deletes the pod of a removed member whose volume is being deleted.
 
     The container keeps restarting with the latest configuration file. The new member would otherwise start on the old
@@ -201,14 +218,14 @@ def end_of_pod(state: ClusterState, name: str) -> tuple[Step, ...]:
     return (Delete.of("Pod", pod, "its member was removed from etcd, and its volume goes"),)
 
 
-def _strangers(state: ClusterState) -> list[str]:
+def _unmanaged_members(state: ClusterState) -> list[str]:
     """Return the listed members that are not pods of this cluster. A joining member's file would have to list them."""
-    known_ids = {member.listed.id for member in state.membership.members if member.listed}
+    known_ids = {member.list_entry.id for member in state.membership.members if member.list_entry}
     listed = state.membership.list.members if state.membership.list else ()
     return [member.name or hex_id(member.id) for member in listed if member.id not in known_ids]
 
 
-def behind(state: ClusterState) -> list[str]:
+def members_with_stale_list(state: ClusterState) -> list[str]:
     """Return the members whose member list may still contain removed members.
 
     A joining member looks up its ID by peer URL on the first peer that responds (GetClusterFromRemotePeers and
@@ -219,11 +236,11 @@ def behind(state: ClusterState) -> list[str]:
     return [
         member.name
         for member in state.membership.members
-        if member.listed and member.listed.started and not _knows(state, member, current_ids)
+        if member.list_entry and member.list_entry.started and not _has_current_list(state, member, current_ids)
     ]
 
 
-def _knows(state: ClusterState, member: MemberState, current_ids: set[int]) -> bool:
+def _has_current_list(state: ClusterState, member: MemberState, current_ids: set[int]) -> bool:
     """Whether the member has the current list or is not running. Learners serve no list, so they must be caught up."""
     if member.role == "Learner":
         return is_caught_up(state, member)
@@ -237,13 +254,13 @@ def _knows(state: ClusterState, member: MemberState, current_ids: set[int]) -> b
     )
 
 
-def restart_goes_first(state: ClusterState) -> bool:
+def restart_precedes_scale_up(state: ClusterState) -> bool:
     """Whether scaling up must wait for a rolling restart in progress, such as an upgrade.
 
     A replacement does not wait. It is recognized by an even number of voters or by an existing learner.
     """
     members = state.membership
-    return _is_restart_under_way(state) and members.voter_count % 2 == 1 and not members.learners
+    return _is_restart_in_progress(state) and members.voter_count % 2 == 1 and not members.learners
 
 
 def _waits_for_restart(state: ClusterState) -> bool:
@@ -252,16 +269,17 @@ def _waits_for_restart(state: ClusterState) -> bool:
     A replacement is exempt. It is recognized by an even number of listed members, which no spec allows.
     """
     listed = state.membership.list.members if state.membership.list else ()
-    return _is_restart_under_way(state) and len(listed) % 2 == 1
+    return _is_restart_in_progress(state) and len(listed) % 2 == 1
 
 
-def _is_restart_under_way(state: ClusterState) -> bool:
+def _is_restart_in_progress(state: ClusterState) -> bool:
     """Whether a rolling restart is unfinished. A member that joined now would run the previous revision."""
     desired, pods = state.desired, state.observed.objects.pods
-    if irreplaceable(state):
+    if irreplaceable_members(state):
         return False  # The restart is waiting for other members to join.
     return desired.target_revision not in ("", desired.revision) or any(
-        desired.revision_of(member) != desired.revision or desired.member_record(member).replaces(pods.get(member))
+        desired.revision_of(member) != desired.revision
+        or desired.member_record(member).is_outdated_pod(pods.get(member))
         for member in desired.members
     )
 
@@ -270,7 +288,7 @@ def _is_joining(state: ClusterState, member: MemberState) -> bool:
     return state.desired.member_record(member.name).joining
 
 
-def restart_pods_of_older_members(state: ClusterState) -> Plan | None:
+def restart_stale_joining_pods(state: ClusterState) -> Plan | None:
     """Delete the pods of joining members that started with a stale configuration. New pods read the current file."""
     steps = tuple(
         Delete.of("Pod", member.pod, reason)
@@ -278,12 +296,12 @@ def restart_pods_of_older_members(state: ClusterState) -> Plan | None:
         if member.pod is not None
         and not is_terminating(member.pod)
         and _is_joining(state, member)
-        and (reason := _why_older(state, member, member.pod))
+        and (reason := _stale_pod_reason(state, member, member.pod))
     )
     return Plan(steps=steps) if steps else None
 
 
-def _why_older(state: ClusterState, member: MemberState, pod: n.Manifest) -> str:
+def _stale_pod_reason(state: ClusterState, member: MemberState, pod: n.Manifest) -> str:
     if annotations(pod).get(n.FILES_REFRESHED):  # The pod had a bootstrap guard, which a joining member does not.
         return "it belongs to the member that was removed"
     if backs_off_without_file(pod):
@@ -291,8 +309,8 @@ def _why_older(state: ClusterState, member: MemberState, pod: n.Manifest) -> str
     if not state.membership.confirmed:
         return ""  # Without a quorum, joining fails with any configuration.
     age = state.observed.at - datetime.fromisoformat(pod["metadata"]["creationTimestamp"])
-    stale = member.cannot_start and member.problem is not None and member.problem.reason in STALE_FILE
-    return "it belongs to the member that was removed" if stale and age > STALE_AFTER else ""
+    stale = member.cannot_start and member.problem is not None and member.problem.reason in STALE_CONFIG_REASONS
+    return "it belongs to the member that was removed" if stale and age > STALE_CONFIG_TIMEOUT else ""
 
 
 def promote_learners(state: ClusterState) -> Plan | None:
@@ -300,16 +318,19 @@ def promote_learners(state: ClusterState) -> Plan | None:
 
     Without the guard, a voter that loses its disk could rejoin with no record of its votes.
     """
-    via_member = told_through(state)
+    via_member = member_for_requests(state)
     for member in state.membership.learners:
-        pod, guard = member.pod, state.desired.refreshed(member.name)
-        if via_member is None or member.listed is None or member.name not in wanted_members(state):
+        pod, guard = member.pod, state.desired.bootstrap_guard_marker(member.name)
+        if via_member is None or member.list_entry is None or member.name not in desired_member_names(state):
             continue
         if pod is None or not guard or annotations(pod).get(n.FILES_REFRESHED) != guard or is_terminating(pod):
             continue
-        if is_caught_up(state, member) and state.membership.survives_with(member):
+        if is_caught_up(state, member) and state.membership.has_quorum_with(member):
             step = PromoteMember(
-                member=member.name, member_id=member.listed.id, through=via_member.name, reason="it has caught up"
+                member=member.name,
+                member_id=member.list_entry.id,
+                via_member=via_member.name,
+                reason="it has caught up",
             )
             return Plan(steps=(step,))
     return None
@@ -323,41 +344,41 @@ def is_caught_up(state: ClusterState, member: MemberState) -> bool:
     return (
         leader_report is not None
         and report is not None
-        and leader_report.raft_index - report.raft_applied_index <= IN_SYNC
+        and leader_report.raft_index - report.raft_applied_index <= MAX_LAG_ENTRIES
     )
 
 
 def wait_for_membership(state: ClusterState) -> Plan | None:
-    message = change_of_membership(state)
+    message = describe_membership_change(state)
     return Plan(waiting=message) if message else None
 
 
-def change_of_membership(state: ClusterState) -> str:
+def describe_membership_change(state: ClusterState) -> str:
     """Describe the membership change in progress, or return "" if there is none."""
     if not state.desired.bootstrapped or state.membership.list is None:
         return ""
     size = state.observed.cluster.spec.members
-    surplus, wanted, voters = surplus_members(state), wanted_members(state), state.membership.voter_count
-    additions = [_told(state, learner) for learner in state.membership.learners if learner.name in wanted]
+    surplus, wanted, voters = surplus_members(state), desired_member_names(state), state.membership.voter_count
+    additions = [_describe_learner(state, learner) for learner in state.membership.learners if learner.name in wanted]
     additions += [f"{name} is to be added" for name in missing_members(state)]
     parts = [f"Adding members, {voters} of {size} vote: {'; '.join(additions)}"] if additions else []
     if surplus:
         parts.append(f"Scaling down to {size}: removing {', '.join(member.name for member in surplus)}")
-    if missing_members(state) and too_few_to_add(state):
+    if missing_members(state) and lacks_voters_to_add_member(state):
         parts.append("waiting until more voters are well")
     elif missing_members(state) and _waits_for_restart(state):
         suffix = "" if state.desired.target_revision else ", which goes on when the spec is corrected"
         parts.append(f"waiting until the members have restarted{suffix}")
-    elif missing_members(state) and (unmanaged := _strangers(state)):
+    elif missing_members(state) and (unmanaged := _unmanaged_members(state)):
         parts.append(f"waiting until {', '.join(unmanaged)}, which somebody else added to etcd, is removed from it")
-    elif missing_members(state) and (stale_members := behind(state)):
+    elif missing_members(state) and (stale_members := members_with_stale_list(state)):
         parts.append(f"waiting for {', '.join(stale_members)}, which may not know who is a member now")
-    if parts and state.observed.refusal:
-        parts.append(state.observed.refusal)
+    if parts and state.observed.membership_refusal:
+        parts.append(state.observed.membership_refusal)
     return "; ".join(parts)
 
 
-def too_few_to_add(state: ClusterState) -> bool:
+def lacks_voters_to_add_member(state: ClusterState) -> bool:
     """Whether too few voters are healthy for etcd to add a member, even a learner.
 
     etcd requires 3 of 3 or 4 of 5 (isConnectedToQuorumAfterAddingNewMemberSince, server/etcdserver/util.go).
@@ -366,9 +387,9 @@ def too_few_to_add(state: ClusterState) -> bool:
     return voters > 1 and len(state.membership.healthy) < (voters + 1) // 2 + 1
 
 
-def _told(state: ClusterState, learner: MemberState) -> str:
+def _describe_learner(state: ClusterState, learner: MemberState) -> str:
     if not learner.healthy:
-        message = learner.problem.message if learner.problem else learner.why
+        message = learner.problem.message if learner.problem else learner.unhealthy_reason
         return message if message.startswith(learner.name) else f"{learner.name}: {message}"
     leader = state.membership.leader
     leader_report = leader.answer.status if leader and leader.answer else None

@@ -13,12 +13,12 @@ from etcd_operator.controllers.cluster.state.members import MemberState, Quorum
 from etcd_operator.controllers.cluster.state.records.cluster import annotations, is_terminating
 from etcd_operator.core.kube.names import FILES_REFRESHED
 
-ENDED = {"Failed", "Succeeded"}
+TERMINAL_POD_PHASES = {"Failed", "Succeeded"}
 #: For a member with a bootstrap guard, these problems prove that its data directory is empty or unusable.
-DATA_GONE = {"DataMissing", "DataCorrupt"}
+DATA_LOSS_REASONS = {"DataMissing", "DataCorrupt"}
 
 
-def gone_with_its_pod(state: ClusterState, member: MemberState) -> str:
+def memory_loss_reason(state: ClusterState, member: MemberState) -> str:
     """Return why the member's in-memory data is lost or certain to be lost, or "" if it may still exist."""
     pod_uid, pod = state.desired.member_record(member.name).pod, member.pod
     if not state.desired.in_memory or not pod_uid:
@@ -27,18 +27,18 @@ def gone_with_its_pod(state: ClusterState, member: MemberState) -> str:
         return "its data was in the memory of a pod that is gone"
     if is_terminating(pod):
         return "its data is in the memory of a pod that goes"
-    return "its data was in the memory of a pod that has ended" if _phase(member) in ENDED else ""
+    return "its data was in the memory of a pod that has ended" if _phase(member) in TERMINAL_POD_PHASES else ""
 
 
-def fuse_tripped(state: ClusterState, member: MemberState) -> str:
+def bootstrap_guard_error(state: ClusterState, member: MemberState) -> str:
     """Return etcd's error if it refused to start on an empty or unusable data directory, otherwise "".
 
     The error is proof only if the pod has had the bootstrap guard since it started, and is not making another attempt.
     """
-    refreshed = state.desired.refreshed(member.name)
+    refreshed = state.desired.bootstrap_guard_marker(member.name)
     has_guard = bool(refreshed) and annotations(member.pod).get(FILES_REFRESHED) == refreshed
     conclusive = has_guard and member.cannot_start and not member.healthy
-    if conclusive and member.problem and member.problem.reason in DATA_GONE:
+    if conclusive and member.problem and member.problem.reason in DATA_LOSS_REASONS:
         return member.problem.message.partition(": ")[2]
     return ""
 
@@ -48,15 +48,17 @@ def members_without_data(state: ClusterState) -> tuple[MemberState, ...]:
     if not state.desired.in_memory:
         return ()
     return tuple(
-        voter for voter in state.membership.voters if gone_with_its_pod(state, voter) or fuse_tripped(state, voter)
+        voter
+        for voter in state.membership.voters
+        if memory_loss_reason(state, voter) or bootstrap_guard_error(state, voter)
     )
 
 
-def data_lost(state: ClusterState) -> str:
+def describe_memory_data_loss(state: ClusterState) -> str:
     """Describe the loss if too few members have their in-memory data to form a quorum again, otherwise return ""."""
     members, lost_members = state.membership, members_without_data(state)
     survivors = [member.name for member in members.voters if member not in lost_members]
-    if not lost_members or members.voter_count - len(lost_members) >= members.needed:
+    if not lost_members or members.voter_count - len(lost_members) >= members.quorum_size:
         return ""
     message = (
         f"the data was in memory, and that of {', '.join(member.name for member in lost_members)} went with their pods"
@@ -89,26 +91,26 @@ def deleted_claim(state: ClusterState, member: MemberState) -> str:
     return name if member.pod is not None and is_terminating(state.observed.objects.claims.get(name)) else ""
 
 
-def irreplaceable(state: ClusterState) -> tuple[MemberState, ...]:
+def irreplaceable_members(state: ClusterState) -> tuple[MemberState, ...]:
     """Return the members that have a terminating claim and are still required for quorum."""
     members = state.membership
     return tuple(
-        member for member in members.members if deleted_claim(state, member) and not members.survives_without(member)
+        member for member in members.members if deleted_claim(state, member) and not members.has_quorum_without(member)
     )
 
 
-def data_at_risk(state: ClusterState) -> str:
+def describe_data_at_risk(state: ClusterState) -> str:
     """Describe the data that is lost when a pod terminates, and how to save it. Returns "" if others have the data."""
     if not state.desired.bootstrapped:
         return ""
     return "; ".join(
         f"PersistentVolumeClaim {deleted_claim(state, member)} was deleted, and goes with all data when pod "
-        f"{member.name} ends: {_way_to_save(state, member)}"
-        for member in irreplaceable(state)
+        f"{member.name} ends: {_advice_to_save_data(state, member)}"
+        for member in irreplaceable_members(state)
     )
 
 
-def _way_to_save(state: ClusterState, member: MemberState) -> str:
+def _advice_to_save_data(state: ClusterState, member: MemberState) -> str:
     if state.membership.quorum is Quorum.HEALTHY:
         if state.observed.cluster.spec.members == 1:
             return "set spec.members to 3, and back to 1 when a new member has taken its place"

@@ -7,26 +7,26 @@ from collections.abc import Set
 from dataclasses import replace
 from itertools import takewhile
 
-from etcd_operator.controllers.cluster.plan.common.drift import applies, only_shrinks
+from etcd_operator.controllers.cluster.plan.common.drift import apply_steps, only_shrinks
 from etcd_operator.controllers.cluster.plan.common.steps import Plan, RemoveMember, Step
 from etcd_operator.controllers.cluster.plan.membership.changes import (
+    desired_member_names,
     missing_members,
-    removal,
+    plan_member_removal,
     surplus_members,
-    wanted_members,
 )
 from etcd_operator.controllers.cluster.resources.config_map import config_map
 from etcd_operator.controllers.cluster.resources.stateful_set import stateful_set
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 
 
-def remove_members_scaled_away(state: ClusterState) -> Plan | None:
+def remove_surplus_members(state: ClusterState) -> Plan | None:
     """Remove surplus members in this order: learners, unhealthy voters, healthy followers, the leader.
 
     Healthy voters stay until pending replacements have joined, unless the replacements cannot start.
     """
     surplus, leader = surplus_members(state), state.membership.leader
-    wanted = wanted_members(state)
+    wanted = desired_member_names(state)
     joining = [
         candidate for candidate in state.membership.learners if candidate.name in wanted and not candidate.cannot_start
     ]
@@ -42,23 +42,23 @@ def remove_members_scaled_away(state: ClusterState) -> Plan | None:
         ),
     )
     reason = f"spec.members is {state.observed.cluster.spec.members}"
-    plans = [(member, plan) for member in order if (plan := removal(state, member, surplus, reason))]
-    if not plans or not _removes(plans[0][1]):
+    plans = [(member, plan) for member in order if (plan := plan_member_removal(state, member, surplus, reason))]
+    if not plans or not _removes_member(plans[0][1]):
         return plans[0][1] if plans else None
     # If a member hangs right after the observation, etcd counts it as connected for 5 s and accepts the next removal
     # (ConnReadTimeout, server/etcdserver/api/rafthttp/peer.go). A batch leaves three voters, which tolerate that.
     members = state.membership
     max_removals = members.voter_count - 3 if len(members.healthy) == members.voter_count else 1
-    removals = list(takewhile(lambda candidate: _removes(candidate[1]), plans))[: max(max_removals, 1)]
+    removals = list(takewhile(lambda candidate: _removes_member(candidate[1]), plans))[: max(max_removals, 1)]
     first, *others = (plan.steps for _, plan in removals)
-    return Plan(steps=first, then=(*others, _without(state, {member.name for member, _ in removals})))
+    return Plan(steps=first, then=(*others, _shrink_workload(state, {member.name for member, _ in removals})))
 
 
-def _removes(plan: Plan) -> bool:
+def _removes_member(plan: Plan) -> bool:
     return any(isinstance(step, RemoveMember) for step in plan.steps)
 
 
-def _without(state: ClusterState, removed_names: Set[str]) -> tuple[Step, ...]:
+def _shrink_workload(state: ClusterState, removed_names: Set[str]) -> tuple[Step, ...]:
     """Drop the members from the ConfigMap and the StatefulSet. Returns no steps unless the StatefulSet only shrinks.
 
     The next reconcile would do the same. However, etcd exits on removal, and by then the kubelet would restart it.
@@ -69,12 +69,12 @@ def _without(state: ClusterState, removed_names: Set[str]) -> tuple[Step, ...]:
         desired,
         members=remaining_names,
         member_records={name: desired.member_record(name) for name in remaining_names},
-        upcoming="",
+        next_member="",
     )
     wanted = stateful_set(smaller)
     if not only_shrinks(objects.stateful_sets.get(desired.names.stateful_set), wanted):
         return ()
     return (
-        *applies(state, objects.config_maps, [config_map(smaller)]),
-        *applies(state, objects.stateful_sets, [wanted]),
+        *apply_steps(state, objects.config_maps, [config_map(smaller)]),
+        *apply_steps(state, objects.stateful_sets, [wanted]),
     )

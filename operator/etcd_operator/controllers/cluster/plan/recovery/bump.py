@@ -8,18 +8,22 @@ compacted. The member's data is therefore copied before any client can connect. 
 from dataclasses import replace
 from datetime import timedelta
 
-from etcd_operator.controllers.cluster.plan.common.helper_pods import has_failed, held_up
+from etcd_operator.controllers.cluster.plan.common.helper_pods import diagnose_helper_pod, has_failed
 from etcd_operator.controllers.cluster.plan.common.revisions import bump_for
 from etcd_operator.controllers.cluster.plan.common.shutdown import (
     correct_config_map,
     correct_stateful_set,
-    going,
-    record,
+    describe_stopping_pod,
+    record_desired_state,
 )
 from etcd_operator.controllers.cluster.plan.common.steps import Annotate, Apply, Delete, Plan
-from etcd_operator.controllers.cluster.plan.recovery.preconditions import ACCEPT, FIELD, NO_IMAGE
+from etcd_operator.controllers.cluster.plan.recovery.preconditions import (
+    ACCEPT_DATA_LOSS_FIELD,
+    FORCE_FROM_FIELD,
+    NO_AGENT_IMAGE_MESSAGE,
+)
 from etcd_operator.controllers.cluster.plan.storage.cluster_id import record_new_cluster_id
-from etcd_operator.controllers.cluster.plan.storage.retention import reserve
+from etcd_operator.controllers.cluster.plan.storage.retention import reserve_directory
 from etcd_operator.controllers.cluster.resources.desired import DesiredCluster, Recovery
 from etcd_operator.controllers.cluster.resources.helpers.recovery_pod import bump_pod
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
@@ -38,9 +42,9 @@ def begin_bump(state: ClusterState, recovery: Recovery) -> Plan:
     restored = state.desired.restored
     source_revision = recovery.revision or (restored.revision if restored else 0)
     bumping = replace(
-        recovery, state="Bumping", directory=state.observed.fresh_incarnation, bump=bump_for(state, source_revision)
+        recovery, state="Bumping", directory=state.observed.fresh_directory_id, bump=bump_for(state, source_revision)
     )
-    return record(replace(state.desired, recovery=bumping), f"{recovery.member} can serve its data alone")
+    return record_desired_state(replace(state.desired, recovery=bumping), f"{recovery.member} can serve its data alone")
 
 
 def bump_revision(state: ClusterState, recovery: Recovery) -> Plan:
@@ -54,9 +58,12 @@ def bump_revision(state: ClusterState, recovery: Recovery) -> Plan:
     claim = state.observed.objects.claims.get(desired.names.claim(recovery.member))
     if claim is None or is_terminating(claim):
         return Plan(
-            waiting=f"{_stage(recovery)}: its volume was deleted. Name another member in {FIELD}, and set {ACCEPT}"
+            waiting=(
+                f"{_describe_stage(recovery)}: its volume was deleted. Name another member in "
+                f"{FORCE_FROM_FIELD}, and set {ACCEPT_DATA_LOSS_FIELD}"
+            )
         )
-    if reserved := reserve(annotations(claim), recovery.directory):
+    if reserved := reserve_directory(annotations(claim), recovery.directory):
         reason = "the volume receives a copy of the member's data"
         return Plan(steps=(Annotate.of("PersistentVolumeClaim", claim, reason, annotations=reserved),))
     pod = state.observed.objects.other_pods.get(desired.names.recovery_pod(recovery.member))
@@ -71,7 +78,7 @@ def complete_switch(state: ClusterState, recovery: Recovery) -> Plan:
 
 def _create_pod(state: ClusterState, recovery: Recovery) -> Plan:
     if not state.observed.agent_image:
-        return Plan(waiting=f"{_stage(recovery)}: {NO_IMAGE}")
+        return Plan(waiting=f"{_describe_stage(recovery)}: {NO_AGENT_IMAGE_MESSAGE}")
     manifest = with_hash(bump_pod(state.desired, recovery, state.observed.agent_image))
     reason = f"bumping the revision of {recovery.member} by {recovery.bump}, so that clients discard their caches"
     return Plan(steps=(Apply(manifest=manifest, absent=True, reason=reason),))
@@ -79,16 +86,18 @@ def _create_pod(state: ClusterState, recovery: Recovery) -> Plan:
 
 def _follow_pod(state: ClusterState, recovery: Recovery, pod: n.Manifest) -> Plan:
     if is_terminating(pod):
-        return Plan(waiting=f"{_stage(recovery)}: {going(pod)}")
+        return Plan(waiting=f"{_describe_stage(recovery)}: {describe_stopping_pod(pod)}")
     if annotations(pod).get(n.RECOVERY) != recovery.directory:
         return Plan(steps=(Delete.of("Pod", pod, "its stage of the recovery is complete"),))
     if pod.get("status", {}).get("phase") == "Succeeded":
-        return record(_switched(state, recovery), f"switching {recovery.member} to the data with the higher revision")
-    problem, _ = held_up(state, recovery.member, pod)
+        return record_desired_state(
+            _cluster_after_bump(state, recovery), f"switching {recovery.member} to the data with the higher revision"
+        )
+    problem, _ = diagnose_helper_pod(state, recovery.member, pod)
     if not problem:
-        return Plan(waiting=_stage(recovery))
+        return Plan(waiting=_describe_stage(recovery))
     message = (
-        f"{_stage(recovery)}: {problem}. Changes to the storage settings apply only after the recovery. "
+        f"{_describe_stage(recovery)}: {problem}. Changes to the storage settings apply only after the recovery. "
         "To finish without the bump, set spec.recovery.skipRevisionBump to true and restart all kube-apiservers"
     )
     if has_failed(pod) and age(pod, state.observed.at) > RETRY_INTERVAL:
@@ -96,15 +105,15 @@ def _follow_pod(state: ClusterState, recovery: Recovery, pod: n.Manifest) -> Pla
     return Plan(waiting=message)
 
 
-def _switched(state: ClusterState, recovery: Recovery) -> DesiredCluster:
+def _cluster_after_bump(state: ClusterState, recovery: Recovery) -> DesiredCluster:
     """Return the one-member cluster that etcdutl created in the new directory."""
     desired = replace(state.desired, bootstrap_id=recovery.directory, members=(recovery.member,))
-    member_id = desired.founding_member_id(recovery.member)
+    member_id = desired.initial_member_id(recovery.member)
     member = replace(desired.member_record(recovery.member), directory_id=recovery.directory, member_id=member_id)
     return replace(
         desired,
         member_records={recovery.member: member},
-        cluster_id=desired.founding_id,
+        cluster_id=desired.initial_cluster_id,
         recorded_at=timestamp(state.observed.at),
         log_version="",
         log_index=0,
@@ -118,8 +127,8 @@ def _finish(desired: DesiredCluster, recovery: Recovery) -> Plan:
     reason = f"{recovery.member} is the only member now; the others will be added as new members"
     if not recovery.bump:
         reason += ". The revision was not bumped: restart all kube-apiservers that use this cluster"
-    return record(replace(desired, recovery=replace(recovery, state="Rebuilt")), reason)
+    return record_desired_state(replace(desired, recovery=replace(recovery, state="Rebuilt")), reason)
 
 
-def _stage(recovery: Recovery) -> str:
+def _describe_stage(recovery: Recovery) -> str:
     return f"Rebuilding from {recovery.member}: bumping the revision"

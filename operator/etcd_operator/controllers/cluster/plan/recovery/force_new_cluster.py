@@ -17,34 +17,34 @@ from dataclasses import replace
 from etcd_operator.controllers.cluster.plan.common.shutdown import (
     correct_config_map,
     correct_stateful_set,
-    going,
-    record,
-    standing_pods,
-    still_there,
+    describe_pending_shutdown,
+    describe_stopping_pod,
+    pods_using_member_volumes,
+    record_desired_state,
 )
 from etcd_operator.controllers.cluster.plan.common.steps import Annotate, Apply, Delete, Plan, Step
 from etcd_operator.controllers.cluster.plan.recovery.bump import begin_bump, bump_revision, complete_switch
 from etcd_operator.controllers.cluster.plan.recovery.preconditions import (
-    ACCEPT,
-    FIELD,
-    NO_IMAGE,
-    cost,
-    is_called_off,
-    loses,
-    objection,
+    ACCEPT_DATA_LOSS_FIELD,
+    FORCE_FROM_FIELD,
+    NO_AGENT_IMAGE_MESSAGE,
+    describe_expected_loss,
+    describe_lost_writes,
+    is_recovery_canceled,
+    recovery_source_problem,
     report_of,
-    standing_loss,
     survivors,
+    unresolved_quorum_loss,
 )
 from etcd_operator.controllers.cluster.plan.recovery.source_selection import compare_logs, is_comparing, reads_log
-from etcd_operator.controllers.cluster.plan.storage.retention import put_aside
+from etcd_operator.controllers.cluster.plan.storage.retention import retain_previous_directory
 from etcd_operator.controllers.cluster.resources.desired import MemberRecord, Recovery
 from etcd_operator.controllers.cluster.resources.helpers.recovery_pod import recovery_pod
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
-from etcd_operator.controllers.cluster.state.diagnosis import pod_trouble
+from etcd_operator.controllers.cluster.state.diagnosis import diagnose_pod
 from etcd_operator.controllers.cluster.state.members import Quorum
 from etcd_operator.controllers.cluster.state.records.cluster import (
-    MEMBER,
+    MEMBER_ACTIVE,
     MEMBER_REMOVED,
     annotations,
     is_terminating,
@@ -56,57 +56,61 @@ from etcd_operator.core.kube.compare import with_hash
 from etcd_operator.core.kube.views import is_ready
 
 
-def recover(state: ClusterState) -> Plan | None:
+def recover_quorum(state: ClusterState) -> Plan | None:
     """Return the next step of a requested or active quorum recovery. No later rule runs during a recovery."""
     recovery = state.desired.recovery
     if recovery is None or not recovery.active:
-        return _take_away_pods(state) or _begin(state)
+        return _clean_up_pods(state) or _begin(state)
     if recovery.state == "Switched":
-        return _take_away_pods(state) or complete_switch(state, recovery)
-    if (plan := _begin_from_another(state, recovery)) is not None:
+        return _clean_up_pods(state) or complete_switch(state, recovery)
+    if (plan := _change_source(state, recovery)) is not None:
         return plan
     if recovery.state == "Stopping":
-        return _stop(state, recovery)
+        return _stop_members(state, recovery)
     if recovery.state == "Bumping":
         return bump_revision(state, recovery)
-    return _force(state, recovery)
+    return _force_new_cluster(state, recovery)
 
 
-def refusal(state: ClusterState) -> str:
+def recovery_rejection_reason(state: ClusterState) -> str:
     """Return why the request in spec.recovery is rejected, or "" if it is accepted or there is none."""
     source, loss, recovery = (
         state.observed.cluster.spec.recovery.force_from,
-        standing_loss(state),
+        unresolved_quorum_loss(state),
         state.desired.recovery,
     )
     if not source or loss is None or not state.desired.bootstrapped:
         return ""
     if recovery is not None and recovery.active:
-        return "" if _is_done(state, recovery) else _no_other(state, recovery, source)
+        return "" if _matches_request(state, recovery) else _source_change_problem(state, recovery, source)
     if state.membership.quorum is Quorum.HEALTHY:
         return ""
     if source == loss.ignored_force_from:
         return (
-            f"{FIELD} was {source} before this loss was named, and does not count for it: take it out and set it again "
+            f"{FORCE_FROM_FIELD} was {source} before this loss was named, and does "
+            f"not count for it: take it out and set it again "
             "if this loss is for good as well"
         )
     if state.membership.quorum is Quorum.UNKNOWN:
         return "it is not known whether the quorum is lost: some members are silent and may serve clients"
-    return NO_IMAGE if not state.observed.agent_image else objection(state, source)
+    return NO_AGENT_IMAGE_MESSAGE if not state.observed.agent_image else recovery_source_problem(state, source)
 
 
-def idle_wish(state: ClusterState) -> str:
+def describe_ignored_force_from(state: ClusterState) -> str:
     """Return a message suffix if forceFrom is set but ignored because the quorum is healthy, otherwise ""."""
     source, recovery = state.observed.cluster.spec.recovery.force_from, state.desired.recovery
     if not source or state.membership.quorum is not Quorum.HEALTHY or (recovery is not None and recovery.active):
         return ""
-    return f"; {FIELD}: {source} does nothing while there is a quorum, and will not count for a later loss: take it out"
+    return (
+        f"; {FORCE_FROM_FIELD}: {source} does nothing while there is a quorum, "
+        f"and will not count for a later loss: take it out"
+    )
 
 
 def _begin(state: ClusterState) -> Plan | None:
     """Record the recovery with its quorum loss and source member. This consumes the request."""
-    source, loss = state.observed.cluster.spec.recovery.force_from, standing_loss(state)
-    if not source or loss is None or state.membership.quorum is not Quorum.LOST or refusal(state):
+    source, loss = state.observed.cluster.spec.recovery.force_from, unresolved_quorum_loss(state)
+    if not source or loss is None or state.membership.quorum is not Quorum.LOST or recovery_rejection_reason(state):
         return None
     report, survivor_names = report_of(state, source), tuple(member.name for member in survivors(state))
     recovery = Recovery(
@@ -116,25 +120,28 @@ def _begin(state: ClusterState) -> Plan | None:
         revision=report.revision if report else 0,
         rivals=survivor_names if set(survivor_names) > {source} else (),
     )
-    impact = cost(state, source)
-    reason = f"rebuilding the etcd from {source} alone, as {FIELD} asks: {impact}; all members are stopped first"
-    return record(replace(state.desired, recovery=recovery), reason)
+    impact = describe_expected_loss(state, source)
+    reason = (
+        f"rebuilding the etcd from {source} alone, as {FORCE_FROM_FIELD} asks: {impact}; all members are stopped first"
+    )
+    return record_desired_state(replace(state.desired, recovery=recovery), reason)
 
 
-def _begin_from_another(state: ClusterState, recovery: Recovery) -> Plan | None:
+def _change_source(state: ClusterState, recovery: Recovery) -> Plan | None:
     """Start over if the user names another member. This requires acceptDataLoss, as no member can be queried now."""
     source = state.observed.cluster.spec.recovery.force_from
-    if not source or _is_done(state, recovery) or _no_other(state, recovery, source):
+    if not source or _matches_request(state, recovery) or _source_change_problem(state, recovery, source):
         return None
     alone = recovery.alone or recovery.state != "Stopping"
     new_recovery = replace(recovery, member=source, state="Stopping", revision=0, alone=alone, rivals=(), asked="")
     reason = (
-        f"rebuilding the etcd from {source} instead of {recovery.member}, as {FIELD} asks now: {cost(state, source)}"
+        f"rebuilding the etcd from {source} instead of {recovery.member}, as {FORCE_FROM_FIELD} "
+        f"asks now: {describe_expected_loss(state, source)}"
     )
-    return record(replace(state.desired, recovery=new_recovery), reason)
+    return record_desired_state(replace(state.desired, recovery=new_recovery), reason)
 
 
-def _is_done(state: ClusterState, recovery: Recovery) -> bool:
+def _matches_request(state: ClusterState, recovery: Recovery) -> bool:
     """Whether the active recovery uses the member in the spec, or one that replaced it for having a longer log."""
     request = state.observed.cluster.spec.recovery
     return request.force_from == recovery.member or (
@@ -142,7 +149,7 @@ def _is_done(state: ClusterState, recovery: Recovery) -> bool:
     )
 
 
-def _no_other(state: ClusterState, recovery: Recovery, source: str) -> str:
+def _source_change_problem(state: ClusterState, recovery: Recovery, source: str) -> str:
     """Return why an active recovery cannot switch to the requested member, or "" if it can."""
     claim = state.observed.objects.claims.get(state.desired.names.claim(source))
     if claim is None or is_terminating(claim) or annotations(claim).get(n.CLUSTER_ID) != state.desired.cluster_id:
@@ -155,71 +162,88 @@ def _no_other(state: ClusterState, recovery: Recovery, source: str) -> str:
     return ""
 
 
-def _stop(state: ClusterState, recovery: Recovery) -> Plan:
+def _stop_members(state: ClusterState, recovery: Recovery) -> Plan:
     """Stop all members and wait until their pods are gone. Cancel if quorum returns or the request is withdrawn."""
     desired = state.desired
-    if is_called_off(state) and state.observed.cluster.status.quorum_lost is not None:
-        return Plan(waiting=f"{_stage(recovery)}: a quorum answers again")  # Every reconcile updates the status.
-    withdrawn = "" if state.observed.cluster.spec.recovery.force_from else f"{FIELD} was taken out"
-    cancel_reason = "a quorum answers again" if is_called_off(state) else withdrawn
+    if is_recovery_canceled(state) and state.observed.cluster.status.quorum_lost is not None:
+        return Plan(
+            waiting=f"{_describe_stage(recovery)}: a quorum answers again"
+        )  # Every reconcile updates the status.
+    withdrawn = "" if state.observed.cluster.spec.recovery.force_from else f"{FORCE_FROM_FIELD} was taken out"
+    cancel_reason = "a quorum answers again" if is_recovery_canceled(state) else withdrawn
     if cancel_reason and not recovery.alone:
-        return record(replace(desired, recovery=None), f"the etcd is not rebuilt: {cancel_reason}")
+        return record_desired_state(replace(desired, recovery=None), f"the etcd is not rebuilt: {cancel_reason}")
     if steps := correct_stateful_set(state, f"the members are stopped, to rebuild the etcd from {recovery.member}"):
         return Plan(steps=steps)
     comparing = is_comparing(state, recovery)
-    remaining_pods = [pod for pod in standing_pods(state) if not (comparing and reads_log(pod, recovery))]
-    if wait_reason := still_there(state, remaining_pods):
-        return Plan(steps=_deletions(state, remaining_pods), waiting=f"{_stage(recovery)}: {wait_reason}")
+    remaining_pods = [pod for pod in pods_using_member_volumes(state) if not (comparing and reads_log(pod, recovery))]
+    if wait_reason := describe_pending_shutdown(state, remaining_pods):
+        return Plan(
+            steps=_delete_recovery_pods(state, remaining_pods), waiting=f"{_describe_stage(recovery)}: {wait_reason}"
+        )
     if comparing:
         return compare_logs(state, recovery)
-    member_record = desired.member_records.get(recovery.member) or _seat_on_volume(state, recovery.member)
+    member_record = desired.member_records.get(recovery.member) or _member_record_from_claim(state, recovery.member)
     single_member_cluster = replace(
         desired,
         members=(recovery.member,),
         member_records={recovery.member: replace(member_record, joining=False)},
         recovery=replace(recovery, state="Forcing"),
     )
-    return record(single_member_cluster, f"no old member runs any more: {recovery.member} becomes the only one")
+    return record_desired_state(
+        single_member_cluster, f"no old member runs any more: {recovery.member} becomes the only one"
+    )
 
 
-def _force(state: ClusterState, recovery: Recovery) -> Plan:
+def _force_new_cluster(state: ClusterState, recovery: Recovery) -> Plan:
     """Mark the other volumes as removed, make the source the only member, then start the revision bump."""
     desired, names = state.desired, state.desired.names
     files = correct_config_map(state, "the file that makes a member the only one")
     if steps := (*files, *correct_stateful_set(state, "the members stay stopped")):
         return Plan(steps=steps)
     pod_name = names.recovery_pod(recovery.member)
-    if remaining_pods := [pod for pod in standing_pods(state) if not _is_of(pod, pod_name, recovery)]:
-        return Plan(steps=_deletions(state, remaining_pods), waiting=f"{_stage(recovery)}: {going(remaining_pods[0])}")
-    if steps := _marks(state, recovery):
+    if remaining_pods := [
+        pod for pod in pods_using_member_volumes(state) if not _is_current_recovery_pod(pod, pod_name, recovery)
+    ]:
+        return Plan(
+            steps=_delete_recovery_pods(state, remaining_pods),
+            waiting=f"{_describe_stage(recovery)}: {describe_stopping_pod(remaining_pods[0])}",
+        )
+    if steps := _annotate_claims(state, recovery):
         return Plan(steps=steps)
     pod = state.observed.objects.other_pods.get(pod_name)
     if pod is None and not state.observed.agent_image:
-        return Plan(waiting=f"{_stage(recovery)}: {NO_IMAGE}")
+        return Plan(waiting=f"{_describe_stage(recovery)}: {NO_AGENT_IMAGE_MESSAGE}")
     if pod is None:
         manifest = with_hash(recovery_pod(desired, recovery, state.observed.agent_image))
-        reason = f"pod {pod_name} makes {recovery.member} the only member: {loses(recovery)}"
+        reason = f"pod {pod_name} makes {recovery.member} the only member: {describe_lost_writes(recovery)}"
         return Plan(steps=(Apply(manifest=manifest, absent=True, reason=reason),))
     if is_terminating(pod) or pod.get("status", {}).get("phase") in ("Failed", "Succeeded"):
-        return Plan(steps=_deletions(state, [pod]), waiting=f"{_stage(recovery)}: {going(pod)}")
+        return Plan(
+            steps=_delete_recovery_pods(state, [pod]),
+            waiting=f"{_describe_stage(recovery)}: {describe_stopping_pod(pod)}",
+        )
     if not is_ready(pod):
-        return Plan(waiting=f"{_stage(recovery)}: {_trouble(state, pod) or f'{pod_name} starts'}")
+        return Plan(waiting=f"{_describe_stage(recovery)}: {_describe_pod_problem(state, pod) or f'{pod_name} starts'}")
     return begin_bump(state, recovery)
 
 
-def _take_away_pods(state: ClusterState) -> Plan | None:
+def _clean_up_pods(state: ClusterState) -> Plan | None:
     """Delete the pods of a finished recovery before a member starts on the same volume."""
     pods = [pod for pod in state.observed.objects.other_pods.values() if n.RECOVERY in annotations(pod)]
     if not pods:
         return None
-    return Plan(steps=_deletions(state, pods), waiting=f"Starting the members after the rebuild: {going(pods[0])}")
+    return Plan(
+        steps=_delete_recovery_pods(state, pods),
+        waiting=f"Starting the members after the rebuild: {describe_stopping_pod(pods[0])}",
+    )
 
 
-def _is_of(pod: n.Manifest, name: str, recovery: Recovery) -> bool:
+def _is_current_recovery_pod(pod: n.Manifest, name: str, recovery: Recovery) -> bool:
     return _name(pod) == name and annotations(pod).get(n.RECOVERY) == recovery.loss
 
 
-def _deletions(state: ClusterState, pods: list[n.Manifest]) -> tuple[Step, ...]:
+def _delete_recovery_pods(state: ClusterState, pods: list[n.Manifest]) -> tuple[Step, ...]:
     """Delete the recovery pods among `pods`. The StatefulSet controller deletes member pods."""
     return tuple(
         Delete.of("Pod", pod, "the rebuild does not need it any more")
@@ -228,7 +252,7 @@ def _deletions(state: ClusterState, pods: list[n.Manifest]) -> tuple[Step, ...]:
     )
 
 
-def _marks(state: ClusterState, recovery: Recovery) -> tuple[Step, ...]:
+def _annotate_claims(state: ClusterState, recovery: Recovery) -> tuple[Step, ...]:
     """Record the new membership on the claims, so that adoption never starts the old members."""
     steps = []
     for name, claim in state.observed.objects.claims.items():
@@ -236,33 +260,38 @@ def _marks(state: ClusterState, recovery: Recovery) -> tuple[Step, ...]:
         if member is None or is_terminating(claim):
             continue
         claim_annotations = annotations(claim)
-        wanted = {n.MEMBER_STATE: MEMBER, n.MEMBERS: recovery.member}
-        wanted |= put_aside(claim_annotations, claim_annotations.get(n.INCARNATION, ""), state.observed.at)
+        wanted = {n.MEMBER_STATE: MEMBER_ACTIVE, n.MEMBERS: recovery.member}
+        wanted |= retain_previous_directory(
+            claim_annotations, claim_annotations.get(n.DIRECTORY_ID_ANNOTATION, ""), state.observed.at
+        )
         if member != recovery.member:
             record = volume_record(claim, member)
             if record is None or record.cluster_id != state.desired.cluster_id:
                 continue
-            wanted = {n.MEMBER_STATE: MEMBER_REMOVED, **put_aside(claim_annotations, "", state.observed.at)}
+            wanted = {
+                n.MEMBER_STATE: MEMBER_REMOVED,
+                **retain_previous_directory(claim_annotations, "", state.observed.at),
+            }
         if any(claim_annotations.get(key) != value for key, value in wanted.items()):
             reason = f"{recovery.member} is to be the only member; what is on this volume is kept aside"
             steps.append(Annotate.of("PersistentVolumeClaim", claim, reason, annotations=wanted))
     return tuple(steps)
 
 
-def _seat_on_volume(state: ClusterState, member: str) -> MemberRecord:
+def _member_record_from_claim(state: ClusterState, member: str) -> MemberRecord:
     """Read a member record from its claim. An earlier attempt with another source dropped it from the ConfigMap."""
     claim_annotations = annotations(state.observed.objects.claims.get(state.desired.names.claim(member)))
-    directory_id = claim_annotations.get(n.INCARNATION) or state.desired.bootstrap_id
+    directory_id = claim_annotations.get(n.DIRECTORY_ID_ANNOTATION) or state.desired.bootstrap_id
     return MemberRecord(directory_id=directory_id, member_id=claim_annotations.get(n.MEMBER_ID, ""))
 
 
-def _trouble(state: ClusterState, pod: n.Manifest) -> str:
-    problem = pod_trouble(pod, state.observed.complaints, state.observed.at)
-    advice = f"another member can be named in {FIELD}, with {ACCEPT}: true"
+def _describe_pod_problem(state: ClusterState, pod: n.Manifest) -> str:
+    problem = diagnose_pod(pod, state.observed.warning_events, state.observed.at)
+    advice = f"another member can be named in {FORCE_FROM_FIELD}, with {ACCEPT_DATA_LOSS_FIELD}: true"
     return f"{problem.message}; {advice}" if problem else ""
 
 
-def _stage(recovery: Recovery) -> str:
+def _describe_stage(recovery: Recovery) -> str:
     if recovery.state == "Stopping":
         return f"Rebuilding from {recovery.member}: stopping all members"
     return f"Rebuilding from {recovery.member}: making it the only member"

@@ -9,47 +9,47 @@ several may survive. `source_selection` compares their logs after they stop, and
 from datetime import datetime, timedelta
 
 from etcd_operator.api import QuorumLost, RecoveryStatus
-from etcd_operator.controllers.cluster.plan.membership.data_loss import data_at_risk, fuse_tripped
+from etcd_operator.controllers.cluster.plan.membership.data_loss import bootstrap_guard_error, describe_data_at_risk
 from etcd_operator.controllers.cluster.resources.desired import Recovery
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.members import MemberState, Quorum
 from etcd_operator.controllers.cluster.state.records.cluster import is_terminating, timestamp
 from etcd_operator.core.etcd.model import MemberReport
 
-FIELD, ACCEPT = "spec.recovery.forceFrom", "spec.recovery.acceptDataLoss"
-NO_IMAGE = (
+FORCE_FROM_FIELD, ACCEPT_DATA_LOSS_FIELD = "spec.recovery.forceFrom", "spec.recovery.acceptDataLoss"
+NO_AGENT_IMAGE_MESSAGE = (
     "the operator's own image is not known, and without a program of it etcd would drop the writes that the member had "
     "last; set AGENT_IMAGE on the operator"
 )
 #: How long the source member may take to start after a recovery before the status reports a new quorum loss.
-COMES_UP = timedelta(seconds=60)
+SOURCE_START_TIMEOUT = timedelta(seconds=60)
 
 
-def standing_loss(state: ClusterState) -> QuorumLost | None:
+def unresolved_quorum_loss(state: ClusterState) -> QuorumLost | None:
     """Return the quorum loss in the status, or `None` if there is none or a recovery has resolved it."""
     reported_loss = state.observed.cluster.status.quorum_lost
-    return None if reported_loss is None or _is_answered(state, reported_loss) else reported_loss
+    return None if reported_loss is None or _is_resolved(state, reported_loss) else reported_loss
 
 
-def _is_answered(state: ClusterState, loss: QuorumLost) -> bool:
+def _is_resolved(state: ClusterState, loss: QuorumLost) -> bool:
     recovery = state.desired.recovery
     return recovery is not None and not recovery.active and recovery.loss == timestamp(loss.since)
 
 
-def is_rebuilding(state: ClusterState) -> bool:
+def is_recovering_quorum(state: ClusterState) -> bool:
     """Whether a quorum recovery is in progress. It lasts until the source member serves or its start times out."""
     recovery, reported_loss = state.desired.recovery, state.observed.cluster.status.quorum_lost
     if recovery is None or recovery.active:
         return recovery is not None
-    if reported_loss is None or not _is_answered(state, reported_loss) or state.membership.quorum is Quorum.HEALTHY:
+    if reported_loss is None or not _is_resolved(state, reported_loss) or state.membership.quorum is Quorum.HEALTHY:
         return False
     pod = state.observed.objects.pods.get(recovery.member)
     if pod is None or is_terminating(pod):
         return True
-    return state.observed.at - datetime.fromisoformat(pod["metadata"]["creationTimestamp"]) < COMES_UP
+    return state.observed.at - datetime.fromisoformat(pod["metadata"]["creationTimestamp"]) < SOURCE_START_TIMEOUT
 
 
-def is_called_off(state: ClusterState) -> bool:
+def is_recovery_canceled(state: ClusterState) -> bool:
     """Whether a quorum has responded since the members began to stop, which cancels the recovery.
 
     The loss must be cleared from the status first. Otherwise the request would apply again once the members stop.
@@ -60,20 +60,20 @@ def is_called_off(state: ClusterState) -> bool:
     return state.membership.confirmed or state.observed.cluster.status.quorum_lost is None
 
 
-def named_loss(state: ClusterState, *, lost: bool) -> QuorumLost | None:
+def quorum_loss_status(state: ClusterState, *, lost: bool) -> QuorumLost | None:
     """Return the value of status.quorumLost. `lost` is whether this reconcile reports the quorum as lost.
 
     The value stays until a quorum responds. A forceFrom that predates the loss is recorded as ignored.
     """
     reported_loss, recovery = state.observed.cluster.status.quorum_lost, state.desired.recovery
     requested_member = state.observed.cluster.spec.recovery.force_from
-    if not state.desired.bootstrapped or is_called_off(state):
+    if not state.desired.bootstrapped or is_recovery_canceled(state):
         return None
-    if is_rebuilding(state) and recovery is not None:
+    if is_recovering_quorum(state) and recovery is not None:
         return reported_loss or QuorumLost(since=datetime.fromisoformat(recovery.loss))
     if state.membership.quorum is Quorum.HEALTHY:
         return None
-    if reported_loss is not None and not _is_answered(state, reported_loss):
+    if reported_loss is not None and not _is_resolved(state, reported_loss):
         ignored = reported_loss.ignored_force_from if reported_loss.ignored_force_from == requested_member else None
         return reported_loss.model_copy(update={"ignored_force_from": ignored})
     if not lost:
@@ -82,7 +82,7 @@ def named_loss(state: ClusterState, *, lost: bool) -> QuorumLost | None:
     return QuorumLost(since=state.observed.at, members=down, ignored_force_from=requested_member)
 
 
-def told_recovery(state: ClusterState) -> RecoveryStatus | None:
+def build_recovery_status(state: ClusterState) -> RecoveryStatus | None:
     """Return the status of the latest quorum recovery, or `None` if there was none."""
     recovery = state.desired.recovery
     if recovery is None:
@@ -95,19 +95,20 @@ def told_recovery(state: ClusterState) -> RecoveryStatus | None:
     )
 
 
-def way_out(state: ClusterState) -> str:
+def quorum_loss_advice(state: ClusterState) -> str:
     """Return a message suffix with the user's options after a quorum loss and their cost, or "" if none is known."""
     voters = state.membership.voters
     if state.desired.in_memory:
         return ""
-    if best := max(survivors(state), key=_index, default=None):
+    if best := max(survivors(state), key=_raft_index, default=None):
         return (
-            f"; only if they are lost for good: {FIELD}: {best.name} rebuilds the etcd from that member's data, and "
-            f"{cost(state, best.name)}"
+            f"; only if they are lost for good: {FORCE_FROM_FIELD}: {best.name} "
+            f"rebuilds the etcd from that member's data, and "
+            f"{describe_expected_loss(state, best.name)}"
         )
-    if at_risk := data_at_risk(state):
+    if at_risk := describe_data_at_risk(state):
         return f"; {at_risk}"
-    if voters and all(without_data(state, member) for member in voters):
+    if voters and all(missing_data_reason(state, member) for member in voters):
         return (
             "; no member has any data left: restore a backup (EtcdRestore), put a volume that has it back, or, to "
             "begin with an empty etcd, delete the EtcdCluster and its PersistentVolumeClaims and apply it again"
@@ -117,10 +118,10 @@ def way_out(state: ClusterState) -> str:
 
 def survivors(state: ClusterState) -> list[MemberState]:
     """Return the responding voters whose data persists after they stop."""
-    return [member for member in _answering(state) if not without_data(state, member)]
+    return [member for member in _responding_voters(state) if not missing_data_reason(state, member)]
 
 
-def cost(state: ClusterState, name: str, *, accepted: bool = False) -> str:
+def describe_expected_loss(state: ClusterState, name: str, *, accepted: bool = False) -> str:
     """Describe the writes that a recovery from the member would lose, based on its current status.
 
     Args:
@@ -133,26 +134,26 @@ def cost(state: ClusterState, name: str, *, accepted: bool = False) -> str:
     compared = (
         [name] if accepted else [name, *(survivor.name for survivor in survivors(state) if survivor.name != name)]
     )
-    others = [member.name for member in _answering(state) if member.name not in compared]
+    others = [member.name for member in _responding_voters(state) if member.name not in compared]
     suffix = f", even if it reached {' or '.join(others)}" if others else ""
     reached = " or ".join(compared)
     return f"what was acknowledged after revision {report.revision} and never reached {reached} is lost{suffix}"
 
 
-def loses(recovery: Recovery) -> str:
+def describe_lost_writes(recovery: Recovery) -> str:
     """Describe the writes that an active recovery loses."""
     after = f"after revision {recovery.revision} " if recovery.revision else ""
     return f"writes acknowledged {after}that {recovery.member} has not got are lost"
 
 
-def objection(state: ClusterState, name: str) -> str:
+def recovery_source_problem(state: ClusterState, name: str) -> str:
     """Return why the member cannot be the source of a recovery, or "" if it can."""
     member = next((member for member in state.membership.members if member.name == name), None)
     if member is None:
         return f"{name} is no member; the members are {', '.join(state.desired.members)}"
     if state.desired.in_memory:
         return f"{name} has its data in memory, where nothing can be rebuilt from: it would go with the pod"
-    if reason := without_data(state, member):
+    if reason := missing_data_reason(state, member):
         return f"{name} has no data to rebuild from: {reason}"
     if member.role == "Learner":
         return f"{name} is a learner, which etcd cannot make the only voter"
@@ -160,39 +161,40 @@ def objection(state: ClusterState, name: str) -> str:
         return f"{name} serves another etcd cluster's data"
     if state.observed.cluster.spec.recovery.accept_data_loss:
         return ""
-    return _costs_too_much(state, member)
+    return _newer_data_problem(state, member)
 
 
-def _costs_too_much(state: ClusterState, member: MemberState) -> str:
+def _newer_data_problem(state: ClusterState, member: MemberState) -> str:
     """Explain that another member has or may have newer data, or return "" if none does."""
-    accept = f"or set {ACCEPT} to true"
+    accept = f"or set {ACCEPT_DATA_LOSS_FIELD} to true"
     source_report = _report(member)
     if source_report is None:
-        cause = member.problem.message if member.problem else f"{member.name}: {member.why}"
+        cause = member.problem.message if member.problem else f"{member.name}: {member.unhealthy_reason}"
         return f"how far the data of {member.name} goes is not known ({cause}); wait until it answers, {accept}"
-    best = max(_answering(state), key=_index)
+    best = max(_responding_voters(state), key=_raft_index)
     report = _report(best)
-    if report is not None and _index(best) > _index(member):
+    if report is not None and _raft_index(best) > _raft_index(member):
         lost = (
             f"revisions {source_report.revision + 1} to {report.revision}"
             if report.revision > source_report.revision
             else "its changes"
         )
-        advice = f"set {FIELD} to {best.name}"
-        if reason := without_data(state, best):
+        advice = f"set {FORCE_FROM_FIELD} to {best.name}"
+        if reason := missing_data_reason(state, best):
             advice = f"{reason}: save it with an EtcdBackup"
         return f"{best.name} has newer data, {lost}; {advice}, {accept} and lose them"
     for other in state.membership.voters:
-        if _report(other) is None and not without_data(state, other):
+        if _report(other) is None and not missing_data_reason(state, other):
             return (
-                f"{other.name} may have newer data and cannot be asked ({other.why}); wait until it answers, delete "
+                f"{other.name} may have newer data and cannot be asked "
+                f"({other.unhealthy_reason}); wait until it answers, delete "
                 f"PersistentVolumeClaim {state.desired.names.claim(other.name)} if its data is lost for good, "
-                f"{accept}: then {cost(state, member.name, accepted=True)}"
+                f"{accept}: then {describe_expected_loss(state, member.name, accepted=True)}"
             )
     return ""
 
 
-def without_data(state: ClusterState, member: MemberState) -> str:
+def missing_data_reason(state: ClusterState, member: MemberState) -> str:
     """Return the proof that the member has no usable data, or "" if it may have some."""
     claim = state.observed.objects.claims.get(state.desired.names.claim(member.name))
     if claim is None:
@@ -201,7 +203,7 @@ def without_data(state: ClusterState, member: MemberState) -> str:
         return "its volume was deleted, and goes with its pod"
     if claim.get("status", {}).get("phase") == "Lost":
         return "its volume is lost"
-    return fuse_tripped(state, member) if _report(member) is None else ""
+    return bootstrap_guard_error(state, member) if _report(member) is None else ""
 
 
 def report_of(state: ClusterState, name: str) -> MemberReport | None:
@@ -209,7 +211,7 @@ def report_of(state: ClusterState, name: str) -> MemberReport | None:
     return next((_report(member) for member in state.membership.members if member.name == name), None)
 
 
-def _answering(state: ClusterState) -> list[MemberState]:
+def _responding_voters(state: ClusterState) -> list[MemberState]:
     return [member for member in state.membership.voters if _report(member) is not None and not member.foreign]
 
 
@@ -217,6 +219,6 @@ def _report(member: MemberState) -> MemberReport | None:
     return member.answer.status if member.answer else None
 
 
-def _index(member: MemberState) -> int:
+def _raft_index(member: MemberState) -> int:
     report = _report(member)
     return report.raft_index if report else 0

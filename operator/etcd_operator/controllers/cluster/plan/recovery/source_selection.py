@@ -12,13 +12,17 @@ from collections.abc import Mapping
 from dataclasses import replace
 from datetime import timedelta
 
-from etcd_operator.controllers.cluster.plan.common.helper_pods import STARTS_WITHIN, has_failed, held_up
-from etcd_operator.controllers.cluster.plan.common.log_position import UNKNOWN, last_entry, unread
-from etcd_operator.controllers.cluster.plan.common.shutdown import going, record
+from etcd_operator.controllers.cluster.plan.common.helper_pods import (
+    HELPER_START_TIMEOUT,
+    diagnose_helper_pod,
+    has_failed,
+)
+from etcd_operator.controllers.cluster.plan.common.log_position import UNKNOWN_LOG_POSITION, last_entry, log_read_error
+from etcd_operator.controllers.cluster.plan.common.shutdown import describe_stopping_pod, record_desired_state
 from etcd_operator.controllers.cluster.plan.common.steps import Apply, Delete, Plan, Step
-from etcd_operator.controllers.cluster.plan.recovery.preconditions import ACCEPT, NO_IMAGE
+from etcd_operator.controllers.cluster.plan.recovery.preconditions import ACCEPT_DATA_LOSS_FIELD, NO_AGENT_IMAGE_MESSAGE
 from etcd_operator.controllers.cluster.resources.desired import Recovery
-from etcd_operator.controllers.cluster.resources.helpers.recovery_pod import comparing, log_pod
+from etcd_operator.controllers.cluster.resources.helpers.recovery_pod import log_comparison_marker, recovery_log_pod
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.diagnosis import age
 from etcd_operator.controllers.cluster.state.records.cluster import annotations, is_terminating
@@ -26,7 +30,7 @@ from etcd_operator.core.kube import names as n
 from etcd_operator.core.kube.compare import with_hash
 
 #: The minimum age of a failed pod before it is replaced.
-AGAIN = timedelta(seconds=30)
+LOG_READ_RETRY_INTERVAL = timedelta(seconds=30)
 
 
 def is_comparing(state: ClusterState, recovery: Recovery) -> bool:
@@ -36,58 +40,71 @@ def is_comparing(state: ClusterState, recovery: Recovery) -> bool:
 
 def reads_log(pod: n.Manifest, recovery: Recovery) -> bool:
     """Whether the pod belongs to this comparison, and so does not block the shutdown."""
-    return annotations(pod).get(n.RECOVERY) == comparing(recovery)
+    return annotations(pod).get(n.RECOVERY) == log_comparison_marker(recovery)
 
 
 def compare_logs(state: ClusterState, recovery: Recovery) -> Plan:
     """Read each candidate's log position, then record the source member."""
     desired, helper_pods = state.desired, state.observed.objects.other_pods
     pods = {member: helper_pods.get(desired.names.recovery_pod(member)) for member in recovery.rivals}
-    positions = {member: last_entry(pod) or UNKNOWN for member, pod in pods.items() if pod is not None}
-    missing = {member: pod for member, pod in pods.items() if positions.get(member, UNKNOWN) == UNKNOWN}
+    positions = {member: last_entry(pod) or UNKNOWN_LOG_POSITION for member, pod in pods.items() if pod is not None}
+    missing = {
+        member: pod
+        for member, pod in pods.items()
+        if positions.get(member, UNKNOWN_LOG_POSITION) == UNKNOWN_LOG_POSITION
+    }
     if missing:
         message = f"Rebuilding: looking up how far the logs of {', '.join(pods)} go"
-        return _look_up(state, recovery, missing, message)
+        return _read_missing_logs(state, recovery, missing, message)
     best = max(positions, key=lambda member: (positions[member], member == recovery.member))
     if best == recovery.member:
         selection, reason = replace(recovery, rivals=()), f"the log of {best} has all that the others have"
     else:
         selection = replace(recovery, rivals=(), member=best, asked=recovery.member)
         reason = f"the log of {best} goes further than that of {recovery.member}: the etcd is rebuilt from {best}"
-    return record(replace(desired, recovery=selection), reason)
+    return record_desired_state(replace(desired, recovery=selection), reason)
 
 
-def _look_up(state: ClusterState, recovery: Recovery, missing: Mapping[str, n.Manifest | None], message: str) -> Plan:
+def _read_missing_logs(
+    state: ClusterState, recovery: Recovery, missing: Mapping[str, n.Manifest | None], message: str
+) -> Plan:
     """Run the pods that read the missing log positions, and report their problems."""
     if not state.observed.agent_image:
-        return Plan(waiting=f"{message}: {NO_IMAGE}")
-    steps = tuple(step for member, pod in missing.items() for step in _read(state, recovery, member, pod))
+        return Plan(waiting=f"{message}: {NO_AGENT_IMAGE_MESSAGE}")
+    steps = tuple(step for member, pod in missing.items() for step in _read_log(state, recovery, member, pod))
     problems = [
-        problem for member, pod in missing.items() if pod is not None and (problem := _trouble(state, member, pod))
+        problem
+        for member, pod in missing.items()
+        if pod is not None and (problem := _describe_pod_problem(state, member, pod))
     ]
     if problems:
         message += (
-            f": {'; '.join(problems)}; with {ACCEPT}: true the etcd is rebuilt from {recovery.member} all the same"
+            f": {'; '.join(problems)}; with {ACCEPT_DATA_LOSS_FIELD}: true the etcd "
+            f"is rebuilt from {recovery.member} all the same"
         )
     return Plan(steps=steps, waiting=message)
 
 
-def _read(state: ClusterState, recovery: Recovery, member: str, pod: n.Manifest | None) -> tuple[Step, ...]:
+def _read_log(state: ClusterState, recovery: Recovery, member: str, pod: n.Manifest | None) -> tuple[Step, ...]:
     """Create the pod that reads a log, or delete a failed one to retry. It may have hit an eviction or a busy disk."""
     if pod is None:
-        manifest = with_hash(log_pod(state.desired, recovery, member, state.observed.agent_image))
+        manifest = with_hash(recovery_log_pod(state.desired, recovery, member, state.observed.agent_image))
         return (Apply(manifest=manifest, absent=True, reason=f"how far the log of {member} goes is looked up"),)
-    if (has_failed(pod) or unread(pod)) and not is_terminating(pod) and age(pod, state.observed.at) > AGAIN:
+    if (
+        (has_failed(pod) or log_read_error(pod))
+        and not is_terminating(pod)
+        and age(pod, state.observed.at) > LOG_READ_RETRY_INTERVAL
+    ):
         return (Delete.of("Pod", pod, "it could not tell how far the log goes: another one tries"),)
     return ()
 
 
-def _trouble(state: ClusterState, member: str, pod: n.Manifest) -> str:
+def _describe_pod_problem(state: ClusterState, member: str, pod: n.Manifest) -> str:
     if is_terminating(pod):
-        return going(pod)
-    if problem := unread(pod):
+        return describe_stopping_pod(pod)
+    if problem := log_read_error(pod):
         return f"the log of {member} cannot be read ({problem})"
-    problem, _ = held_up(state, member, pod)
-    if not problem and age(pod, state.observed.at) > STARTS_WITHIN:  # A node failure is detected only later.
+    problem, _ = diagnose_helper_pod(state, member, pod)
+    if not problem and age(pod, state.observed.at) > HELPER_START_TIMEOUT:  # A node failure is detected only later.
         problem = f"{pod['metadata']['name']} does not answer; see whether node {pod['spec'].get('nodeName')} is well"
     return f"{member}: {problem}" if problem else ""

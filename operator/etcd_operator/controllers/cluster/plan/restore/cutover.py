@@ -5,12 +5,17 @@ from datetime import datetime, timedelta
 
 from etcd_operator.controllers.cluster.plan.common.shutdown import (
     correct_stateful_set,
-    record,
-    standing_pods,
-    still_there,
+    describe_pending_shutdown,
+    pods_using_member_volumes,
+    record_desired_state,
 )
 from etcd_operator.controllers.cluster.plan.common.steps import Plan
-from etcd_operator.controllers.cluster.plan.restore.request import began_with, standing, unreachable, wish_of
+from etcd_operator.controllers.cluster.plan.restore.request import (
+    bootstrap_history_entry,
+    describe_cutover_blocker,
+    hash_restore_request,
+    pending_restore_request,
+)
 from etcd_operator.controllers.cluster.plan.storage.cluster_id import (
     record_new_cluster_id,
 )
@@ -28,56 +33,64 @@ from etcd_operator.core.backup.restore_history import REPLACED_SUFFIX
 from etcd_operator.core.kube import names as n
 
 #: How long the cluster may stay down while an unreachable node does not confirm that its pods have terminated.
-STANDS_STILL = timedelta(seconds=60)
+CUTOVER_SHUTDOWN_TIMEOUT = timedelta(seconds=60)
 #: etcd's default limit on the number of keys that one transaction writes (max-txn-ops).
 KEYS_PER_REVISION = 128
 
 
-def switch_data(state: ClusterState) -> Plan | None:
+def cut_over_to_restored_data(state: ClusterState) -> Plan | None:
     """Stop all members, switch them to the staged data, and update all records. No later rule runs meanwhile."""
     desired = state.desired
     if desired.restored is not None and desired.restored.state == "Switched":
-        return _agree(state, desired.restored)
+        return _start_restored_members(state, desired.restored)
     if desired.restore is not None and desired.restore.state == "Stopping":
-        return _stop(state, desired.restore)
+        return _stop_members(state, desired.restore)
     return None
 
 
-def _stop(state: ClusterState, restore: Restore) -> Plan:
+def _stop_members(state: ClusterState, restore: Restore) -> Plan:
     """Stop the members, and switch once all pods are gone. Until then, the request can be withdrawn."""
-    desired, request = state.desired, standing(state)
-    if request is None or wish_of(request) != restore.wish:
-        return record(replace(desired, restore=None), "the restore is withdrawn: the members start again as they were")
+    desired, request = state.desired, pending_restore_request(state)
+    if request is None or hash_restore_request(request) != restore.wish:
+        return record_desired_state(
+            replace(desired, restore=None), "the restore is withdrawn: the members start again as they were"
+        )
     claims = [state.observed.objects.claims.get(desired.names.claim(member)) for member in restore.members]
     claim_uids = tuple(claim["metadata"]["uid"] for claim in claims if claim is not None and not is_terminating(claim))
     if claim_uids != restore.filled:
-        retry = replace(restore, state="Filling", incarnation=state.observed.fresh_incarnation, filled=(), kept=())
-        return record(replace(desired, restore=retry), "a volume was replaced after it was filled: it is filled anew")
-    if any(n.FILLS in annotations(pod) and not is_terminating(pod) for pod in standing_pods(state)):
+        retry = replace(restore, state="Filling", incarnation=state.observed.fresh_directory_id, filled=(), kept=())
+        return record_desired_state(
+            replace(desired, restore=retry), "a volume was replaced after it was filled: it is filled anew"
+        )
+    if any(
+        n.STAGING_TARGET in annotations(pod) and not is_terminating(pod) for pod in pods_using_member_volumes(state)
+    ):
         return Plan()  # The deletion of a staging pod was rejected. Stopped members would wait for it indefinitely.
     if steps := correct_stateful_set(state, "the members stop, to start again with the restored data"):
         return Plan(steps=steps)
-    if wait_reason := still_there(state, standing_pods(state)):
-        node_problem, since = unreachable(state), datetime.fromisoformat(restore.since)
-        if node_problem and state.observed.at - since >= STANDS_STILL:
+    if wait_reason := describe_pending_shutdown(state, pods_using_member_volumes(state)):
+        node_problem, since = describe_cutover_blocker(state), datetime.fromisoformat(restore.since)
+        if node_problem and state.observed.at - since >= CUTOVER_SHUTDOWN_TIMEOUT:
             postponed_restore = replace(
                 restore, state="Filling", since=timestamp(state.observed.at), filled=(), kept=()
             )
-            return record(
+            return record_desired_state(
                 replace(desired, restore=postponed_restore), f"the members start again as they were: {node_problem}"
             )
         return Plan(waiting=f"Restoring: stopping all members: {wait_reason}")
-    return record(_switched(state, restore), "nobody runs any more: the members are those of the restored etcd now")
+    return record_desired_state(
+        _cluster_after_cutover(state, restore), "nobody runs any more: the members are those of the restored etcd now"
+    )
 
 
-def _switched(state: ClusterState, restore: Restore) -> DesiredCluster:
+def _cluster_after_cutover(state: ClusterState, restore: Restore) -> DesiredCluster:
     """Return the restored cluster. etcdutl derived its cluster and member IDs from the names, addresses and token."""
     desired, now = state.desired, timestamp(state.observed.at)
-    new = replace(desired, bootstrap_id=restore.incarnation, members=restore.members, upcoming="")
-    spec_revision = _run_by_all(desired)
+    new = replace(desired, bootstrap_id=restore.incarnation, members=restore.members, next_member="")
+    spec_revision = _common_spec_revision(desired)
     member_records = {
         member: MemberRecord(
-            directory_id=restore.incarnation, member_id=new.founding_member_id(member), revision=spec_revision
+            directory_id=restore.incarnation, member_id=new.initial_member_id(member), revision=spec_revision
         )
         for member in restore.members
     }
@@ -87,7 +100,7 @@ def _switched(state: ClusterState, restore: Restore) -> DesiredCluster:
         since=now,
         rollback=restore.rollback,
         former=desired.cluster_id,
-        version=desired.as_of(spec_revision).spec.version,
+        version=desired.at_revision(spec_revision).spec.version,
         revision_before=restore.highest,
         kept=restore.kept,
         revision=restore.revision + restore.raised,
@@ -98,7 +111,7 @@ def _switched(state: ClusterState, restore: Restore) -> DesiredCluster:
     return replace(
         new,
         member_records=member_records,
-        cluster_id=new.founding_id,
+        cluster_id=new.initial_cluster_id,
         recorded_at=now,
         log_version="",
         log_index=0,
@@ -115,13 +128,13 @@ def _new_history_entries(state: ClusterState, restore: Restore) -> set[str]:
         return {restore.key, desired.cluster_id + REPLACED_SUFFIX}
     entries = {restore.key}
     if source := desired.spec.bootstrap.from_:
-        entries.add(began_with(source))
-    if creator := state.observed.cluster.metadata.annotations.get(n.MADE_BY):
+        entries.add(bootstrap_history_entry(source))
+    if creator := state.observed.cluster.metadata.annotations.get(n.CREATED_BY_RESTORE):
         entries.add(creator)
     return entries
 
 
-def _run_by_all(desired: DesiredCluster) -> str:
+def _common_spec_revision(desired: DesiredCluster) -> str:
     """Return the spec revision that all members run or were about to run. "" means the applied revision.
 
     At the end of an upgrade, this is the new revision. etcd may have raised its cluster version, and then an older
@@ -131,44 +144,46 @@ def _run_by_all(desired: DesiredCluster) -> str:
     return revisions.pop() if len(revisions) == 1 else ""
 
 
-def _agree(state: ClusterState, restored: Restored) -> Plan:
+def _start_restored_members(state: ClusterState, restored: Restored) -> Plan:
     """Start the restored members once all records have the new cluster ID."""
     if pending := record_new_cluster_id(state, "Restoring"):
         return pending
     starting = replace(restored, state="Starting", since=timestamp(state.observed.at))
-    return record(replace(state.desired, restored=starting), "the members start with the restored data")
+    return record_desired_state(replace(state.desired, restored=starting), "the members start with the restored data")
 
 
 def confirm_restore(state: ClusterState) -> Plan | None:
     """Complete the restore once all members have the same keys and the key count matches the backup."""
-    plan = checking(state)
+    plan = verify_restored_data(state)
     return plan if plan and plan.steps else None
 
 
-def checking(state: ClusterState) -> Plan | None:
+def verify_restored_data(state: ClusterState) -> Plan | None:
     """Verify the restored data. Returns `None` unless the restore is in state Starting and all members are healthy."""
     desired, members, restored = state.desired, state.membership, state.desired.restored
     if restored is None or restored.state != "Starting" or members.quorum is not Quorum.HEALTHY:
         return None
     if not members.confirmed or not all(member.healthy for member in members.members):
         return None
-    if problem := _differs(state):
+    if problem := _key_hash_problem(state):
         return Plan(waiting=f"Restoring: {problem}")
     key_report, now = state.observed.restored_keys, timestamp(state.observed.at)
     if (
         key_report is not None
         and key_report.count is not None
         and restored.keys is not None
-        and _is_of_the_start(key_report, restored)
-        and _is_another_number(key_report.count, restored.keys, revisions=restored.latest - restored.revision)
+        and _was_counted_at_restore_revision(key_report, restored)
+        and _is_key_count_implausible(key_report.count, restored.keys, revisions=restored.latest - restored.revision)
     ):
         problem = f"the restored etcd has {key_report.count} keys, and the backup {restored.keys}"
-        return record(replace(desired, restored=replace(restored, state="Failed", since=now, problem=problem)), problem)
+        return record_desired_state(
+            replace(desired, restored=replace(restored, state="Failed", since=now, problem=problem)), problem
+        )
     done = replace(restored, state="Done", since=now)
-    return record(replace(desired, restored=done), "all members have the restored data")
+    return record_desired_state(replace(desired, restored=done), "all members have the restored data")
 
 
-def _is_another_number(count: int, expected_count: int, *, revisions: int) -> bool:
+def _is_key_count_implausible(count: int, expected_count: int, *, revisions: int) -> bool:
     """Whether `count` is implausible for a snapshot taken up to `revisions` after `expected_count` keys were counted.
 
     One revision can delete any number of keys, through a range deletion or a lease revocation (Revoke in
@@ -178,7 +193,7 @@ def _is_another_number(count: int, expected_count: int, *, revisions: int) -> bo
     return count > expected_count + slack or (count < expected_count - slack and (not revisions or not count))
 
 
-def _is_of_the_start(key_report: RestoredKeys, restored: Restored) -> bool:
+def _was_counted_at_restore_revision(key_report: RestoredKeys, restored: Restored) -> bool:
     """Whether the keys were counted at the revision that the restore marked as compacted.
 
     After a later compaction, the count includes client writes and says nothing about the backup.
@@ -188,7 +203,7 @@ def _is_of_the_start(key_report: RestoredKeys, restored: Restored) -> bool:
     )
 
 
-def _differs(state: ClusterState) -> str:
+def _key_hash_problem(state: ClusterState) -> str:
     """Return why the members' key hashes are not confirmed equal, or "" if they are.
 
     A mismatch is retried, because a compaction can occur between the requests.

@@ -6,13 +6,18 @@ The relay only reads, so it can be force-deleted at any time. Its clients retry.
 from datetime import datetime, timedelta
 
 from etcd_operator.api import BackupLocation
-from etcd_operator.controllers.cluster.plan.common.helper_pods import has_failed, held_up, relay_of, statuses
+from etcd_operator.controllers.cluster.plan.common.helper_pods import (
+    all_container_statuses,
+    diagnose_helper_pod,
+    find_relay_pod,
+    has_failed,
+)
 from etcd_operator.controllers.cluster.plan.common.steps import Apply, Delete, Step
-from etcd_operator.controllers.cluster.plan.restore.request import Fill, fill_of, retries_at
+from etcd_operator.controllers.cluster.plan.restore.request import StagingVolume, next_retry_time, staging_volume_of
 from etcd_operator.controllers.cluster.resources.helpers.relay_pod import relay_access, relay_pod
 from etcd_operator.controllers.cluster.resources.restore_records import Restore
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
-from etcd_operator.controllers.cluster.state.diagnosis import ready_changed
+from etcd_operator.controllers.cluster.state.diagnosis import ready_transition_time
 from etcd_operator.controllers.cluster.state.records.cluster import annotations, is_terminating
 from etcd_operator.core.backup.store_access import StoreAccess, store_access
 from etcd_operator.core.kube import names as n
@@ -20,70 +25,73 @@ from etcd_operator.core.kube.compare import with_hash
 from etcd_operator.core.kube.views import is_ready
 
 #: How long the relay's node may be unreachable. The relay has the members' tolerations, so it may never be evicted.
-SILENT = timedelta(seconds=60)
+RELAY_NODE_TIMEOUT = timedelta(seconds=60)
 
 
-def access_to(state: ClusterState, location: BackupLocation) -> StoreAccess | None:
+def backup_access(state: ClusterState, location: BackupLocation) -> StoreAccess | None:
     """Return how staging pods reach the backup, or `None` if it is on a volume and the relay is not ready."""
     if location.store.volume is None:
         return store_access(location.store, location.name)
-    pod = relay_of(state)
+    pod = find_relay_pod(state)
     if pod is None or not is_ready(pod) or is_terminating(pod):
         return None
     return relay_access(state.desired, pod, location.name)
 
 
-def make_relay(state: ClusterState, restore: Restore, location: BackupLocation) -> tuple[Step, ...]:
+def create_relay(state: ClusterState, restore: Restore, location: BackupLocation) -> tuple[Step, ...]:
     """Return the step that creates the relay pod, unless it exists."""
-    if relay_of(state) is not None:
+    if find_relay_pod(state) is not None:
         return ()
-    pod = relay_pod(state.desired, location, image=state.observed.agent_image, incarnation=restore.incarnation)
+    pod = relay_pod(state.desired, location, image=state.observed.agent_image, directory_id=restore.incarnation)
     reason = "the backup is read from its volume, for members on all nodes"
     return (Apply(manifest=with_hash(pod), absent=True, reason=reason),)
 
 
-def take_away_relay(state: ClusterState) -> tuple[Step, ...]:
+def clean_up_relay(state: ClusterState) -> tuple[Step, ...]:
     """Return the step that deletes the relay pod if it is unusable or no longer needed."""
-    pod = relay_of(state)
-    reason = _why_it_goes(state, pod) if pod else ""
+    pod = find_relay_pod(state)
+    reason = _deletion_reason(state, pod) if pod else ""
     if pod is None or not reason or pod["metadata"].get("deletionGracePeriodSeconds") == 0:
         return ()
-    return (Delete.of("Pod", pod, reason, grace=0),)
+    return (Delete.of("Pod", pod, reason, grace_seconds=0),)
 
 
-def _why_it_goes(state: ClusterState, pod: n.Manifest) -> str:
+def _deletion_reason(state: ClusterState, pod: n.Manifest) -> str:
     """Return why the relay must be deleted, or "" to keep it.
 
     It is also deleted between attempts. That frees the volume for backups, and the next relay gets fresh certificates.
     """
     restore = state.desired.restore
-    if restore is None or restore.state != "Filling" or annotations(pod).get(n.RELAYS) != restore.incarnation:
+    if restore is None or restore.state != "Filling" or annotations(pod).get(n.RELAY_TARGET) != restore.incarnation:
         return "its backup is not read any more"
     ended = pod.get("status", {}).get("phase") in ("Failed", "Succeeded")  # After an eviction or a node shutdown.
-    if is_terminating(pod) or (ended and state.observed.at >= retries_at(pod, restore)):
+    if is_terminating(pod) or (ended and state.observed.at >= next_retry_time(pod, restore)):
         return "it was ended, and another one takes its place"
-    if _fell_silent(pod, state.observed.at):
+    if _is_node_unreachable(pod, state.observed.at):
         return f"its node {pod['spec'].get('nodeName')} does not answer"
-    needed = any(_is_to_read(state, fill_of(state, restore, member)) for member in restore.members)
+    needed = any(_needs_download(state, staging_volume_of(state, restore, member)) for member in restore.members)
     return "" if needed else "nobody reads the backup just now"
 
 
-def _fell_silent(pod: n.Manifest, now: datetime) -> bool:
+def _is_node_unreachable(pod: n.Manifest, now: datetime) -> bool:
     """Detect a lost node. The relay has no readiness probe, so nothing else makes it unready after it has started."""
-    since, started = ready_changed(pod), any(container.get("started") for container in statuses(pod))
-    return started and not is_ready(pod) and since is not None and now - since > SILENT
+    since, started = (
+        ready_transition_time(pod),
+        any(container.get("started") for container in all_container_statuses(pod)),
+    )
+    return started and not is_ready(pod) and since is not None and now - since > RELAY_NODE_TIMEOUT
 
 
-def _is_to_read(state: ClusterState, volume: Fill) -> bool:
+def _needs_download(state: ClusterState, volume: StagingVolume) -> bool:
     if volume.pod is None:
         return not state.observed.cluster.spec.paused
-    return not (volume.done or volume.facts or has_failed(volume.pod))
+    return not (volume.done or volume.backup or has_failed(volume.pod))
 
 
-def relay_trouble(state: ClusterState) -> str:
+def describe_relay_problem(state: ClusterState) -> str:
     """Return why the relay cannot read the backup volume, or "" if no problem is known."""
-    pod = relay_of(state)
+    pod = find_relay_pod(state)
     if pod is None or is_ready(pod):
         return ""
-    problem = held_up(state, "", pod)[0].rpartition("nodes are available: ")[2]  # Fit a column.
+    problem = diagnose_helper_pod(state, "", pod)[0].rpartition("nodes are available: ")[2]  # Fit a column.
     return problem and f"the backup's volume: {problem} (pod {pod['metadata']['name']})"

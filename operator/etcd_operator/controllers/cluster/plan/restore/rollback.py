@@ -7,60 +7,68 @@ the data itself is damaged. The status reports this, because that copy may lack 
 
 from collections.abc import Mapping
 
-from etcd_operator.controllers.cluster.plan.common.log_position import UNKNOWN, End
+from etcd_operator.controllers.cluster.plan.common.log_position import UNKNOWN_LOG_POSITION, LogPosition
 from etcd_operator.controllers.cluster.plan.storage.retention import old_data
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
-from etcd_operator.controllers.cluster.state.observation import Nodes
+from etcd_operator.controllers.cluster.state.observation import NodeAvailability
 from etcd_operator.controllers.cluster.state.records.cluster import annotations, is_terminating
-from etcd_operator.core.etcd.failures import PANIC, judge
+from etcd_operator.core.etcd.failures import PANIC_EXIT_CODE, diagnose_exit
 from etcd_operator.core.kube import names as n
 
 #: The rollback pod's containers that read the old data. One serves it, and the other creates a new cluster from it.
-SERVES, READS = "before", "restore"
+OLD_DATA_SERVER_CONTAINER, OLD_DATA_RESTORE_CONTAINER = "before", "restore"
 #: etcd failures that prove damaged data, and failures that a transient disk error can also cause.
-DAMAGED, DOUBTFUL = {"corrupt", "lost_entries", "fuse"}, {"storage", "stopped", "unknown"}
+DAMAGED_DATA_FAILURES, AMBIGUOUS_FAILURES = {"corrupt", "lost_entries", "fuse"}, {"storage", "stopped", "unknown"}
 #: After this many container restarts, a failure counts as persistent.
-RESTARTS = 5
+PERSISTENT_FAILURE_RESTARTS = 5
 
 
-def sources_of_rollback(state: ClusterState) -> dict[str, str]:
+def rollback_sources(state: ClusterState) -> dict[str, str]:
     """Return the pre-restore data directories by member name, excluding those that are missing or unreadable."""
     restored, claims, names = state.desired.restored, state.observed.objects.claims, state.desired.names
     unreadable = state.desired.restore.spoiled if state.desired.restore else ()
     sources = {}
     for entry in restored.kept if restored else ():
         member, _, directory = entry.partition("/")
-        claim, placement = claims.get(names.claim(member)), state.observed.places.get(member)
-        volume_lost = claim is None or is_terminating(claim) or (placement is not None and placement.home is Nodes.GONE)
+        claim, placement = claims.get(names.claim(member)), state.observed.placements.get(member)
+        volume_lost = (
+            claim is None
+            or is_terminating(claim)
+            or (placement is not None and placement.volume_node_state is NodeAvailability.GONE)
+        )
         if not volume_lost and entry not in unreadable and directory in old_data(annotations(claim)):
             sources[member] = directory
     return sources
 
 
-def by_last_entry(entries: tuple[str, ...], positions: Mapping[str, End]) -> tuple[str, ...]:
+def sort_by_log_position(entries: tuple[str, ...], positions: Mapping[str, LogPosition]) -> tuple[str, ...]:
     """Sort "<member>/<directory>" entries by log position, most advanced first."""
-    return tuple(sorted(entries, key=lambda entry: positions.get(entry.partition("/")[0], UNKNOWN), reverse=True))
+    return tuple(
+        sorted(entries, key=lambda entry: positions.get(entry.partition("/")[0], UNKNOWN_LOG_POSITION), reverse=True)
+    )
 
 
-def reading_trouble(pod: n.Manifest) -> tuple[str, bool] | None:
+def diagnose_rollback_pod(pod: n.Manifest) -> tuple[str, bool] | None:
     """Return why etcd cannot read the old data and whether the data is damaged, or `None` if no failure is known."""
     containers = {
         container["name"]: container for container in pod.get("status", {}).get("initContainerStatuses") or []
     }
-    server, reader = containers.get(SERVES, {}), containers.get(READS, {})
+    server, reader = containers.get(OLD_DATA_SERVER_CONTAINER, {}), containers.get(OLD_DATA_RESTORE_CONTAINER, {})
     if terminated := (server.get("lastState") or {}).get("terminated"):  # This container should never exit early.
-        failure = judge(str(terminated.get("message") or ""), terminated.get("exitCode"))
-        persistent = server.get("restartCount", 0) >= RESTARTS
-        return failure.sentence, failure.kind in DAMAGED or (persistent and failure.kind in DOUBTFUL)
+        failure = diagnose_exit(str(terminated.get("message") or ""), terminated.get("exitCode"))
+        persistent = server.get("restartCount", 0) >= PERSISTENT_FAILURE_RESTARTS
+        return failure.message, failure.kind in DAMAGED_DATA_FAILURES or (
+            persistent and failure.kind in AMBIGUOUS_FAILURES
+        )
     terminated = (reader.get("state") or {}).get("terminated") or {}
     if terminated.get("exitCode"):
-        failure = judge(str(terminated.get("message") or ""), terminated["exitCode"])
-        if failure.kind in DAMAGED or terminated["exitCode"] == PANIC:
-            return failure.sentence, True
+        failure = diagnose_exit(str(terminated.get("message") or ""), terminated["exitCode"])
+        if failure.kind in DAMAGED_DATA_FAILURES or terminated["exitCode"] == PANIC_EXIT_CODE:
+            return failure.message, True
     return None
 
 
-def goes_on_failing(pod: n.Manifest) -> bool:
+def is_crash_looping(pod: n.Manifest) -> bool:
     """Whether a container has restarted so often that a new pod from the current spec may do better."""
     statuses = pod.get("status", {}).get("initContainerStatuses") or []
-    return any(container.get("restartCount", 0) >= RESTARTS for container in statuses)
+    return any(container.get("restartCount", 0) >= PERSISTENT_FAILURE_RESTARTS for container in statuses)

@@ -20,37 +20,46 @@ from datetime import datetime
 from etcd_operator.api import RestoreRequest
 from etcd_operator.controllers.cluster.plan.common.admission import pod_checks, with_checks
 from etcd_operator.controllers.cluster.plan.common.helper_pods import has_failed
-from etcd_operator.controllers.cluster.plan.common.log_position import UNKNOWN, last_entry
+from etcd_operator.controllers.cluster.plan.common.log_position import UNKNOWN_LOG_POSITION, last_entry
 from etcd_operator.controllers.cluster.plan.common.revisions import bump_for, highest_revision
-from etcd_operator.controllers.cluster.plan.common.shutdown import record
+from etcd_operator.controllers.cluster.plan.common.shutdown import record_desired_state
 from etcd_operator.controllers.cluster.plan.common.steps import Annotate, Apply, Delete, Plan, Step
-from etcd_operator.controllers.cluster.plan.membership.changes import wanted_members
-from etcd_operator.controllers.cluster.plan.restore.cutover import checking
-from etcd_operator.controllers.cluster.plan.restore.relay import access_to, make_relay, relay_trouble, take_away_relay
-from etcd_operator.controllers.cluster.plan.restore.request import (
-    RETRY_AT_MOST,
-    Facts,
-    Fill,
-    awaited,
-    fill_of,
-    fills_mark,
-    objection,
-    retries_at,
-    standing,
-    unreachable,
-    wish_of,
+from etcd_operator.controllers.cluster.plan.membership.changes import desired_member_names
+from etcd_operator.controllers.cluster.plan.restore.cutover import verify_restored_data
+from etcd_operator.controllers.cluster.plan.restore.relay import (
+    backup_access,
+    clean_up_relay,
+    create_relay,
+    describe_relay_problem,
 )
-from etcd_operator.controllers.cluster.plan.restore.rollback import by_last_entry, goes_on_failing, sources_of_rollback
-from etcd_operator.controllers.cluster.plan.storage.retention import reserve
+from etcd_operator.controllers.cluster.plan.restore.request import (
+    MAX_STAGING_RETRY_DELAY,
+    DownloadedBackup,
+    StagingVolume,
+    describe_cutover_blocker,
+    describe_missing_backup,
+    hash_restore_request,
+    next_retry_time,
+    pending_restore_request,
+    restore_request_problem,
+    staging_pod_mark,
+    staging_volume_of,
+)
+from etcd_operator.controllers.cluster.plan.restore.rollback import (
+    is_crash_looping,
+    rollback_sources,
+    sort_by_log_position,
+)
+from etcd_operator.controllers.cluster.plan.storage.retention import reserve_directory
 from etcd_operator.controllers.cluster.resources.helpers.staging_pod import (
-    Place,
-    filling_pod,
-    looking_pod,
+    StagingTarget,
+    build_staging_pod,
+    rollback_log_pod,
     rollback_pod,
 )
 from etcd_operator.controllers.cluster.resources.restore_records import Restore
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
-from etcd_operator.controllers.cluster.state.observation import AWAY, Nodes
+from etcd_operator.controllers.cluster.state.observation import UNAVAILABLE_NODE_STATES, NodeAvailability
 from etcd_operator.controllers.cluster.state.records.cluster import annotations, is_terminating, timestamp
 from etcd_operator.core.backup.restorable import version_problem
 from etcd_operator.core.backup.revision_bump import CLOCK_REVISIONS_PER_SECOND, MIN_GAP_REVISIONS
@@ -58,33 +67,40 @@ from etcd_operator.core.kube import names as n
 from etcd_operator.core.kube.compare import with_hash
 
 
-def take_away_fillers(state: ClusterState) -> Plan | None:
+def clean_up_staging_pods(state: ClusterState) -> Plan | None:
     """Delete staging and relay pods that are obsolete, failed or on the wrong node, so that they block nothing."""
-    steps = [*take_away_relay(state)]
+    steps = [*clean_up_relay(state)]
     for pod in state.observed.objects.other_pods.values():
-        if n.FILLS not in annotations(pod):
+        if n.STAGING_TARGET not in annotations(pod):
             continue
-        reason, force = _why_it_goes(state, pod)
+        reason, force = _deletion_reason(state, pod)
         if reason and (force or not is_terminating(pod)):
-            steps.append(Delete.of("Pod", pod, reason, grace=0 if force else None))
+            steps.append(Delete.of("Pod", pod, reason, grace_seconds=0 if force else None))
     return Plan(steps=tuple(steps)) if steps else None
 
 
-def _why_it_goes(state: ClusterState, pod: n.Manifest) -> tuple[str, bool]:
+def _deletion_reason(state: ClusterState, pod: n.Manifest) -> tuple[str, bool]:
     """Return why a staging pod must be deleted ("" to keep it), and whether to force the deletion."""
     desired, restore = state.desired, state.desired.restore
     if restore is None or restore.state != "Filling" or (desired.recovery is not None and desired.recovery.active):
         return "no volume is to be filled any more", False
-    member = next((name for name in restore.members if desired.names.filling_pod(name) == pod["metadata"]["name"]), "")
-    claim, placement = state.observed.objects.claims.get(desired.names.claim(member)), state.observed.places.get(member)
-    node_unavailable = placement is not None and placement.node in AWAY
-    if claim is None or is_terminating(claim) or annotations(pod).get(n.FILLS) != fills_mark(restore, claim):
+    member = next((name for name in restore.members if desired.names.staging_pod(name) == pod["metadata"]["name"]), "")
+    claim, placement = (
+        state.observed.objects.claims.get(desired.names.claim(member)),
+        state.observed.placements.get(member),
+    )
+    node_unavailable = placement is not None and placement.pod_node_state in UNAVAILABLE_NODE_STATES
+    if (
+        claim is None
+        or is_terminating(claim)
+        or annotations(pod).get(n.STAGING_TARGET) != staging_pod_mark(restore, claim)
+    ):
         return "the volume that it fills is not the one that counts", is_terminating(claim) or node_unavailable
     node = _node_of(state, member)
     if node and pod["spec"].get("nodeName", node) != node:
         return f"{member} runs on another node now", node_unavailable
-    failed = (has_failed(pod) or goes_on_failing(pod)) and not fill_of(state, restore, member).final
-    if failed and state.observed.at >= retries_at(pod, restore):
+    failed = (has_failed(pod) or is_crash_looping(pod)) and not staging_volume_of(state, restore, member).permanent
+    if failed and state.observed.at >= next_retry_time(pod, restore):
         return "the volume could not be filled, and is tried again", False
     return "", False
 
@@ -95,63 +111,67 @@ def _node_of(state: ClusterState, member: str) -> str:
     return "" if pod is None or is_terminating(pod) else str(pod["spec"].get("nodeName") or "")
 
 
-def fill_from_backup(state: ClusterState) -> Plan | None:
+def stage_restore(state: ClusterState) -> Plan | None:
     """Start or continue the requested restore, or cancel one that was withdrawn."""
-    plan = _filling(state)
+    plan = _plan_staging(state)
     return plan if plan and plan.steps else None
 
 
 def wait_for_restore(state: ClusterState) -> Plan | None:
     """Report what a restore is waiting for. This rule runs late, so that an unreachable store blocks no other work."""
-    return _filling(state) or checking(state)
+    return _plan_staging(state) or verify_restored_data(state)
 
 
-def _filling(state: ClusterState) -> Plan | None:
-    desired, restore, request = state.desired, state.desired.restore, standing(state)
+def _plan_staging(state: ClusterState) -> Plan | None:
+    desired, restore, request = state.desired, state.desired.restore, pending_restore_request(state)
     if request is None:
         if restore is not None:
-            return record(replace(desired, restore=None), "the restore is withdrawn; the members go on as they are")
-        return Plan(waiting=awaited(state)) if desired.awaits_backup else None
-    if restore is None or restore.wish != wish_of(request):
+            return record_desired_state(
+                replace(desired, restore=None), "the restore is withdrawn; the members go on as they are"
+            )
+        return Plan(waiting=describe_missing_backup(state)) if desired.awaits_backup else None
+    if restore is None or restore.wish != hash_restore_request(request):
         return _begin(state, request)
     if restore.state == "Failed":
-        return _try_again(state, restore) if desired.awaits_backup else None
-    if any(member not in _can_be_filled(state, request) for member in restore.members):
+        return _retry_bootstrap_restore(state, restore) if desired.awaits_backup else None
+    if any(member not in _stageable_members(state, request) for member in restore.members):
         return _begin(state, request)
     if restore.rollback and not restore.source:
-        return _find_source(state, restore, request)
-    return _fill(state, restore, request)
+        return _select_rollback_source(state, restore, request)
+    return _stage_volumes(state, restore, request)
 
 
-def _try_again(state: ClusterState, restore: Restore) -> Plan:
+def _retry_bootstrap_restore(state: ClusterState, restore: Restore) -> Plan:
     """Retry a failed bootstrap from a backup. The cluster has no alternative, and the store may have been fixed."""
-    if restore.misfit or state.observed.at - datetime.fromisoformat(restore.since) < RETRY_AT_MOST:
+    if restore.misfit or state.observed.at - datetime.fromisoformat(restore.since) < MAX_STAGING_RETRY_DELAY:
         return Plan(waiting=restore.problem)
     retry = replace(restore, state="Filling", since=timestamp(state.observed.at), problem="")
-    return record(replace(state.desired, restore=retry), f"the backup is tried again, after: {restore.problem}")
+    return record_desired_state(
+        replace(state.desired, restore=retry), f"the backup is tried again, after: {restore.problem}"
+    )
 
 
 def _begin(state: ClusterState, request: RestoreRequest) -> Plan | None:
     """Record a new restore and the members to stage. This replaces any restore in progress."""
-    desired, problem = state.desired, objection(state, request)
+    desired, problem = state.desired, restore_request_problem(state, request)
     if problem:
         if desired.restore is not None:
-            return record(
+            return record_desired_state(
                 replace(desired, restore=None), f"the restore before is withdrawn, and the new one: {problem}"
             )
         return Plan(waiting=problem) if desired.awaits_backup else None
-    members = _can_be_filled(state, request)
+    members = _stageable_members(state, request)
     if not members or not state.observed.agent_image:
         missing = "the operator's own image is not known" if members else "no volume is there that could be filled"
         return Plan(waiting=f"Restoring: {missing}")
     revision = desired.restored.revision_before if desired.restored and request.rollback else request.revision or 0
     restore = Restore(
         id=request.id,
-        wish=wish_of(request),
+        wish=hash_restore_request(request),
         state="Filling",
         since=timestamp(state.observed.at),
         rollback=request.rollback,
-        incarnation=state.observed.fresh_incarnation,
+        incarnation=state.observed.fresh_directory_id,
         members=members,
         raised=bump_for(state, revision),
         assumed_revision=revision,
@@ -164,12 +184,12 @@ def _begin(state: ClusterState, request: RestoreRequest) -> Plan | None:
         if request.rollback
         else f"filling the volumes of {member_names} with a backup"
     )
-    return record(replace(desired, restore=restore), reason)
+    return record_desired_state(replace(desired, restore=restore), reason)
 
 
-def _correct_bump(state: ClusterState, restore: Restore, volumes: list[Fill]) -> Plan | None:
+def _correct_bump(state: ClusterState, restore: Restore, volumes: list[StagingVolume]) -> Plan | None:
     """Stage the data again if the revision bump turns out to be too large or too small."""
-    revision = max((volume.facts.revision for volume in volumes if volume.facts), default=restore.assumed_revision)
+    revision = max((volume.backup.revision for volume in volumes if volume.backup), default=restore.assumed_revision)
     uses_default = state.observed.cluster.spec.recovery.revision_bump is None
     gap = revision + restore.raised - highest_revision(state)
     bump = bump_for(state, revision)
@@ -185,118 +205,125 @@ def _correct_bump(state: ClusterState, restore: Restore, volumes: list[Fill]) ->
             reason += f". spec.recovery.revisionBump is too small, so {margin} is added to it"
     else:
         return None
-    corrected = replace(restore, incarnation=state.observed.fresh_incarnation, raised=bump, assumed_revision=revision)
-    return record(replace(state.desired, restore=corrected), f"recomputing the revision bump: {reason}")
+    corrected = replace(restore, incarnation=state.observed.fresh_directory_id, raised=bump, assumed_revision=revision)
+    return record_desired_state(replace(state.desired, restore=corrected), f"recomputing the revision bump: {reason}")
 
 
-def _can_be_filled(state: ClusterState, request: RestoreRequest) -> tuple[str, ...]:
+def _stageable_members(state: ClusterState, request: RestoreRequest) -> tuple[str, ...]:
     """Return the members that can be initial members of the restored cluster. The others join it later."""
-    desired, placements = state.desired, state.observed.places
+    desired, placements = state.desired, state.observed.placements
     if request.rollback:
-        return tuple(sources_of_rollback(state))
+        return tuple(rollback_sources(state))
     if not desired.bootstrapped:
         return desired.members
     return tuple(
         member
         for member in desired.members
-        if member in wanted_members(state)
+        if member in desired_member_names(state)
         and not desired.member_record(member).joining
-        and not (member in placements and placements[member].home is Nodes.GONE)
+        and not (member in placements and placements[member].volume_node_state is NodeAvailability.GONE)
     )
 
 
-def _find_source(state: ClusterState, restore: Restore, request: RestoreRequest) -> Plan:
+def _select_rollback_source(state: ClusterState, restore: Restore, request: RestoreRequest) -> Plan:
     """Compare the retained logs. The most advanced log among a majority contains every acknowledged write."""
     desired, restored = state.desired, state.desired.restored
     directories = restored.kept if restored else ()
-    volumes = [fill_of(state, restore, member) for member in restore.members]
+    volumes = [staging_volume_of(state, restore, member) for member in restore.members]
     positions = {volume.member: position for volume in volumes if volume.pod and (position := last_entry(volume.pod))}
-    readable_count = sum(position > UNKNOWN for position in positions.values())
+    readable_count = sum(position > UNKNOWN_LOG_POSITION for position in positions.values())
     if readable_count <= len(directories) // 2 and len(positions) < len(volumes):
-        return Plan(steps=_fillers(state, restore, request, volumes), waiting=told_filling(state, restore, volumes))
+        return Plan(
+            steps=_create_staging_pods(state, restore, request, volumes),
+            waiting=describe_staging(state, restore, volumes),
+        )
     if readable_count <= len(directories) // 2:
         missing = f"only {readable_count} of {len(directories)} members' logs could be compared"
         restore = replace(restore, problem="; ".join(filter(None, (restore.problem, missing))))
     ordered = replace(
-        desired, restored=replace(restored, kept=by_last_entry(directories, positions)) if restored else None
+        desired, restored=replace(restored, kept=sort_by_log_position(directories, positions)) if restored else None
     )
-    member, source = next(iter(sources_of_rollback(replace(state, desired=ordered)).items()))
-    selection = replace(restore, members=(member,), source=source, incarnation=state.observed.fresh_incarnation)
-    return record(replace(ordered, restore=selection), f"{member} had the latest data: its volume is filled with that")
+    member, source = next(iter(rollback_sources(replace(state, desired=ordered)).items()))
+    selection = replace(restore, members=(member,), source=source, incarnation=state.observed.fresh_directory_id)
+    return record_desired_state(
+        replace(ordered, restore=selection), f"{member} had the latest data: its volume is filled with that"
+    )
 
 
-def _fill(state: ClusterState, restore: Restore, request: RestoreRequest) -> Plan:
+def _stage_volumes(state: ClusterState, restore: Restore, request: RestoreRequest) -> Plan:
     """Reserve and stage the directory on each volume. Start the cutover once all volumes have the same backup."""
-    volumes = [fill_of(state, restore, member) for member in restore.members]
-    incompatibility = _misfit(state, request, volumes)
+    volumes = [staging_volume_of(state, restore, member) for member in restore.members]
+    incompatibility = _incompatibility_reason(state, request, volumes)
     if not incompatibility and (correction := _correct_bump(state, restore, volumes)):
         return correction
-    if problem := next((volume.trouble for volume in volumes if volume.final), "") or incompatibility:
+    if problem := next((volume.problem for volume in volumes if volume.permanent), "") or incompatibility:
         if restore.rollback:
-            return _from_another(state, restore, problem)
+            return _use_next_rollback_source(state, restore, problem)
         now = timestamp(state.observed.at)
         failed = replace(restore, state="Failed", since=now, problem=problem, misfit=bool(incompatibility))
-        return record(replace(state.desired, restore=failed), f"the restore cannot be done: {problem}")
+        return record_desired_state(replace(state.desired, restore=failed), f"the restore cannot be done: {problem}")
     reserved = tuple(
         Annotate.of(
             "PersistentVolumeClaim", volume.claim, f"{volume.member} is filled from a backup", annotations=reservation
         )
         for volume in volumes
-        if volume.claim and (reservation := reserve(annotations(volume.claim), restore.incarnation))
+        if volume.claim and (reservation := reserve_directory(annotations(volume.claim), restore.incarnation))
     )
-    if steps := reserved or _fillers(state, restore, request, volumes):
-        return Plan(steps=steps, waiting=told_filling(state, restore, volumes))
-    if unreachable(state) or not all(volume.done for volume in volumes):
-        return Plan(waiting=told_filling(state, restore, volumes))
-    return _filled(state, restore, volumes)
+    if steps := reserved or _create_staging_pods(state, restore, request, volumes):
+        return Plan(steps=steps, waiting=describe_staging(state, restore, volumes))
+    if describe_cutover_blocker(state) or not all(volume.done for volume in volumes):
+        return Plan(waiting=describe_staging(state, restore, volumes))
+    return _begin_cutover(state, restore, volumes)
 
 
-def _from_another(state: ClusterState, restore: Restore, problem: str) -> Plan:
+def _use_next_rollback_source(state: ClusterState, restore: Restore, problem: str) -> Plan:
     """Use the next member's data because the current source is unreadable. Fail the rollback if none is left."""
     member, desired = restore.members[0], state.desired
     message = "; ".join(filter(None, (restore.problem, f"{member}: {problem}")))
     updated_restore = replace(restore, spoiled=(*restore.spoiled, f"{member}/{restore.source}"), problem=message)
-    sources = sources_of_rollback(replace(state, desired=replace(desired, restore=updated_restore)))
+    sources = rollback_sources(replace(state, desired=replace(desired, restore=updated_restore)))
     if not sources:
         problem = f"what the etcd had before cannot be read on any volume any more ({message})"
         failed = replace(updated_restore, state="Failed", problem=problem)
-        return record(replace(desired, restore=failed), f"the rollback cannot be done: {problem}")
+        return record_desired_state(replace(desired, restore=failed), f"the rollback cannot be done: {problem}")
     other, source = next(iter(sources.items()))
-    retry = replace(updated_restore, members=(other,), source=source, incarnation=state.observed.fresh_incarnation)
+    retry = replace(updated_restore, members=(other,), source=source, incarnation=state.observed.fresh_directory_id)
     reason = f"the data of before is taken from {other}, as that of {member} cannot be read: {problem}"
-    return record(replace(desired, restore=retry), reason)
+    return record_desired_state(replace(desired, restore=retry), reason)
 
 
-def _fillers(state: ClusterState, restore: Restore, request: RestoreRequest, volumes: list[Fill]) -> tuple[Step, ...]:
+def _create_staging_pods(
+    state: ClusterState, restore: Restore, request: RestoreRequest, volumes: list[StagingVolume]
+) -> tuple[Step, ...]:
     """Create the missing staging pods. Wait while a cleanup pod exists, as it may delete data that a rollback reads."""
     desired, pods = state.desired, state.observed.objects.other_pods
-    if any(n.CLEANS in annotations(pod) for pod in pods.values()):
+    if any(n.CLEANUP_TARGETS in annotations(pod) for pod in pods.values()):
         return ()
     steps = []
     for volume in volumes:
-        if volume.claim is None or volume.pod is not None or desired.names.filling_pod(volume.member) in pods:
+        if volume.claim is None or volume.pod is not None or desired.names.staging_pod(volume.member) in pods:
             continue
-        mark, node = fills_mark(restore, volume.claim), _node_of(state, volume.member)
-        placement = Place(member=volume.member, node=node, image=state.observed.agent_image, mark=mark)
+        mark, node = staging_pod_mark(restore, volume.claim), _node_of(state, volume.member)
+        placement = StagingTarget(member=volume.member, node=node, image=state.observed.agent_image, marker=mark)
         reason = f"a directory with the restored data is made on the volume of {volume.member}"
         if restore.rollback and not restore.source:
-            manifest = looking_pod(desired, sources_of_rollback(state)[volume.member], placement)
+            manifest = rollback_log_pod(desired, rollback_sources(state)[volume.member], placement)
             reason = f"the log of before is read on the volume of {volume.member}"
         elif restore.rollback and desired.restored:
             manifest = rollback_pod(desired, restore, desired.restored.version or desired.spec.version, placement)
         elif request.location is None:
             continue
-        elif access := access_to(state, request.location):
-            manifest = filling_pod(desired, restore, access, placement)
+        elif access := backup_access(state, request.location):
+            manifest = build_staging_pod(desired, restore, access, placement)
         else:
-            return make_relay(state, restore, request.location)
+            return create_relay(state, restore, request.location)
         steps.append(Apply(manifest=with_hash(manifest), absent=True, reason=reason))
     return tuple(steps)
 
 
-def _misfit(state: ClusterState, request: RestoreRequest, volumes: list[Fill]) -> str:
+def _incompatibility_reason(state: ClusterState, request: RestoreRequest, volumes: list[StagingVolume]) -> str:
     """Return why the downloaded backup does not match the cluster or the request, or "" if no mismatch is known."""
-    for backup in filter(None, (volume.facts for volume in volumes)):
+    for backup in filter(None, (volume.backup for volume in volumes)):
         if problem := version_problem(backup.version, state.desired.spec.version):
             return problem
         if request.sha256 and backup.sha256 != request.sha256:
@@ -304,29 +331,33 @@ def _misfit(state: ClusterState, request: RestoreRequest, volumes: list[Fill]) -
     return ""
 
 
-def told_filling(state: ClusterState, restore: Restore, volumes: list[Fill]) -> str:
+def describe_staging(state: ClusterState, restore: Restore, volumes: list[StagingVolume]) -> str:
     """Describe the staging progress and anything that blocks it."""
     done = sum(volume.done for volume in volumes)
     members_by_problem: dict[str, list[str]] = {}
     for volume in volumes:
-        if volume.trouble:
-            members_by_problem.setdefault(volume.trouble, []).append(volume.member)
+        if volume.problem:
+            members_by_problem.setdefault(volume.problem, []).append(volume.member)
     problems = "".join(f"; {', '.join(members)}: {problem}" for problem, members in members_by_problem.items())
     operation = "Rolling back" if restore.rollback else "Restoring"
     progress = f"{done} of {len(volumes)} volumes filled"
     if restore.rollback and not restore.source:
         progress = "looking for the member that had the latest data"
-    blockers = "".join(f"; {message}" for message in (relay_trouble(state), unreachable(state)) if message)
+    blockers = "".join(
+        f"; {message}" for message in (describe_relay_problem(state), describe_cutover_blocker(state)) if message
+    )
     warning = f"; not all data of before can be read ({restore.problem})" if restore.problem else ""
     return f"{operation}: {progress}{problems}{blockers}{warning}"
 
 
-def _filled(state: ClusterState, restore: Restore, volumes: list[Fill]) -> Plan:
+def _begin_cutover(state: ClusterState, restore: Restore, volumes: list[StagingVolume]) -> Plan:
     """Enter the Stopping state, or stage again if the volumes received different backups."""
-    backups: set[Facts] = {volume.facts for volume in volumes if volume.facts}
+    backups: set[DownloadedBackup] = {volume.backup for volume in volumes if volume.backup}
     if len(backups) > 1:
-        retry = replace(restore, incarnation=state.observed.fresh_incarnation)
-        return record(replace(state.desired, restore=retry), "the backup was replaced while it was fetched")
+        retry = replace(restore, incarnation=state.observed.fresh_directory_id)
+        return record_desired_state(
+            replace(state.desired, restore=retry), "the backup was replaced while it was fetched"
+        )
     desired, backup, previous = state.desired, next(iter(backups), None), state.desired.restored
     stopping = replace(
         restore,
@@ -342,6 +373,6 @@ def _filled(state: ClusterState, restore: Restore, volumes: list[Fill]) -> Plan:
         latest=backup.latest if backup else 0,
         keys=backup.keys if backup else None,
     )
-    stop = record(replace(desired, restore=stopping), "all volumes are filled: the members stop")
+    stop = record_desired_state(replace(desired, restore=stopping), "all volumes are filled: the members stop")
     checks = (check for member in state.membership.healthy for check in pod_checks(state, member))
     return with_checks(state, stop, checks)

@@ -7,14 +7,23 @@ from collections.abc import Mapping
 from datetime import datetime
 
 from etcd_operator.controllers.cluster.plan.common.steps import Annotate, Delete, Plan, SetOwner, Step
-from etcd_operator.controllers.cluster.plan.membership.changes import missing_members, told_through, wanted_members
-from etcd_operator.controllers.cluster.plan.storage.expansion import cannot_grow
-from etcd_operator.controllers.cluster.plan.storage.retention import keeps_old_data, old_data, put_aside, reserve
+from etcd_operator.controllers.cluster.plan.membership.changes import (
+    desired_member_names,
+    member_for_requests,
+    missing_members,
+)
+from etcd_operator.controllers.cluster.plan.storage.expansion import cannot_expand
+from etcd_operator.controllers.cluster.plan.storage.retention import (
+    old_data,
+    reserve_directory,
+    retain_previous_directory,
+    unexpired_directories,
+)
 from etcd_operator.controllers.cluster.resources.desired import DesiredCluster, owner_reference
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.members import MemberState
 from etcd_operator.controllers.cluster.state.records.cluster import (
-    MEMBER,
+    MEMBER_ACTIVE,
     MEMBER_REMOVED,
     annotations,
     has_data_of_other_cluster,
@@ -35,7 +44,7 @@ def record_volumes(state: ClusterState) -> Plan | None:
     if not desired.bootstrapped or not state.membership.confirmed:
         return None
     steps = [
-        step for member in state.membership.members if (step := _volume_record(state, desired, member, {n.MEMBERS}))
+        step for member in state.membership.members if (step := _record_volume(state, desired, member, {n.MEMBERS}))
     ]
     return Plan(steps=tuple(steps)) if steps else None
 
@@ -49,12 +58,12 @@ def record_members_on_volumes(state: ClusterState) -> Plan | None:
     steps = [
         step
         for member_state in state.membership.members
-        if (step := _volume_record(state, desired, member_state, set()))
+        if (step := _record_volume(state, desired, member_state, set()))
     ]
     return Plan(steps=tuple(steps)) if steps else None
 
 
-def _volume_record(
+def _record_volume(
     state: ClusterState, desired: DesiredCluster, member: MemberState, deferred_keys: set[str]
 ) -> Step | None:
     """Return the step that records the member on its claim, if needed. Changes to `deferred_keys` do not trigger it."""
@@ -74,8 +83,8 @@ def _volume_record(
     if up_to_date and is_satisfied(labels, metadata.get("labels")):
         return None
     reason = f"member {member.name} serves from this volume"
-    if not cannot_grow(state, claim):  # A volume that must be replaced with a larger one retains no old data.
-        wanted |= put_aside(claim_annotations, wanted[n.INCARNATION], state.observed.at)
+    if not cannot_expand(state, claim):  # A volume that must be replaced with a larger one retains no old data.
+        wanted |= retain_previous_directory(claim_annotations, wanted[n.DIRECTORY_ID_ANNOTATION], state.observed.at)
     return Annotate.of("PersistentVolumeClaim", claim, reason, annotations=wanted, labels=labels)
 
 
@@ -85,8 +94,8 @@ def volume_annotations(desired: DesiredCluster, member: str, member_id: str) -> 
         n.ORIGIN: desired.names.origin,
         n.CLUSTER_ID: desired.cluster_id,
         n.MEMBER_ID: member_id,
-        n.MEMBER_STATE: MEMBER,
-        n.INCARNATION: desired.member_record(member).directory_id,
+        n.MEMBER_STATE: MEMBER_ACTIVE,
+        n.DIRECTORY_ID_ANNOTATION: desired.member_record(member).directory_id,
         n.MEMBERS: ",".join(desired.members),
         n.ETCD_VERSION: desired.spec.version,
         # The origin of the CAs is not recorded, because a rotation can change it.
@@ -100,30 +109,30 @@ def retire_volumes_of_removed_members(state: ClusterState) -> Plan | None:
 
     The member must be gone from etcd's member list. Claims with another etcd cluster's data are never changed.
     """
-    if told_through(state) is None or missing_members(state):
+    if member_for_requests(state) is None or missing_members(state):
         return None
-    listed = {member.name for member in state.membership.members if member.listed}
+    listed = {member.name for member in state.membership.members if member.list_entry}
     steps = [
         step
         for name, claim in state.observed.objects.claims.items()
         if (member := state.desired.names.member_of_claim(name))
-        and member not in {*listed, *wanted_members(state)}
+        and member not in {*listed, *desired_member_names(state)}
         and not is_terminating(claim)
-        and (step := _retirement(state, member, claim))
+        and (step := _retire_claim(state, member, claim))
     ]
     return Plan(steps=tuple(steps)) if steps else None
 
 
-def _retirement(state: ClusterState, member: str, claim: n.Manifest) -> Step | None:
+def _retire_claim(state: ClusterState, member: str, claim: n.Manifest) -> Step | None:
     record, claim_annotations = volume_records(state.observed).get(member), annotations(claim)
     same_cluster = record is not None and record.cluster_id == state.desired.cluster_id
-    should_delete, dirs = state.desired.spec.storage.deletion_policy == "Delete", keeps_old_data(state, member)
-    if should_delete and state.membership.alarmed:
+    should_delete, dirs = state.desired.spec.storage.deletion_policy == "Delete", unexpired_directories(state, member)
+    if should_delete and state.membership.has_corruption_alarm:
         return None  # The removed member may have the only correct data.
     if should_delete and not dirs:
         # A claim with a cluster ID has served, even if a quorum recovery marked it as removed.
         never_served = not claim_annotations.get(n.CLUSTER_ID) and state.desired.uid in owner_uids(claim)
-        if not (same_cluster or never_served or _has_had_its_time(state, claim_annotations)):
+        if not (same_cluster or never_served or _was_kept_only_for_old_data(state, claim_annotations)):
             return None
         reason = f"member {member} was removed, and spec.storage.deletionPolicy is Delete"
         return Delete.of("PersistentVolumeClaim", claim, reason)
@@ -134,20 +143,20 @@ def _retirement(state: ClusterState, member: str, claim: n.Manifest) -> Step | N
         reason = f"member {member} was removed; its volume is kept"
         return Annotate.of("PersistentVolumeClaim", claim, reason, annotations=updates)
     # The member's last directory may be deleted with the volume. Older directories keep their retention period.
-    updates |= reserve(claim_annotations, claim_annotations[n.INCARNATION])
+    updates |= reserve_directory(claim_annotations, claim_annotations[n.DIRECTORY_ID_ANNOTATION])
     reason = (
         f"member {member} was removed; its volume stays as long as {', '.join(dirs)} does: spec.healing.keepOldData"
     )
     return Annotate.of("PersistentVolumeClaim", claim, reason, annotations=updates)
 
 
-def _has_had_its_time(state: ClusterState, claim_annotations: Mapping[str, str]) -> bool:
+def _was_kept_only_for_old_data(state: ClusterState, claim_annotations: Mapping[str, str]) -> bool:
     """Whether a removed member's claim was kept only for its old data, and not because of the Retain policy."""
     is_removed = (
         claim_annotations.get(n.CLUSTER_ID) == state.desired.cluster_id
         and claim_annotations.get(n.MEMBER_STATE) == MEMBER_REMOVED
     )
-    return is_removed and claim_annotations.get(n.INCARNATION) in old_data(claim_annotations)
+    return is_removed and claim_annotations.get(n.DIRECTORY_ID_ANNOTATION) in old_data(claim_annotations)
 
 
 def release_volumes(state: ClusterState) -> Plan | None:
@@ -159,7 +168,7 @@ def release_volumes(state: ClusterState) -> Plan | None:
         return None
     uid = state.desired.uid
     steps = tuple(
-        _owners(state, claim, [owner for owner in _owners_of(claim) if owner["uid"] != uid])
+        _set_owners(state, claim, [owner for owner in _owners_of(claim) if owner["uid"] != uid])
         for claim in state.observed.objects.claims.values()
         if not is_terminating(claim) and uid in owner_uids(claim)
     )
@@ -173,16 +182,16 @@ def own_volumes(state: ClusterState) -> Plan | None:
         return None
     cluster_owner = owner_reference(desired.names, desired.uid) | {"controller": False}
     steps = []
-    for member in dict.fromkeys((*desired.with_upcoming, *_with_new_claims(state))):
+    for member in dict.fromkeys((*desired.members_with_next, *_members_with_new_claims(state))):
         claim = state.observed.objects.claims.get(desired.names.claim(member))
         if claim is None or is_terminating(claim) or desired.uid in owner_uids(claim):
             continue
         if not has_data_of_other_cluster(claim, desired.cluster_id):
-            steps.append(_owners(state, claim, [*_owners_of(claim), cluster_owner]))
+            steps.append(_set_owners(state, claim, [*_owners_of(claim), cluster_owner]))
     return Plan(steps=tuple(steps)) if steps else None
 
 
-def _with_new_claims(state: ClusterState) -> list[str]:
+def _members_with_new_claims(state: ClusterState) -> list[str]:
     """Return the members whose claims the live StatefulSet created, including members that are no longer desired."""
     live = state.observed.objects.stateful_sets.get(state.desired.names.stateful_set)
     if live is None or not state.desired.bootstrapped:
@@ -201,7 +210,7 @@ def _owners_of(claim: n.Manifest) -> list[n.Manifest]:
     return claim["metadata"].get("ownerReferences") or []
 
 
-def _owners(state: ClusterState, claim: n.Manifest, owners: list[n.Manifest]) -> SetOwner:
+def _set_owners(state: ClusterState, claim: n.Manifest, owners: list[n.Manifest]) -> SetOwner:
     metadata = claim["metadata"]
     return SetOwner(
         claim=metadata["name"],

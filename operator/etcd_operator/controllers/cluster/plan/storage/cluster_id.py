@@ -3,12 +3,12 @@
 from etcd_operator.controllers.cluster.plan.common.shutdown import (
     correct_config_map,
     correct_stateful_set,
-    standing_pods,
-    still_there,
+    describe_pending_shutdown,
+    pods_using_member_volumes,
 )
 from etcd_operator.controllers.cluster.plan.common.steps import Annotate, Plan, Step
 from etcd_operator.controllers.cluster.plan.storage.claims import volume_annotations
-from etcd_operator.controllers.cluster.plan.storage.retention import put_aside, reserve
+from etcd_operator.controllers.cluster.plan.storage.retention import reserve_directory, retain_previous_directory
 from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.records.cluster import (
@@ -28,9 +28,9 @@ def record_new_cluster_id(state: ClusterState, operation: str) -> Plan | None:
     files = correct_config_map(state, "it has the files of the restored etcd")
     if steps := (*files, *correct_stateful_set(state, "it is to run the restored etcd")):
         return Plan(steps=steps)
-    if wait_reason := still_there(state, standing_pods(state)):
+    if wait_reason := describe_pending_shutdown(state, pods_using_member_volumes(state)):
         return Plan(waiting=f"{operation}: {wait_reason}")
-    if steps := _marks(state, also_new=True):
+    if steps := _annotate_claims(state, include_unrecorded=True):
         return Plan(steps=steps)
     reported = state.observed.cluster.status.bootstrap
     if reported is None or reported.cluster_id != state.desired.cluster_id:
@@ -38,20 +38,20 @@ def record_new_cluster_id(state: ClusterState, operation: str) -> Plan | None:
     return None
 
 
-def mark_volumes(state: ClusterState) -> Plan | None:
+def finish_recording_cluster_id(state: ClusterState) -> Plan | None:
     """Finish updating the claims if the ConfigMap and the StatefulSet were lost in the middle of a cutover."""
     if state.desired.is_switched:
         return None  # `record_new_cluster_id` updates the StatefulSet before the volumes.
-    steps = _marks(state, also_new=False) if replaced_ids(state.observed) else ()
+    steps = _annotate_claims(state, include_unrecorded=False) if replaced_ids(state.observed) else ()
     return Plan(steps=steps) if steps else None
 
 
-def is_marked(state: ClusterState) -> bool:
+def claims_have_new_cluster_id(state: ClusterState) -> bool:
     """Whether every staged volume records the new cluster ID."""
-    return not _marks(state, also_new=True)
+    return not _annotate_claims(state, include_unrecorded=True)
 
 
-def _marks(state: ClusterState, *, also_new: bool) -> tuple[Step, ...]:
+def _annotate_claims(state: ClusterState, *, include_unrecorded: bool) -> tuple[Step, ...]:
     """Record the new cluster ID and data directory on each claim, and retain the previous directory as old data.
 
     Args:
@@ -62,18 +62,24 @@ def _marks(state: ClusterState, *, also_new: bool) -> tuple[Step, ...]:
     for name, claim in state.observed.objects.claims.items():
         member, claim_annotations = desired.names.member_of_claim(name), annotations(claim)
         previous_id = claim_annotations.get(n.CLUSTER_ID, "")
-        if member is None or is_terminating(claim) or not (previous_id in replaced or (also_new and not previous_id)):
+        if (
+            member is None
+            or is_terminating(claim)
+            or not (previous_id in replaced or (include_unrecorded and not previous_id))
+        ):
             continue
         former = {n.FORMER_ID: previous_id} if previous_id else {}
         if member in desired.members and desired.member_record(member).directory_id == desired.bootstrap_id:
             wanted = volume_annotations(desired, member, desired.member_record(member).member_id)
             wanted |= (
-                put_aside(_with_attempt(desired, member, claim_annotations), desired.bootstrap_id, state.observed.at)
+                retain_previous_directory(
+                    _with_unused_directory(desired, member, claim_annotations), desired.bootstrap_id, state.observed.at
+                )
                 | former
             )
         elif previous_id:
             removed = {n.CLUSTER_ID: desired.cluster_id, n.MEMBER_STATE: MEMBER_REMOVED}
-            wanted = removed | put_aside(claim_annotations, "", state.observed.at) | former
+            wanted = removed | retain_previous_directory(claim_annotations, "", state.observed.at) | former
         else:
             continue
         reason = f"it is a volume of etcd cluster {desired.cluster_id} now; what was on it is kept aside"
@@ -83,10 +89,10 @@ def _marks(state: ClusterState, *, also_new: bool) -> tuple[Step, ...]:
     return tuple(member_steps or steps)
 
 
-def _with_attempt(desired: DesiredCluster, member: str, claim_annotations: dict[str, str]) -> dict[str, str]:
+def _with_unused_directory(desired: DesiredCluster, member: str, claim_annotations: dict[str, str]) -> dict[str, str]:
     """Return the annotations, adding as old data the directory in which the member refused to start before staging."""
     restored = desired.restored
     if restored is None or restored.former:
         return claim_annotations
     directory = next((entry.partition("/")[2] for entry in restored.kept if entry.startswith(f"{member}/")), "")
-    return {**claim_annotations, **reserve(claim_annotations, directory)} if directory else claim_annotations
+    return {**claim_annotations, **reserve_directory(claim_annotations, directory)} if directory else claim_annotations

@@ -9,24 +9,24 @@ is deleted. No progress is recorded, because the sizes of the claims and the tem
 from datetime import timedelta
 
 from etcd_operator.controllers.cluster.plan.common.admission import volume_checks, with_checks
-from etcd_operator.controllers.cluster.plan.common.steps import CheckReplacement, Delete, GrowVolume, Plan, Step
+from etcd_operator.controllers.cluster.plan.common.steps import CheckReplacement, Delete, ExpandVolume, Plan, Step
 from etcd_operator.controllers.cluster.plan.membership.changes import (
-    change_of_membership,
-    end_of_pod,
+    delete_removed_member_pod,
+    describe_membership_change,
+    desired_member_names,
     is_caught_up,
     missing_members,
-    removal,
-    wanted_members,
+    plan_member_removal,
 )
-from etcd_operator.controllers.cluster.plan.rollout import blocked_by, restart_under_way
-from etcd_operator.controllers.cluster.plan.storage.retention import keeps_old_data
+from etcd_operator.controllers.cluster.plan.rollout import describe_rolling_restart, restart_blocker
+from etcd_operator.controllers.cluster.plan.storage.retention import unexpired_directories
 from etcd_operator.controllers.cluster.resources.stateful_set import stateful_set
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.desired.volume_sizes import (
-    granted,
-    is_small,
-    requested,
-    size_of_new_volumes,
+    claim_capacity,
+    claim_requested_size,
+    claim_template_size,
+    is_undersized,
 )
 from etcd_operator.controllers.cluster.state.members import MemberState
 from etcd_operator.controllers.cluster.state.observation import ResizeRefusal
@@ -40,57 +40,64 @@ from etcd_operator.core.kube.names import Manifest
 
 #: Part of the API server's error for a claim that has no StorageClass, or one that does not allow expansion
 #: (plugin/pkg/admission/storage/persistentvolume/resize). Other rejections, such as by a quota, may be temporary.
-CANNOT_EXPAND = "must support resize"
+EXPANSION_UNSUPPORTED_MESSAGE = "must support resize"
 #: How long a rejection stays valid. Quotas and StorageClasses can change.
-ASK_AGAIN = timedelta(minutes=5)
+EXPANSION_RETRY_INTERVAL = timedelta(minutes=5)
 #: Claim conditions that report a failed expansion.
 RESIZE_ERRORS = {"ControllerResizeError", "NodeResizeError"}
 #: Values in a claim's allocatedResourceStatuses that mean that the expansion can never succeed.
-INFEASIBLE = {"ControllerResizeInfeasible", "NodeResizeInfeasible"}
+INFEASIBLE_RESIZE_STATUSES = {"ControllerResizeInfeasible", "NodeResizeInfeasible"}
 
 
-def grow_volumes(state: ClusterState) -> Plan | None:
+def expand_volumes(state: ClusterState) -> Plan | None:
     """Request the new size on every undersized claim, unless the API server recently rejected it."""
     if _waits_for_spec(state):
         return None
     steps = tuple(
-        _growth(state, claim)
+        _expand_claim(state, claim)
         for member, claim in _small_claims(state).items()
-        if member not in missing_members(state) and _is_bound(claim) and _refusal(state, claim) is None
+        if member not in missing_members(state) and _is_bound(claim) and _recent_rejection(state, claim) is None
     )
     return Plan(steps=steps) if steps else None
 
 
-def renew_stateful_set_for_larger_volumes(state: ClusterState) -> Plan | None:
+def recreate_stateful_set_for_expansion(state: ClusterState) -> Plan | None:
     """Delete the StatefulSet and orphan its pods if its immutable claim template is too small.
 
     The next reconcile recreates it. The ConfigMap and the claims have copies of all its records.
     """
     live = state.observed.objects.stateful_sets.get(state.desired.names.stateful_set)
-    if live is None or not _is_template_small(state) or _waits_for_spec(state) or _waits_for_others(state):
+    if live is None or not _is_template_small(state) or _waits_for_spec(state) or _waits_for_other_operation(state):
         return None
-    if any(rejection and not _is_final(rejection) for rejection in _refusals(state).values()):
+    if any(rejection and not _is_permanent(rejection) for rejection in _recent_rejections(state).values()):
         return None  # If a quota rejects the size, a larger template would also block new claims.
-    reason = f"new volumes are to have {_size(state)}, and its template cannot be changed; its pods go on running"
+    reason = (
+        f"new volumes are to have {_desired_size(state)}, and its template cannot be changed; its pods go on running"
+    )
     plan = Plan(steps=(Delete.of("StatefulSet", live, reason, propagation="Orphan"),))
     replacement = stateful_set(state.desired)
-    replacement["spec"]["volumeClaimTemplates"][0]["spec"]["resources"]["requests"]["storage"] = _size(state)
+    replacement["spec"]["volumeClaimTemplates"][0]["spec"]["resources"]["requests"]["storage"] = _desired_size(state)
     return with_checks(state, plan, [CheckReplacement(old=live, new=replacement)])
 
 
 def replace_member_on_small_volume(state: ClusterState) -> Plan | None:
     """Remove the next member whose volume cannot expand. Its replacement gets a larger volume."""
-    if _waits_for_spec(state) or _waits_for_others(state) or _is_template_small(state) or _is_only_member(state):
+    if (
+        _waits_for_spec(state)
+        or _waits_for_other_operation(state)
+        or _is_template_small(state)
+        or _is_only_member(state)
+    ):
         return None
     member = _next_to_replace(state)
-    if member is None or _why_waits(state, member):
+    if member is None or _replacement_blocker(state, member):
         return None
-    reason = f"its volume is to have {_size(state)}, and its StorageClass cannot expand it"
-    plan = removal(state, member, (), reason)
+    reason = f"its volume is to have {_desired_size(state)}, and its StorageClass cannot expand it"
+    plan = plan_member_removal(state, member, (), reason)
     return with_checks(state, plan, volume_checks(state, member)) if plan else None
 
 
-def renew_volumes_of_missing_members(state: ClusterState) -> Plan | None:
+def resize_volumes_of_missing_members(state: ClusterState) -> Plan | None:
     """Before a removed member is added again, expand its claim, or delete the claim if it cannot expand.
 
     The claim is deleted only while all voters are healthy and caught up. The pod is deleted too, because a restarted
@@ -103,99 +110,108 @@ def renew_volumes_of_missing_members(state: ClusterState) -> Plan | None:
         claim = small.get(member)
         if claim is None or not _is_bound(claim):
             continue
-        rejection = _refusal(state, claim)
+        rejection = _recent_rejection(state, claim)
         if rejection is None:
-            steps.append(_growth(state, claim))
-        elif _is_final(rejection) and not _is_template_small(state) and _is_dispensable(state, member):
-            steps += _deletion(state, member, claim)
+            steps.append(_expand_claim(state, claim))
+        elif _is_permanent(rejection) and not _is_template_small(state) and _is_safe_to_delete(state, member):
+            steps += _delete_claim_and_pod(state, member, claim)
     return Plan(steps=tuple(steps)) if steps else None
 
 
-def wait_for_growth(state: ClusterState) -> Plan | None:
-    message = growth_under_way(state)
+def wait_for_expansion(state: ClusterState) -> Plan | None:
+    message = describe_expansion(state)
     return Plan(waiting=message) if message else None
 
 
-def growth_under_way(state: ClusterState) -> str:
+def describe_expansion(state: ClusterState) -> str:
     """Describe the progress of the volume expansion, or return "" if there is none."""
     if not state.desired.bootstrapped:
         return ""
-    claims, small, expanding_claims = _claims(state), _small_claims(state), _growing_claims(state)
+    claims, small, expanding_claims = _claims(state), _small_claims(state), _expanding_claims(state)
     if not small and not expanding_claims and not _is_template_small(state):
         return ""
-    members = wanted_members(state)
+    members = desired_member_names(state)
     done = sum(member in claims and member not in small and member not in expanding_claims for member in members)
-    message = f"Growing volumes to {_size(state)}: {done} of {len(members)} done"
-    if change := change_of_membership(state):
-        return f"{message}; {in_lower(change)}"
+    message = f"Growing volumes to {_desired_size(state)}: {done} of {len(members)} done"
+    if change := describe_membership_change(state):
+        return f"{message}; {lowercase_first(change)}"
     if expanding_claims:
         return f"{message}; {'; '.join(map(_resize_progress, expanding_claims.values()))}"
-    if restart := restart_under_way(state):
-        return f"{message}; {in_lower(restart)}"
+    if restart := describe_rolling_restart(state):
+        return f"{message}; {lowercase_first(restart)}"
     member = _next_to_replace(state)
     if member is None:
         return message
-    reason = _why_waits(state, member)
+    reason = _replacement_blocker(state, member)
     return f"{message}; {member.name} waits: {reason}" if reason else f"{message}; {member.name} is to be replaced"
 
 
-def growth_problem(state: ClusterState) -> str:
+def describe_expansion_problem(state: ClusterState) -> str:
     """Return why the volume expansion needs the user's action, or "" if it does not."""
     if not state.desired.bootstrapped:
         return ""
-    if stuck := _stuck_on_full_volume(state):
+    if stuck := _full_volume_problem(state):
         return stuck
-    if change_of_membership(state):
+    if describe_membership_change(state):
         return ""
-    for claim in _growing_claims(state).values():
+    for claim in _expanding_claims(state).values():
         if failure := _resize_failure(claim):
             return failure
     for member, claim in _small_claims(state).items():
-        rejection = _refusal(state, claim)
-        if rejection and not _is_final(rejection):
+        rejection = _recent_rejection(state, claim)
+        if rejection and not _is_permanent(rejection):
             return f"PersistentVolumeClaim {claim['metadata']['name']} cannot grow: {rejection.message}"
         if rejection and _is_only_member(state):
             return (
-                f"PersistentVolumeClaim {claim['metadata']['name']} cannot grow to {_size(state)}: its StorageClass "
+                f"PersistentVolumeClaim {claim['metadata']['name']} cannot grow "
+                f"to {_desired_size(state)}: its StorageClass "
                 "cannot expand volumes, and the only member cannot be replaced; set spec.members to 3, and back to 1 "
                 "when all volumes have grown, or allow volume expansion in the StorageClass where its driver can"
             )
-        if rejection and (directories := keeps_old_data(state, member)):
+        if rejection and (directories := unexpired_directories(state, member)):
             retention_period = state.observed.cluster.spec.healing.keep_old_data
             return (
-                f"PersistentVolumeClaim {claim['metadata']['name']} cannot grow to {_size(state)}, and is not "
+                f"PersistentVolumeClaim {claim['metadata']['name']} cannot grow to {_desired_size(state)}, and is not "
                 "replaced while data of a former member is kept on it "
                 f"({', '.join(directories)}): spec.healing.keepOldData is {retention_period}"
             )
     return ""
 
 
-def _stuck_on_full_volume(state: ClusterState) -> str:
+def _full_volume_problem(state: ClusterState) -> str:
     """Describe a full volume that cannot expand and may hold unknown data, or return "" if there is none."""
-    for member, rejection in _refusals(state).items():
+    for member, rejection in _recent_rejections(state).items():
         full = next(
-            (candidate for candidate in state.membership.members if candidate.name == member and candidate.is_full),
+            (
+                candidate
+                for candidate in state.membership.members
+                if candidate.name == member and candidate.is_disk_full
+            ),
             None,
         )
-        if full is None or full.listed is None or rejection is None or not _is_final(rejection):
+        if full is None or full.list_entry is None or rejection is None or not _is_permanent(rejection):
             continue
-        if not _is_known(state, member, hex_id(full.listed.id)) and not keeps_old_data(state, member):
+        if not _holds_only_known_data(state, member, hex_id(full.list_entry.id)) and not unexpired_directories(
+            state, member
+        ):
             claim = state.desired.names.claim(member)
             return (
-                f"PersistentVolumeClaim {claim} is full and cannot grow to {_size(state)}, and is not replaced as it "
+                f"PersistentVolumeClaim {claim} is full and cannot grow to "
+                f"{_desired_size(state)}, and is not replaced as it "
                 f"may hold more than the data of {member}: if nobody needs it, delete it and then Pod {member}"
             )
     return ""
 
 
-def _size(state: ClusterState) -> str:
+def _desired_size(state: ClusterState) -> str:
     return str(state.observed.cluster.spec.storage.size)
 
 
 def _claims(state: ClusterState) -> dict[str, Manifest]:
     """Return the desired members' claims by member name, except those terminating or with another cluster's data."""
     claims = {
-        member: state.observed.objects.claims.get(state.desired.names.claim(member)) for member in wanted_members(state)
+        member: state.observed.objects.claims.get(state.desired.names.claim(member))
+        for member in desired_member_names(state)
     }
     return {
         member: claim
@@ -211,17 +227,19 @@ def _small_claims(state: ClusterState) -> dict[str, Manifest]:
     spec = state.observed.cluster.spec
     if not state.desired.bootstrapped:
         return {}
-    return {member: claim for member, claim in _claims(state).items() if is_small(claim, spec)}
+    return {member: claim for member, claim in _claims(state).items() if is_undersized(claim, spec)}
 
 
-def _growing_claims(state: ClusterState) -> dict[str, Manifest]:
+def _expanding_claims(state: ClusterState) -> dict[str, Manifest]:
     """Return the claims that request enough storage but do not have that capacity yet."""
     desired_size = state.observed.cluster.spec.storage.size
     return {
         member: claim
         for member, claim in _claims(state).items()
-        if _is_bound(claim) and (requested_size := requested(claim)) is not None and requested_size >= desired_size
-        if (capacity := granted(claim)) is not None and capacity < desired_size
+        if _is_bound(claim)
+        and (requested_size := claim_requested_size(claim)) is not None
+        and requested_size >= desired_size
+        if (capacity := claim_capacity(claim)) is not None and capacity < desired_size
     }
 
 
@@ -231,7 +249,7 @@ def _is_bound(claim: Manifest) -> bool:
 
 def _is_template_small(state: ClusterState) -> bool:
     live = state.observed.objects.stateful_sets.get(state.desired.names.stateful_set)
-    template_size = size_of_new_volumes(live)
+    template_size = claim_template_size(live)
     return (
         state.desired.bootstrapped
         and template_size is not None
@@ -239,58 +257,66 @@ def _is_template_small(state: ClusterState) -> bool:
     )
 
 
-def _growth(state: ClusterState, claim: Manifest) -> GrowVolume:
-    metadata, size = claim["metadata"], _size(state)
-    return GrowVolume(claim=metadata["name"], uid=metadata["uid"], size=size, reason=f"spec.storage.size is {size} now")
+def _expand_claim(state: ClusterState, claim: Manifest) -> ExpandVolume:
+    metadata, size = claim["metadata"], _desired_size(state)
+    return ExpandVolume(
+        claim=metadata["name"], uid=metadata["uid"], size=size, reason=f"spec.storage.size is {size} now"
+    )
 
 
-def _deletion(state: ClusterState, member: str, claim: Manifest) -> list[Step]:
-    reason = f"its member was removed from etcd, and comes back on a volume of {_size(state)}: this one cannot grow"
-    return [Delete.of("PersistentVolumeClaim", claim, reason), *end_of_pod(state, member)]
+def _delete_claim_and_pod(state: ClusterState, member: str, claim: Manifest) -> list[Step]:
+    reason = (
+        f"its member was removed from etcd, and comes back on a volume of {_desired_size(state)}: this one cannot grow"
+    )
+    return [Delete.of("PersistentVolumeClaim", claim, reason), *delete_removed_member_pod(state, member)]
 
 
-def _is_dispensable(state: ClusterState, member: str) -> bool:
+def _is_safe_to_delete(state: ClusterState, member: str) -> bool:
     """Whether the volume holds only the data of a member that etcd has removed, and all voters have that data.
 
     This is not known for a volume that has no record, or the record of another cluster or of a scaled-down member.
     """
     members = state.membership
-    if members.list is None or members.alarmed or not _is_known(state, member):
+    if members.list is None or members.has_corruption_alarm or not _holds_only_known_data(state, member):
         return False
     all_are_voters = len(members.list.members) == len(members.members) and not members.learners
-    return all_are_voters and not _why_others_lack_data(state, members.members)
+    return all_are_voters and not _replication_problem(state, members.members)
 
 
-def _is_known(state: ClusterState, member: str, member_id: str = "") -> bool:
+def _holds_only_known_data(state: ClusterState, member: str, member_id: str = "") -> bool:
     """Whether the volume is known to hold only one member's data, and that member is removed or has `member_id`."""
     record, member_list = volume_records(state.observed).get(member), state.membership.list
-    if record is None or record.cluster_id != state.desired.cluster_id or keeps_old_data(state, member):
+    if record is None or record.cluster_id != state.desired.cluster_id or unexpired_directories(state, member):
         return False
     listed = {hex_id(candidate.id) for candidate in member_list.members} if member_list else {record.member_id}
     return record.member_id not in listed - {member_id}
 
 
-def _refusal(state: ClusterState, claim: Manifest) -> ResizeRefusal | None:
+def _recent_rejection(state: ClusterState, claim: Manifest) -> ResizeRefusal | None:
     """Return the API server's recent rejection of the desired size for this claim, if any."""
-    rejection = state.observed.resizes.get(claim["metadata"]["uid"])
-    if rejection is None or rejection.size != _size(state) or state.observed.at - rejection.at > ASK_AGAIN:
+    rejection = state.observed.resize_refusals.get(claim["metadata"]["uid"])
+    if (
+        rejection is None
+        or rejection.size != _desired_size(state)
+        or state.observed.at - rejection.at > EXPANSION_RETRY_INTERVAL
+    ):
         return None
     return rejection
 
 
-def _refusals(state: ClusterState) -> dict[str, ResizeRefusal | None]:
-    return {member: _refusal(state, claim) for member, claim in _small_claims(state).items()}
+def _recent_rejections(state: ClusterState) -> dict[str, ResizeRefusal | None]:
+    return {member: _recent_rejection(state, claim) for member, claim in _small_claims(state).items()}
 
 
-def _is_final(rejection: ResizeRefusal) -> bool:
+def _is_permanent(rejection: ResizeRefusal) -> bool:
     """Whether the rejection means that the volume does not support expansion."""
-    return CANNOT_EXPAND in rejection.message
+    return EXPANSION_UNSUPPORTED_MESSAGE in rejection.message
 
 
-def cannot_grow(state: ClusterState, claim: Manifest) -> bool:
+def cannot_expand(state: ClusterState, claim: Manifest) -> bool:
     """Whether the volume is too small and cannot expand, so that it must be replaced."""
-    rejection = _refusal(state, claim) if is_small(claim, state.observed.cluster.spec) else None
-    return rejection is not None and _is_final(rejection)
+    rejection = _recent_rejection(state, claim) if is_undersized(claim, state.observed.cluster.spec) else None
+    return rejection is not None and _is_permanent(rejection)
 
 
 def _is_only_member(state: ClusterState) -> bool:
@@ -301,34 +327,34 @@ def _waits_for_spec(state: ClusterState) -> bool:
     return bool(state.problems) or not state.desired.bootstrapped
 
 
-def _waits_for_others(state: ClusterState) -> bool:
+def _waits_for_other_operation(state: ClusterState) -> bool:
     """Whether a membership change or restart must finish first, unless a full volume may be what blocks it."""
     small = _small_claims(state)
-    if any(member.is_full and member.name in small for member in state.membership.members):
-        joining = [learner for learner in state.membership.learners if not learner.is_full]
+    if any(member.is_disk_full and member.name in small for member in state.membership.members):
+        joining = [learner for learner in state.membership.learners if not learner.is_disk_full]
         return bool(missing_members(state) or joining)
-    return bool(change_of_membership(state) or restart_under_way(state))
+    return bool(describe_membership_change(state) or describe_rolling_restart(state))
 
 
-def _why_waits(state: ClusterState, member: MemberState) -> str:
+def _replacement_blocker(state: ClusterState, member: MemberState) -> str:
     """Return why the member cannot be replaced yet, or "" if it can.
 
     A member with a full volume serves no clients, but the others must still have all of its data. Otherwise its volume
     could not be deleted after the removal, and would block the replacement indefinitely.
     """
-    if not member.is_full:
-        return blocked_by(state, member)
+    if not member.is_disk_full:
+        return restart_blocker(state, member)
     others = tuple(candidate for candidate in state.membership.members if candidate is not member)
-    return blocked_by(state, member) or _why_others_lack_data(state, others)
+    return restart_blocker(state, member) or _replication_problem(state, others)
 
 
-def _why_others_lack_data(state: ClusterState, members: tuple[MemberState, ...]) -> str:
+def _replication_problem(state: ClusterState, members: tuple[MemberState, ...]) -> str:
     """Return why a member may lack data, ignoring full ones. Returns "" if all are caught up and a quorum responds."""
     for member in members:
-        if member.is_full:
+        if member.is_disk_full:
             continue
         if not member.healthy:
-            return member.problem.message if member.problem else f"{member.name}: {member.why}"
+            return member.problem.message if member.problem else f"{member.name}: {member.unhealthy_reason}"
         if not is_caught_up(state, member):
             return f"{member.name} is catching up"
     return "" if state.membership.confirmed else "no quorum answers"
@@ -339,12 +365,14 @@ def _next_to_replace(state: ClusterState) -> MemberState | None:
 
     A member that is down for another reason keeps its volume. Replacing it would lose its data and fix nothing.
     """
-    unexpandable = {member for member, rejection in _refusals(state).items() if rejection and _is_final(rejection)}
+    unexpandable = {
+        member for member, rejection in _recent_rejections(state).items() if rejection and _is_permanent(rejection)
+    }
     candidates = [
         member
         for member in state.membership.members
-        if member.name in unexpandable and member.listed and (member.healthy or member.is_full)
-        if _is_known(state, member.name, hex_id(member.listed.id))
+        if member.name in unexpandable and member.list_entry and (member.healthy or member.is_disk_full)
+        if _holds_only_known_data(state, member.name, hex_id(member.list_entry.id))
     ]
     leader = state.membership.leader
     return min(
@@ -364,7 +392,7 @@ def _resize_failure(claim: Manifest) -> str:
     for condition in status.get("conditions") or []:
         if condition["type"] in RESIZE_ERRORS and condition["status"] == "True":
             return f"PersistentVolumeClaim {name}: its volume does not grow: {condition.get('message', '')}"
-    if (status.get("allocatedResourceStatuses") or {}).get("storage") in INFEASIBLE:
+    if (status.get("allocatedResourceStatuses") or {}).get("storage") in INFEASIBLE_RESIZE_STATUSES:
         return f"PersistentVolumeClaim {name}: its volume cannot grow: see its events"
     return ""
 
@@ -377,6 +405,6 @@ def _resize_progress(claim: Manifest) -> str:
     return f"{claim['metadata']['name']}: {message}"
 
 
-def in_lower(sentence: str) -> str:
+def lowercase_first(sentence: str) -> str:
     """Lowercase the first letter, so that the sentence can continue another message."""
     return sentence[:1].lower() + sentence[1:]

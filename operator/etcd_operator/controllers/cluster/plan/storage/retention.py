@@ -10,7 +10,7 @@ from datetime import UTC, datetime, timedelta
 
 from etcd_operator.controllers.cluster.plan.common.steps import Annotate, Apply, Delete, Plan, Step
 from etcd_operator.controllers.cluster.plan.membership.changes import missing_members, surplus_members
-from etcd_operator.controllers.cluster.resources.helpers.cleanup_pod import CONTAINER, cleaning_pod
+from etcd_operator.controllers.cluster.resources.helpers.cleanup_pod import CLEANUP_CONTAINER, build_cleanup_pod
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.members import MemberState, Quorum
 from etcd_operator.controllers.cluster.state.preflight import Scope
@@ -21,9 +21,9 @@ from etcd_operator.core.kube.compare import with_hash
 from etcd_operator.core.kube.views import is_ready
 
 #: How long a cleanup pod may take before it is replaced.
-TRIED_FOR = timedelta(minutes=10)
+CLEANUP_POD_TIMEOUT = timedelta(minutes=10)
 #: The timestamp that marks a directory without a retention period, such as one that no member has ever used.
-NOBODYS = datetime(1970, 1, 1, tzinfo=UTC)
+NO_RETENTION_TIMESTAMP = datetime(1970, 1, 1, tzinfo=UTC)
 
 
 def old_data(claim_annotations: Mapping[str, str]) -> dict[str, datetime]:
@@ -34,40 +34,44 @@ def old_data(claim_annotations: Mapping[str, str]) -> dict[str, datetime]:
         return {}  # `preflight` blocks the rules that would overwrite the record.
 
 
-def put_aside(claim_annotations: Mapping[str, str], directory_id: str, at: datetime) -> dict[str, str]:
+def retain_previous_directory(claim_annotations: Mapping[str, str], directory_id: str, at: datetime) -> dict[str, str]:
     """Return the annotation update that retains the claim's previous directory when `directory_id` becomes active."""
-    retained_since, previous_id = old_data(claim_annotations), claim_annotations.get(n.INCARNATION)
+    retained_since, previous_id = old_data(claim_annotations), claim_annotations.get(n.DIRECTORY_ID_ANNOTATION)
     if previous_id and previous_id != directory_id:
         retained_since.setdefault(previous_id, at)
     retained_since.pop(directory_id, None)
-    recorded = _recorded(retained_since)
+    recorded = _format_old_data(retained_since)
     return {n.OLD_DATA: recorded} if recorded != claim_annotations.get(n.OLD_DATA, "") else {}
 
 
-def reserve(claim_annotations: Mapping[str, str], directory_id: str) -> dict[str, str]:
+def reserve_directory(claim_annotations: Mapping[str, str], directory_id: str) -> dict[str, str]:
     """Return the annotation update that registers a directory before it is created. Empty if it is registered."""
     retained_since = old_data(claim_annotations)
-    return {} if directory_id in retained_since else {n.OLD_DATA: _recorded({**retained_since, directory_id: NOBODYS})}
+    return (
+        {}
+        if directory_id in retained_since
+        else {n.OLD_DATA: _format_old_data({**retained_since, directory_id: NO_RETENTION_TIMESTAMP})}
+    )
 
 
-def _recorded(retained_since: Mapping[str, datetime]) -> str:
+def _format_old_data(retained_since: Mapping[str, datetime]) -> str:
     return ",".join(f"{directory_id}={timestamp(since)}" for directory_id, since in sorted(retained_since.items()))
 
 
-def keeps_old_data(state: ClusterState, member: str) -> tuple[str, ...]:
+def unexpired_directories(state: ClusterState, member: str) -> tuple[str, ...]:
     """Return the directories on the member's volume whose retention period has not expired."""
     retained_since = old_data(annotations(state.observed.objects.claims.get(state.desired.names.claim(member))))
-    return tuple(sorted(name for name, since in retained_since.items() if not _may_go(state, since)))
+    return tuple(sorted(name for name, since in retained_since.items() if not _is_expired(state, since)))
 
 
-def _may_go(state: ClusterState, since: datetime) -> bool:
-    retention_period = state.observed.cluster.spec.healing.kept_for
-    if since == NOBODYS:
+def _is_expired(state: ClusterState, since: datetime) -> bool:
+    retention_period = state.observed.cluster.spec.healing.retention_period
+    if since == NO_RETENTION_TIMESTAMP:
         return True
     return retention_period is not None and state.observed.at - since >= retention_period
 
 
-def take_away_cleaners(state: ClusterState) -> Plan | None:
+def delete_cleanup_pods(state: ClusterState) -> Plan | None:
     """Delete finished or obsolete cleanup pods, after removing the deleted directories from the claim's record.
 
     The deletion is forced, because a terminating pod would block the deletion of its claim. A cleanup process that
@@ -75,51 +79,51 @@ def take_away_cleaners(state: ClusterState) -> Plan | None:
     """
     steps: list[Step] = []
     for pod in state.observed.objects.other_pods.values():
-        directories = annotations(pod).get(n.CLEANS)
+        directories = annotations(pod).get(n.CLEANUP_TARGETS)
         if not directories:
             continue
-        if _is_done(pod) and (step := _strike_off(state, pod, directories.split(","))):
+        if _is_done(pod) and (step := _record_deletion(state, pod, directories.split(","))):
             steps.append(step)
-        elif reason := _why_it_goes(state, pod, directories):
-            steps.append(Delete.of("Pod", pod, reason, grace=0))
+        elif reason := _pod_deletion_reason(state, pod, directories):
+            steps.append(Delete.of("Pod", pod, reason, grace_seconds=0))
     return Plan(steps=tuple(steps)) if steps else None
 
 
-def _why_it_goes(state: ClusterState, pod: n.Manifest, directories: str) -> str:
+def _pod_deletion_reason(state: ClusterState, pod: n.Manifest, directories: str) -> str:
     """Return why a cleanup pod must be deleted, or "" to keep it."""
     if _is_done(pod):
         return "the old data is deleted"
     member = _member_of(state, pod)
-    if member is None or is_terminating(pod) or directories != ",".join(_due(state, member)):
+    if member is None or is_terminating(pod) or directories != ",".join(_directories_to_delete(state, member)):
         return "old data is not to be deleted now"
-    if state.observed.at - datetime.fromisoformat(pod["metadata"]["creationTimestamp"]) > TRIED_FOR:
-        return f"it could not delete old data, and is tried again: {_last_words(pod) or 'it never ran'}"
+    if state.observed.at - datetime.fromisoformat(pod["metadata"]["creationTimestamp"]) > CLEANUP_POD_TIMEOUT:
+        return f"it could not delete old data, and is tried again: {_failure_message(pod) or 'it never ran'}"
     return ""
 
 
 def _member_of(state: ClusterState, pod: n.Manifest) -> MemberState | None:
     name, names = pod["metadata"]["name"], state.desired.names
-    return next((member for member in state.membership.members if names.cleaning_pod(member.name) == name), None)
+    return next((member for member in state.membership.members if names.cleanup_pod(member.name) == name), None)
 
 
 def _is_done(pod: n.Manifest) -> bool:
     """Whether the cleanup container has succeeded, regardless of any injected containers."""
-    return (_state(pod).get("terminated") or {}).get("exitCode") == 0
+    return (_container_state(pod).get("terminated") or {}).get("exitCode") == 0
 
 
-def _last_words(pod: n.Manifest) -> str:
+def _failure_message(pod: n.Manifest) -> str:
     """Return the failure message of the container or the kubelet, or "" if there is none."""
-    container_state, status = _state(pod), pod.get("status", {})
+    container_state, status = _container_state(pod), pod.get("status", {})
     details = container_state.get("waiting") or container_state.get("terminated") or {}
     return str(details.get("message") or details.get("reason") or status.get("message") or status.get("reason") or "")
 
 
-def _state(pod: n.Manifest) -> n.Manifest:
+def _container_state(pod: n.Manifest) -> n.Manifest:
     containers = pod.get("status", {}).get("containerStatuses") or []
-    return next((dict(container["state"]) for container in containers if container["name"] == CONTAINER), {})
+    return next((dict(container["state"]) for container in containers if container["name"] == CLEANUP_CONTAINER), {})
 
 
-def _strike_off(state: ClusterState, pod: n.Manifest, deleted: list[str]) -> Step | None:
+def _record_deletion(state: ClusterState, pod: n.Manifest, deleted: list[str]) -> Step | None:
     """Remove directories from the claim's record. Returns `None` if that is done or the claim was replaced."""
     volume = next(volume for volume in pod["spec"]["volumes"] if volume["name"] == "data")
     claim = state.observed.objects.claims.get(volume["persistentVolumeClaim"]["claimName"])
@@ -129,56 +133,62 @@ def _strike_off(state: ClusterState, pod: n.Manifest, deleted: list[str]) -> Ste
     remaining = {directory_id: since for directory_id, since in retained_since.items() if directory_id not in deleted}
     if remaining == retained_since:
         return None
-    reason = f"deleted {', '.join(deleted)}: {_why_deleted(state, claim, deleted)}"
-    return Annotate.of("PersistentVolumeClaim", claim, reason, annotations={n.OLD_DATA: _recorded(remaining)})
+    reason = f"deleted {', '.join(deleted)}: {_data_deletion_reason(state, claim, deleted)}"
+    return Annotate.of("PersistentVolumeClaim", claim, reason, annotations={n.OLD_DATA: _format_old_data(remaining)})
 
 
 def delete_old_data(state: ClusterState) -> Plan | None:
     """Start a cleanup pod that deletes the expired directories on one volume."""
     pods = state.observed.objects.other_pods
-    if not state.observed.agent_image or any(n.CLEANS in annotations(pod) for pod in pods.values()):
+    if not state.observed.agent_image or any(n.CLEANUP_TARGETS in annotations(pod) for pod in pods.values()):
         return None
     for member in state.membership.members:
-        directories = _due(state, member)
+        directories = _directories_to_delete(state, member)
         if not directories or member.pod is None:
             continue
         node, claim = member.pod["spec"]["nodeName"], state.desired.names.claim(member.name)
-        manifest = cleaning_pod(state.desired, member.name, directories, node=node, image=state.observed.agent_image)
-        cause = _why_deleted(state, state.observed.objects.claims[claim], directories)
+        manifest = build_cleanup_pod(
+            state.desired, member.name, directories, node=node, image=state.observed.agent_image
+        )
+        cause = _data_deletion_reason(state, state.observed.objects.claims[claim], directories)
         reason = f"deleting old data of {member.name}: {', '.join(directories)} on {claim}, {cause}"
         return Plan(steps=(Apply(manifest=with_hash(manifest), absent=True, reason=reason),))
     return None
 
 
-def _why_deleted(state: ClusterState, claim: n.Manifest, directories: Iterable[str]) -> str:
+def _data_deletion_reason(state: ClusterState, claim: n.Manifest, directories: Iterable[str]) -> str:
     retained_since, retention_period = old_data(annotations(claim)), state.observed.cluster.spec.healing.keep_old_data
     aged, unused = (
         f"kept for longer than spec.healing.keepOldData ({retention_period})",
         "left over by a restore and never served",
     )
     return " or ".join(
-        sorted({unused if retained_since.get(directory) == NOBODYS else aged for directory in directories})
+        sorted(
+            {unused if retained_since.get(directory) == NO_RETENTION_TIMESTAMP else aged for directory in directories}
+        )
     )
 
 
-def _due(state: ClusterState, member: MemberState) -> tuple[str, ...]:
+def _directories_to_delete(state: ClusterState, member: MemberState) -> tuple[str, ...]:
     """Return the directories to delete from the member's volume now. The active directory is never included."""
     desired = state.desired
     claim = state.observed.objects.claims.get(desired.names.claim(member.name))
-    if claim is None or member.pod is None or not _all_well(state, member):
+    if claim is None or member.pod is None or not _is_cleanup_safe(state, member):
         return ()
     claim_annotations, active_id = annotations(claim), desired.member_record(member.name).directory_id
     if (
         is_terminating(claim)
         or claim_annotations.get(n.CLUSTER_ID) != desired.cluster_id
-        or claim_annotations.get(n.INCARNATION) != active_id
+        or claim_annotations.get(n.DIRECTORY_ID_ANNOTATION) != active_id
     ):
         return ()
     retained_since = old_data(claim_annotations)
-    return tuple(sorted(name for name, since in retained_since.items() if _may_go(state, since) and name != active_id))
+    return tuple(
+        sorted(name for name, since in retained_since.items() if _is_expired(state, since) and name != active_id)
+    )
 
 
-def _all_well(state: ClusterState, target: MemberState) -> bool:
+def _is_cleanup_safe(state: ClusterState, target: MemberState) -> bool:
     """Whether the cluster has exactly the desired members, all are healthy, and no operation needs old data.
 
     `target` may be unhealthy if its volume is full, because the old data may be the cause.
@@ -190,16 +200,16 @@ def _all_well(state: ClusterState, target: MemberState) -> bool:
         return False
     if missing_members(state) or surplus_members(state) or members.learners or not members.confirmed:
         return False
-    if members.alarmed or (desired.recovery is not None and desired.recovery.active):
+    if members.has_corruption_alarm or (desired.recovery is not None and desired.recovery.active):
         return False
     if desired.restore is not None and desired.restore.state != "Failed":
         return False  # The restore is staging directories or reading retained data.
     if desired.restored is not None and desired.restored.state not in ("Done", "Failed"):
         return False  # A rollback would need the old data.
-    return all(_is_well(state, member) or (member is target and _is_full(member)) for member in members.members)
+    return all(_is_serving(state, member) or (member is target and _is_full(member)) for member in members.members)
 
 
-def _is_well(state: ClusterState, member: MemberState) -> bool:
+def _is_serving(state: ClusterState, member: MemberState) -> bool:
     ready = member.pod is not None and not is_terminating(member.pod) and is_ready(member.pod)
     return ready and member.healthy and not state.desired.member_record(member.name).joining
 

@@ -9,49 +9,49 @@ get a grace period.
 
 from datetime import datetime, timedelta
 
-from etcd_operator.controllers.cluster.plan.common.steps import Apply, IssueAuthority, Plan
-from etcd_operator.controllers.cluster.plan.membership.changes import change_of_membership
+from etcd_operator.controllers.cluster.plan.common.steps import Apply, IssueCA, Plan
+from etcd_operator.controllers.cluster.plan.membership.changes import describe_membership_change
 from etcd_operator.controllers.cluster.plan.rollout import members_to_restart
 from etcd_operator.controllers.cluster.plan.tls import issuance
 from etcd_operator.controllers.cluster.resources.secrets import (
     Side,
-    authority_name,
+    ca_secret_name,
     rotate_annotation,
     secret,
-    wanted_authorities,
+    tls_sides,
 )
-from etcd_operator.controllers.cluster.state.ca import HeldAuthority, Phase
+from etcd_operator.controllers.cluster.state.ca import Phase, StoredCA
 from etcd_operator.controllers.cluster.state.clients import client_names
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.members import MemberState
-from etcd_operator.controllers.cluster.state.provided_ca import provided, secret_of
+from etcd_operator.controllers.cluster.state.provided_ca import load_provided_ca, provided_ca_secret_name
 from etcd_operator.controllers.cluster.state.records.cluster import annotations
-from etcd_operator.controllers.cluster.state.trust import authority
+from etcd_operator.controllers.cluster.state.trust import signing_ca
 from etcd_operator.core.etcd.model import Handshake
 from etcd_operator.core.kube import names as n
 from etcd_operator.core.kube.views import is_ready, secret_data
 from etcd_operator.core.pki import PKIError, inspect, signed_by
 
 #: The order of rotation when both CAs are due.
-ORDER: tuple[Side, ...] = ("client", "peer")
-PHASES = {
+ROTATION_ORDER: tuple[Side, ...] = ("client", "peer")
+PHASE_COMPLETE_MESSAGES = {
     Phase.TRUST: "all members trust the new one: certificates are issued by it from now on",
     Phase.REISSUE: "no member shows a certificate of the old one any more: it is trusted no more",
     Phase.DROP: "all members have forgotten the old one: the rotation is complete",
 }
 
 
-def rotate_authorities(state: ClusterState) -> Plan | None:
+def rotate_cas(state: ClusterState) -> Plan | None:
     """Advance the active CA rotation to its next phase, or start a rotation that is due."""
     observed, desired = state.observed, state.desired
     if not desired.bootstrapped:
         return None
-    rotating_ca = state.rotating
+    rotating_ca = state.rotating_ca
     if rotating_ca is None:
         return _begin(state)
-    if waits_for(state, rotating_ca):
+    if next_phase_blocker(state, rotating_ca):
         return None
-    name = authority_name(desired, rotating_ca.side)
+    name = ca_secret_name(desired, rotating_ca.side)
     secret_annotations = annotations(observed.objects.secrets.get(name))
     rotation = {
         key: secret_annotations[key]
@@ -59,44 +59,48 @@ def rotate_authorities(state: ClusterState) -> Plan | None:
         if key in secret_annotations
     }
     issued_at = observed.at.isoformat(timespec="seconds")
-    manifest = secret(desired, name, rotating_ca.advanced().data, issued_at=issued_at, rotation=rotation)
-    reason = f"the {rotating_ca.side} authority is rotated: {PHASES[rotating_ca.phase]}"
+    manifest = secret(desired, name, rotating_ca.advance_rotation().data, issued_at=issued_at, rotation=rotation)
+    reason = f"the {rotating_ca.side} authority is rotated: {PHASE_COMPLETE_MESSAGES[rotating_ca.phase]}"
     return Plan(steps=(Apply(manifest=manifest, absent=False, reason=reason),))
 
 
 def _begin(state: ClusterState) -> Plan | None:
-    if unsettled(state):
+    if rotation_blocker(state):
         return None
-    for side in ORDER:
-        current = authority(state.observed, state.desired, side)
-        reason = due(state, side)
+    for side in ROTATION_ORDER:
+        current = signing_ca(state.observed, state.desired, side)
+        reason = ca_rotation_reason(state, side)
         if current is None or not reason:
             continue
-        if user_ca := provided(state.observed, side):
-            return Plan(steps=(issuance.provided_step(state.observed, state.desired, current.beside(user_ca)),))
-        step = IssueAuthority(
-            blueprint=state.desired,
+        if user_ca := load_provided_ca(state.observed, side):
+            return Plan(
+                steps=(issuance.store_provided_ca(state.observed, state.desired, current.start_rotation(user_ca)),)
+            )
+        step = IssueCA(
+            desired=state.desired,
             side=side,
-            beside=current,
-            rotation=_begun(state, side) if not _asked(state, side) else _asked(state, side),
+            current_ca=current,
+            rotation=_last_started_request(state, side)
+            if not _pending_request(state, side)
+            else _pending_request(state, side),
             reason=f"the {side} authority is rotated: {reason}; all members restart to trust a new one beside it",
         )
         return Plan(steps=(step,))
     return None
 
 
-def due(state: ClusterState, side: Side) -> str:
+def ca_rotation_reason(state: ClusterState, side: Side) -> str:
     """Return why the side's CA must be rotated, or "" if no rotation is due."""
-    current = authority(state.observed, state.desired, side)
-    if current is None or side not in wanted_authorities(state.desired) or not state.desired.bootstrapped:
+    current = signing_ca(state.observed, state.desired, side)
+    if current is None or side not in tls_sides(state.desired) or not state.desired.bootstrapped:
         return ""
-    live = state.observed.objects.secrets.get(authority_name(state.desired, side))
-    if source := secret_of(state.observed, side):
-        user_ca = provided(state.observed, side)
+    live = state.observed.objects.secrets.get(ca_secret_name(state.desired, side))
+    if source := provided_ca_secret_name(state.observed, side):
+        user_ca = load_provided_ca(state.observed, side)
         return f"Secret {source} has another one" if user_ca and user_ca.cert_pem != current.signer.cert_pem else ""
     if former := annotations(live).get(n.PROVIDED_BY):
         return f"the one of Secret {former} is no longer asked for"
-    if _asked(state, side):
+    if _pending_request(state, side):
         return "a rotation was asked for"
     info, renew_before = inspect(current.signer.cert_pem), state.desired.spec.tls.authority_renew_before
     renewal_window = min(timedelta(seconds=renew_before.total_seconds()), (info.not_after - info.not_before) / 2)
@@ -107,20 +111,20 @@ def due(state: ClusterState, side: Side) -> str:
     )
 
 
-def _asked(state: ClusterState, side: Side) -> str:
+def _pending_request(state: ClusterState, side: Side) -> str:
     """Return the value of the rotation request that has not been started, or "" if there is none."""
-    request = issuance.rotation_asked_for(state.observed, side)
-    return request if request != _begun(state, side) else ""
+    request = issuance.requested_rotation(state.observed, side)
+    return request if request != _last_started_request(state, side) else ""
 
 
-def _begun(state: ClusterState, side: Side) -> str:
-    live = state.observed.objects.secrets.get(authority_name(state.desired, side))
+def _last_started_request(state: ClusterState, side: Side) -> str:
+    live = state.observed.objects.secrets.get(ca_secret_name(state.desired, side))
     return annotations(live).get(rotate_annotation(side), "")
 
 
-def unsettled(state: ClusterState) -> str:
+def rotation_blocker(state: ClusterState) -> str:
     """Return why the cluster is not stable enough for a rotation to proceed, or "" if it is."""
-    if message := change_of_membership(state):
+    if message := describe_membership_change(state):
         return message
     if pending_members := members_to_restart(state):
         return f"{pending_members[0].name} is to restart"
@@ -130,41 +134,41 @@ def unsettled(state: ClusterState) -> str:
         return "no quorum answers"
     for member in state.membership.members:
         if not member.healthy:
-            return f"{member.name}: {member.problem.message if member.problem else member.why}"
+            return f"{member.name}: {member.problem.message if member.problem else member.unhealthy_reason}"
         if member.pod is None or not is_ready(member.pod):
             return f"{member.name} is not ready yet"
     return ""
 
 
-def waits_for(state: ClusterState, rotating_ca: HeldAuthority) -> str:
+def next_phase_blocker(state: ClusterState, rotating_ca: StoredCA) -> str:
     """Return what the next phase is waiting for, or "" if it may begin."""
-    if message := unsettled(state):
+    if message := rotation_blocker(state):
         return message
     if rotating_ca.phase is Phase.DROP:
         return ""
     if not _is_issued(state, rotating_ca):
         return "the Secrets are being written"
-    updated_members = [member for member in state.membership.members if _has_arrived(state, rotating_ca, member)]
+    updated_members = [member for member in state.membership.members if _has_reached_phase(state, rotating_ca, member)]
     members = state.membership.members
     if len(updated_members) < len(members):
         action = "trust it" if rotating_ca.phase is Phase.TRUST else "show a certificate of it"
         pending_names = ", ".join(member.name for member in members if member not in updated_members)
         return f"{len(updated_members)} of {len(members)} members {action}, not yet {pending_names}"
-    if rotating_ca.side == "client" and state.observed.api_servers_behind:
+    if rotating_ca.side == "client" and state.observed.outdated_bindings:
         action = "restart to trust it" if rotating_ca.phase is Phase.TRUST else "take up a certificate of it"
-        return f"API servers {action}: ApiServerBinding {', '.join(state.observed.api_servers_behind)}"
-    deadline = _clients_have_until(state, rotating_ca.side)
+        return f"API servers {action}: ApiServerBinding {', '.join(state.observed.outdated_bindings)}"
+    deadline = _client_deadline(state, rotating_ca.side)
     if deadline and state.observed.at < deadline:
         name = state.desired.names.client_access
         return f"clients have until {deadline:%H:%M:%S} UTC to take up Secret {name} (spec.tls.client.rotationGrace)"
     return ""
 
 
-def _is_issued(state: ClusterState, rotating_ca: HeldAuthority) -> bool:
+def _is_issued(state: ClusterState, rotating_ca: StoredCA) -> bool:
     """Whether all Secrets of the side have this phase's CA bundle and a certificate from its signing CA."""
     for live in _leaf_secrets(state, rotating_ca.side):
         data = secret_data(live)
-        if data.get("ca.crt") != rotating_ca.trusted or not _signed(
+        if data.get("ca.crt") != rotating_ca.trust_bundle or not _is_signed_by(
             data.get("tls.crt", b""), rotating_ca.signer.cert_pem
         ):
             return False
@@ -178,27 +182,27 @@ def _leaf_secrets(state: ClusterState, side: Side) -> list[n.Manifest | None]:
     return [*(secrets.get(name) for name in secret_names), *(secrets[name] for name in clients if name in secrets)]
 
 
-def _has_arrived(state: ClusterState, rotating_ca: HeldAuthority, member: MemberState) -> bool:
+def _has_reached_phase(state: ClusterState, rotating_ca: StoredCA, member: MemberState) -> bool:
     """Whether the member accepts a certificate from the newest CA, and presents one that is valid for this phase."""
     handshake = _handshake(state, rotating_ca.side, member)
     if handshake is None or not handshake.accepted:
         return False
-    ca_bundle = rotating_ca.trusted if rotating_ca.phase is Phase.TRUST else rotating_ca.signer.cert_pem
-    return _signed(handshake.certificate, ca_bundle)
+    ca_bundle = rotating_ca.trust_bundle if rotating_ca.phase is Phase.TRUST else rotating_ca.signer.cert_pem
+    return _is_signed_by(handshake.certificate, ca_bundle)
 
 
 def _handshake(state: ClusterState, side: Side, member: MemberState) -> Handshake | None:
     return state.observed.handshakes.get((side, member.name))
 
 
-def _signed(certificate: bytes, ca_bundle: bytes) -> bool:
+def _is_signed_by(certificate: bytes, ca_bundle: bytes) -> bool:
     try:
         return signed_by(certificate, ca_bundle)
     except PKIError:
         return False
 
 
-def _clients_have_until(state: ClusterState, side: Side) -> datetime | None:
+def _client_deadline(state: ClusterState, side: Side) -> datetime | None:
     """Return when the clients' grace period ends, or `None` for the peer CA, which clients do not use."""
     if side == "peer":
         return None
@@ -216,30 +220,32 @@ def _issued_at(state: ClusterState, secret: n.Manifest | None) -> datetime:
     return issued_at if issued_at.tzinfo else state.observed.at
 
 
-def rotation_under_way(state: ClusterState) -> str:
+def describe_ca_rotation(state: ClusterState) -> str:
     """Describe the progress of a rotation or what delays its start. Returns "" if none is active or due."""
     if not state.desired.bootstrapped:
         return ""
-    if rotating_ca := state.rotating:
+    if rotating_ca := state.rotating_ca:
         activity = {
             Phase.TRUST: "a new one is to be trusted",
             Phase.REISSUE: "certificates are issued by the new one",
             Phase.DROP: "the old one is dropped",
         }[rotating_ca.phase]
-        detail = waits_for(state, rotating_ca)
+        detail = next_phase_blocker(state, rotating_ca)
         return f"Rotating the {rotating_ca.side} authority: {activity}" + (f"; {detail}" if detail else "")
-    for side in ORDER:
-        if reason := due(state, side):
-            return f"The {side} authority is to be rotated, as {reason}; it waits: {unsettled(state) or 'its turn'}"
+    for side in ROTATION_ORDER:
+        if reason := ca_rotation_reason(state, side):
+            return (
+                f"The {side} authority is to be rotated, as {reason}; it waits: {rotation_blocker(state) or 'its turn'}"
+            )
     return ""
 
 
 def wait_for_rotation(state: ClusterState) -> Plan | None:
-    message = rotation_under_way(state)
+    message = describe_ca_rotation(state)
     return Plan(waiting=message) if message else None
 
 
-def expiry(state: ClusterState) -> str:
+def certificate_expiry_warning(state: ClusterState) -> str:
     """Return a warning about a CA or certificate whose renewal is overdue, or "" if there is none.
 
     A renewal is overdue when less than half of the renewal window remains.
@@ -249,11 +255,11 @@ def expiry(state: ClusterState) -> str:
         return ""
     tls = desired.spec.tls
     warnings = []
-    for side in wanted_authorities(desired):
-        ca = authority(observed, desired, side)
+    for side in tls_sides(desired):
+        ca = signing_ca(observed, desired, side)
         warnings += (
             [
-                _late(
+                _describe_overdue_renewal(
                     ca.signer.cert_pem,
                     observed.at,
                     tls.authority_renew_before.total_seconds(),
@@ -267,16 +273,18 @@ def expiry(state: ClusterState) -> str:
             certificate = secret_data(live).get("tls.crt", b"")
             name = (live or {}).get("metadata", {}).get("name", "")
             warnings.append(
-                _late(certificate, observed.at, tls.renew_before.total_seconds(), f"the certificate in Secret {name}")
+                _describe_overdue_renewal(
+                    certificate, observed.at, tls.renew_before.total_seconds(), f"the certificate in Secret {name}"
+                )
             )
     warning = next(filter(None, warnings), "")
     if not warning:
         return ""
-    detail = rotation_under_way(state)
+    detail = describe_ca_rotation(state)
     return f"{warning}; then members and clients refuse each other" + (f". {detail}" if detail else "")
 
 
-def _late(certificate: bytes, now: datetime, renew_before_seconds: float, subject: str) -> str:
+def _describe_overdue_renewal(certificate: bytes, now: datetime, renew_before_seconds: float, subject: str) -> str:
     try:
         info = inspect(certificate)
     except PKIError:

@@ -8,30 +8,30 @@ An expired CA is the exception. Nothing accepts it, so it is replaced immediatel
 from collections.abc import Mapping
 from datetime import datetime, timedelta
 
-from etcd_operator.controllers.cluster.plan.common.steps import Apply, IssueAuthority, IssueLeaf, Step
+from etcd_operator.controllers.cluster.plan.common.steps import Apply, IssueCA, IssueLeaf, Step
 from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
 from etcd_operator.controllers.cluster.resources.secrets import (
     LeafRequest,
     Side,
-    authority_name,
+    ca_secret_name,
     client_endpoints,
     client_leaf,
     rotate_annotation,
     secret,
-    wanted_authorities,
+    tls_sides,
 )
-from etcd_operator.controllers.cluster.state.ca import HeldAuthority, Phase, has_expired
+from etcd_operator.controllers.cluster.state.ca import Phase, StoredCA, has_expired
 from etcd_operator.controllers.cluster.state.observation import Observation
-from etcd_operator.controllers.cluster.state.provided_ca import provided, secret_of
+from etcd_operator.controllers.cluster.state.provided_ca import load_provided_ca, provided_ca_secret_name
 from etcd_operator.controllers.cluster.state.records.cluster import annotations, timestamp
 from etcd_operator.controllers.cluster.state.trust import (
-    authority,
     earliest_time,
     expired_ca,
     is_ca_usable,
     is_in_bundle,
     key_pair_problem,
     member_leaf_requests,
+    signing_ca,
     trusted_bundle,
 )
 from etcd_operator.core.kube.compare import is_satisfied
@@ -41,105 +41,107 @@ from etcd_operator.core.pki import inspect, needs_renewal
 
 #: Under clock skew, renewal uses the later clock only if this fraction of a new certificate's lifetime would outlast
 #: the current certificate. Otherwise a clock that is always ahead would cause endless renewals.
-WORTH_IT = 0.9
+SKEWED_RENEWAL_LIFETIME_FRACTION = 0.9
 
 
-def due(observed: Observation, desired: DesiredCluster) -> tuple[Step, ...]:
+def issuance_steps(observed: Observation, desired: DesiredCluster) -> tuple[Step, ...]:
     """Return the steps for missing CAs or, if there are none, for missing, invalid or expiring certificates."""
-    if steps := _authorities_due(observed, desired):
+    if steps := _ca_steps(observed, desired):
         return steps
-    return _leaves_due(observed, desired)
+    return _member_certificate_steps(observed, desired)
 
 
 def has_usable_member_certificates(observed: Observation, desired: DesiredCluster) -> bool:
     """Whether a new pod could start with the existing certificates, even if they are due for renewal."""
-    for side in wanted_authorities(desired):
+    for side in tls_sides(desired):
         for request in member_leaf_requests(desired, side):
             data = secret_data(observed.objects.secrets.get(request.secret))
             certificate = data.get("tls.crt", b"")
             if key_pair_problem(certificate, data.get("tls.key", b""), data.get("ca.crt", b"")):
                 return False
-            if has_expired(certificate, _latest(observed)):
+            if has_expired(certificate, _latest_time(observed)):
                 return False
     return True
 
 
-def lost_authorities(observed: Observation, desired: DesiredCluster) -> tuple[str, ...]:
+def lost_ca_secrets(observed: Observation, desired: DesiredCluster) -> tuple[str, ...]:
     """Return the names of CA Secrets that are missing, invalid or overwritten while their certificates are in use.
 
     Only a rotation fixes this. An immediate replacement would lock out everything that trusts the old CA.
     """
     return tuple(
-        authority_name(desired, side)
-        for side in wanted_authorities(desired)
+        ca_secret_name(desired, side)
+        for side in tls_sides(desired)
         if trusted_bundle(observed, desired, side)
         and not is_ca_usable(observed, desired, side)
-        and _remembered(observed, desired, side) is None
+        and _cached_ca_secret(observed, desired, side) is None
     )
 
 
-def _authorities_due(observed: Observation, desired: DesiredCluster) -> tuple[Step, ...]:
+def _ca_steps(observed: Observation, desired: DesiredCluster) -> tuple[Step, ...]:
     steps: list[Step] = []
-    for side in wanted_authorities(desired):
+    for side in tls_sides(desired):
         if expired := expired_ca(observed, desired, side):
-            steps += _replaced(observed, desired, expired)
+            steps += _replace_expired_ca(observed, desired, expired)
             continue
         if is_ca_usable(observed, desired, side):
             continue
-        if cached_secret := _remembered(observed, desired, side):
-            steps.append(_restored(desired, authority_name(desired, side), cached_secret))
-        elif (user_ca := provided(observed, side)) and is_in_bundle(
+        if cached_secret := _cached_ca_secret(observed, desired, side):
+            steps.append(_restore_ca_secret(desired, ca_secret_name(desired, side), cached_secret))
+        elif (user_ca := load_provided_ca(observed, side)) and is_in_bundle(
             user_ca.cert_pem, trusted_bundle(observed, desired, side)
         ):
-            steps.append(provided_step(observed, desired, HeldAuthority(side=side, signer=user_ca)))
-        elif not trusted_bundle(observed, desired, side) and not secret_of(observed, side):
-            rotation_request, reason = rotation_asked_for(observed, side), f"the {side} authority is needed"
-            steps.append(IssueAuthority(blueprint=desired, side=side, rotation=rotation_request, reason=reason))
+            steps.append(store_provided_ca(observed, desired, StoredCA(side=side, signer=user_ca)))
+        elif not trusted_bundle(observed, desired, side) and not provided_ca_secret_name(observed, side):
+            rotation_request, reason = requested_rotation(observed, side), f"the {side} authority is needed"
+            steps.append(IssueCA(desired=desired, side=side, rotation=rotation_request, reason=reason))
     return tuple(steps)
 
 
-def _latest(observed: Observation) -> datetime:
+def _latest_time(observed: Observation) -> datetime:
     """Return the later of the operator's and the API server's time. A member's clock may be that far ahead."""
     return max(observed.at, observed.server_time or observed.at)
 
 
-def _replaced(observed: Observation, desired: DesiredCluster, expired: HeldAuthority) -> tuple[Step, ...]:
+def _replace_expired_ca(observed: Observation, desired: DesiredCluster, expired: StoredCA) -> tuple[Step, ...]:
     """Replace an expired CA with the next CA of an active rotation, the user's CA, or a new CA, in that order.
 
     Returns no steps while the user's CA has also expired.
     """
     side, now = expired.side, earliest_time(observed)
-    name, reason = authority_name(desired, side), f"the {side} authority has expired: another one takes its place"
+    name, reason = ca_secret_name(desired, side), f"the {side} authority has expired: another one takes its place"
     if expired.next and not has_expired(expired.next.cert_pem, now):
-        manifest = restated(desired, name, observed.objects.secrets[name], expired.replaced(expired.next).data)
+        manifest = with_secret_metadata(
+            desired, name, observed.objects.secrets[name], expired.replace_expired(expired.next).data
+        )
         return (Apply(manifest=manifest, absent=False, reason=reason),)
-    if user_ca := provided(observed, side):
-        return (provided_step(observed, desired, expired.replaced(user_ca)),)
-    if secret_of(observed, side):
+    if user_ca := load_provided_ca(observed, side):
+        return (store_provided_ca(observed, desired, expired.replace_expired(user_ca)),)
+    if provided_ca_secret_name(observed, side):
         return ()
-    rotation_request = rotation_asked_for(observed, side)
-    return (IssueAuthority(blueprint=desired, side=side, instead_of=expired, rotation=rotation_request, reason=reason),)
+    rotation_request = requested_rotation(observed, side)
+    return (IssueCA(desired=desired, side=side, expired_ca=expired, rotation=rotation_request, reason=reason),)
 
 
-def provided_step(observed: Observation, desired: DesiredCluster, new_ca: HeldAuthority) -> Apply:
+def store_provided_ca(observed: Observation, desired: DesiredCluster, new_ca: StoredCA) -> Apply:
     """Return the step that stores the user's CA in the cluster's CA Secret, alone or next to the signing CA."""
-    name, source = authority_name(desired, new_ca.side), secret_of(observed, new_ca.side)
+    name, source = ca_secret_name(desired, new_ca.side), provided_ca_secret_name(observed, new_ca.side)
     rotation_annotations = {PROVIDED_BY: source}
-    if rotation_request := rotation_asked_for(observed, new_ca.side):
+    if rotation_request := requested_rotation(observed, new_ca.side):
         rotation_annotations[rotate_annotation(new_ca.side)] = rotation_request
     manifest = secret(desired, name, new_ca.data, issued_at=timestamp(observed.at), rotation=rotation_annotations)
     absent = name not in observed.objects.secrets
     return Apply(manifest=manifest, absent=absent, reason=f"the {new_ca.side} authority is that of Secret {source}")
 
 
-def rotation_asked_for(observed: Observation, side: Side) -> str:
+def requested_rotation(observed: Observation, side: Side) -> str:
     """Return the value of the annotation that requests a rotation, or "" if it is not set."""
     return observed.cluster.metadata.annotations.get(rotate_annotation(side), "")
 
 
-def _remembered(observed: Observation, desired: DesiredCluster, side: Side) -> Manifest | None:
+def _cached_ca_secret(observed: Observation, desired: DesiredCluster, side: Side) -> Manifest | None:
     """Return the cached copy of a deleted or changed CA Secret, if that CA is still valid and trusted."""
-    cached_secret = observed.remembered.get(authority_name(desired, side))
+    cached_secret = observed.cached_secrets.get(ca_secret_name(desired, side))
     if cached_secret is None or has_expired(secret_data(cached_secret)["tls.crt"], earliest_time(observed)):
         return None
     return (
@@ -149,14 +151,16 @@ def _remembered(observed: Observation, desired: DesiredCluster, side: Side) -> M
     )
 
 
-def _restored(desired: DesiredCluster, name: str, cached_secret: Manifest) -> Apply:
-    manifest = restated(desired, name, cached_secret)
+def _restore_ca_secret(desired: DesiredCluster, name: str, cached_secret: Manifest) -> Apply:
+    manifest = with_secret_metadata(desired, name, cached_secret)
     return Apply(
         manifest=manifest, absent=True, reason=f"Secret {name} was deleted or changed; its content was remembered"
     )
 
 
-def restated(desired: DesiredCluster, name: str, live: Manifest, data: Mapping[str, bytes] | None = None) -> Manifest:
+def with_secret_metadata(
+    desired: DesiredCluster, name: str, live: Manifest, data: Mapping[str, bytes] | None = None
+) -> Manifest:
     """Return the Secret with the desired metadata. It keeps its current content unless `data` is given."""
     secret_annotations = annotations(live)
     rotation = {
@@ -167,11 +171,11 @@ def restated(desired: DesiredCluster, name: str, live: Manifest, data: Mapping[s
     )
 
 
-def access_due(observed: Observation, desired: DesiredCluster) -> tuple[Step, ...]:
+def client_access_steps(observed: Observation, desired: DesiredCluster) -> tuple[Step, ...]:
     """Return the steps for the Secret that applications mount. It has the endpoints and, with TLS, a certificate."""
     extra = {"endpoints": client_endpoints(desired).encode()}
     if desired.client_tls:
-        return leaf_due(observed, desired, client_leaf(desired), extra)
+        return leaf_certificate_steps(observed, desired, client_leaf(desired), extra)
     manifest, live = secret(desired, desired.names.client_access, extra, issued_at=""), observed.objects.secrets
     if is_satisfied(manifest, live.get(desired.names.client_access)):
         return ()
@@ -179,24 +183,22 @@ def access_due(observed: Observation, desired: DesiredCluster) -> tuple[Step, ..
     return (Apply(manifest=manifest, absent=absent, reason=f"Secret {desired.names.client_access} tells the address"),)
 
 
-def _leaves_due(observed: Observation, desired: DesiredCluster) -> tuple[Step, ...]:
-    requests = [request for side in wanted_authorities(desired) for request in member_leaf_requests(desired, side)]
-    return tuple(step for request in requests for step in leaf_due(observed, desired, request, {}))
+def _member_certificate_steps(observed: Observation, desired: DesiredCluster) -> tuple[Step, ...]:
+    requests = [request for side in tls_sides(desired) for request in member_leaf_requests(desired, side)]
+    return tuple(step for request in requests for step in leaf_certificate_steps(observed, desired, request, {}))
 
 
-def leaf_due(
+def leaf_certificate_steps(
     observed: Observation, desired: DesiredCluster, request: LeafRequest, extra: dict[str, bytes]
 ) -> tuple[Step, ...]:
     """Return the step that issues a missing, invalid or expiring certificate, or corrects its Secret's other keys."""
-    signer = authority(observed, desired, request.side)
+    signer = signing_ca(observed, desired, request.side)
     if signer is None:
         return ()
     live = observed.objects.secrets.get(request.secret)
-    extra_data = {"ca.crt": signer.trusted, **extra}
-    if reason := _why_due(observed, desired, request, live, signer):
-        return (
-            IssueLeaf(blueprint=desired, request=request, authority=signer.signer, beside=extra_data, reason=reason),
-        )
+    extra_data = {"ca.crt": signer.trust_bundle, **extra}
+    if reason := _issuance_reason(observed, desired, request, live, signer):
+        return (IssueLeaf(desired=desired, request=request, ca=signer.signer, extra_data=extra_data, reason=reason),)
     data = secret_data(live)
     if all(data.get(key) == value for key, value in extra_data.items()):
         return ()
@@ -209,8 +211,8 @@ def leaf_due(
     return (Apply(manifest=manifest, absent=False, reason=reason),)
 
 
-def _why_due(
-    observed: Observation, desired: DesiredCluster, request: LeafRequest, live: Manifest | None, signer: HeldAuthority
+def _issuance_reason(
+    observed: Observation, desired: DesiredCluster, request: LeafRequest, live: Manifest | None, signer: StoredCA
 ) -> str:
     """Return why the certificate must be issued, or "" if the existing one is still good."""
     if live is None:
@@ -221,28 +223,28 @@ def _why_due(
             return f"Secret {request.secret} is to hold a certificate of the new {request.side} authority"
         return f"Secret {request.secret}: {problem}"
     info, lifetime = inspect(data["tls.crt"]), timedelta(seconds=desired.spec.tls.certificate_duration.total_seconds())
-    lasts_longer = earliest_time(observed) + WORTH_IT * lifetime > info.not_after
+    lasts_longer = earliest_time(observed) + SKEWED_RENEWAL_LIFETIME_FRACTION * lifetime > info.not_after
     renewal = needs_renewal(
         info,
-        names_wanted={*request.dns_names, *request.ip_addresses},
-        now=_latest(observed) if lasts_longer else earliest_time(observed),
+        desired_names={*request.dns_names, *request.ip_addresses},
+        now=_latest_time(observed) if lasts_longer else earliest_time(observed),
         renew_before=timedelta(seconds=desired.spec.tls.renew_before.total_seconds()),
-        authority=signer.signer.cert_pem,
+        ca=signer.signer.cert_pem,
     )
     return f"the certificate in Secret {request.secret} {renewal}" if renewal else ""
 
 
-def secret_steps(observed: Observation, desired: DesiredCluster) -> tuple[Step, ...]:
+def secret_metadata_steps(observed: Observation, desired: DesiredCluster) -> tuple[Step, ...]:
     """Return the steps that correct the labels, owners and types of Secrets without changing their content."""
-    names = [authority_name(desired, side) for side in wanted_authorities(desired)]
-    names += [request.secret for side in wanted_authorities(desired) for request in member_leaf_requests(desired, side)]
+    names = [ca_secret_name(desired, side) for side in tls_sides(desired)]
+    names += [request.secret for side in tls_sides(desired) for request in member_leaf_requests(desired, side)]
     names += [desired.names.client_access] if desired.client_tls else []
     steps: list[Step] = []
     for name in names:
         live = observed.objects.secrets.get(name)
         if live is None:
             continue
-        wanted = restated(desired, name, live)
+        wanted = with_secret_metadata(desired, name, live)
         if not is_satisfied(wanted, live):
             steps.append(Apply(manifest=wanted, absent=False, reason=f"Secret {name} lost its labels or owner"))
     return tuple(steps)

@@ -9,23 +9,23 @@ from datetime import UTC, datetime, timedelta
 from etcd_operator.controllers.cluster.plan.common.admission import pod_checks, with_checks
 from etcd_operator.controllers.cluster.plan.common.steps import Annotate, Delete, Plan
 from etcd_operator.controllers.cluster.plan.membership.data_loss import deleted_claim
-from etcd_operator.controllers.cluster.plan.tls.issuance import access_due, due
-from etcd_operator.controllers.cluster.resources.secrets import wanted_authorities
-from etcd_operator.controllers.cluster.state.ca import has_expired, trusts_only, trusts_strangers
+from etcd_operator.controllers.cluster.plan.tls.issuance import client_access_steps, issuance_steps
+from etcd_operator.controllers.cluster.resources.secrets import tls_sides
+from etcd_operator.controllers.cluster.state.ca import has_disjoint_trust, has_expired, trusts_only
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.members import MemberState, Quorum
 from etcd_operator.controllers.cluster.state.records.cluster import annotations, is_terminating
-from etcd_operator.controllers.cluster.state.trust import authority
+from etcd_operator.controllers.cluster.state.trust import signing_ca
 from etcd_operator.core.kube import names as n
 from etcd_operator.core.kube.compare import digest
 from etcd_operator.core.kube.views import is_ready
 
 #: The time in which a kubelet notices a changed Secret, even if it is short of CPU.
-HEARD_WITHIN = timedelta(seconds=10)
+SECRET_PROPAGATION_DELAY = timedelta(seconds=10)
 
 
 def issue_certificates(state: ClusterState) -> Plan | None:
-    steps = due(state.observed, state.desired)
+    steps = issuance_steps(state.observed, state.desired)
     return Plan(steps=steps) if steps else None
 
 
@@ -34,7 +34,7 @@ def renew_client_certificate(state: ClusterState) -> Plan | None:
     desired = state.desired
     if not desired.bootstrapped or desired.names.client_access not in state.observed.objects.secrets:
         return None
-    steps = access_due(state.observed, desired)
+    steps = client_access_steps(state.observed, desired)
     return Plan(steps=steps) if steps else None
 
 
@@ -47,9 +47,9 @@ def refresh_certificates(state: ClusterState) -> Plan | None:
     """
     desired, secrets = state.desired, state.observed.objects.secrets
     mounted = [secrets.get(name) for name in (desired.names.peer_certificate, desired.names.server_certificate)]
-    issued_at = max((annotations(secret).get(n.ISSUED_AT, "") for secret in mounted), key=_moment)
+    issued_at = max((annotations(secret).get(n.ISSUED_AT, "") for secret in mounted), key=_parse_time)
     fingerprint = ".".join(digest(secret["data"])[:8] for secret in mounted if secret is not None)
-    fingerprint += ".again" if state.observed.at - _moment(issued_at) > HEARD_WITHIN else ""
+    fingerprint += ".again" if state.observed.at - _parse_time(issued_at) > SECRET_PROPAGATION_DELAY else ""
     steps = tuple(
         Annotate.of(
             "Pod",
@@ -61,13 +61,13 @@ def refresh_certificates(state: ClusterState) -> Plan | None:
         if desired.bootstrapped
         and member.pod is not None
         and not is_terminating(member.pod)
-        and _moment(member.pod["metadata"]["creationTimestamp"]) < _moment(issued_at)
+        and _parse_time(member.pod["metadata"]["creationTimestamp"]) < _parse_time(issued_at)
         and annotations(member.pod).get(n.CERTIFICATES_REFRESHED) != fingerprint
     )
     return Plan(steps=steps) if steps else None
 
 
-def _moment(text: str) -> datetime:
+def _parse_time(text: str) -> datetime:
     """Parse a timestamp. A missing or invalid one yields the earliest possible time."""
     try:
         return datetime.fromisoformat(text)
@@ -75,7 +75,7 @@ def _moment(text: str) -> datetime:
         return datetime.min.replace(tzinfo=UTC)
 
 
-def restart_members_of_a_lost_authority(state: ClusterState) -> Plan | None:
+def restart_all_after_ca_loss(state: ClusterState) -> Plan | None:
     """Restart all members at once if they trust only a lost or expired CA that has been replaced.
 
     Members with different peer CAs cannot communicate, and members with the wrong client CA reject all clients. There
@@ -88,18 +88,18 @@ def restart_members_of_a_lost_authority(state: ClusterState) -> Plan | None:
     desired, members = state.desired, state.membership
     if desired.bootstrapped and desired.in_memory:
         return None  # Deleting the pods would lose all data.
-    outage_confirmed = members.quorum is Quorum.LOST or len(_refusing(state)) == len(members.members)
-    if desired.bootstrapped and not outage_confirmed and not _trusts_an_expired_one(state):
+    outage_confirmed = members.quorum is Quorum.LOST or len(_members_rejecting_operator(state)) == len(members.members)
+    if desired.bootstrapped and not outage_confirmed and not _any_trusts_expired_ca(state):
         return None
-    steps = _restarts_for_trust(state, members.members)
+    steps = _delete_pods_with_stale_ca(state, members.members)
     return _checked_restarts(state, steps) if steps else None
 
 
-def _trusts_an_expired_one(state: ClusterState) -> bool:
+def _any_trusts_expired_ca(state: ClusterState) -> bool:
     """Whether, for peers or for clients, any member trusts only an expired CA that has been replaced."""
     pods = [member.pod for member in state.membership.members if member.pod and not is_terminating(member.pod)]
-    for side in wanted_authorities(state.desired):
-        ca = authority(state.observed, state.desired, side)
+    for side in tls_sides(state.desired):
+        ca = signing_ca(state.observed, state.desired, side)
         if ca is None or not has_expired(ca.dropped, state.observed.at):
             continue
         if any(trusts_only(pod, side, ca.dropped) for pod in pods):
@@ -107,7 +107,7 @@ def _trusts_an_expired_one(state: ClusterState) -> bool:
     return False
 
 
-def restart_next_member_that_refuses_the_operator(state: ClusterState) -> Plan | None:
+def restart_member_with_stale_client_ca(state: ClusterState) -> Plan | None:
     """Restart one member that still trusts a lost client CA while other members already trust the new one.
 
     All other pods must be ready. The readiness probe is a linearizable read, so this shows that quorum will hold.
@@ -116,7 +116,7 @@ def restart_next_member_that_refuses_the_operator(state: ClusterState) -> Plan |
         # The data would be lost with the pod, and a member that rejects the operator cannot add a replacement.
         return None
     members = state.membership.members
-    steps = _restarts_for_trust(state, _refusing(state))[:1]
+    steps = _delete_pods_with_stale_ca(state, _members_rejecting_operator(state))[:1]
     others = [member.pod for member in members if [member.name] != [step.name for step in steps]]
     ready = all(pod and is_ready(pod) and not is_terminating(pod) for pod in others)
     return _checked_restarts(state, steps) if steps and ready else None
@@ -129,17 +129,17 @@ def _checked_restarts(state: ClusterState, steps: tuple[Delete, ...]) -> Plan:
     return with_checks(state, Plan(steps=steps), (check for member in members for check in pod_checks(state, member)))
 
 
-def _refusing(state: ClusterState) -> list[MemberState]:
+def _members_rejecting_operator(state: ClusterState) -> list[MemberState]:
     """Return the members that reject the operator's certificate with a TLS error."""
     members = state.membership.members
     return [member for member in members if member.answer and member.answer.error and member.answer.error.kind == "tls"]
 
 
-def _restarts_for_trust(state: ClusterState, members: Iterable[MemberState]) -> tuple[Delete, ...]:
+def _delete_pods_with_stale_ca(state: ClusterState, members: Iterable[MemberState]) -> tuple[Delete, ...]:
     """Delete the pods that trust a CA that no longer exists, except those with a terminating claim."""
     return tuple(
         Delete.of("Pod", member.pod, "it trusts a certificate authority that no longer exists")
         for member in members
-        if member.pod is not None and not is_terminating(member.pod) and trusts_strangers(state.desired, member.pod)
+        if member.pod is not None and not is_terminating(member.pod) and has_disjoint_trust(state.desired, member.pod)
         if not deleted_claim(state, member)
     )

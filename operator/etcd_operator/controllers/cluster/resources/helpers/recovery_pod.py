@@ -7,11 +7,15 @@ from dataclasses import replace
 
 from etcd_operator.controllers.cluster.resources.config_map import RECOVERY_FILE
 from etcd_operator.controllers.cluster.resources.desired import DesiredCluster, Recovery, owned_metadata
-from etcd_operator.controllers.cluster.resources.helpers.staging_pod import Place, rollback_pod
-from etcd_operator.controllers.cluster.resources.helpers.volume_pod import log_reader, operators_program, volume_pod
+from etcd_operator.controllers.cluster.resources.helpers.staging_pod import StagingTarget, rollback_pod
+from etcd_operator.controllers.cluster.resources.helpers.volume_pod import (
+    log_reader,
+    volume_agent_container,
+    volume_pod,
+)
 from etcd_operator.controllers.cluster.resources.overlay import merge
 from etcd_operator.controllers.cluster.resources.restore_records import Restore
-from etcd_operator.controllers.cluster.resources.stateful_set import READABLE, stateful_set
+from etcd_operator.controllers.cluster.resources.stateful_set import STANDALONE_READINESS_PATH, stateful_set
 from etcd_operator.core.kube.names import CONFIG_LOOKUP_PATH, RECOVERY, Manifest, helper_labels
 
 
@@ -27,9 +31,11 @@ def recovery_pod(desired: DesiredCluster, recovery: Recovery, image: str) -> Man
     spec = dict(stateful_set(member_desired)["spec"]["template"]["spec"])
     directory = names.data_directory(desired.member_record(member).directory_id)
     limits = {"cpu": "1", "memory": "128Mi"}
-    spec["initContainers"] = [operators_program(member_desired, "commit", image, ["datadir.commit", directory], limits)]
+    spec["initContainers"] = [
+        volume_agent_container(member_desired, "commit", image, ["datadir.commit", directory], limits)
+    ]
     etcd = next(container for container in spec["containers"] if container["name"] == "etcd")
-    probe = merge(etcd["readinessProbe"], {"httpGet": {"path": READABLE}})
+    probe = merge(etcd["readinessProbe"], {"httpGet": {"path": STANDALONE_READINESS_PATH}})
     command = ["/usr/local/bin/etcd", f"--config-file={CONFIG_LOOKUP_PATH}/{RECOVERY_FILE}"]
     etcd = {**etcd, "command": command, "readinessProbe": probe}
     volume = {"name": "data", "persistentVolumeClaim": {"claimName": names.claim(member)}}
@@ -56,21 +62,21 @@ def bump_pod(desired: DesiredCluster, recovery: Recovery, image: str) -> Manifes
         members=(member,),
         raised=recovery.bump,
     )
-    version = desired.as_of(spec_revision).spec.version
-    target = Place(member=member, node="", image=image, mark="")
+    version = desired.at_revision(spec_revision).spec.version
+    target = StagingTarget(member=member, node="", image=image, marker="")
     pod = rollback_pod(replace(desired, template_revision=spec_revision), copy, version, target)
     metadata = owned_metadata(desired, desired.names.recovery_pod(member), {RECOVERY: recovery.directory})
     return {**pod, "metadata": {**metadata, "labels": helper_labels(desired.names.name, "recovery")}}
 
 
-def log_pod(desired: DesiredCluster, recovery: Recovery, member: str, image: str) -> Manifest:
+def recovery_log_pod(desired: DesiredCluster, recovery: Recovery, member: str, image: str) -> Manifest:
     """Build the pod that reports a stopped member's last log entry, to find the most advanced member."""
-    name, annotations = desired.names.recovery_pod(member), {RECOVERY: comparing(recovery)}
+    name, annotations = desired.names.recovery_pod(member), {RECOVERY: log_comparison_marker(recovery)}
     pod = volume_pod(desired, member, name=name, purpose="recovery", annotations=annotations, node="")
     reader = log_reader(desired, image, desired.member_record(member).directory_id)
     return {**pod, "spec": {**pod["spec"], "restartPolicy": "Never", "containers": [reader]}}
 
 
-def comparing(recovery: Recovery) -> str:
+def log_comparison_marker(recovery: Recovery) -> str:
     """Return the annotation value that identifies the log reader pods of this recovery."""
     return f"comparing {recovery.loss}"

@@ -10,13 +10,13 @@ from etcd_operator.controllers.cluster.resources.desired import DesiredCluster, 
 from etcd_operator.core.backup.store_access import AGENT_USER, StoreAccess, secret_files, store_access
 from etcd_operator.core.helper.pod import placement
 from etcd_operator.core.helper.protocol import NAME_VARIABLE, RELAY_PORT, RELAY_VARIABLE
-from etcd_operator.core.kube.names import RELAYS, Manifest, helper_labels
+from etcd_operator.core.kube.names import RELAY_TARGET, Manifest, helper_labels
 from etcd_operator.core.kube.pod_security import restricted_container, restricted_pod
 
 _CERTIFICATE_PATH = "/tls/peer"
 
 
-def relay_pod(desired: DesiredCluster, location: BackupLocation, *, image: str, incarnation: str) -> Manifest:
+def relay_pod(desired: DesiredCluster, location: BackupLocation, *, image: str, directory_id: str) -> Manifest:
     """Build the relay pod, with the same user and node placement as the pods that write backups."""
     store = store_access(location.store, location.name)
     relay = _access(desired, address="$(POD_IP)", token="$(POD_UID)")
@@ -37,7 +37,7 @@ def relay_pod(desired: DesiredCluster, location: BackupLocation, *, image: str, 
         "terminationMessagePolicy": "FallbackToLogsOnError",
         "volumeMounts": [{**mount, "readOnly": True} for mount in (*store.mounts, *relay.mounts)],
     }
-    metadata = owned_metadata(desired, desired.names.relay, {RELAYS: incarnation})
+    metadata = owned_metadata(desired, desired.names.relay, {RELAY_TARGET: directory_id})
     return {
         "apiVersion": "v1",
         "kind": "Pod",

@@ -9,9 +9,9 @@ from etcd_operator.controllers.cluster.resources.desired import DesiredCluster, 
 from etcd_operator.controllers.cluster.resources.stateful_set import stateful_set
 from etcd_operator.core.kube.names import Manifest, helper_labels
 
-LOOK = "look"
+LOG_READER_CONTAINER = "look"
 #: The fields of a member's pod that let a helper run on the same node and write to the volume.
-_AS_THE_MEMBER = (
+_INHERITED_POD_FIELDS = (
     "imagePullSecrets",
     "priorityClassName",
     "runtimeClassName",
@@ -32,17 +32,17 @@ def volume_pod(
         "kind": "Pod",
         "metadata": {**metadata, "labels": helper_labels(desired.names.name, purpose)},
         "spec": {
-            **{key: member_spec[key] for key in _AS_THE_MEMBER if key in member_spec},
+            **{key: member_spec[key] for key in _INHERITED_POD_FIELDS if key in member_spec},
             "automountServiceAccountToken": False,
             "enableServiceLinks": False,
             "terminationGracePeriodSeconds": 1,
-            **({"nodeName": node} if node else _where(member_spec)),
+            **({"nodeName": node} if node else _node_constraints(member_spec)),
             "volumes": [{"name": "data", "persistentVolumeClaim": {"claimName": desired.names.claim(member)}}],
         },
     }
 
 
-def _where(member_spec: Manifest) -> Manifest:
+def _node_constraints(member_spec: Manifest) -> Manifest:
     """Return the node selector and node affinity of a member's pod spec."""
     constraints = {"nodeSelector": member_spec.get("nodeSelector")}
     if node_affinity := (member_spec.get("affinity") or {}).get("nodeAffinity"):
@@ -56,7 +56,7 @@ def etcd_container(desired: DesiredCluster) -> Manifest:
     return next(container for container in containers if container["name"] == "etcd")
 
 
-def operators_program(
+def volume_agent_container(
     desired: DesiredCluster, name: str, image: str, command: Sequence[str], limits: Mapping[str, str]
 ) -> Manifest:
     """Build a container on the member's volume. `command` is a module of `etcd_operator.agent` and its arguments."""
@@ -76,7 +76,7 @@ def operators_program(
 def log_reader(desired: DesiredCluster, image: str, directory: str) -> Manifest:
     """Build a container that reports the last log entry in a data directory."""
     command = ["datadir.last_entry", desired.names.data_directory(directory)]
-    return operators_program(desired, LOOK, image, command, {"cpu": "2", "memory": "256Mi"})
+    return volume_agent_container(desired, LOG_READER_CONTAINER, image, command, {"cpu": "2", "memory": "256Mi"})
 
 
 def data_mount(desired: DesiredCluster) -> Manifest:

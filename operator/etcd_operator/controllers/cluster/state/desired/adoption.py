@@ -7,7 +7,7 @@ from etcd_operator.api import EtcdClusterSpec
 from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
 from etcd_operator.controllers.cluster.state.observation import Observation
 from etcd_operator.controllers.cluster.state.records.cluster import VolumeRecord
-from etcd_operator.core.kube.names import MOST_MEMBERS
+from etcd_operator.core.kube.names import MAX_MEMBERS
 
 
 def adopted_spec(observed: Observation, records: Mapping[str, VolumeRecord]) -> EtcdClusterSpec:
@@ -28,42 +28,42 @@ def adopted_spec(observed: Observation, records: Mapping[str, VolumeRecord]) -> 
     return user_spec.model_copy(update={"members": size, "version": first.version or user_spec.version, "tls": tls})
 
 
-def last_seen_spec(observed: Observation) -> EtcdClusterSpec:
+def spec_from_status(observed: Observation) -> EtcdClusterSpec:
     """Return the user's spec with the member count and version from the status, when no other record exists."""
     status, user_spec = observed.cluster.status, observed.cluster.spec
     bootstrap = status.bootstrap
     size = (
         len(status.members)
-        or (_founders(observed, bootstrap.incarnation, bootstrap.cluster_id) if bootstrap else 0)
+        or (_initial_member_count(observed, bootstrap.incarnation, bootstrap.cluster_id) if bootstrap else 0)
         or user_spec.members
     )
     return user_spec.model_copy(update={"members": size, "version": status.version or user_spec.version})
 
 
-def founding_incarnation(
+def infer_bootstrap_id(
     observed: Observation, spec: EtcdClusterSpec, records: Mapping[str, VolumeRecord], cluster_id: str
 ) -> str:
     """Find the bootstrap ID, which is still the directory ID of every member that was never replaced."""
     counts = Counter(records[member].directory_id for member in observed.names.sorted(records))
     for bootstrap_id, _ in counts.most_common():
-        if _founders(observed, bootstrap_id, cluster_id, tls_as_in=spec):
+        if _initial_member_count(observed, bootstrap_id, cluster_id, spec=spec):
             return bootstrap_id
     return counts.most_common(1)[0][0]
 
 
-def _founders(
-    observed: Observation, bootstrap_id: str, cluster_id: str, *, tls_as_in: EtcdClusterSpec | None = None
+def _initial_member_count(
+    observed: Observation, bootstrap_id: str, cluster_id: str, *, spec: EtcdClusterSpec | None = None
 ) -> int:
     """Return the number of initial members for which `bootstrap_id` yields `cluster_id`, or 0 if there is none."""
-    for size in range(1, MOST_MEMBERS + 1):
+    for size in range(1, MAX_MEMBERS + 1):
         candidate = DesiredCluster(
             names=observed.names,
             uid=observed.cluster.metadata.uid,
-            spec=tls_as_in or observed.cluster.spec,
+            spec=spec or observed.cluster.spec,
             applied_spec="",
             members=observed.names.members(size),
             bootstrap_id=bootstrap_id,
         )
-        if candidate.founding_id == cluster_id:
+        if candidate.initial_cluster_id == cluster_id:
             return size
     return 0

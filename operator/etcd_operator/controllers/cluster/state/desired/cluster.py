@@ -9,147 +9,168 @@ from typing import Any
 from etcd_operator.api import EtcdClusterSpec
 from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
 from etcd_operator.controllers.cluster.state.ca import sides_to_restart_for, trust_digest
-from etcd_operator.controllers.cluster.state.desired.adoption import adopted_spec, founding_incarnation, last_seen_spec
-from etcd_operator.controllers.cluster.state.desired.revision import problems, revision_of, settled_json, target_spec
+from etcd_operator.controllers.cluster.state.desired.adoption import adopted_spec, infer_bootstrap_id, spec_from_status
+from etcd_operator.controllers.cluster.state.desired.revision import (
+    applied_spec_json,
+    find_spec_problems,
+    revision_of,
+    target_spec,
+)
 from etcd_operator.controllers.cluster.state.desired.upgrade import (
-    has_raised_versions,
     has_saved_snapshots,
-    index_of_snapshots,
+    is_storage_version_current,
     log_version_after,
     log_version_of_adopted,
-    must_restart_first,
-    newest_begun,
-    no_way_back,
+    needs_snapshot_restart,
+    newest_assigned_spec,
+    snapshot_target_index,
     upgrade_problem,
-    with_snapshots,
+    upgrade_revert_problem,
+    with_frequent_snapshots,
 )
-from etcd_operator.controllers.cluster.state.desired.volume_sizes import size_of_new_volumes
-from etcd_operator.controllers.cluster.state.external_addresses import outside_names
+from etcd_operator.controllers.cluster.state.desired.volume_sizes import claim_template_size
+from etcd_operator.controllers.cluster.state.external_addresses import discover_external_sans
 from etcd_operator.controllers.cluster.state.observation import Observation
 from etcd_operator.controllers.cluster.state.records.cluster import (
-    Proof,
+    BootstrapProof,
     annotations,
-    foundation,
+    find_cluster_record,
     is_terminating,
     recorded_restore_history,
     volume_records,
 )
 from etcd_operator.controllers.cluster.state.records.members import (
+    compute_member_records,
     preserved_records,
     recorded_recovery,
     recorded_restore,
     recorded_restored,
     recorded_reverted_rollout,
-    seats,
 )
 from etcd_operator.core.kube.names import RESTART, REVISION, Manifest
 from etcd_operator.core.kube.views import is_ready, secret_data
 
 
-def blueprint(seen: Observation, proven: Proof) -> DesiredCluster:
+def compute_desired_cluster(observed: Observation, evidence: BootstrapProof) -> DesiredCluster:
     """Compute the desired state from the stored records, or from the user's spec for a new cluster."""
-    cluster_record = foundation(seen)
-    records = {name: record for name, record in volume_records(seen).items() if record.cluster_id == proven.cluster_id}
+    cluster_record = find_cluster_record(observed)
+    records = {
+        name: record for name, record in volume_records(observed).items() if record.cluster_id == evidence.cluster_id
+    }
     if cluster_record is not None:
         spec, bootstrap_id = cluster_record.spec, cluster_record.bootstrap_id
-    elif proven.cluster_id and records:
-        spec = adopted_spec(seen, records)
-        bootstrap_id = founding_incarnation(seen, spec, records, proven.cluster_id)
-    elif (bootstrap := seen.cluster.status.bootstrap) and bootstrap.cluster_id == proven.cluster_id:
-        spec, bootstrap_id = last_seen_spec(seen), bootstrap.incarnation
+    elif evidence.cluster_id and records:
+        spec = adopted_spec(observed, records)
+        bootstrap_id = infer_bootstrap_id(observed, spec, records, evidence.cluster_id)
+    elif (bootstrap := observed.cluster.status.bootstrap) and bootstrap.cluster_id == evidence.cluster_id:
+        spec, bootstrap_id = spec_from_status(observed), bootstrap.incarnation
     else:
-        spec, bootstrap_id = seen.cluster.spec, seen.fresh_incarnation
-    restart = cluster_record.restart if cluster_record else _restart(seen)
-    revision = (cluster_record.revision if cluster_record else "") or revision_of(settled_json(spec), restart)
+        spec, bootstrap_id = observed.cluster.spec, observed.fresh_directory_id
+    restart = cluster_record.restart if cluster_record else _restart_annotation(observed)
+    revision = (cluster_record.revision if cluster_record else "") or revision_of(applied_spec_json(spec), restart)
     base = DesiredCluster(
-        names=seen.names,
-        uid=seen.cluster.metadata.uid,
-        spec=_with_live_fields(seen, spec, founded=bool(proven.cluster_id)),
-        applied_spec=settled_json(spec),
+        names=observed.names,
+        uid=observed.cluster.metadata.uid,
+        spec=_with_live_fields(observed, spec, bootstrapped=bool(evidence.cluster_id)),
+        applied_spec=applied_spec_json(spec),
         revision=revision,
         template_revision=revision,
         target_revision=revision,
         revisions=cluster_record.revisions if cluster_record else {},
         restart=restart,
-        log_version=cluster_record.log_version if cluster_record else log_version_of_adopted(proven, spec.version),
+        log_version=cluster_record.log_version if cluster_record else log_version_of_adopted(evidence, spec.version),
         log_index=cluster_record.log_index if cluster_record else 0,
-        members=seen.names.members(spec.members),
+        members=observed.names.members(spec.members),
         bootstrap_id=bootstrap_id,
-        cluster_id=proven.cluster_id,
-        recorded_at=proven.recorded_at,
-        recovery=recorded_recovery(seen) if proven.cluster_id else None,
-        restore=recorded_restore(seen),
-        restored=recorded_restored(seen),
-        preserved_records=preserved_records(seen),
-        restore_history=recorded_restore_history(seen, proven.cluster_id),
-        outside=outside_names(seen),
-        operator_namespace=seen.operator_namespace,
-        peer_authority=_authority_digest(seen, seen.names.peer_certificate),
-        client_authority=_authority_digest(seen, seen.names.server_certificate),
+        cluster_id=evidence.cluster_id,
+        recorded_at=evidence.recorded_at,
+        recovery=recorded_recovery(observed) if evidence.cluster_id else None,
+        restore=recorded_restore(observed),
+        restored=recorded_restored(observed),
+        preserved_records=preserved_records(observed),
+        restore_history=recorded_restore_history(observed, evidence.cluster_id),
+        external_sans=discover_external_sans(observed),
+        operator_namespace=observed.operator_namespace,
+        peer_ca_digest=_ca_digest(observed, observed.names.peer_certificate),
+        client_ca_digest=_ca_digest(observed, observed.names.server_certificate),
     )
-    if not proven.cluster_id:
+    if not evidence.cluster_id:
         return base
-    member_records = seats(seen, base, records)
-    desired = _on_the_way(seen, replace(base, members=seen.names.sorted(member_records), member_records=member_records))
-    return replace(desired, template_revision=_template_revision(seen, desired))
+    member_records = compute_member_records(observed, base, records)
+    desired = _with_rollout_target(
+        observed, replace(base, members=observed.names.sorted(member_records), member_records=member_records)
+    )
+    return replace(desired, template_revision=_template_revision(observed, desired))
 
 
-def _on_the_way(observed: Observation, desired: DesiredCluster) -> DesiredCluster:
+def _with_rollout_target(observed: Observation, desired: DesiredCluster) -> DesiredCluster:
     """Set the target revision, and make it the applied revision once all members run it.
 
     An invalid spec or unsupported version change clears the target, so no member changes until the spec is corrected.
     An upgrade that can no longer be reverted is completed first.
     """
-    next_spec, restart = target_spec(observed.cluster.spec, desired.spec), _restart(observed) or desired.restart
-    if no_way_back(observed, desired, next_spec):
-        next_spec = newest_begun(desired)
+    next_spec, restart = (
+        target_spec(observed.cluster.spec, desired.spec),
+        _restart_annotation(observed) or desired.restart,
+    )
+    if upgrade_revert_problem(observed, desired, next_spec):
+        next_spec = newest_assigned_spec(desired)
     index, desired = desired.log_index, replace(desired, log_index=0)
-    if settled_json(next_spec) == settled_json(desired.spec) and restart == desired.restart:
+    if applied_spec_json(next_spec) == applied_spec_json(desired.spec) and restart == desired.restart:
         return desired
-    target = revision_of(settled_json(next_spec), restart)
+    target = revision_of(applied_spec_json(next_spec), restart)
     reverted = recorded_reverted_rollout(observed)
     if reverted is not None and reverted.revision == target:
         return replace(desired, target_revision="", reverted=reverted)
     is_in_progress = any(desired.revision_of(member) == target for member in desired.members)
-    if problems(next_spec) or (not is_in_progress and upgrade_problem(observed, desired.spec, next_spec)):
+    if find_spec_problems(next_spec) or (not is_in_progress and upgrade_problem(observed, desired.spec, next_spec)):
         return replace(desired, target_revision="")
-    log_version, needs_snapshots = log_version_after(desired, next_spec.version), must_restart_first(desired, next_spec)
+    log_version, needs_snapshots = (
+        log_version_after(desired, next_spec.version),
+        needs_snapshot_restart(desired, next_spec),
+    )
     if needs_snapshots:
-        target = revision_of(settled_json(with_snapshots(desired.spec)), f"{restart}, before {next_spec.version}")
+        target = revision_of(
+            applied_spec_json(with_frequent_snapshots(desired.spec)), f"{restart}, before {next_spec.version}"
+        )
         has_started = any(desired.revision_of(member) == target for member in desired.members)
-        if not has_started and not has_raised_versions(observed, desired):
+        if not has_started and not is_storage_version_current(observed, desired):
             return desired
-        next_spec, restart, log_version = with_snapshots(desired.spec), desired.restart, ""
+        next_spec, restart, log_version = with_frequent_snapshots(desired.spec), desired.restart, ""
     all_updated = all(
         desired.revision_of(member) == target and _is_current(observed, desired, member) for member in desired.members
     )
     if all_updated and needs_snapshots and not has_saved_snapshots(observed, desired, index):
-        desired = replace(desired, log_index=index or index_of_snapshots(observed, desired))
+        desired = replace(desired, log_index=index or snapshot_target_index(observed, desired))
     elif all_updated:
         updated_cluster = replace(
             desired,
             spec=next_spec,
-            applied_spec=settled_json(next_spec),
+            applied_spec=applied_spec_json(next_spec),
             revision=target,
             target_revision=target,
             restart=restart,
             log_version=log_version,
         )
         # Continue directly to 3.7, so that no other operation, such as a scale-up, runs between the two restarts.
-        return _on_the_way(observed, updated_cluster) if desired.log_version and not log_version else updated_cluster
-    if target in observed.refused_pods:
-        return _never_begun(desired, target)
+        return (
+            _with_rollout_target(observed, updated_cluster)
+            if desired.log_version and not log_version
+            else updated_cluster
+        )
+    if target in observed.template_rejections:
+        return _without_rejected_revision(desired, target)
     desired = replace(desired, revisions={**desired.revisions, target: next_spec}, target_revision=target)
-    return _joining_as_wanted(observed, desired) if desired.in_memory else desired
+    return _with_joiners_on_target(observed, desired) if desired.in_memory else desired
 
 
 def requested_revision(observed: Observation, desired: DesiredCluster) -> str:
     """Return the revision of the user's current spec and restart annotation."""
     spec = target_spec(observed.cluster.spec, desired.spec)
-    return revision_of(settled_json(spec), _restart(observed) or desired.restart)
+    return revision_of(applied_spec_json(spec), _restart_annotation(observed) or desired.restart)
 
 
-def _never_begun(desired: DesiredCluster, rejected_revision: str) -> DesiredCluster:
+def _without_rejected_revision(desired: DesiredCluster, rejected_revision: str) -> DesiredCluster:
     """Clear the target, and return the members that were assigned the rejected revision to the applied spec."""
     records = {
         name: replace(record, revision="") if record.revision == rejected_revision else record
@@ -158,7 +179,7 @@ def _never_begun(desired: DesiredCluster, rejected_revision: str) -> DesiredClus
     return replace(desired, member_records=records, target_revision="")
 
 
-def _joining_as_wanted(observed: Observation, desired: DesiredCluster) -> DesiredCluster:
+def _with_joiners_on_target(observed: Observation, desired: DesiredCluster) -> DesiredCluster:
     """Assign the target revision to joining members. With in-memory storage, a member restarts by being replaced.
 
     After the first member gets the target, the next ones get it only once one of them responds. If all other members
@@ -208,7 +229,7 @@ def is_outdated(desired: DesiredCluster, member: str, pod: Manifest) -> bool:
     """Whether the pod has the wrong revision, predates its configuration file, or must restart for a CA rotation."""
     pod_revision = annotations(pod).get(REVISION, desired.revision_of(member))  # It may be stripped from every pod.
     return (
-        desired.member_record(member).replaces(pod)
+        desired.member_record(member).is_outdated_pod(pod)
         or pod_revision != desired.revision_of(member)
         or bool(sides_to_restart_for(desired, pod))
     )
@@ -219,34 +240,34 @@ def _is_current(observed: Observation, desired: DesiredCluster, member: str) -> 
     return pod is not None and is_ready(pod) and not is_terminating(pod) and not is_outdated(desired, member, pod)
 
 
-def _restart(observed: Observation) -> str:
+def _restart_annotation(observed: Observation) -> str:
     return observed.cluster.metadata.annotations.get(RESTART, "")
 
 
-def _authority_digest(observed: Observation, name: str) -> str:
+def _ca_digest(observed: Observation, name: str) -> str:
     """Return the digest of the CA bundle in the certificate Secret `name`."""
     return trust_digest(secret_data(observed.objects.secrets.get(name)).get("ca.crt", b""))
 
 
-def refounded(observed: Observation) -> DesiredCluster:
+def desired_for_new_bootstrap(observed: Observation) -> DesiredCluster:
     """Return the desired state for retrying an abandoned bootstrap, with the user's spec and a new bootstrap ID."""
     spec = observed.cluster.spec
     return DesiredCluster(
         names=observed.names,
         uid=observed.cluster.metadata.uid,
         spec=spec,
-        applied_spec=settled_json(spec),
+        applied_spec=applied_spec_json(spec),
         members=observed.names.members(spec.members),
-        bootstrap_id=observed.fresh_incarnation,
-        revision=(revision := revision_of(settled_json(spec), _restart(observed))),
+        bootstrap_id=observed.fresh_directory_id,
+        revision=(revision := revision_of(applied_spec_json(spec), _restart_annotation(observed))),
         template_revision=revision,
         target_revision=revision,
-        restart=_restart(observed),
+        restart=_restart_annotation(observed),
         operator_namespace=observed.operator_namespace,
     )
 
 
-def _with_live_fields(observed: Observation, running_spec: EtcdClusterSpec, *, founded: bool) -> EtcdClusterSpec:
+def _with_live_fields(observed: Observation, running_spec: EtcdClusterSpec, *, bootstrapped: bool) -> EtcdClusterSpec:
     """Update the running spec with the fields that need no restart. After bootstrap, they include `members`.
 
     The volume size comes from the immutable claim template. The user's size applies when the StatefulSet is recreated.
@@ -272,9 +293,9 @@ def _with_live_fields(observed: Observation, running_spec: EtcdClusterSpec, *, f
         }
     )
     storage = running_spec.storage.model_copy(update={"deletion_policy": user_spec.storage.deletion_policy})
-    if founded and running_spec.storage.medium == "Disk":
-        template_size = size_of_new_volumes(observed.objects.stateful_sets.get(observed.names.stateful_set))
+    if bootstrapped and running_spec.storage.medium == "Disk":
+        template_size = claim_template_size(observed.objects.stateful_sets.get(observed.names.stateful_set))
         storage = storage.model_copy(update={"size": template_size or user_spec.storage.size})
-    members = user_spec.members if founded else running_spec.members
+    members = user_spec.members if bootstrapped else running_spec.members
     other_updates = {"proxy": user_spec.proxy, "access": user_spec.access, "bootstrap": user_spec.bootstrap}
     return running_spec.model_copy(update={"tls": tls, "storage": storage, "members": members, **other_updates})

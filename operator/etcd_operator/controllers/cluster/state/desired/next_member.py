@@ -8,15 +8,15 @@ created for a volume that may have data.
 from dataclasses import replace
 
 from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
-from etcd_operator.controllers.cluster.state.desired.volume_sizes import is_small
-from etcd_operator.controllers.cluster.state.diagnosis import etcd_container
+from etcd_operator.controllers.cluster.state.desired.volume_sizes import is_undersized
+from etcd_operator.controllers.cluster.state.diagnosis import etcd_container_status
 from etcd_operator.controllers.cluster.state.observation import Observation
 from etcd_operator.controllers.cluster.state.records.cluster import annotations, is_terminating
-from etcd_operator.core.etcd.options import MANY_LEARNERS, minor_number
+from etcd_operator.core.etcd.options import MULTIPLE_LEARNERS_VERSION, minor_number
 from etcd_operator.core.kube.names import CLUSTER_ID, Manifest
 
 
-def with_upcoming(observed: Observation, desired: DesiredCluster) -> DesiredCluster:
+def with_next_member(observed: Observation, desired: DesiredCluster) -> DesiredCluster:
     """Set `next_member` if a pod should exist before its member is added to etcd."""
     member_names = observed.names.members(observed.cluster.spec.members)
     if (
@@ -31,11 +31,11 @@ def with_upcoming(observed: Observation, desired: DesiredCluster) -> DesiredClus
     if claim is not None and not _is_new(observed, claim):
         return desired
     if pod is not None:
-        return desired if _has_exited(pod) else replace(desired, upcoming=name)
+        return desired if _has_exited(pod) else replace(desired, next_member=name)
     has_joiner = any(
         desired.member_record(member).joining and _is_bound(observed, member) for member in desired.members
     )
-    return replace(desired, upcoming=name) if has_joiner and not _is_bound(observed, name) else desired
+    return replace(desired, next_member=name) if has_joiner and not _is_bound(observed, name) else desired
 
 
 def _is_steady(observed: Observation, desired: DesiredCluster) -> bool:
@@ -45,13 +45,16 @@ def _is_steady(observed: Observation, desired: DesiredCluster) -> bool:
     is_expanding = desired.spec.storage.size < user_spec.storage.size
     is_recovering = desired.recovery is not None and desired.recovery.active
     return (
-        not (is_restarting or is_expanding or is_recovering) and minor_number(desired.oldest_version) >= MANY_LEARNERS
+        not (is_restarting or is_expanding or is_recovering)
+        and minor_number(desired.oldest_version) >= MULTIPLE_LEARNERS_VERSION
     )
 
 
 def _is_new(observed: Observation, claim: Manifest) -> bool:
     """Whether the claim records no data, is large enough and is not terminating."""
-    return not (is_terminating(claim) or CLUSTER_ID in annotations(claim) or is_small(claim, observed.cluster.spec))
+    return not (
+        is_terminating(claim) or CLUSTER_ID in annotations(claim) or is_undersized(claim, observed.cluster.spec)
+    )
 
 
 def _is_bound(observed: Observation, member: str) -> bool:
@@ -62,5 +65,5 @@ def _is_bound(observed: Observation, member: str) -> bool:
 
 def _has_exited(pod: Manifest) -> bool:
     """Whether the etcd container has exited at least once."""
-    container = etcd_container(pod)
+    container = etcd_container_status(pod)
     return "terminated" in container.get("state", {}) or "terminated" in container.get("lastState", {})

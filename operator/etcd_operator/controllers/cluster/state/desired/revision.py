@@ -11,11 +11,11 @@ from typing import Any
 
 from etcd_operator.api import EtcdClusterSpec
 from etcd_operator.controllers.cluster.resources.overlay import overlay_problems
-from etcd_operator.controllers.cluster.state.desired.upgrade import as_before_snapshots
+from etcd_operator.controllers.cluster.state.desired.upgrade import without_frequent_snapshots
 from etcd_operator.core.etcd.options import check_extra
 
 #: The fields of the applied spec. All other fields take effect immediately.
-SETTLED_FIELDS = ("members", "version", "image", "storage", "resources", "options", "tls", "podTemplate")
+APPLIED_SPEC_FIELDS = ("members", "version", "image", "storage", "resources", "options", "tls", "podTemplate")
 #: The paths within those fields that also take effect immediately.
 LIVE_PATHS = (
     ("storage", "deletionPolicy"),
@@ -30,9 +30,9 @@ LIVE_PATHS = (
 )
 
 
-def settled_json(spec: EtcdClusterSpec) -> str:
+def applied_spec_json(spec: EtcdClusterSpec) -> str:
     """Serialize the fields of the applied spec as canonical JSON."""
-    return json.dumps(_settled(spec), sort_keys=True, separators=(",", ":"))
+    return json.dumps(_applied_fields(spec), sort_keys=True, separators=(",", ":"))
 
 
 def revision_of(applied_json: str, restart: str) -> str:
@@ -50,19 +50,22 @@ def revision_of(applied_json: str, restart: str) -> str:
     return hashlib.sha256(text.encode()).hexdigest()[:10]
 
 
-def problems(spec: EtcdClusterSpec) -> list[str]:
+def find_spec_problems(spec: EtcdClusterSpec) -> list[str]:
     """Return one message for each error in the spec that the CRD's validation cannot detect."""
     overlay = spec.pod_template.model_dump(by_alias=True, exclude_none=True, mode="json")
     return [*check_extra(spec.version, spec.options.extra), *overlay_problems(overlay)]
 
 
-def pending(user_spec: EtcdClusterSpec, running: EtcdClusterSpec) -> tuple[str, ...]:
+def pending_spec_paths(user_spec: EtcdClusterSpec, running: EtcdClusterSpec) -> tuple[str, ...]:
     """Return the paths at which the user's spec differs from the running one, such as `spec.version`.
 
     After bootstrap they never include `spec.members`, which takes effect through membership changes.
     """
     return tuple(
-        f"spec.{path}" for path in _differences(_settled(user_spec), _settled(as_before_snapshots(running, user_spec)))
+        f"spec.{path}"
+        for path in _differences(
+            _applied_fields(user_spec), _applied_fields(without_frequent_snapshots(running, user_spec))
+        )
     )
 
 
@@ -74,9 +77,9 @@ def target_spec(user_spec: EtcdClusterSpec, running: EtcdClusterSpec) -> EtcdClu
     return user_spec.model_copy(update={"storage": storage})
 
 
-def _settled(spec: EtcdClusterSpec) -> dict[str, Any]:
+def _applied_fields(spec: EtcdClusterSpec) -> dict[str, Any]:
     full = spec.model_dump(by_alias=True, exclude_none=True, mode="json")
-    fields = {name: full[name] for name in SETTLED_FIELDS if name in full}
+    fields = {name: full[name] for name in APPLIED_SPEC_FIELDS if name in full}
     for *parents, last in LIVE_PATHS:
         section: Any = fields
         for parent in parents:

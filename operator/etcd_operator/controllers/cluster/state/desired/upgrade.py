@@ -5,10 +5,10 @@ version, and an older binary starts only after etcd's downgrade procedure.
 """
 
 from etcd_operator.api import EtcdClusterSpec
-from etcd_operator.api.cluster.upgrades import LEAST
+from etcd_operator.api.cluster.upgrades import MIN_UPGRADE_VERSIONS
 from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
 from etcd_operator.controllers.cluster.state.observation import Observation
-from etcd_operator.controllers.cluster.state.records.cluster import Proof
+from etcd_operator.controllers.cluster.state.records.cluster import BootstrapProof
 from etcd_operator.core.etcd.options import minor_number, version_number
 
 #: etcd 3.5 writes a v2 store request to the log on every start, to publish the member. etcd 3.7 panics when it replays
@@ -16,79 +16,79 @@ from etcd_operator.core.etcd.options import minor_number, version_number
 #: not replayed, so the members first restart on 3.6 with settings that force a snapshot. By itself, 3.6 saves one only
 #: if it replays a lower cluster version (ClusterVersionSet, same file). Any snapshot since bootstrap removes that entry
 #: from the log (observed: 3.7 then crashed).
-LOG_UNREADABLE, LOG_WRITER = (3, 7), (3, 5)
+FIRST_MINOR_REJECTING_V2_LOG, LAST_MINOR_WRITING_V2_LOG = (3, 7), (3, 5)
 #: The snapshot-count for that restart. It is cheap, because 3.6 compacts its in-memory log at this interval anyway
 #: (memorySnapshotCount, server/etcdserver/server.go). A value of 1 cost 85% of the write throughput (measured).
-SNAPSHOT_COUNT = 100
+UPGRADE_SNAPSHOT_ENTRIES = 100
 
 
 def log_version_after(desired: DesiredCluster, after: str) -> str:
     """Return the value of `DesiredCluster.log_version` once all members run version `after`."""
     before = desired.spec.version
-    return before if minor_number(before) == LOG_WRITER != minor_number(after) else desired.log_version
+    return before if minor_number(before) == LAST_MINOR_WRITING_V2_LOG != minor_number(after) else desired.log_version
 
 
-def log_version_of_adopted(evidence: Proof, version: str) -> str:
+def log_version_of_adopted(evidence: BootstrapProof, version: str) -> str:
     """Return `log_version` for data of unknown history. Assume 3.5 for 3.6 data: a restart is safer than a panic."""
-    older = (LOG_UNREADABLE[0], LOG_UNREADABLE[1] - 1)
-    return "{}.{}".format(*LOG_WRITER) if evidence.cluster_id and minor_number(version) == older else ""
+    older = (FIRST_MINOR_REJECTING_V2_LOG[0], FIRST_MINOR_REJECTING_V2_LOG[1] - 1)
+    return "{}.{}".format(*LAST_MINOR_WRITING_V2_LOG) if evidence.cluster_id and minor_number(version) == older else ""
 
 
-def must_restart_first(desired: DesiredCluster, requested: EtcdClusterSpec) -> bool:
+def needs_snapshot_restart(desired: DesiredCluster, requested: EtcdClusterSpec) -> bool:
     """Whether the members must restart on their current version before the target version can read their logs."""
-    return bool(desired.log_version) and minor_number(requested.version) == LOG_UNREADABLE
+    return bool(desired.log_version) and minor_number(requested.version) == FIRST_MINOR_REJECTING_V2_LOG
 
 
-def with_snapshots(spec: EtcdClusterSpec) -> EtcdClusterSpec:
+def with_frequent_snapshots(spec: EtcdClusterSpec) -> EtcdClusterSpec:
     """Return the spec with a snapshot count low enough that a member saves a snapshot soon after it starts."""
-    count = min(spec.options.snapshot_count, SNAPSHOT_COUNT)
+    count = min(spec.options.snapshot_count, UPGRADE_SNAPSHOT_ENTRIES)
     return spec.model_copy(update={"options": spec.options.model_copy(update={"snapshot_count": count})})
 
 
-def as_before_snapshots(running: EtcdClusterSpec, requested: EtcdClusterSpec) -> EtcdClusterSpec:
+def without_frequent_snapshots(running: EtcdClusterSpec, requested: EtcdClusterSpec) -> EtcdClusterSpec:
     """Return the running spec without the temporary change that `with_frequent_snapshots` made for an upgrade."""
-    is_temporary = running.options.snapshot_count == with_snapshots(requested).options.snapshot_count
+    is_temporary = running.options.snapshot_count == with_frequent_snapshots(requested).options.snapshot_count
     if (
         not is_temporary
-        or minor_number(requested.version) != LOG_UNREADABLE
-        or minor_number(running.version) == LOG_UNREADABLE
+        or minor_number(requested.version) != FIRST_MINOR_REJECTING_V2_LOG
+        or minor_number(running.version) == FIRST_MINOR_REJECTING_V2_LOG
     ):
         return running
     options = running.options.model_copy(update={"snapshot_count": requested.options.snapshot_count})
     return running.model_copy(update={"options": options})
 
 
-def index_of_snapshots(observed: Observation, desired: DesiredCluster) -> int:
+def snapshot_target_index(observed: Observation, desired: DesiredCluster) -> int:
     """Return the applied index at which every member has a snapshot of its current log, or 0 if unknown.
 
     etcd saves a snapshot when it has applied more than snapshot-count entries since the last one (shouldSnapshotToDisk,
     server/etcdserver/server.go).
     """
-    indexes = _applied(observed, desired)
-    return max(indexes) + SNAPSHOT_COUNT + 1 if indexes else 0
+    indexes = _applied_indexes(observed, desired)
+    return max(indexes) + UPGRADE_SNAPSHOT_ENTRIES + 1 if indexes else 0
 
 
 def has_saved_snapshots(observed: Observation, desired: DesiredCluster, index: int) -> bool:
     """Whether all members have applied `index`, a result of `snapshot_target_index`."""
-    indexes = _applied(observed, desired)
+    indexes = _applied_indexes(observed, desired)
     return index > 0 and bool(indexes) and min(indexes) >= index
 
 
-def _applied(observed: Observation, desired: DesiredCluster) -> list[int]:
+def _applied_indexes(observed: Observation, desired: DesiredCluster) -> list[int]:
     """Return the applied index of every member, or [] if any member did not report it."""
     reports = [answer.status if (answer := observed.answers.get(member)) else None for member in desired.members]
     return [report.raft_applied_index for report in reports if report] if all(reports) else []
 
 
-def unraised(observed: Observation, desired: DesiredCluster, requested: EtcdClusterSpec) -> str:
+def storage_version_wait_message(observed: Observation, desired: DesiredCluster, requested: EtcdClusterSpec) -> str:
     """Return a message if the upgrade to 3.7 waits for etcd to raise the storage version, otherwise ""."""
-    if not must_restart_first(desired, requested) or has_raised_versions(observed, desired):
+    if not needs_snapshot_restart(desired, requested) or is_storage_version_current(observed, desired):
         return ""
     major, minor = minor_number(desired.spec.version)
     return f"the members restart for it once etcd has taken the storage of all of them to {major}.{minor}"
 
 
-def has_raised_versions(observed: Observation, desired: DesiredCluster) -> bool:
+def is_storage_version_current(observed: Observation, desired: DesiredCluster) -> bool:
     """Whether every member's storage version matches the running version. etcd raises it after the cluster version."""
     reports = [answer.status if (answer := observed.answers.get(member)) else None for member in desired.members]
     minor = minor_number(desired.spec.version)
@@ -103,14 +103,14 @@ def upgrade_problem(observed: Observation, running: EtcdClusterSpec, new_spec: E
     if before == after:
         return ""
     if after < before:
-        return _going_back(observed, running.version, new_spec.version)
+        return _downgrade_problem(observed, running.version, new_spec.version)
     if after > (before[0], before[1] + 1):
-        _, intermediate = LEAST.get((before[0], before[1] + 1), ("", f"{before[0]}.{before[1] + 1}"))
+        _, intermediate = MIN_UPGRADE_VERSIONS.get((before[0], before[1] + 1), ("", f"{before[0]}.{before[1] + 1}"))
         return (
             f"spec.version {new_spec.version} cannot follow {running.version}: etcd is upgraded one minor version at a "
             f"time; set spec.version to {intermediate} first"
         )
-    minimum, intermediate = LEAST.get(before, ("", ""))
+    minimum, intermediate = MIN_UPGRADE_VERSIONS.get(before, ("", ""))
     versions = [report.version for answer in observed.answers.values() if (report := answer.status)]
     oldest = min(
         (version for version in (*versions, running.version) if minor_number(version) == before), key=version_number
@@ -123,18 +123,18 @@ def upgrade_problem(observed: Observation, running: EtcdClusterSpec, new_spec: E
     return ""
 
 
-def newest_begun(desired: DesiredCluster) -> EtcdClusterSpec:
+def newest_assigned_spec(desired: DesiredCluster) -> EtcdClusterSpec:
     """Return the spec with the newest etcd version among the applied spec and those assigned to members."""
-    specs = [desired.as_of(desired.revision_of(member)).spec for member in desired.members]
+    specs = [desired.at_revision(desired.revision_of(member)).spec for member in desired.members]
     return max((desired.spec, *specs), key=lambda spec: version_number(spec.version))
 
 
-def no_way_back(observed: Observation, desired: DesiredCluster, requested: EtcdClusterSpec) -> str:
+def upgrade_revert_problem(observed: Observation, desired: DesiredCluster, requested: EtcdClusterSpec) -> str:
     """Return why an unfinished upgrade cannot be reverted to the requested version, or "" if it can.
 
     etcd raises the cluster version a few seconds after the last member runs the newer version, even if it is unready.
     """
-    newest = newest_begun(desired)
+    newest = newest_assigned_spec(desired)
     minor = minor_number(newest.version)
     if minor_number(desired.spec.version) >= minor or minor_number(requested.version) >= minor:
         return ""
@@ -143,10 +143,10 @@ def no_way_back(observed: Observation, desired: DesiredCluster, requested: EtcdC
         report and report.storage_version and minor_number(report.storage_version) == minor for report in reports
     )
     all_upgraded = all(report and minor_number(report.version) == minor for report in reports)
-    return _going_back(observed, newest.version, requested.version) if storage_upgraded or all_upgraded else ""
+    return _downgrade_problem(observed, newest.version, requested.version) if storage_upgraded or all_upgraded else ""
 
 
-def _going_back(observed: Observation, running: str, requested: str) -> str:
+def _downgrade_problem(observed: Observation, running: str, requested: str) -> str:
     target = minor_number(requested)
     reports = [report for answer in observed.answers.values() if (report := answer.status)]
     if any(minor_number(report.version) == target for report in reports):

@@ -4,23 +4,23 @@ from etcd_operator.api import EtcdClusterSpec, Quantity
 from etcd_operator.core.kube.names import Manifest
 
 
-def size_of_new_volumes(stateful_set: Manifest | None) -> Quantity | None:
+def claim_template_size(stateful_set: Manifest | None) -> Quantity | None:
     """Return the storage request of a StatefulSet's claim template."""
     templates = ((stateful_set or {}).get("spec") or {}).get("volumeClaimTemplates") or []
-    return requested(templates[0]) if templates else None
+    return claim_requested_size(templates[0]) if templates else None
 
 
-def is_small(claim: Manifest, spec: EtcdClusterSpec) -> bool:
+def is_undersized(claim: Manifest, spec: EtcdClusterSpec) -> bool:
     """Whether the claim requests less than `spec.storage.size`."""
-    size = requested(claim)
+    size = claim_requested_size(claim)
     return size is not None and size < spec.storage.size
 
 
-def requested(claim: Manifest) -> Quantity | None:
+def claim_requested_size(claim: Manifest) -> Quantity | None:
     return _quantity((((claim.get("spec") or {}).get("resources") or {}).get("requests") or {}).get("storage"))
 
 
-def granted(claim: Manifest) -> Quantity | None:
+def claim_capacity(claim: Manifest) -> Quantity | None:
     return _quantity(((claim.get("status") or {}).get("capacity") or {}).get("storage"))
 
 

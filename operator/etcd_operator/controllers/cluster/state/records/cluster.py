@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from datetime import datetime
 
 from etcd_operator.api import EtcdClusterSpec
-from etcd_operator.controllers.cluster.state.observation import Named, Observation
+from etcd_operator.controllers.cluster.state.observation import ManifestsByName, Observation
 from etcd_operator.controllers.cluster.state.records.formats import (
     CONFIGURATION_RECORDS,
     VOLUME_RECORDS,
@@ -21,15 +21,15 @@ from etcd_operator.core.backup.restore_history import ABANDONED_SUFFIX, former_c
 from etcd_operator.core.kube.names import (
     APPLIED_SPEC,
     CLUSTER_ID,
+    DIRECTORY_ID_ANNOTATION,
     ETCD_VERSION,
     FORMER_ID,
-    INCARNATION,
     LOG_INDEX,
     LOG_VERSION,
+    MAX_MEMBERS,
     MEMBER_ID,
     MEMBER_STATE,
     MEMBERS,
-    MOST_MEMBERS,
     RECORDED_AT,
     RESTART,
     RESTORES,
@@ -41,7 +41,7 @@ from etcd_operator.core.kube.names import (
 )
 
 #: The state of a volume whose member is in the member list, as far as the operator knows.
-MEMBER = "member"
+MEMBER_ACTIVE = "member"
 #: The state of a volume whose member was removed from etcd. Its data is retained but not used.
 MEMBER_REMOVED = "removed"
 
@@ -99,15 +99,15 @@ def is_terminating(manifest: Manifest | None) -> bool:
     return manifest is not None and bool(manifest["metadata"].get("deletionTimestamp"))
 
 
-def foundation_on(manifest: Manifest | None) -> ClusterRecord | None:
+def read_cluster_record(manifest: Manifest | None) -> ClusterRecord | None:
     """Read the record of a StatefulSet or ConfigMap. Return `None` if it is absent or unreadable."""
     values = annotations(manifest)
-    if not values.get(INCARNATION) or not values.get(APPLIED_SPEC):
+    if not values.get(DIRECTORY_ID_ANNOTATION) or not values.get(APPLIED_SPEC):
         return None
     if unreadable_keys(values, CONFIGURATION_RECORDS):
         return None
     return ClusterRecord(
-        bootstrap_id=values[INCARNATION],
+        bootstrap_id=values[DIRECTORY_ID_ANNOTATION],
         spec=parse_spec(values[APPLIED_SPEC]),
         cluster_id=values.get(CLUSTER_ID, ""),
         recorded_at=values.get(RECORDED_AT, ""),
@@ -119,21 +119,21 @@ def foundation_on(manifest: Manifest | None) -> ClusterRecord | None:
     )
 
 
-def foundation_objects(observed: Observation) -> list[Manifest | None]:
+def record_objects(observed: Observation) -> list[Manifest | None]:
     """Return the ConfigMap and then the StatefulSet. Each is `None` if it is missing, left over or superseded."""
     return [
-        _own(observed, observed.objects.config_maps, observed.names.config_map),
-        _own(observed, observed.objects.stateful_sets, observed.names.stateful_set),
+        _get_current_object(observed, observed.objects.config_maps, observed.names.config_map),
+        _get_current_object(observed, observed.objects.stateful_sets, observed.names.stateful_set),
     ]
 
 
-def foundation(observed: Observation) -> ClusterRecord | None:
+def find_cluster_record(observed: Observation) -> ClusterRecord | None:
     """Return the cluster record, if any. Prefer one with a cluster ID, then the ConfigMap's, which is written first.
 
     Once the status records a bootstrap, a record without a cluster ID must match its bootstrap ID. An earlier ConfigMap
     write can arrive after the status write.
     """
-    config_map, stateful_set = map(foundation_on, foundation_objects(observed))
+    config_map, stateful_set = map(read_cluster_record, record_objects(observed))
     for candidate in (config_map, stateful_set):
         if candidate and candidate.cluster_id:
             return candidate
@@ -144,7 +144,7 @@ def foundation(observed: Observation) -> ClusterRecord | None:
     return None
 
 
-def _own(observed: Observation, manifests: Named, name: str) -> Manifest | None:
+def _get_current_object(observed: Observation, manifests: ManifestsByName, name: str) -> Manifest | None:
     manifest = manifests.get(name)
     return None if is_leftover(observed, manifest) or is_superseded(observed, manifest) else manifest
 
@@ -166,7 +166,11 @@ def has_data_of_other_cluster(claim: Manifest, cluster_id: str) -> bool:
 
 def volume_record(claim: Manifest, member: str) -> VolumeRecord | None:
     values = annotations(claim)
-    if not values.get(CLUSTER_ID) or values.get(MEMBER_STATE) != MEMBER or not values.get(INCARNATION):
+    if (
+        not values.get(CLUSTER_ID)
+        or values.get(MEMBER_STATE) != MEMBER_ACTIVE
+        or not values.get(DIRECTORY_ID_ANNOTATION)
+    ):
         return None
     if unreadable_keys(values, VOLUME_RECORDS):
         return None
@@ -174,7 +178,7 @@ def volume_record(claim: Manifest, member: str) -> VolumeRecord | None:
         member=member,
         cluster_id=values[CLUSTER_ID],
         member_id=values.get(MEMBER_ID, ""),
-        directory_id=values[INCARNATION],
+        directory_id=values[DIRECTORY_ID_ANNOTATION],
         members=tuple(filter(None, values.get(MEMBERS, "").split(","))) or (member,),
         version=values.get(ETCD_VERSION, ""),
         tls_modes=_tls_modes(values.get(TLS_MODES, "")),
@@ -208,7 +212,7 @@ def recorded_restore_history(observed: Observation, cluster_id: str) -> frozense
     if not cluster_id:
         return frozenset()
     history = {entry for entry in observed.cluster.status.restore_history or () if entry.endswith(ABANDONED_SUFFIX)}
-    for manifest in (*foundation_objects(observed), *observed.objects.claims.values()):
+    for manifest in (*record_objects(observed), *observed.objects.claims.values()):
         if annotations(manifest).get(CLUSTER_ID) == cluster_id:
             history |= split_history(annotations(manifest).get(RESTORES, ""))
     return frozenset(history)
@@ -218,13 +222,13 @@ def replaced_ids(observed: Observation) -> frozenset[str]:
     """Return the cluster IDs that restores have replaced. A record with such an ID is outdated, not a conflict."""
     on_claims = (annotations(claim).get(FORMER_ID, "") for claim in observed.objects.claims.values())
     replaced = set(on_claims) - {""}
-    for manifest in (*foundation_objects(observed), *observed.objects.claims.values()):
+    for manifest in (*record_objects(observed), *observed.objects.claims.values()):
         replaced |= former_cluster_ids(split_history(annotations(manifest).get(RESTORES, "")))
     return frozenset(replaced)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Proof:
+class BootstrapProof:
     """The proof that a cluster was bootstrapped.
 
     Attributes:
@@ -234,13 +238,13 @@ class Proof:
 
     cluster_id: str = ""
     recorded_at: str = ""
-    disputes: tuple[str, ...] = ()
+    conflicts: tuple[str, ...] = ()
 
 
-def proof(observed: Observation) -> Proof:
+def find_bootstrap_proof(observed: Observation) -> BootstrapProof:
     """Find the proof in the status, the StatefulSet or the ConfigMap, or else on the claims."""
     status = observed.cluster.status.bootstrap if observed.cluster.status else None
-    cluster_record = foundation(observed)
+    cluster_record = find_cluster_record(observed)
     object_ids = {
         "status.bootstrap": status.cluster_id if status else "",
         **{
@@ -249,7 +253,7 @@ def proof(observed: Observation) -> Proof:
                 ("StatefulSet", observed.objects.stateful_sets, observed.names.stateful_set),
                 ("ConfigMap", observed.objects.config_maps, observed.names.config_map),
             )
-            for manifest in [_own(observed, manifests, name)]
+            for manifest in [_get_current_object(observed, manifests, name)]
         },
     }
     volume_ids = {
@@ -262,20 +266,20 @@ def proof(observed: Observation) -> Proof:
             source: cluster_id for source, cluster_id in records.items() if cluster_id not in ("", *replaced)
         }
         if cluster_ids and records is volume_ids and observed.cluster.spec.storage.medium == "Memory":
-            return Proof(disputes=(_kept(cluster_ids),))
+            return BootstrapProof(conflicts=(_memory_storage_conflict(cluster_ids),))
         if len(set(cluster_ids.values())) > 1:
-            return Proof(disputes=(_dispute(cluster_ids),))
+            return BootstrapProof(conflicts=(_cluster_id_conflict(cluster_ids),))
         if cluster_ids:
             recorded_at = (cluster_record.recorded_at if cluster_record else "") or (
                 timestamp(status.recorded_at) if status else ""
             )
-            return Proof(cluster_id=next(iter(cluster_ids.values())), recorded_at=recorded_at)
-    if cluster_record is None and (conflict := _left_behind(observed)):
-        return Proof(disputes=(conflict,))
-    return Proof()
+            return BootstrapProof(cluster_id=next(iter(cluster_ids.values())), recorded_at=recorded_at)
+    if cluster_record is None and (conflict := _removed_members_conflict(observed)):
+        return BootstrapProof(conflicts=(conflict,))
+    return BootstrapProof()
 
 
-def _left_behind(observed: Observation) -> str:
+def _removed_members_conflict(observed: Observation) -> str:
     """Describe the claims of removed members, or return "" if there are none. Used if no other record exists."""
     ids = {
         name: annotations(claim)[CLUSTER_ID]
@@ -294,7 +298,7 @@ def _left_behind(observed: Observation) -> str:
     )
 
 
-def _kept(cluster_ids: dict[str, str]) -> str:
+def _memory_storage_conflict(cluster_ids: dict[str, str]) -> str:
     claims = ", ".join(f"{source} holds etcd cluster {cluster_id}" for source, cluster_id in cluster_ids.items())
     return (
         f"volumes of an EtcdCluster of this name were kept, and spec.storage.medium is Memory ({claims}); "
@@ -302,7 +306,7 @@ def _kept(cluster_ids: dict[str, str]) -> str:
     )
 
 
-def _dispute(cluster_ids: dict[str, str]) -> str:
+def _cluster_id_conflict(cluster_ids: dict[str, str]) -> str:
     claims = ", ".join(f"{source} says {cluster_id}" for source, cluster_id in cluster_ids.items())
     return f"records name different etcd clusters ({claims}); remove or rename what does not belong here"
 
@@ -313,4 +317,4 @@ def recorded_members(names: Names, records: Iterable[VolumeRecord], cluster_id: 
         member for record in records if record.cluster_id == cluster_id for member in (record.member, *record.members)
     }
     ordinals = {member: names.ordinal(member) for member in recorded}
-    return {member for member, ordinal in ordinals.items() if ordinal is not None and ordinal < MOST_MEMBERS}
+    return {member for member, ordinal in ordinals.items() if ordinal is not None and ordinal < MAX_MEMBERS}

@@ -112,9 +112,9 @@ _DIRECTORY_ID = _matching("[A-Za-z0-9][A-Za-z0-9-]*")
 CONFIGURATION_RECORDS: Mapping[str, Parser] = {
     n.APPLIED_SPEC: parse_spec,
     n.REVISIONS: parse_revisions,
-    n.ROSTER: parse_members,
+    n.MEMBER_RECORDS_ANNOTATION: parse_members,
     n.CLUSTER_ID: _HEX_ID,
-    n.INCARNATION: _DIRECTORY_ID,
+    n.DIRECTORY_ID_ANNOTATION: _DIRECTORY_ID,
     n.RECORDED_AT: _parse_time,
     n.LOG_INDEX: _matching("[0-9]{1,20}"),
 }
@@ -129,7 +129,7 @@ OPERATION_RECORDS: Mapping[str, Parser] = {
 VOLUME_RECORDS: Mapping[str, Parser] = {
     n.CLUSTER_ID: _HEX_ID,
     n.MEMBER_ID: _HEX_ID,
-    n.INCARNATION: _DIRECTORY_ID,
+    n.DIRECTORY_ID_ANNOTATION: _DIRECTORY_ID,
     n.MEMBER_STATE: _matching("member|removed"),
     n.ETCD_VERSION: _matching(r"[0-9]{1,4}\.[0-9]{1,4}\.[0-9]{1,4}(-.+)?"),
     n.TLS_MODES: _matching("(Managed|Off)/(Managed|Off)"),

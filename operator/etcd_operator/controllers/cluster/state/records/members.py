@@ -10,13 +10,13 @@ from typing import TypeVar
 
 from etcd_operator.controllers.cluster.resources.desired import DesiredCluster, MemberRecord, Recovery, RevertedRollout
 from etcd_operator.controllers.cluster.resources.restore_records import Restore, Restored
-from etcd_operator.controllers.cluster.state.diagnosis import DATA_MISSING, pod_trouble
+from etcd_operator.controllers.cluster.state.diagnosis import DATA_MISSING, diagnose_pod
 from etcd_operator.controllers.cluster.state.observation import Observation
 from etcd_operator.controllers.cluster.state.records.cluster import (
     VolumeRecord,
     annotations,
-    foundation_objects,
-    foundation_on,
+    read_cluster_record,
+    record_objects,
     recorded_members,
 )
 from etcd_operator.controllers.cluster.state.records.formats import (
@@ -30,17 +30,17 @@ from etcd_operator.controllers.cluster.state.records.formats import (
 )
 from etcd_operator.core.etcd.model import Member, MemberList, hex_id
 from etcd_operator.core.kube.names import (
+    MEMBER_RECORDS_ANNOTATION,
     OLD_DATA,
     RECOVERY,
     RESTORE,
     RESTORED,
     REVERTED_CAUSE,
     REVERTED_REVISION,
-    ROSTER,
     Manifest,
 )
 
-Seats = dict[str, MemberRecord]
+MemberRecords = dict[str, MemberRecord]
 Record = TypeVar("Record")
 
 
@@ -54,31 +54,31 @@ def member_list(observed: Observation, cluster_id: str) -> tuple[MemberList | No
     return None, False
 
 
-def recorded_seats(observed: Observation) -> Seats:
+def stored_member_records(observed: Observation) -> MemberRecords:
     """Read the member records from the ConfigMap, from which pods start, or else from the StatefulSet."""
-    for manifest in foundation_objects(observed):
-        if records := seats_on(manifest):
+    for manifest in record_objects(observed):
+        if records := read_member_records(manifest):
             return records
     return {}
 
 
 def recorded_recovery(observed: Observation) -> Recovery | None:
     """Read the last quorum recovery from the ConfigMap, or from the StatefulSet if the ConfigMap is missing."""
-    manifest = next((manifest for manifest in foundation_objects(observed) if manifest is not None), None)
-    return _parsed(parse_recovery, annotations(manifest).get(RECOVERY, ""))
+    manifest = next((manifest for manifest in record_objects(observed) if manifest is not None), None)
+    return _parse_or_none(parse_recovery, annotations(manifest).get(RECOVERY, ""))
 
 
 def recorded_restore(observed: Observation) -> Restore | None:
     """Read the restore that has not reached its cutover."""
-    return _parsed(parse_restore, _on_foundation(observed, RESTORE))
+    return _parse_or_none(parse_restore, _read_record_annotation(observed, RESTORE))
 
 
 def recorded_restored(observed: Observation) -> Restored | None:
     """Read the last restore that reached its cutover."""
-    return _parsed(parse_restored, _on_foundation(observed, RESTORED))
+    return _parse_or_none(parse_restored, _read_record_annotation(observed, RESTORED))
 
 
-def _parsed(parse: Callable[[str], Record], text: str) -> Record | None:
+def _parse_or_none(parse: Callable[[str], Record], text: str) -> Record | None:
     """The record, or `None` if it is absent or unreadable. `preflight` blocks what depends on an unreadable one."""
     try:
         return parse(text) if text else None
@@ -94,8 +94,8 @@ def preserved_records(observed: Observation) -> dict[str, dict[str, str]]:
     """
     copies = [
         {key: value for key, value in annotations(manifest).items() if key in OPERATION_RECORDS}
-        for manifest in foundation_objects(observed)
-        if foundation_on(manifest)
+        for manifest in record_objects(observed)
+        if read_cluster_record(manifest)
     ]
     if not any(unreadable_keys(records, OPERATION_RECORDS) for records in copies):
         return {}
@@ -104,25 +104,31 @@ def preserved_records(observed: Observation) -> dict[str, dict[str, str]]:
 
 def recorded_reverted_rollout(observed: Observation) -> RevertedRollout | None:
     """Return the rollout that the objects record as reverted."""
-    revision = _on_foundation(observed, REVERTED_REVISION)
-    return RevertedRollout(revision=revision, cause=_on_foundation(observed, REVERTED_CAUSE)) if revision else None
+    revision = _read_record_annotation(observed, REVERTED_REVISION)
+    return (
+        RevertedRollout(revision=revision, cause=_read_record_annotation(observed, REVERTED_CAUSE))
+        if revision
+        else None
+    )
 
 
-def _on_foundation(observed: Observation, key: str) -> str:
+def _read_record_annotation(observed: Observation, key: str) -> str:
     """Read an annotation from the first object that has a cluster record. Return "" if it is absent."""
-    manifest = next((manifest for manifest in foundation_objects(observed) if foundation_on(manifest)), None)
+    manifest = next((manifest for manifest in record_objects(observed) if read_cluster_record(manifest)), None)
     return annotations(manifest).get(key, "")
 
 
-def seats_on(manifest: Manifest | None) -> Seats:
+def read_member_records(manifest: Manifest | None) -> MemberRecords:
     """Read the member records of one object. Return {} if they are absent or unreadable."""
-    return _parsed(parse_members, annotations(manifest).get(ROSTER, "")) or {}
+    return _parse_or_none(parse_members, annotations(manifest).get(MEMBER_RECORDS_ANNOTATION, "")) or {}
 
 
-def seats(observed: Observation, base: DesiredCluster, volumes: Mapping[str, VolumeRecord]) -> Seats:
+def compute_member_records(
+    observed: Observation, base: DesiredCluster, volumes: Mapping[str, VolumeRecord]
+) -> MemberRecords:
     """Compute the member records of a bootstrapped cluster. `base` supplies the initial members."""
-    recorded = recorded_seats(observed)
-    records = _seats(observed, base, volumes, recorded)
+    recorded = stored_member_records(observed)
+    records = _merge_member_sources(observed, base, volumes, recorded)
     if not base.in_memory:
         return records
     return {name: _with_pod(observed, base, name, record, recorded.get(name)) for name, record in records.items()}
@@ -141,12 +147,18 @@ def _with_pod(
     return record
 
 
-def _seats(observed: Observation, base: DesiredCluster, volumes: Mapping[str, VolumeRecord], recorded: Seats) -> Seats:
+def _merge_member_sources(
+    observed: Observation, base: DesiredCluster, volumes: Mapping[str, VolumeRecord], recorded: MemberRecords
+) -> MemberRecords:
     etcd_list, confirmed = member_list(observed, base.cluster_id)
-    by_name = {name: member for member in (etcd_list.members if etcd_list else ()) if (name := _name(base, member))}
+    by_name = {
+        name: member for member in (etcd_list.members if etcd_list else ()) if (name := _member_name(base, member))
+    }
     if by_name and confirmed:
         return {
-            name: _restarting(_seat(name, member, base, recorded.get(name), volumes.get(name)), recorded.get(name))
+            name: _with_rollout_progress(
+                _record_from_list_entry(name, member, base, recorded.get(name), volumes.get(name)), recorded.get(name)
+            )
             for name, member in by_name.items()
         }
     if recorded:
@@ -156,7 +168,9 @@ def _seats(observed: Observation, base: DesiredCluster, volumes: Mapping[str, Vo
         }
     # The initial members are the last resort, because one that was removed must not start on its old data again.
     members = {*by_name, *recorded_members(base.names, volumes.values(), base.cluster_id)} or {*base.members}
-    return {name: _recorded_on(volumes.get(name)) or MemberRecord(directory_id=base.bootstrap_id) for name in members}
+    return {
+        name: _record_from_volume(volumes.get(name)) or MemberRecord(directory_id=base.bootstrap_id) for name in members
+    }
 
 
 def _updated_from_volume(
@@ -175,7 +189,7 @@ def _updated_from_volume(
     is_retired = record.directory_id in parse_old_data(annotations(claim).get(OLD_DATA, ""))
     # A member list without a quorum can be outdated. It counts only if the recorded member has no data.
     pod = observed.objects.pods.get(volume.member)
-    problem = pod_trouble(pod, observed.complaints, observed.at) if pod else None
+    problem = diagnose_pod(pod, observed.warning_events, observed.at) if pod else None
     has_no_data = not record.joining and problem is not None and problem.reason == DATA_MISSING
     is_volume_listed = list_entry is not None and hex_id(list_entry.id) == volume.member_id
     if is_initial_member or is_retired or (has_no_data and is_volume_listed):
@@ -183,18 +197,18 @@ def _updated_from_volume(
     return record
 
 
-def _name(base: DesiredCluster, member: Member) -> str:
+def _member_name(base: DesiredCluster, member: Member) -> str:
     """Return the member's pod name, or "" if it is not ours. An unstarted member has only a peer URL and no name."""
     host = member.peer_urls[0].rpartition("://")[2].partition(".")[0] if member.peer_urls else ""
     name = host if base.peer_url(host) in member.peer_urls else member.name
     return name if base.names.ordinal(name) is not None else ""
 
 
-def _seat(
+def _record_from_list_entry(
     name: str, member: Member, base: DesiredCluster, recorded: MemberRecord | None, volume: VolumeRecord | None
 ) -> MemberRecord:
     member_id = hex_id(member.id)
-    if not member.started and base.founding_member_id(name) == member_id:
+    if not member.started and base.initial_member_id(name) == member_id:
         return MemberRecord(
             directory_id=base.bootstrap_id, member_id=member_id
         )  # Restored from a backup, about to start.
@@ -204,19 +218,19 @@ def _seat(
         return MemberRecord(directory_id=volume.directory_id, member_id=member_id)
     if recorded is not None and recorded.member_id == member_id:
         return MemberRecord(directory_id=recorded.directory_id, member_id=member_id)
-    if base.founding_member_id(name) == member_id:
+    if base.initial_member_id(name) == member_id:
         return MemberRecord(directory_id=base.bootstrap_id, member_id=member_id)
     if recorded is not None and not recorded.member_id:
         return MemberRecord(directory_id=recorded.directory_id, member_id=member_id)
     return MemberRecord(directory_id=member_id, member_id=member_id)
 
 
-def _restarting(record: MemberRecord, recorded: MemberRecord | None) -> MemberRecord:
+def _with_rollout_progress(record: MemberRecord, recorded: MemberRecord | None) -> MemberRecord:
     """Carry over the stored rollout progress, unless a new member has taken this name."""
     if recorded is None or (recorded.member_id and recorded.member_id != record.member_id):
         return record
     return replace(record, revision=recorded.revision, outdated_pod=recorded.outdated_pod)
 
 
-def _recorded_on(volume: VolumeRecord | None) -> MemberRecord | None:
+def _record_from_volume(volume: VolumeRecord | None) -> MemberRecord | None:
     return MemberRecord(directory_id=volume.directory_id, member_id=volume.member_id) if volume else None

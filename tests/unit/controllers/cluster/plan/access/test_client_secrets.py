@@ -11,21 +11,26 @@ import pytest
 
 from etcd_operator.clients.etcd.client import EtcdClient
 from etcd_operator.clients.kube import Conflict, Forbidden, Kube, KubeError, Unavailable
-from etcd_operator.controllers.cluster.execute.executor import Executor, act
+from etcd_operator.controllers.cluster.execute.executor import Executor, execute_steps
 from etcd_operator.controllers.cluster.plan.common.steps import (
     Apply,
+    CopySecret,
     Delete,
-    Deliver,
+    DeleteCopy,
     IssueLeaf,
     Outcome,
     SetFinalizers,
     Step,
-    TakeBack,
 )
 from etcd_operator.controllers.cluster.plan.phases import RULES
 from etcd_operator.controllers.cluster.resources.secrets import client_copy, client_endpoints, named_client_leaf
-from etcd_operator.controllers.cluster.state.observation import DeliveryRefusal, Elsewhere, NamespacedName, Observation
-from etcd_operator.controllers.cluster.status.progressing import progressing
+from etcd_operator.controllers.cluster.state.observation import (
+    DeliveryRefusal,
+    NamespacedName,
+    Observation,
+    ObservedClientSecrets,
+)
+from etcd_operator.controllers.cluster.status.progressing import progressing_condition
 from etcd_operator.core.kube import names as n
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.kube.views import secret_data
@@ -34,23 +39,23 @@ from support.builders import (
     NAMES,
     NOW,
     UID,
-    authority,
-    blueprint,
     edited,
-    judged,
     leaf_secret,
     live,
+    make_ca,
+    make_desired,
+    make_state,
     observation,
     with_object,
     with_spec,
     without,
 )
-from support.plans import planned, the_step
+from support.plans import only_step, plan_for
 
-PLAN = blueprint()
+DESIRED = make_desired()
 WEB: dict[str, Any] = {"name": "web"}
 SHOP: dict[str, Any] = {"name": "web", "namespaces": ["shop"]}
-SPOT: NamespacedName = ("shop", "ns.a-client-web")
+COPY_KEY: NamespacedName = ("shop", "ns.a-client-web")
 
 
 def namespace(accepts: str = "ns", **metadata: Any) -> Manifest:
@@ -59,35 +64,37 @@ def namespace(accepts: str = "ns", **metadata: Any) -> Manifest:
 
 def source(client: str = "web", *, days: int = 1) -> Manifest:
     """Build a client's Secret in the cluster's namespace."""
-    manifest = leaf_secret(PLAN, named_client_leaf(PLAN, client), days=days)
-    endpoints = base64.b64encode(client_endpoints(PLAN).encode()).decode()
+    manifest = leaf_secret(DESIRED, named_client_leaf(DESIRED, client), days=days)
+    endpoints = base64.b64encode(client_endpoints(DESIRED).encode()).decode()
     return {**manifest, "data": {**manifest["data"], "endpoints": endpoints}}
 
 
-def served(*clients: dict[str, Any], held: bool = False, **cross_namespace: Any) -> Observation:
+def with_clients(*clients: dict[str, Any], has_finalizer: bool = False, **cross_namespace: Any) -> Observation:
     """Build a cluster whose clients have their local Secrets. Extra arguments describe the other namespaces."""
     observed = with_spec(observation(), clients=list(clients))
     for item in clients:
         observed = with_object(observed, "secrets", source(item["name"]))
-    finalizers = (n.CLIENTS_ELSEWHERE,) if held else ()
+    finalizers = (n.CLIENT_COPIES_FINALIZER,) if has_finalizer else ()
     metadata = observed.cluster.metadata.model_copy(update={"finalizers": finalizers, "resource_version": "7"})
     cluster = observed.cluster.model_copy(update={"metadata": metadata})
     return replace(
-        observed, cluster=cluster, elsewhere=Elsewhere(**{"namespaces": {"shop": namespace()}, **cross_namespace})
+        observed,
+        cluster=cluster,
+        client_secrets=ObservedClientSecrets(**{"namespaces": {"shop": namespace()}, **cross_namespace}),
     )
 
 
-def delivered(**metadata: Any) -> Manifest:
+def current_copy(**metadata: Any) -> Manifest:
     """Build an up-to-date copy of the client's Secret."""
-    return live(client_copy(PLAN, "web", "shop", secret_data(source())), **metadata)
+    return live(client_copy(DESIRED, "web", "shop", secret_data(source())), **metadata)
 
 
-def of_another(annotations: dict[str, str] | None = None) -> Manifest:
-    return delivered(annotations=annotations or {})
+def unowned_copy(annotations: dict[str, str] | None = None) -> Manifest:
+    return current_copy(annotations=annotations or {})
 
 
-def told(observed: Observation) -> str:
-    condition = progressing(judged(observed), Outcome(plan=planned(observed)))
+def progressing_text(observed: Observation) -> str:
+    condition = progressing_condition(make_state(observed), Outcome(plan=plan_for(observed)))
     return f"{condition.reason}: {condition.message}"
 
 
@@ -95,63 +102,65 @@ def told(observed: Observation) -> str:
 
 
 def test_client_gets_named_client_only_certificate() -> None:
-    observed = without(served(WEB), "secrets", "a-client-web")
-    step = the_step(observed)
+    observed = without(with_clients(WEB), "secrets", "a-client-web")
+    step = only_step(observed)
     assert isinstance(step, IssueLeaf)
     kube = Recorder()
-    carry_out(kube, step)
+    run_steps(kube, step)
     (manifest,) = kube.applied
     assert (manifest["metadata"]["name"], manifest["metadata"]["namespace"]) == ("a-client-web", "ns")
     assert manifest["metadata"]["ownerReferences"][0]["uid"] == UID
     data = secret_data(manifest)
     info = inspect(data["tls.crt"])
     assert (info.common_name, info.client, info.server) == ("web", True, False)
-    assert data["ca.crt"] == authority("client").cert_pem
+    assert data["ca.crt"] == make_ca("client").cert_pem
     assert data["endpoints"] == b"https://a.ns.svc:2379"
 
 
 def test_no_client_secret_before_bootstrap() -> None:
     observed = with_spec(observation(recorded=False), clients=[WEB])
-    assert not any("client-web" in str(step) for step in planned(observed).steps)
+    assert not any("client-web" in str(step) for step in plan_for(observed).steps)
 
 
 def test_up_to_date_secrets_need_no_steps() -> None:
-    assert planned(served(WEB)).rule == "at_rest"
-    assert planned(served(SHOP, held=True, copies={SPOT: delivered()})).rule == "at_rest"
+    assert plan_for(with_clients(WEB)).rule == "at_rest"
+    assert plan_for(with_clients(SHOP, has_finalizer=True, copies={COPY_KEY: current_copy()})).rule == "at_rest"
 
 
 def test_expiring_client_certificate_is_renewed() -> None:
-    observed = with_object(served(WEB), "secrets", source(days=61))
-    step = the_step(observed)
+    observed = with_object(with_clients(WEB), "secrets", source(days=61))
+    step = only_step(observed)
     assert isinstance(step, IssueLeaf)
     assert "a-client-web expires at" in step.reason
 
 
 def test_removed_owner_reference_is_restored() -> None:
-    observed = edited(served(WEB), "secrets", "a-client-web", lambda item: item["metadata"].pop("ownerReferences"))
-    step = the_step(observed)
+    observed = edited(
+        with_clients(WEB), "secrets", "a-client-web", lambda item: item["metadata"].pop("ownerReferences")
+    )
+    step = only_step(observed)
     assert isinstance(step, Apply)
     assert secret_data(step.manifest) == secret_data(source())
 
 
 def test_secret_of_removed_client_is_deleted_only_if_owned() -> None:
-    observed = with_object(served(WEB), "secrets", source("worker"))
-    step = the_step(observed)
+    observed = with_object(with_clients(WEB), "secrets", source("worker"))
+    step = only_step(observed)
     assert isinstance(step, Delete)
     assert (step.kind, step.name) == ("Secret", "a-client-worker")
     unowned = edited(observed, "secrets", "a-client-worker", lambda item: item["metadata"].pop("ownerReferences"))
-    assert planned(unowned).rule == "at_rest"
+    assert plan_for(unowned).rule == "at_rest"
 
 
 def test_unowned_secret_is_reported_without_blocking_other_clients() -> None:
-    observed = without(served(WEB, {"name": "worker"}), "secrets", "a-client-web", "a-client-worker")
-    observed = replace(observed, elsewhere=Elsewhere(taken=frozenset({"a-client-web"})))
-    step = the_step(observed)
+    observed = without(with_clients(WEB, {"name": "worker"}), "secrets", "a-client-web", "a-client-worker")
+    observed = replace(observed, client_secrets=ObservedClientSecrets(name_conflicts=frozenset({"a-client-web"})))
+    step = only_step(observed)
     assert isinstance(step, IssueLeaf)
     assert step.request.secret == "a-client-worker"
     observed = with_object(observed, "secrets", source("worker"))
-    assert planned(observed).rule == "at_rest"
-    assert told(observed).startswith(
+    assert plan_for(observed).rule == "at_rest"
+    assert progressing_text(observed).startswith(
         "ClientsNotServed: Secret a-client-web exists and does not belong to this EtcdCluster"
     )
 
@@ -159,23 +168,23 @@ def test_unowned_secret_is_reported_without_blocking_other_clients() -> None:
 def test_client_rules_run_after_etcd_rules() -> None:
     names = [rule.__name__ for rule in RULES]
     acting = [name for name in names if not name.startswith("wait_for")]
-    of_clients = ["keep_client_secrets", "hold_for_copies", "deliver_copies", "let_go_without_copies"]
-    assert acting[-5:] == [*of_clients, "make_room"]  # The last rule repeats while the database is full.
+    of_clients = ["sync_client_secrets", "add_copies_finalizer", "sync_secret_copies", "remove_copies_finalizer"]
+    assert acting[-5:] == [*of_clients, "resolve_nospace_alarm"]  # The last rule repeats while the database is full.
 
 
 # --- in other namespaces ----------------------------------------------------------------------------------------------
 
 
 def test_finalizer_is_added_before_first_copy() -> None:
-    step = the_step(served(SHOP))
+    step = only_step(with_clients(SHOP))
     assert isinstance(step, SetFinalizers)
-    assert (step.finalizers, step.resource_version) == ((n.CLIENTS_ELSEWHERE,), "7")
+    assert (step.finalizers, step.resource_version) == ((n.CLIENT_COPIES_FINALIZER,), "7")
 
 
 def test_copy_has_no_cluster_label_or_owner() -> None:
-    step = the_step(served(SHOP, held=True))
-    assert isinstance(step, Deliver)
-    assert (step.spot, step.uid) == (SPOT, "")
+    step = only_step(with_clients(SHOP, has_finalizer=True))
+    assert isinstance(step, CopySecret)
+    assert (step.target, step.uid) == (COPY_KEY, "")
     assert secret_data(step.manifest) == secret_data(source())
     metadata = step.manifest["metadata"]
     assert n.CLUSTER_LABEL not in metadata["labels"]
@@ -183,10 +192,10 @@ def test_copy_has_no_cluster_label_or_owner() -> None:
 
 
 def test_outdated_copy_is_updated() -> None:
-    old = delivered()
+    old = current_copy()
     old["data"] = {**old["data"], "ca.crt": ""}
-    step = the_step(served(SHOP, held=True, copies={SPOT: old}))
-    assert isinstance(step, Deliver)
+    step = only_step(with_clients(SHOP, has_finalizer=True, copies={COPY_KEY: old}))
+    assert isinstance(step, CopySecret)
     assert step.uid == old["metadata"]["uid"]
 
 
@@ -194,7 +203,7 @@ def test_outdated_copy_is_updated() -> None:
     ("label", "agrees"), [("ns", True), ("other_ns", True), ("ns_other", True), ("", False), ("nsx", False)]
 )
 def test_opt_in_label_must_list_cluster_namespace(label: str, agrees: bool) -> None:
-    assert bool(planned(served(SHOP, namespaces={"shop": namespace(label)})).steps) is agrees
+    assert bool(plan_for(with_clients(SHOP, namespaces={"shop": namespace(label)})).steps) is agrees
 
 
 @pytest.mark.parametrize(
@@ -210,84 +219,93 @@ def test_opt_in_label_must_list_cluster_namespace(label: str, agrees: bool) -> N
             f"to agree: kubectl label --overwrite namespace shop {n.ACCEPTS_CLIENTS}=other_ns",
         ),
         ({"namespaces": {"shop": namespace(deletionTimestamp="now")}}, "namespace shop is being deleted"),
-        ({"unreadable": {"shop": "no right to"}}, "namespace shop is not the operator's to serve (no right to)"),
+        ({"read_errors": {"shop": "no right to"}}, "namespace shop is not the operator's to serve (no right to)"),
     ],
 )
 def test_blocked_copy_is_reported_with_remediation(elsewhere: dict[str, Any], says: str) -> None:
-    observed = served(SHOP, **elsewhere)
-    assert planned(observed).rule == "at_rest"
-    assert told(observed).startswith("ClientsNotServed: ")
-    assert says in told(observed)
+    observed = with_clients(SHOP, **elsewhere)
+    assert plan_for(observed).rule == "at_rest"
+    assert progressing_text(observed).startswith("ClientsNotServed: ")
+    assert says in progressing_text(observed)
 
 
 def test_own_namespace_needs_no_label_or_copy() -> None:
-    observed = served({"name": "web", "namespaces": ["ns"]}, namespaces={})
-    assert planned(observed).rule == "at_rest"
-    assert told(observed).startswith("AsSpecified")
+    observed = with_clients({"name": "web", "namespaces": ["ns"]}, namespaces={})
+    assert plan_for(observed).rule == "at_rest"
+    assert progressing_text(observed).startswith("AsSpecified")
 
 
 @pytest.mark.parametrize("client", [WEB, {"name": "worker", "namespaces": ["shop"]}])
 def test_copy_is_deleted_when_no_longer_requested(client: dict[str, Any]) -> None:
-    observed = served(client, held=True, copies={SPOT: delivered()})
-    (step,) = (entry for entry in planned(observed).steps if isinstance(entry, TakeBack))
-    assert (step.spot, step.uid) == (SPOT, delivered()["metadata"]["uid"])
+    observed = with_clients(client, has_finalizer=True, copies={COPY_KEY: current_copy()})
+    (step,) = (entry for entry in plan_for(observed).steps if isinstance(entry, DeleteCopy))
+    assert (step.target, step.uid) == (COPY_KEY, current_copy()["metadata"]["uid"])
 
 
 def test_copy_is_deleted_when_namespace_opts_out() -> None:
-    observed = served(SHOP, held=True, copies={SPOT: delivered()}, namespaces={"shop": namespace("")})
-    step = the_step(observed)
-    assert isinstance(step, TakeBack)
+    observed = with_clients(
+        SHOP, has_finalizer=True, copies={COPY_KEY: current_copy()}, namespaces={"shop": namespace("")}
+    )
+    step = only_step(observed)
+    assert isinstance(step, DeleteCopy)
     assert "does not agree any more" in step.reason
 
 
 @pytest.mark.parametrize(
-    "elsewhere", [{"unreadable": {"shop": "no right to"}}, {"namespaces": {"shop": namespace(deletionTimestamp="now")}}]
+    "elsewhere",
+    [{"read_errors": {"shop": "no right to"}}, {"namespaces": {"shop": namespace(deletionTimestamp="now")}}],
 )
 def test_copy_is_kept_in_unreadable_or_terminating_namespace(elsewhere: dict[str, Any]) -> None:
-    assert planned(served(SHOP, held=True, copies={SPOT: delivered()}, **elsewhere)).rule == "at_rest"
+    assert (
+        plan_for(with_clients(SHOP, has_finalizer=True, copies={COPY_KEY: current_copy()}, **elsewhere)).rule
+        == "at_rest"
+    )
 
 
 @pytest.mark.parametrize("annotations", [None, {n.CLIENT_UID: "uid-of-another"}])
 def test_unowned_copy_is_not_overwritten_or_deleted(annotations: dict[str, str] | None) -> None:
-    unowned = of_another(annotations)
-    observed = served(SHOP, held=True, copies={SPOT: unowned})
-    assert planned(observed).rule == "at_rest"
-    assert "Secret ns.a-client-web in namespace shop exists and does not belong to this EtcdCluster" in told(observed)
-    step = the_step(served(WEB, held=True, copies={SPOT: unowned}))
+    unowned = unowned_copy(annotations)
+    observed = with_clients(SHOP, has_finalizer=True, copies={COPY_KEY: unowned})
+    assert plan_for(observed).rule == "at_rest"
+    assert (
+        "Secret ns.a-client-web in namespace shop exists and does not belong to this EtcdCluster"
+        in progressing_text(observed)
+    )
+    step = only_step(with_clients(WEB, has_finalizer=True, copies={COPY_KEY: unowned}))
     assert isinstance(step, SetFinalizers)  # An unowned Secret does not keep the finalizer.
 
 
 def test_finalizer_is_removed_after_last_copy() -> None:
-    step = the_step(served(WEB, held=True))
+    step = only_step(with_clients(WEB, has_finalizer=True))
     assert isinstance(step, SetFinalizers)
     assert step.finalizers == ()
-    terminating = delivered(deletionTimestamp="now", annotations={n.CLIENT_UID: UID})
-    assert planned(served(WEB, held=True, copies={SPOT: terminating})).rule == "at_rest"
+    terminating = current_copy(deletionTimestamp="now", annotations={n.CLIENT_UID: UID})
+    assert plan_for(with_clients(WEB, has_finalizer=True, copies={COPY_KEY: terminating})).rule == "at_rest"
 
 
 def test_finalizer_is_kept_while_copies_cannot_be_listed() -> None:
-    observed = served(WEB, held=True, unlisted="no right to list")
-    assert planned(observed).rule == "at_rest"
-    assert "Secrets in other namespaces cannot be listed" in told(observed)
+    observed = with_clients(WEB, has_finalizer=True, list_error="no right to list")
+    assert plan_for(observed).rule == "at_rest"
+    assert "Secrets in other namespaces cannot be listed" in progressing_text(observed)
 
 
 def test_rejected_copy_is_reported_and_retried() -> None:
-    refusal = DeliveryRefusal(message="exceeded quota", again_at=NOW + timedelta(seconds=1))
-    observed = served(SHOP, held=True, refusals={SPOT: refusal})
-    assert planned(observed).rule == "at_rest"
-    assert "Secret ns.a-client-web cannot be written to namespace shop: exceeded quota" in told(observed)
-    assert isinstance(the_step(replace(observed, at=NOW + timedelta(seconds=1))), Deliver)
+    refusal = DeliveryRefusal(message="exceeded quota", retry_at=NOW + timedelta(seconds=1))
+    observed = with_clients(SHOP, has_finalizer=True, refusals={COPY_KEY: refusal})
+    assert plan_for(observed).rule == "at_rest"
+    assert "Secret ns.a-client-web cannot be written to namespace shop: exceeded quota" in progressing_text(observed)
+    assert isinstance(only_step(replace(observed, at=NOW + timedelta(seconds=1))), CopySecret)
 
 
 def test_clients_without_tls_are_reported() -> None:
     observed = with_spec(observation(tls={"client": {"mode": "Off"}}), clients=[WEB])
-    assert planned(observed).rule == "at_rest"
-    assert "runs without TLS for clients" in told(observed)
+    assert plan_for(observed).rule == "at_rest"
+    assert "runs without TLS for clients" in progressing_text(observed)
 
 
 def test_operator_secret_names_are_not_client_secrets() -> None:
-    assert NAMES.client_secret("ca") == NAMES.client_authority
-    assert NAMES.client_of_secret(NAMES.client_authority) is None
+    assert NAMES.client_secret("ca") == NAMES.client_ca
+    assert NAMES.client_of_secret(NAMES.client_ca) is None
     assert NAMES.client_of_secret(NAMES.client_access) is None
     assert NAMES.client_of_secret("a-client-web") == "web"
 
@@ -332,34 +350,43 @@ class Recorder:
         return manifest
 
 
-def carry_out(kube: Recorder, *steps: Step, refusals: dict[NamespacedName, DeliveryRefusal] | None = None) -> None:
+def run_steps(kube: Recorder, *steps: Step, refusals: dict[NamespacedName, DeliveryRefusal] | None = None) -> None:
     observed = observation()
     raw = {"metadata": {"name": "a", "namespace": "ns"}}
-    executor = Executor(cast(Kube, kube), cast(EtcdClient, None), {}, "", refusals={} if refusals is None else refusals)
-    asyncio.run(act(executor, observed.cluster, raw, steps))
+    executor = Executor(
+        cast(Kube, kube), cast(EtcdClient, None), {}, "", delivery_rejections={} if refusals is None else refusals
+    )
+    asyncio.run(execute_steps(executor, observed.cluster, raw, steps))
 
 
 def test_copy_is_created_if_absent_and_updated_by_uid() -> None:
     kube = Recorder()
-    carry_out(kube, the_step(served(SHOP, held=True)))
+    run_steps(kube, only_step(with_clients(SHOP, has_finalizer=True)))
     assert (len(kube.created), len(kube.applied)) == (1, 0)
-    old = delivered()
+    old = current_copy()
     old["data"] = {}
-    carry_out(kube, the_step(served(SHOP, held=True, copies={SPOT: old})))
+    run_steps(kube, only_step(with_clients(SHOP, has_finalizer=True, copies={COPY_KEY: old})))
     assert [item["metadata"]["uid"] for item in kube.applied] == [old["metadata"]["uid"]]
 
 
 def test_copy_is_deleted_with_uid_precondition() -> None:
     kube = Recorder()
-    carry_out(kube, the_step(served(SHOP, held=True, copies={SPOT: delivered()}, namespaces={"shop": namespace("")})))
-    assert kube.deleted == [("Secret", *SPOT, delivered()["metadata"]["uid"])]
+    run_steps(
+        kube,
+        only_step(
+            with_clients(
+                SHOP, has_finalizer=True, copies={COPY_KEY: current_copy()}, namespaces={"shop": namespace("")}
+            )
+        ),
+    )
+    assert kube.deleted == [("Secret", *COPY_KEY, current_copy()["metadata"]["uid"])]
 
 
 def test_finalizer_patch_has_preconditions() -> None:
     kube = Recorder()
-    carry_out(kube, the_step(served(SHOP)))
+    run_steps(kube, only_step(with_clients(SHOP)))
     (patch,) = kube.patched
-    assert patch["metadata"] == {"uid": UID, "resourceVersion": "7", "finalizers": [n.CLIENTS_ELSEWHERE]}
+    assert patch["metadata"] == {"uid": UID, "resourceVersion": "7", "finalizers": [n.CLIENT_COPIES_FINALIZER]}
 
 
 @pytest.mark.parametrize(
@@ -371,15 +398,16 @@ def test_finalizer_patch_has_preconditions() -> None:
 )
 def test_rejected_copy_does_not_fail_reconcile(error: KubeError, message: str) -> None:
     refusals: dict[NamespacedName, DeliveryRefusal] = {}
-    step = the_step(served(SHOP, held=True))
-    carry_out(Recorder(error), step, refusals=refusals)
-    assert refusals[SPOT].message == message
-    carry_out(Recorder(), step, refusals=refusals)
+    step = only_step(with_clients(SHOP, has_finalizer=True))
+    run_steps(Recorder(error), step, refusals=refusals)
+    assert refusals[COPY_KEY].message == message
+    run_steps(Recorder(), step, refusals=refusals)
     assert refusals == {}
 
 
 def test_concurrently_created_secret_raises_conflict() -> None:
     with pytest.raises(Conflict):
-        carry_out(
-            Recorder(Conflict(status=409, reason="AlreadyExists", message="x")), the_step(served(SHOP, held=True))
+        run_steps(
+            Recorder(Conflict(status=409, reason="AlreadyExists", message="x")),
+            only_step(with_clients(SHOP, has_finalizer=True)),
         )

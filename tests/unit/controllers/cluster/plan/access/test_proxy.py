@@ -8,12 +8,12 @@ import pytest
 from etcd_operator.controllers.cluster.plan.common.steps import Apply, Delete, Outcome, Plan
 from etcd_operator.controllers.cluster.resources.proxy import Login
 from etcd_operator.controllers.cluster.state.observation import Observation
-from etcd_operator.controllers.cluster.status.degraded import degraded
+from etcd_operator.controllers.cluster.status.degraded import degraded_condition
 from etcd_operator.core.kube.names import Manifest, proxy_selector
 from etcd_operator.core.kube.views import secret_data
-from support.builders import down, edited, judged, live, observation, with_object, with_spec, without
-from support.plans import planned
-from support.proxies import PLACES, proxied, proxy_pod
+from support.builders import down, edited, live, make_state, observation, with_object, with_spec, without
+from support.plans import plan_for
+from support.proxies import FIELD_BY_KIND, proxied, proxy_pod
 
 PROXY = {"enabled": True}
 
@@ -32,31 +32,31 @@ def names(plan: Plan) -> list[str]:
 
 def selector(observed: Observation) -> Any:
     """Return the selector that the plan sets on the client Service."""
-    (step,) = planned(observed).steps
+    (step,) = plan_for(observed).steps
     assert isinstance(step, Apply)
     assert (step.manifest["kind"], step.manifest["metadata"]["name"]) == ("Service", "a")
     return step.manifest["spec"]["selector"]
 
 
 def test_up_to_date_proxy_needs_no_steps() -> None:
-    assert planned(proxied()) == Plan(rule="at_rest")
+    assert plan_for(proxied()) == Plan(rule="at_rest")
 
 
 def test_deployment_is_created_after_its_dependencies() -> None:
     observed = observation(proxy=PROXY)
-    first = planned(observed)
+    first = plan_for(observed)
     assert names(first) == ["Secret a-proxy", "ConfigMap a-proxy", "Service a-members"]
     for step in first.steps:
         assert isinstance(step, Apply)
-        observed = with_object(observed, PLACES[step.manifest["kind"]], live(step.manifest))
-    assert names(planned(observed)) == [
+        observed = with_object(observed, FIELD_BY_KIND[step.manifest["kind"]], live(step.manifest))
+    assert names(plan_for(observed)) == [
         "Deployment a-proxy",
         "PodDisruptionBudget a-proxy",
     ]
 
 
 def test_disabled_proxy_is_not_created() -> None:
-    assert planned(observation()) == Plan(rule="at_rest")
+    assert plan_for(observation()) == Plan(rule="at_rest")
 
 
 @pytest.mark.parametrize(
@@ -70,21 +70,21 @@ def test_disabled_proxy_is_not_created() -> None:
     ],
 )
 def test_deleted_proxy_object_is_recreated(kind: str, name: str, again: str) -> None:
-    assert names(planned(without(proxied(), kind, name))) == [again]
+    assert names(plan_for(without(proxied(), kind, name))) == [again]
 
 
 def test_user_and_password_are_generated_once() -> None:
     observed = replace(proxied(), fresh_login=Login("somebody", "another"))
-    assert planned(observed) == Plan(rule="at_rest")
-    (step,) = planned(without(observed, "secrets", "a-proxy")).steps
+    assert plan_for(observed) == Plan(rule="at_rest")
+    (step,) = plan_for(without(observed, "secrets", "a-proxy")).steps
     assert isinstance(step, Apply)
     assert secret_data(step.manifest) == {"username": b"somebody", "password": b"another"}
 
 
 def test_proxy_change_restarts_no_member() -> None:
     observed = with_spec(proxied(), proxy={**PROXY, "balance": "LeastConnections"})
-    assert names(planned(observed)) == ["ConfigMap a-proxy"]
-    assert judged(observed).pending == ()
+    assert names(plan_for(observed)) == ["ConfigMap a-proxy"]
+    assert make_state(observed).pending == ()
 
 
 def test_service_selects_proxies_once_one_is_ready() -> None:
@@ -92,7 +92,7 @@ def test_service_selects_proxies_once_one_is_ready() -> None:
 
 
 def test_service_selects_members_until_proxy_is_ready() -> None:
-    assert planned(proxied(ready=0, through_proxy=False)).rule == "at_rest"
+    assert plan_for(proxied(ready=0, through_proxy=False)).rule == "at_rest"
 
 
 def test_service_falls_back_to_members_without_ready_proxy() -> None:
@@ -101,16 +101,16 @@ def test_service_falls_back_to_members_without_ready_proxy() -> None:
 
 def test_service_is_unchanged_when_all_members_are_down() -> None:
     observed = down(proxied(ready=0), "a-0", "a-1", "a-2")
-    assert "Service a" not in names(planned(observed))
+    assert "Service a" not in names(plan_for(observed))
 
 
 def test_disabled_proxy_is_deleted_after_service_switches() -> None:
     observed = with_spec(proxied(), proxy={"enabled": False})
     assert selector(observed)["app.kubernetes.io/name"] == "etcd"
-    (step,) = planned(observed).steps
+    (step,) = plan_for(observed).steps
     assert isinstance(step, Apply)
     led_past = with_object(observed, "services", live(step.manifest))
-    assert names(planned(led_past)) == [
+    assert names(plan_for(led_past)) == [
         "Deployment a-proxy",
         "PodDisruptionBudget a-proxy",
         "NetworkPolicy a-proxy",
@@ -121,7 +121,7 @@ def test_disabled_proxy_is_deleted_after_service_switches() -> None:
 
 
 def test_disabled_network_policies_are_deleted() -> None:
-    assert names(planned(with_spec(proxied(), access={"networkPolicy": "Off"}))) == [
+    assert names(plan_for(with_spec(proxied(), access={"networkPolicy": "Off"}))) == [
         "NetworkPolicy a-proxy",
         "NetworkPolicy a-members",
     ]
@@ -129,20 +129,20 @@ def test_disabled_network_policies_are_deleted() -> None:
 
 def test_network_policies_do_not_block_other_operations() -> None:
     observed = without(proxied(), "network_policies", "a-members", "a-proxy")
-    assert names(planned(observed)) == ["NetworkPolicy a-members", "NetworkPolicy a-proxy"]
-    assert planned(observed).rule == "keep_network_policies"
-    assert planned(with_spec(observed, members=5)).rule == "add_missing_members"
-    assert planned(with_spec(observed, options={"snapshotCount": 5000})).rule == "restart_in_order"
+    assert names(plan_for(observed)) == ["NetworkPolicy a-members", "NetworkPolicy a-proxy"]
+    assert plan_for(observed).rule == "sync_network_policies"
+    assert plan_for(with_spec(observed, members=5)).rule == "add_missing_members"
+    assert plan_for(with_spec(observed, options={"snapshotCount": 5000})).rule == "restart_next_member"
 
 
 def test_unowned_object_with_proxy_name_is_kept() -> None:
     unowned: Manifest = {"kind": "Secret", "metadata": {"name": "a-proxy", "uid": "x", "ownerReferences": []}}
-    assert planned(with_object(observation(), "secrets", unowned)).rule == "at_rest"
+    assert plan_for(with_object(observation(), "secrets", unowned)).rule == "at_rest"
 
 
 def test_single_proxy_has_no_disruption_budget() -> None:
     observed = with_spec(proxied(), proxy={**PROXY, "replicas": 1})
-    assert names(planned(observed)) == ["Deployment a-proxy"]
+    assert names(plan_for(observed)) == ["Deployment a-proxy"]
     observed = proxied(replicas=1)
     assert "a-proxy" not in observed.objects.disruption_budgets
 
@@ -170,7 +170,7 @@ def test_single_proxy_has_no_disruption_budget() -> None:
     ],
 )
 def test_unready_proxies_are_reported(seen: Observation, told: str) -> None:
-    condition = degraded(judged(seen), Outcome(plan=Plan()))
+    condition = degraded_condition(make_state(seen), Outcome(plan=Plan()))
     assert (condition.status, condition.message if told else "") == ("True" if told else "False", told)
     assert (condition.reason == "ProxiesUnhealthy") is bool(told)
 
@@ -181,7 +181,7 @@ def test_proxy_replica_failure_is_reported() -> None:
     observed = edited(
         observed, "deployments", "a-proxy", lambda manifest: manifest.update(status={"conditions": [failure]})
     )
-    state = judged(observed)
-    condition = degraded(state, Outcome(plan=planned(observed)))
+    state = make_state(observed)
+    condition = degraded_condition(state, Outcome(plan=plan_for(observed)))
     assert condition.reason == "ProxiesUnhealthy"
     assert "0 of 2 proxies are ready: pods cannot be made: exceeded quota: small; clients are led" in condition.message

@@ -14,21 +14,21 @@ from etcd_operator.controllers.cluster.plan.common.steps import (
 )
 from etcd_operator.controllers.cluster.plan.phases import plan
 from etcd_operator.controllers.cluster.state.observation import Observation
-from etcd_operator.controllers.cluster.status.available import available
-from etcd_operator.controllers.cluster.status.degraded import degraded
-from etcd_operator.controllers.cluster.status.progressing import progressing
-from etcd_operator.controllers.cluster.status.summary import summary
+from etcd_operator.controllers.cluster.status.available import available_condition
+from etcd_operator.controllers.cluster.status.degraded import degraded_condition
+from etcd_operator.controllers.cluster.status.progressing import progressing_condition
+from etcd_operator.controllers.cluster.status.summary import summarize_cluster
 from etcd_operator.core.etcd.model import Alarm, AlarmKind
-from support.builders import answer, blueprint, down, judged, observation
-from support.plans import planned, the_step
+from support.builders import answer, down, make_desired, make_state, observation
+from support.plans import only_step, plan_for
 
 GI = 2**30
 ALARM = "memberID:17 alarm:NOSPACE "  # a-1, whose ID is 0x11
 
 
-def sized(*sizes: tuple[float, float], errors: tuple[str, ...] = (ALARM,)) -> Observation:
+def with_db_sizes(*sizes: tuple[float, float], errors: tuple[str, ...] = (ALARM,)) -> Observation:
     """Build three members with a 2Gi quota. Each pair is a member's database size and size in use, in GiB."""
-    desired = blueprint()
+    desired = make_desired()
     answers = {
         name: answer(desired, name, db_size=int(size * GI), db_size_in_use=int(in_use * GI), errors=errors)
         for name, (size, in_use) in zip(desired.members, sizes, strict=True)
@@ -36,29 +36,29 @@ def sized(*sizes: tuple[float, float], errors: tuple[str, ...] = (ALARM,)) -> Ob
     return replace(observation(), answers=answers)
 
 
-def told(observed: Observation) -> str:
-    state = judged(observed)
-    needs_attention = degraded(state, Outcome(plan=Plan()))
-    assert available(state).reason == needs_attention.reason == "NoSpaceAlarm"
-    assert (available(state).status, needs_attention.status) == ("False", "True")
-    assert summary(state, Outcome(plan=plan(state))) == "No writes: the quota of 2Gi is used up"
-    return available(state).message
+def alarm_message(observed: Observation) -> str:
+    state = make_state(observed)
+    needs_attention = degraded_condition(state, Outcome(plan=Plan()))
+    assert available_condition(state).reason == needs_attention.reason == "NoSpaceAlarm"
+    assert (available_condition(state).status, needs_attention.status) == ("False", "True")
+    assert summarize_cluster(state, Outcome(plan=plan(state))) == "No writes: the quota of 2Gi is used up"
+    return available_condition(state).message
 
 
 def test_members_are_defragmented_one_at_a_time_leader_last() -> None:
-    observed = sized((2, 1), (2, 1), (2, 1))
-    assert "after the operator has defragmented the members" in told(observed)
-    step = the_step(observed)
+    observed = with_db_sizes((2, 1), (2, 1), (2, 1))
+    assert "after the operator has defragmented the members" in alarm_message(observed)
+    step = only_step(observed)
     assert isinstance(step, Defragment)
-    assert (step.member, step.through) == ("a-1", "a-1")
+    assert (step.member, step.via_member) == ("a-1", "a-1")
     assert step.reason == "its database takes 2048Mi of its quota of 2Gi, and only 1024Mi of that is in use"
-    last = the_step(sized((2, 1), (1, 1), (1, 1)))
+    last = only_step(with_db_sizes((2, 1), (1, 1), (1, 1)))
     assert isinstance(last, MoveLeader)
-    assert (last.member, last.through) == ("a-1", "a-0")
+    assert (last.member, last.via_member) == ("a-1", "a-0")
 
 
 def test_alarm_is_disarmed_when_all_members_have_space() -> None:
-    step = the_step(sized((1, 1), (1.7, 1), (1, 1)))
+    step = only_step(with_db_sizes((1, 1), (1.7, 1), (1, 1)))
     assert isinstance(step, DisarmAlarm)
     assert step.alarm == Alarm(member_id=0x11, kind=AlarmKind.NOSPACE)
     assert step.reason == "there is room in its quota of 2Gi again"
@@ -67,38 +67,41 @@ def test_alarm_is_disarmed_when_all_members_have_space() -> None:
 def test_corruption_blocks_quota_remediation() -> None:
     """etcd 3.5 accepts writes again once the last alarm of either kind is disarmed."""
     differs = (ALARM, "alarm:CORRUPT ")
-    for observed in (sized((1, 1), (1, 1), (1, 1), errors=differs), sized((2, 1), (2, 1), (2, 1), errors=differs)):
-        assert planned(observed).steps == ()
+    for observed in (
+        with_db_sizes((1, 1), (1, 1), (1, 1), errors=differs),
+        with_db_sizes((2, 1), (2, 1), (2, 1), errors=differs),
+    ):
+        assert plan_for(observed).steps == ()
 
 
 def test_ineffective_defragmentation_is_not_repeated() -> None:
-    observed = replace(sized((1, 1), (2, 1), (2, 1)), defragmented={"a-1": None})
-    step = the_step(observed)
+    observed = replace(with_db_sizes((1, 1), (2, 1), (2, 1)), defragmented={"a-1": None})
+    step = only_step(observed)
     assert isinstance(step, Defragment)
     assert step.member == "a-2"
-    observed = replace(sized((1, 1), (2, 1), (1, 1)), defragmented={"a-1": None, "a-2": None})
-    assert planned(observed).steps == ()
-    assert "defragmenting a-1 gave nothing back" in told(observed)
-    assert "raise spec.storage.size" in told(observed)
+    observed = replace(with_db_sizes((1, 1), (2, 1), (1, 1)), defragmented={"a-1": None, "a-2": None})
+    assert plan_for(observed).steps == ()
+    assert "defragmenting a-1 gave nothing back" in alarm_message(observed)
+    assert "raise spec.storage.size" in alarm_message(observed)
 
 
 def test_database_full_of_live_data_requires_user_action() -> None:
-    observed = sized((2, 1.9), (2, 1.9), (2, 1.9))
-    assert isinstance(the_step(observed), CommitDatabase)  # A client may have compacted the history.
-    assert "raise spec.options.quotaBackendBytes, or delete keys and compact the history" in told(observed)
-    assert progressing(judged(observed), Outcome(plan=plan(judged(observed)))).status == "False"
+    observed = with_db_sizes((2, 1.9), (2, 1.9), (2, 1.9))
+    assert isinstance(only_step(observed), CommitDatabase)  # A client may have compacted the history.
+    assert "raise spec.options.quotaBackendBytes, or delete keys and compact the history" in alarm_message(observed)
+    assert progressing_condition(make_state(observed), Outcome(plan=plan(make_state(observed)))).status == "False"
 
 
 def test_no_defragmentation_while_a_member_is_down() -> None:
-    observed = down(sized((2, 1), (2, 1), (2, 1)), "a-2")
-    assert not any(isinstance(step, CommitDatabase | Defragment | DisarmAlarm) for step in planned(observed).steps)
+    observed = down(with_db_sizes((2, 1), (2, 1), (2, 1)), "a-2")
+    assert not any(isinstance(step, CommitDatabase | Defragment | DisarmAlarm) for step in plan_for(observed).steps)
 
 
 @pytest.mark.parametrize(("size", "reason"), [(1.5, "AllHealthy"), (1.7, "NearlyFull")])
 def test_nearly_full_database_is_reported(size: float, reason: str) -> None:
-    state = judged(sized((1, 1), (size, 1), (1, 1), errors=()))
-    assert available(state).status == "True"
-    condition = degraded(state, Outcome(plan=Plan()))
+    state = make_state(with_db_sizes((1, 1), (size, 1), (1, 1), errors=()))
+    assert available_condition(state).status == "True"
+    condition = degraded_condition(state, Outcome(plan=Plan()))
     assert (condition.status, condition.reason) == ("False", reason)
     if reason == "NearlyFull":
         assert condition.message.startswith("the database of a-1 takes more than 80% of its quota of 2Gi")

@@ -13,33 +13,33 @@ from etcd_operator.controllers.cluster.plan.common.steps import (
     RemoveMember,
 )
 from etcd_operator.controllers.cluster.plan.phases import plan
-from etcd_operator.controllers.cluster.plan.recovery.preconditions import objection
+from etcd_operator.controllers.cluster.plan.recovery.preconditions import recovery_source_problem
 from etcd_operator.controllers.cluster.state.observation import Observation
-from etcd_operator.controllers.cluster.status.report import status
+from etcd_operator.controllers.cluster.status.report import build_cluster_status
 from etcd_operator.core.kube import names as n
 from support.builders import (
     EARLIER,
     answer,
-    blueprint,
     down,
     edited,
-    judged,
     leaderless,
+    make_desired,
+    make_state,
+    no_response,
     observation,
-    silent,
     terminated,
     with_answer,
     with_pod,
     with_spec,
     without,
 )
-from support.plans import planned
-from unit.controllers.cluster.plan.test_rollout import BAD_FILE, OPTIONS, applied, led_by, recreated
+from support.plans import plan_for
+from unit.controllers.cluster.plan.test_rollout import BAD_FILE, OPTIONS, apply_next_plan, led_by, with_recreated_pod
 
 DELETED = "PersistentVolumeClaim data-{0} was deleted, and goes with all data when pod {0} ends: "
 
 
-def deleted(seen: Observation, *members: str) -> Observation:
+def with_deleted_claims(seen: Observation, *members: str) -> Observation:
     """Mark the claims of these running members as terminating."""
     for member in members:
         seen = edited(
@@ -49,61 +49,67 @@ def deleted(seen: Observation, *members: str) -> Observation:
 
 
 def condition(observed: Observation, type_: str) -> tuple[str, str]:
-    state = judged(observed)
-    cluster_status = status(state, Outcome(plan=plan(state)))
+    state = make_state(observed)
+    cluster_status = build_cluster_status(state, Outcome(plan=plan(state)))
     result = next(entry for entry in cluster_status.conditions if entry.type == type_)
     return result.reason, result.message
 
 
 def summary(observed: Observation) -> str | None:
-    state = judged(observed)
-    return status(state, Outcome(plan=plan(state))).summary
+    state = make_state(observed)
+    return build_cluster_status(state, Outcome(plan=plan(state))).summary
 
 
 # --- with quorum ------------------------------------------------------------------------------------------------------
 
 
 def test_only_member_with_deleted_claim_is_not_restarted() -> None:
-    observed = with_spec(deleted(observation(members=1), "a-0"), options=OPTIONS)
-    plan = planned(observed)
+    observed = with_spec(with_deleted_claims(observation(members=1), "a-0"), options=OPTIONS)
+    plan = plan_for(observed)
     assert (plan.rule, plan.steps) == ("wait_for_restart", ())
     assert "a-0 waits: PersistentVolumeClaim data-a-0 was deleted, and goes with all data" in plan.waiting
 
 
 def test_crashing_member_with_deleted_claim_is_not_restarted() -> None:
-    observed = deleted(observation(members=1), "a-0")
+    observed = with_deleted_claims(observation(members=1), "a-0")
     observed = with_answer(with_pod(observed, "a-0", state=terminated(BAD_FILE), ready=False), "a-0", None)
-    assert planned(with_spec(observed, options=OPTIONS)).steps == ()
+    assert plan_for(with_spec(observed, options=OPTIONS)).steps == ()
     wanted = DELETED.format("a-0") + "set persistentVolumeReclaimPolicy of PersistentVolume pv-a-0 to Retain"
     assert condition(observed, "Degraded")[1].startswith(wanted)
 
 
 def test_member_with_deleted_claim_is_not_restarted_for_lost_ca() -> None:
-    desired = blueprint(members=1)
-    old = {n.REVISION: desired.revision, n.FILES_REFRESHED: desired.refreshed("a-0"), n.PEER_AUTHORITY: "old"}
-    observed = with_answer(observation(members=1), "a-0", silent("refused"))
+    desired = make_desired(members=1)
+    old = {
+        n.REVISION: desired.revision,
+        n.FILES_REFRESHED: desired.bootstrap_guard_marker("a-0"),
+        n.PEER_CA_DIGEST: "old",
+    }
+    observed = with_answer(observation(members=1), "a-0", no_response("refused"))
     observed = with_pod(observed, "a-0", annotations=old, ready=False)
-    assert planned(observed).rule == "restart_members_of_a_lost_authority"
-    assert planned(deleted(observed, "a-0")).steps == ()
+    assert plan_for(observed).rule == "restart_all_after_ca_loss"
+    assert plan_for(with_deleted_claims(observed, "a-0")).steps == ()
 
 
 def test_deleted_claim_of_only_member_is_reported_with_remediation() -> None:
-    observed = deleted(observation(members=1), "a-0")
+    observed = with_deleted_claims(observation(members=1), "a-0")
     way = "set spec.members to 3, and back to 1 when a new member has taken its place"
     assert condition(observed, "Degraded") == ("VolumeDeleted", DELETED.format("a-0") + way)
     assert summary(observed) == "Available; the volume of a-0 was deleted"
 
 
 def test_scale_up_proceeds_despite_blocked_restart() -> None:
-    (step, *_) = planned(with_spec(deleted(observation(members=1), "a-0"), options=OPTIONS, members=3)).steps
+    (step, *_) = plan_for(
+        with_spec(with_deleted_claims(observation(members=1), "a-0"), options=OPTIONS, members=3)
+    ).steps
     assert isinstance(step, AddMember)
 
 
 def test_member_with_deleted_claim_is_replaced_before_scale_up() -> None:
     """The rolling restart waits for the replacement, and the scale-up waits for the rolling restart."""
-    observed = with_spec(deleted(observation(), "a-1"), options=OPTIONS, members=5)
+    observed = with_spec(with_deleted_claims(observation(), "a-1"), options=OPTIONS, members=5)
     for _ in range(20):
-        plan = planned(observed)
+        plan = plan_for(observed)
         assert plan.steps, plan.waiting
         (step, *_) = plan.steps
         match step:
@@ -111,9 +117,9 @@ def test_member_with_deleted_claim_is_replaced_before_scale_up() -> None:
                 assert step.member == "a-1"
                 return
             case Apply():
-                observed = applied(observed)
+                observed = apply_next_plan(observed)
             case Delete():
-                observed = recreated(observed, step.name)
+                observed = with_recreated_pod(observed, step.name)
             case MoveLeader():
                 observed = led_by(observed, step.member)
             case _:
@@ -122,7 +128,7 @@ def test_member_with_deleted_claim_is_replaced_before_scale_up() -> None:
 
 
 def test_deleted_claim_of_redundant_member_is_not_degraded() -> None:
-    assert condition(deleted(observation(), "a-1"), "Degraded")[0] == "AllHealthy"
+    assert condition(with_deleted_claims(observation(), "a-1"), "Degraded")[0] == "AllHealthy"
 
 
 # --- without quorum ---------------------------------------------------------------------------------------------------
@@ -131,7 +137,7 @@ def test_deleted_claim_of_redundant_member_is_not_degraded() -> None:
 @pytest.mark.parametrize("gone", [("data-a-0", "data-a-1"), ("none",)])
 def test_backup_is_advised_for_last_member_with_deleted_claim(gone: tuple[str, ...]) -> None:
     """This applies whether the other members lost their volumes or their nodes."""
-    observed = without(deleted(down(observation(), "a-0", "a-1"), "a-2"), "claims", *gone)
+    observed = without(with_deleted_claims(down(observation(), "a-0", "a-1"), "a-2"), "claims", *gone)
     message = condition(observed, "Available")[1]
     assert DELETED.format("a-2") + "save it with an EtcdBackup first" in message
     assert "no member has any data left" not in message
@@ -139,12 +145,12 @@ def test_backup_is_advised_for_last_member_with_deleted_claim(gone: tuple[str, .
 
 
 def test_member_with_deleted_claim_is_not_suggested_for_recovery() -> None:
-    observed = deleted(down(observation(members=5), "a-2", "a-3", "a-4"), "a-0")
+    observed = with_deleted_claims(down(observation(members=5), "a-2", "a-3", "a-4"), "a-0")
     observed = without(observed, "claims", "data-a-2", "data-a-3", "data-a-4")
     assert "spec.recovery.forceFrom: a-1 rebuilds" in condition(observed, "Available")[1]
-    ahead = leaderless(answer(blueprint(members=5), "a-0", raft_index=120, revision=60))
+    ahead = leaderless(answer(make_desired(members=5), "a-0", raft_index=120, revision=60))
     observed = with_answer(replace(observed, agent_image="operator:1"), "a-0", ahead)
-    assert objection(judged(observed), "a-1") == (
+    assert recovery_source_problem(make_state(observed), "a-1") == (
         "a-0 has newer data, revisions 51 to 60; its volume was deleted, and goes with its pod: save it with an "
         "EtcdBackup, or set spec.recovery.acceptDataLoss to true and lose them"
     )

@@ -12,14 +12,14 @@ import yaml
 from etcd_operator.api import EtcdClusterStatus, RecoverySpec
 from etcd_operator.controllers.cluster.plan.common.steps import Annotate, Apply, Delete, Outcome
 from etcd_operator.controllers.cluster.plan.phases import plan
-from etcd_operator.controllers.cluster.plan.recovery.force_new_cluster import refusal
-from etcd_operator.controllers.cluster.plan.recovery.preconditions import objection
+from etcd_operator.controllers.cluster.plan.recovery.force_new_cluster import recovery_rejection_reason
+from etcd_operator.controllers.cluster.plan.recovery.preconditions import recovery_source_problem
 from etcd_operator.controllers.cluster.resources.config_map import RECOVERY_FILE, config_map
 from etcd_operator.controllers.cluster.resources.desired import Recovery
-from etcd_operator.controllers.cluster.resources.helpers.recovery_pod import log_pod, recovery_pod
+from etcd_operator.controllers.cluster.resources.helpers.recovery_pod import recovery_log_pod, recovery_pod
 from etcd_operator.controllers.cluster.resources.stateful_set import stateful_set
 from etcd_operator.controllers.cluster.state.observation import Observation
-from etcd_operator.controllers.cluster.status.report import status
+from etcd_operator.controllers.cluster.status.report import build_cluster_status
 from etcd_operator.core.kube import names as n
 from etcd_operator.core.kube.compare import with_hash
 from etcd_operator.core.kube.names import Manifest
@@ -28,31 +28,31 @@ from support.builders import (
     NOW,
     annotated,
     answer,
-    blueprint,
     down,
     edited,
-    judged,
     leaderless,
     live,
+    make_desired,
+    make_state,
+    no_response,
     observation,
     pod,
-    silent,
     terminated,
     with_answer,
-    with_authorities,
+    with_ca_digests,
     with_object,
     with_pod,
     with_spec,
     without,
 )
-from support.plans import planned
+from support.plans import plan_for
 
 SINCE = "2026-11-21T11:00:00Z"
 DIRECTORY = "/var/lib/etcd/a-peers.ns.svc.cluster.local/first"
-FUSE = '{"level":"fatal","msg":"discovery failed","error":"cannot fetch cluster info from peer urls: no answer"}'
+GUARD_ERROR = '{"level":"fatal","msg":"discovery failed","error":"cannot fetch cluster info from peer urls: no answer"}'
 
 
-def lost(*gone: str, named: bool = True, ignored: str | None = None, **recovery: Any) -> Observation:
+def with_lost_quorum(*gone: str, named: bool = True, ignored: str | None = None, **recovery: Any) -> Observation:
     """Build three members, of which `gone` lost pod and volume. If `named`, the status records the quorum loss."""
     observed = replace(down(observation(), *gone), agent_image="operator:1")
     observed = without(observed, "claims", *(f"data-{name}" for name in gone))
@@ -67,14 +67,14 @@ def with_status(seen: Observation, **changes: Any) -> Observation:
     return replace(seen, cluster=seen.cluster.model_copy(update={"status": cluster_status}))
 
 
-def asking(seen: Observation, **recovery: Any) -> Observation:
+def with_recovery_spec(seen: Observation, **recovery: Any) -> Observation:
     spec = seen.cluster.spec.model_copy(update={"recovery": RecoverySpec.model_validate(recovery)})
     return replace(seen, cluster=seen.cluster.model_copy(update={"spec": spec}))
 
 
-def the_step(observed: Observation) -> Any:
-    plan = planned(observed)
-    assert plan.rule == "recover", plan
+def recovery_step(observed: Observation) -> Any:
+    plan = plan_for(observed)
+    assert plan.rule == "recover_quorum", plan
     (step,) = plan.steps
     return step
 
@@ -84,13 +84,13 @@ def record_of(manifest: Manifest) -> Mapping[str, Any]:
     return result
 
 
-def told(observed: Observation) -> EtcdClusterStatus:
-    state = judged(observed)
-    return status(state, Outcome(plan=plan(state)))
+def reported_status(observed: Observation) -> EtcdClusterStatus:
+    state = make_state(observed)
+    return build_cluster_status(state, Outcome(plan=plan(state)))
 
 
 def condition(observed: Observation, type_: str) -> tuple[str, str]:
-    result = next(entry for entry in told(observed).conditions if entry.type == type_)
+    result = next(entry for entry in reported_status(observed).conditions if entry.type == type_)
     return result.reason, result.message
 
 
@@ -98,19 +98,19 @@ def condition(observed: Observation, type_: str) -> tuple[str, str]:
 
 
 def test_quorum_loss_reports_down_members_and_remediation() -> None:
-    observed = lost("a-0", "a-1", named=False)
+    observed = with_lost_quorum("a-0", "a-1", named=False)
     reason, message = condition(observed, "Available")
     assert reason == "QuorumLost"
     assert "a-0: its pod is missing" in message
     assert "only if they are lost for good: spec.recovery.forceFrom: a-2" in message
     assert "acknowledged after revision 50 and never reached a-2 is lost" in message
-    quorum_lost = told(observed).quorum_lost
+    quorum_lost = reported_status(observed).quorum_lost
     assert quorum_lost is not None
     assert (quorum_lost.since, quorum_lost.members, quorum_lost.ignored_force_from) == (NOW, ("a-0", "a-1"), None)
 
 
 def test_restore_is_advised_when_no_member_has_data() -> None:
-    observed = without(lost("a-0", "a-1", "a-2"), "claims")
+    observed = without(with_lost_quorum("a-0", "a-1", "a-2"), "claims")
     assert (
         "no member has any data left: restore a backup (EtcdRestore), put a volume that has it back"
         in condition(observed, "Available")[1]
@@ -118,10 +118,10 @@ def test_restore_is_advised_when_no_member_has_data() -> None:
 
 
 def test_quorum_loss_is_recorded_until_quorum_returns() -> None:
-    observed = lost("a-0", "a-1")
-    assert (quorum_lost := told(observed).quorum_lost) is not None
+    observed = with_lost_quorum("a-0", "a-1")
+    assert (quorum_lost := reported_status(observed).quorum_lost) is not None
     assert f"{quorum_lost.since:%H:%M}" == "11:00"
-    assert told(with_status(observation(), quorum_lost={"since": SINCE})).quorum_lost is None
+    assert reported_status(with_status(observation(), quorum_lost={"since": SINCE})).quorum_lost is None
 
 
 def test_force_from_is_reported_as_ignored_with_quorum() -> None:
@@ -135,20 +135,20 @@ def test_force_from_is_reported_as_ignored_with_quorum() -> None:
 
 
 def test_recovery_does_not_start_without_request() -> None:
-    plan = planned(lost("a-0", "a-1"))
-    assert plan.rule != "recover"
+    plan = plan_for(with_lost_quorum("a-0", "a-1"))
+    assert plan.rule != "recover_quorum"
     assert not [step for step in plan.steps if isinstance(step, Delete)]
 
 
 def test_recovery_is_not_suggested_when_no_member_responds() -> None:
-    assert "forceFrom" not in condition(lost("a-0", "a-1", "a-2"), "Available")[1]
+    assert "forceFrom" not in condition(with_lost_quorum("a-0", "a-1", "a-2"), "Available")[1]
 
 
 # --- requesting recovery ----------------------------------------------------------------------------------------------
 
 
 def test_request_is_recorded_before_members_stop() -> None:
-    step = the_step(lost("a-0", "a-1", forceFrom="a-2"))
+    step = recovery_step(with_lost_quorum("a-0", "a-1", forceFrom="a-2"))
     assert isinstance(step, Apply)
     assert step.manifest["kind"] == "ConfigMap"
     fields = {"loss": SINCE, "member": "a-2", "state": "Stopping", "revision": 50}
@@ -159,34 +159,34 @@ def test_request_is_recorded_before_members_stop() -> None:
 
 
 def test_force_from_set_before_loss_is_ignored() -> None:
-    observed = lost("a-0", "a-1", named=False, forceFrom="a-2")
-    assert planned(observed).rule != "recover"
-    assert (quorum_lost := told(observed).quorum_lost) is not None
+    observed = with_lost_quorum("a-0", "a-1", named=False, forceFrom="a-2")
+    assert plan_for(observed).rule != "recover_quorum"
+    assert (quorum_lost := reported_status(observed).quorum_lost) is not None
     assert quorum_lost.ignored_force_from == "a-2"
-    observed = lost("a-0", "a-1", ignored="a-2", forceFrom="a-2")
-    assert planned(observed).rule != "recover"
+    observed = with_lost_quorum("a-0", "a-1", ignored="a-2", forceFrom="a-2")
+    assert plan_for(observed).rule != "recover_quorum"
     assert condition(observed, "Progressing")[0] == "RecoveryRefused"
     assert "take it out and set it again" in condition(observed, "Progressing")[1]
 
 
 def test_force_from_takes_effect_when_set_again() -> None:
-    taken_out = lost("a-0", "a-1", ignored="a-2")
-    assert (quorum_lost := told(taken_out).quorum_lost) is not None
+    taken_out = with_lost_quorum("a-0", "a-1", ignored="a-2")
+    assert (quorum_lost := reported_status(taken_out).quorum_lost) is not None
     assert quorum_lost.ignored_force_from is None
-    assert planned(lost("a-0", "a-1", forceFrom="a-2")).rule == "recover"
+    assert plan_for(with_lost_quorum("a-0", "a-1", forceFrom="a-2")).rule == "recover_quorum"
 
 
 def test_recovery_is_refused_unless_quorum_is_known_lost() -> None:
     named = {"quorum_lost": {"since": SINCE}}
-    healthy = asking(with_status(observation(), **named), forceFrom="a-2")
-    assert planned(healthy).rule != "recover"
-    assert not refusal(judged(healthy))
-    unknown = asking(with_status(observation(), **named), forceFrom="a-2", acceptDataLoss=True)
+    healthy = with_recovery_spec(with_status(observation(), **named), forceFrom="a-2")
+    assert plan_for(healthy).rule != "recover_quorum"
+    assert not recovery_rejection_reason(make_state(healthy))
+    unknown = with_recovery_spec(with_status(observation(), **named), forceFrom="a-2", acceptDataLoss=True)
     for member in ("a-0", "a-1"):
-        unknown = with_answer(unknown, member, silent())
-    unknown = with_answer(unknown, "a-2", leaderless(answer(blueprint(), "a-2")))
-    assert planned(unknown).rule != "recover"
-    assert "not known whether the quorum is lost" in refusal(judged(unknown))
+        unknown = with_answer(unknown, member, no_response())
+    unknown = with_answer(unknown, "a-2", leaderless(answer(make_desired(), "a-2")))
+    assert plan_for(unknown).rule != "recover_quorum"
+    assert "not known whether the quorum is lost" in recovery_rejection_reason(make_state(unknown))
 
 
 @pytest.mark.parametrize(
@@ -194,42 +194,46 @@ def test_recovery_is_refused_unless_quorum_is_known_lost() -> None:
     [("a-5", "is no member; the members are a-0, a-1, a-2"), ("a-1", "a-1 has no data to rebuild from: its volume is")],
 )
 def test_unusable_source_is_refused_despite_accept_data_loss(asked: str, why: str) -> None:
-    observed = lost("a-0", "a-1", forceFrom=asked, acceptDataLoss=True)
-    assert planned(observed).rule != "recover"
+    observed = with_lost_quorum("a-0", "a-1", forceFrom=asked, acceptDataLoss=True)
+    assert plan_for(observed).rule != "recover_quorum"
     assert why in condition(observed, "Progressing")[1]
 
 
 def test_a_member_whose_directory_is_empty_is_refused() -> None:
     observed = down(observation(), "a-0")
-    observed = with_pod(observed, "a-1", state=terminated(FUSE), ready=False)
-    observed = with_answer(with_answer(observed, "a-1", None), "a-2", leaderless(answer(blueprint(), "a-2")))
-    assert "a-1 has no data to rebuild from: the data directory is empty" in objection(judged(observed), "a-1")
+    observed = with_pod(observed, "a-1", state=terminated(GUARD_ERROR), ready=False)
+    observed = with_answer(with_answer(observed, "a-1", None), "a-2", leaderless(answer(make_desired(), "a-2")))
+    assert "a-1 has no data to rebuild from: the data directory is empty" in recovery_source_problem(
+        make_state(observed), "a-1"
+    )
 
 
 def test_unreachable_member_with_data_requires_accept_data_loss() -> None:
-    observed = with_object(lost("a-0", "a-1", forceFrom="a-2"), "claims", observation().objects.claims["data-a-1"])
-    assert planned(observed).rule != "recover"
-    message = refusal(judged(observed))
+    observed = with_object(
+        with_lost_quorum("a-0", "a-1", forceFrom="a-2"), "claims", observation().objects.claims["data-a-1"]
+    )
+    assert plan_for(observed).rule != "recover_quorum"
+    message = recovery_rejection_reason(make_state(observed))
     assert "a-1 may have newer data and cannot be asked (its pod is missing)" in message
     assert "PersistentVolumeClaim data-a-1" in message
     assert "then what was acknowledged after revision 50 and never reached a-2 is lost" in message
-    assert planned(asking(observed, forceFrom="a-2", acceptDataLoss=True)).rule == "recover"
+    assert plan_for(with_recovery_spec(observed, forceFrom="a-2", acceptDataLoss=True)).rule == "recover_quorum"
 
 
 def test_lagging_source_requires_accept_data_loss() -> None:
-    behind = leaderless(answer(blueprint(members=5), "a-2", raft_index=90, revision=40))
-    ahead = leaderless(answer(blueprint(members=5), "a-1", raft_index=95, revision=45))
+    behind = leaderless(answer(make_desired(members=5), "a-2", raft_index=90, revision=40))
+    ahead = leaderless(answer(make_desired(members=5), "a-1", raft_index=95, revision=45))
     observed = without(observation(members=5), "claims", *(f"data-a-{i}" for i in (0, 3, 4)))
     observed = replace(observed, answers={}, agent_image="operator:1")
     observed = with_answer(with_answer(down(observed, "a-0", "a-3", "a-4"), "a-2", behind), "a-1", ahead)
     observed = with_status(observed, quorum_lost={"since": SINCE})
-    assert "a-1 has newer data, revisions 41 to 45; set spec.recovery.forceFrom to a-1" in objection(
-        judged(observed), "a-2"
+    assert "a-1 has newer data, revisions 41 to 45; set spec.recovery.forceFrom to a-1" in recovery_source_problem(
+        make_state(observed), "a-2"
     )
-    assert not objection(judged(observed), "a-1")
-    accepted = asking(observed, forceFrom="a-2", acceptDataLoss=True)
+    assert not recovery_source_problem(make_state(observed), "a-1")
+    accepted = with_recovery_spec(observed, forceFrom="a-2", acceptDataLoss=True)
     lost = "what was acknowledged after revision 40 and never reached a-2 is lost, even if it reached a-1"
-    assert lost in the_step(accepted).reason
+    assert lost in recovery_step(accepted).reason
 
 
 def two_of_five(**recovery: Any) -> Observation:
@@ -237,15 +241,15 @@ def two_of_five(**recovery: Any) -> Observation:
     observed = without(observation(members=5), "claims", *(f"data-a-{i}" for i in (0, 3, 4)))
     observed = down(replace(observed, answers={}, agent_image="operator:1"), "a-0", "a-3", "a-4")
     for name in ("a-1", "a-2"):
-        observed = with_answer(observed, name, leaderless(answer(blueprint(members=5), name)))
-    return asking(with_status(observed, quorum_lost={"since": SINCE}), **recovery)
+        observed = with_answer(observed, name, leaderless(answer(make_desired(members=5), name)))
+    return with_recovery_spec(with_status(observed, quorum_lost={"since": SINCE}), **recovery)
 
 
 def test_survivor_logs_are_compared_unless_data_loss_is_accepted() -> None:
-    step = the_step(two_of_five(forceFrom="a-2"))
+    step = recovery_step(two_of_five(forceFrom="a-2"))
     assert record_of(step.manifest)["rivals"] == ["a-1", "a-2"]
     assert "never reached a-2 or a-1 is lost" in step.reason
-    accepted = the_step(two_of_five(forceFrom="a-2", acceptDataLoss=True))
+    accepted = recovery_step(two_of_five(forceFrom="a-2", acceptDataLoss=True))
     assert "never reached a-2 is lost, even if it reached a-1" in accepted.reason
 
 
@@ -256,12 +260,12 @@ def recovery(state: Any, member: str = "a-2") -> Recovery:
     return Recovery(loss=SINCE, member=member, state=state, revision=50)
 
 
-def under_way(state: Any, *, pods: tuple[str, ...] = (), claims: tuple[str, ...] = ("a-2",)) -> Observation:
+def recovery_in_state(state: Any, *, pods: tuple[str, ...] = (), claims: tuple[str, ...] = ("a-2",)) -> Observation:
     """Build a recovery from a-2 whose record and objects are in this state."""
-    desired = replace(with_authorities(blueprint()), recovery=recovery(state))
+    desired = replace(with_ca_digests(make_desired()), recovery=recovery(state))
     if state != "Stopping":
         desired = replace(desired, members=("a-2",), member_records={"a-2": desired.member_records["a-2"]})
-    observed = lost("a-0", "a-1", forceFrom="a-2")
+    observed = with_lost_quorum("a-0", "a-1", forceFrom="a-2")
     missing = [name for name in ("a-0", "a-1", "a-2") if name not in pods]
     observed = without(replace(observed, answers={}), "pods", *missing)
     for claim in claims:
@@ -270,72 +274,72 @@ def under_way(state: Any, *, pods: tuple[str, ...] = (), claims: tuple[str, ...]
     return with_object(observed, "stateful_sets", live(with_hash(stateful_set(desired))))
 
 
-def one_off(*, ready: bool = False, **metadata: Any) -> Manifest:
-    desired = replace(blueprint(), recovery=recovery("Forcing"))
+def live_recovery_pod(*, ready: bool = False, **metadata: Any) -> Manifest:
+    desired = replace(make_desired(), recovery=recovery("Forcing"))
     manifest = recovery_pod(desired, recovery("Forcing"), "operator:1")
     stored = live(manifest, **metadata)
     running = pod("a-2", ready=ready)
     return {**stored, "status": running["status"]}
 
 
-def marked(observed: Observation) -> Observation:
+def with_source_claim_marked(observed: Observation) -> Observation:
     return annotated(observed, "claims", "data-a-2", members="a-2")
 
 
 def test_recovery_stops_all_members_first() -> None:
-    observed = under_way("Stopping", pods=("a-1", "a-2"), claims=("a-1", "a-2"))
+    observed = recovery_in_state("Stopping", pods=("a-1", "a-2"), claims=("a-1", "a-2"))
     observed = with_object(observed, "stateful_sets", observation().objects.stateful_sets["a"])
-    step = the_step(observed)
+    step = recovery_step(observed)
     assert (step.manifest["kind"], step.manifest["spec"]["replicas"]) == ("StatefulSet", 0)
 
 
 @pytest.mark.parametrize("kind", ["pods", "other_pods"])
 def test_recovery_waits_for_old_member_pods(kind: str) -> None:
     old = pod("a-1", deletionTimestamp="2026-11-21T11:59:00Z", node="n7")
-    observed = with_object(under_way("Stopping"), kind, old)
-    plan = planned(observed)
-    assert (plan.rule, plan.steps) == ("recover", ())
+    observed = with_object(recovery_in_state("Stopping"), kind, old)
+    plan = plan_for(observed)
+    assert (plan.rule, plan.steps) == ("recover_quorum", ())
     assert "a-1 is not proved gone yet on node n7; if that is off for good, delete the Node" in plan.waiting
     assert condition(observed, "Progressing") == ("Recovering", plan.waiting)
-    assert told(observed).summary == "Rebuilding from a-2"
+    assert reported_status(observed).summary == "Rebuilding from a-2"
 
 
 def test_recovery_waits_for_any_pod_that_mounts_member_volume() -> None:
     unowned = pod("debug")
     unowned["spec"]["volumes"] = [{"name": "x", "persistentVolumeClaim": {"claimName": "data-a-1"}}]
-    assert planned(with_object(under_way("Stopping"), "other_pods", unowned)).waiting
+    assert plan_for(with_object(recovery_in_state("Stopping"), "other_pods", unowned)).waiting
 
 
 def test_recovery_can_be_canceled_while_stopping() -> None:
-    step = the_step(asking(under_way("Stopping")))
+    step = recovery_step(with_recovery_spec(recovery_in_state("Stopping")))
     assert n.RECOVERY not in step.manifest["metadata"]["annotations"]
     assert "was taken out" in step.reason
 
 
 def test_recovery_is_canceled_when_quorum_returns() -> None:
-    observed = replace(under_way("Stopping", pods=("a-0", "a-1", "a-2")), answers=observation().answers)
-    assert planned(observed).steps == (), "the status is to tell first that this loss is over"
-    assert told(observed).quorum_lost is None
-    assert "a quorum answers again" in the_step(with_status(observed, quorum_lost=None)).reason
+    observed = replace(recovery_in_state("Stopping", pods=("a-0", "a-1", "a-2")), answers=observation().answers)
+    assert plan_for(observed).steps == (), "the status is to tell first that this loss is over"
+    assert reported_status(observed).quorum_lost is None
+    assert "a quorum answers again" in recovery_step(with_status(observed, quorum_lost=None)).reason
 
 
 def test_canceled_request_does_not_apply_to_next_loss() -> None:
     """Members that were already stopping exit right after the quorum has returned and acknowledged writes."""
-    stopped = with_status(under_way("Stopping"), quorum_lost=None)
-    assert told(stopped).quorum_lost is None
-    step = the_step(stopped)
+    stopped = with_status(recovery_in_state("Stopping"), quorum_lost=None)
+    assert reported_status(stopped).quorum_lost is None
+    step = recovery_step(stopped)
     assert n.RECOVERY not in step.manifest["metadata"]["annotations"]
     after = with_object(stopped, "config_maps", live(step.manifest))
-    assert planned(after).rule != "recover"
-    assert (quorum_lost := told(after).quorum_lost) is not None
+    assert plan_for(after).rule != "recover_quorum"
+    assert (quorum_lost := reported_status(after).quorum_lost) is not None
     assert (quorum_lost.since, quorum_lost.ignored_force_from) == (NOW, "a-2")
 
 
 def test_source_becomes_only_recorded_member_after_pods_stop() -> None:
-    step = the_step(under_way("Stopping", claims=("a-1", "a-2")))
+    step = recovery_step(recovery_in_state("Stopping", claims=("a-1", "a-2")))
     manifest = step.manifest
     assert record_of(manifest)["state"] == "Forcing"
-    assert set(json.loads(manifest["metadata"]["annotations"][n.ROSTER])) == {"a-2"}
+    assert set(json.loads(manifest["metadata"]["annotations"][n.MEMBER_RECORDS_ANNOTATION])) == {"a-2"}
     assert set(manifest["data"]) == {"a-2.yaml", RECOVERY_FILE}
     file = yaml.safe_load(manifest["data"][RECOVERY_FILE])
     assert file["force-new-cluster"] is True
@@ -344,7 +348,7 @@ def test_source_becomes_only_recorded_member_after_pods_stop() -> None:
 
 
 def test_other_volumes_are_marked_removed_before_forcing() -> None:
-    plan = planned(under_way("Forcing", claims=("a-1", "a-2")))
+    plan = plan_for(recovery_in_state("Forcing", claims=("a-1", "a-2")))
     fields = {step.name: dict(step.annotations) for step in plan.steps if isinstance(step, Annotate)}
     assert fields == {
         "data-a-1": {n.MEMBER_STATE: "removed", n.OLD_DATA: "first=2026-11-21T12:00:00Z"},
@@ -354,7 +358,7 @@ def test_other_volumes_are_marked_removed_before_forcing() -> None:
 
 
 def test_recovery_pod_forces_new_cluster() -> None:
-    step = the_step(marked(under_way("Forcing")))
+    step = recovery_step(with_source_claim_marked(recovery_in_state("Forcing")))
     manifest = step.manifest
     assert (manifest["kind"], manifest["metadata"]["name"], step.absent) == ("Pod", "a-2-recovery", True)
     (etcd,) = manifest["spec"]["containers"]
@@ -371,98 +375,106 @@ def test_recovery_pod_forces_new_cluster() -> None:
 
 
 def test_recovery_requires_agent_image() -> None:
-    asked = replace(lost("a-0", "a-1", forceFrom="a-2"), agent_image="")
-    assert planned(asked).rule != "recover"
+    asked = replace(with_lost_quorum("a-0", "a-1", forceFrom="a-2"), agent_image="")
+    assert plan_for(asked).rule != "recover_quorum"
     assert "set AGENT_IMAGE" in condition(asked, "Progressing")[1]
-    plan = planned(replace(marked(under_way("Forcing")), agent_image=""))
-    assert (plan.rule, plan.steps) == ("recover", ())
+    plan = plan_for(replace(with_source_claim_marked(recovery_in_state("Forcing")), agent_image=""))
+    assert (plan.rule, plan.steps) == ("recover_quorum", ())
     assert "set AGENT_IMAGE" in plan.waiting
 
 
 def test_recovery_waits_for_recovery_pod_readiness() -> None:
-    plan = planned(with_object(marked(under_way("Forcing")), "other_pods", one_off()))
+    plan = plan_for(
+        with_object(with_source_claim_marked(recovery_in_state("Forcing")), "other_pods", live_recovery_pod())
+    )
     assert not plan.steps
     assert plan.waiting == "Rebuilding from a-2: making it the only member: a-2-recovery starts"
 
 
 def test_recovery_pod_failure_is_reported() -> None:
-    failing = one_off()
+    failing = live_recovery_pod()
     failing["status"] = pod("a-2", state=terminated('{"level":"fatal","msg":"crc mismatch","error":"x"}'))["status"]
     failing["status"]["conditions"] = []
-    waiting = planned(with_object(marked(under_way("Forcing")), "other_pods", failing)).waiting
+    waiting = plan_for(
+        with_object(with_source_claim_marked(recovery_in_state("Forcing")), "other_pods", failing)
+    ).waiting
     assert "a-2-recovery: its log is corrupt" in waiting
     assert "another member can be named" in waiting
 
 
 def test_ready_recovery_pod_advances_state_and_removes_its_config() -> None:
-    step = the_step(with_object(marked(under_way("Forcing")), "other_pods", one_off(ready=True)))
+    step = recovery_step(
+        with_object(with_source_claim_marked(recovery_in_state("Forcing")), "other_pods", live_recovery_pod(ready=True))
+    )
     assert record_of(step.manifest)["state"] == "Bumping"
     assert set(step.manifest["data"]) == {"a-2.yaml"}
 
 
 def test_members_stay_stopped_until_recovery_pod_is_gone() -> None:
-    observed = with_object(under_way("Rebuilt"), "other_pods", one_off(ready=True))
-    step = the_step(observed)
+    observed = with_object(recovery_in_state("Rebuilt"), "other_pods", live_recovery_pod(ready=True))
+    step = recovery_step(observed)
     assert (step.kind, step.name, step.uid) == ("Pod", "a-2-recovery", "uid-Pod-a-2-recovery")
-    terminating = one_off(ready=True, deletionTimestamp="2026-11-21T11:59:00Z")
-    plan = planned(with_object(observed, "other_pods", terminating))
-    assert (plan.rule, plan.steps) == ("recover", ())
-    assert told(observed).summary == "Rebuilding from a-2"
+    terminating = live_recovery_pod(ready=True, deletionTimestamp="2026-11-21T11:59:00Z")
+    plan = plan_for(with_object(observed, "other_pods", terminating))
+    assert (plan.rule, plan.steps) == ("recover_quorum", ())
+    assert reported_status(observed).summary == "Rebuilding from a-2"
 
 
 def test_stateful_set_scales_up_after_recovery() -> None:
-    stopped = under_way("Forcing").objects.stateful_sets["a"]
-    plan = planned(with_object(under_way("Rebuilt"), "stateful_sets", stopped))
+    stopped = recovery_in_state("Forcing").objects.stateful_sets["a"]
+    plan = plan_for(with_object(recovery_in_state("Rebuilt"), "stateful_sets", stopped))
     (step,) = plan.steps
     assert isinstance(step, Apply)
     assert (step.manifest["kind"], step.manifest["spec"]["replicas"]) == ("StatefulSet", 3)
 
 
 def test_recovery_runs_once_per_quorum_loss() -> None:
-    observed = under_way("Rebuilt", pods=("a-2",))
-    assert planned(observed).rule != "recover"
-    assert not refusal(judged(observed))
-    result = told(observed).recovery
+    observed = recovery_in_state("Rebuilt", pods=("a-2",))
+    assert plan_for(observed).rule != "recover_quorum"
+    assert not recovery_rejection_reason(make_state(observed))
+    result = reported_status(observed).recovery
     assert result is not None
     assert (result.force_from, result.state, result.revision) == ("a-2", "Rebuilt", 50)
 
 
 def test_failed_start_after_recovery_is_a_new_quorum_loss() -> None:
-    observed = under_way("Rebuilt")
+    observed = recovery_in_state("Rebuilt")
     late = with_object(
         observed, "pods", pod("a-2", created=f"{NOW - timedelta(minutes=2):%Y-%m-%dT%H:%M:%SZ}", ready=False)
     )
-    assert (quorum_lost := told(late).quorum_lost) is not None
+    assert (quorum_lost := reported_status(late).quorum_lost) is not None
     assert (quorum_lost.since, quorum_lost.ignored_force_from) == (NOW, "a-2")
-    assert planned(late).rule != "recover"
+    assert plan_for(late).rule != "recover_quorum"
 
 
 def test_changing_source_requires_accept_data_loss() -> None:
-    observed = asking(marked(under_way("Forcing", claims=("a-1", "a-2"))), forceFrom="a-1")
-    assert "cannot be asked any more" in refusal(judged(observed))
-    accepted = asking(observed, forceFrom="a-1", acceptDataLoss=True)
-    step = the_step(accepted)
+    observed = with_recovery_spec(
+        with_source_claim_marked(recovery_in_state("Forcing", claims=("a-1", "a-2"))), forceFrom="a-1"
+    )
+    assert "cannot be asked any more" in recovery_rejection_reason(make_state(observed))
+    accepted = with_recovery_spec(observed, forceFrom="a-1", acceptDataLoss=True)
+    step = recovery_step(accepted)
     fields = {"loss": SINCE, "member": "a-1", "state": "Stopping", "revision": 0, "alone": True}
     assert record_of(step.manifest).items() >= fields.items()
 
 
 def test_recovery_pod_of_previous_source_is_deleted_first() -> None:
-    foreign = one_off(name="a-1-recovery")
-    observed = with_object(marked(under_way("Forcing")), "other_pods", foreign)
-    step = the_step(observed)
+    foreign = live_recovery_pod(name="a-1-recovery")
+    observed = with_object(with_source_claim_marked(recovery_in_state("Forcing")), "other_pods", foreign)
+    step = recovery_step(observed)
     assert (step.kind, step.name) == ("Pod", "a-1-recovery")
 
 
 def test_recovery_record_is_read_from_stateful_set_without_config_map() -> None:
-    observed = without(marked(under_way("Forcing")), "config_maps")
-    plan = planned(observed)
-    assert plan.rule == "recover"
+    observed = without(with_source_claim_marked(recovery_in_state("Forcing")), "config_maps")
+    plan = plan_for(observed)
+    assert plan.rule == "recover_quorum"
     assert all(isinstance(step, Apply) and step.manifest["kind"] == "ConfigMap" for step in plan.steps)
 
 
 def test_nothing_is_done_while_paused() -> None:
-    observed = with_spec(lost("a-0", "a-1"), paused=True, recovery={"forceFrom": "a-2"})
-    assert planned(observed).rule == "wait_when_paused"
+    observed = with_spec(with_lost_quorum("a-0", "a-1"), paused=True, recovery={"forceFrom": "a-2"})
+    assert plan_for(observed).rule == "wait_when_paused"
 
 
 def test_recovery_pod_name_is_not_a_member_name() -> None:
@@ -473,12 +485,14 @@ def test_external_scale_up_during_recovery_is_reverted() -> None:
     def scale(manifest: Manifest) -> None:
         manifest["spec"]["replicas"] = 3
 
-    step = the_step(edited(marked(under_way("Forcing")), "stateful_sets", "a", scale))
+    step = recovery_step(edited(with_source_claim_marked(recovery_in_state("Forcing")), "stateful_sets", "a", scale))
     assert (step.manifest["kind"], step.manifest["spec"]["replicas"]) == ("StatefulSet", 0)
 
 
 def test_log_pod_uses_member_node_selector() -> None:
     selector = {"kubernetes.io/arch": "amd64"}
-    manifest = log_pod(blueprint(podTemplate={"spec": {"nodeSelector": selector}}), recovery("Stopping"), "a-1", "o:1")
+    manifest = recovery_log_pod(
+        make_desired(podTemplate={"spec": {"nodeSelector": selector}}), recovery("Stopping"), "a-1", "o:1"
+    )
     assert manifest["spec"]["nodeSelector"] == selector
     assert "affinity" not in manifest["spec"], "it need not keep apart from members"

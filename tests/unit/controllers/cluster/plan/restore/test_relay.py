@@ -12,42 +12,49 @@ from etcd_operator.controllers.cluster.state.observation import Observation
 from etcd_operator.core.kube import names as n
 from support.builders import NOW, live, with_object, with_spec, without
 from support.merge_patch import merged
-from support.plans import planned, the_step
-from unit.controllers.cluster.plan.restore.test_staging import FACTS, applied, asking, ended, filling, progress
+from support.plans import only_step, plan_for
+from unit.controllers.cluster.plan.restore.test_staging import (
+    FETCH_RESULT,
+    apply_record,
+    progress,
+    staging_in_progress,
+    with_pod_result,
+    with_restore_request,
+)
 
 LOCATION = {"store": {"volume": {"claimName": "backups"}}, "name": "old"}
-RELAY, FILLERS = "a-restore-relay", ("a-0-restore", "a-1-restore", "a-2-restore")
+RELAY, STAGING_PODS = "a-restore-relay", ("a-0-restore", "a-1-restore", "a-2-restore")
 READY = {"phase": "Running", "podIP": "10.0.9.9", "conditions": [{"type": "Ready", "status": "True"}]}
 
 
-def relayed(**differs: Any) -> Observation:
+def with_relay(**differs: Any) -> Observation:
     """Build a restore whose relay pod exists, with the arguments merged into that pod."""
-    observed = filling(location=LOCATION)
+    observed = staging_in_progress(location=LOCATION)
     return with_object(observed, "other_pods", merged(observed.objects.other_pods[RELAY], differs))
 
 
-def made(seen: Observation, kind: str) -> Observation:
+def apply_objects(seen: Observation, kind: str) -> Observation:
     """Apply the current plan, whose objects must all be of this kind."""
-    for step in planned(seen).steps:
+    for step in plan_for(seen).steps:
         assert isinstance(step, Apply)
         seen = with_object(seen, kind, live(step.manifest))
     return seen
 
 
-def reading() -> Observation:
-    return made(made(relayed(status=READY), "other_pods"), "network_policies")
+def download_in_progress() -> Observation:
+    return apply_objects(apply_objects(with_relay(status=READY), "other_pods"), "network_policies")
 
 
-def deleted(seen: Observation) -> list[str]:
-    return [f"{step.kind} {step.name}" for step in planned(seen).steps if isinstance(step, Delete)]
+def planned_deletions(seen: Observation) -> list[str]:
+    return [f"{step.kind} {step.name}" for step in plan_for(seen).steps if isinstance(step, Delete)]
 
 
 def test_only_relay_mounts_backup_volume() -> None:
-    pods = reading().objects.other_pods
+    pods = download_in_progress().objects.other_pods
     assert [name for name, pod in pods.items() if '"claimName": "backups"' in json.dumps(pod)] == [RELAY]
     assert "nodeName" not in pods[RELAY]["spec"]
     assert all(mount["readOnly"] for mount in pods[RELAY]["spec"]["containers"][0]["volumeMounts"])
-    for name in FILLERS:
+    for name in STAGING_PODS:
         env = {item["name"]: item["value"] for item in pods[name]["spec"]["initContainers"][0]["env"]}
         result = json.loads(env["BACKUP_RELAY"])
         assert (result["address"], result["token"]) == ("10.0.9.9", pods[RELAY]["metadata"]["uid"])
@@ -57,32 +64,37 @@ def test_only_relay_mounts_backup_volume() -> None:
 def test_unmountable_volume_is_reported_and_blocks_staging() -> None:
     words = 'persistentvolumeclaim "backups" not found'
     unscheduled = {"type": "PodScheduled", "status": "False", "message": f"0/3 nodes are available: {words}"}
-    observed = relayed(status={"conditions": [unscheduled]})
+    observed = with_relay(status={"conditions": [unscheduled]})
     assert progress(observed).trouble == f"the backup's volume: {words} (pod {RELAY})"
     assert words in progress(observed).message
-    assert progress(relayed(metadata={"creationTimestamp": NOW.isoformat()})).trouble is None
-    assert not planned(made(observed, "network_policies")).steps
+    assert progress(with_relay(metadata={"creationTimestamp": NOW.isoformat()})).trouble is None
+    assert not plan_for(apply_objects(observed, "network_policies")).steps
 
 
 def test_network_policy_admits_staging_pods_and_is_deleted_after_relay() -> None:
-    observed = reading()
+    observed = download_in_progress()
     policy, pods = observed.objects.network_policies[RELAY]["spec"], observed.objects.other_pods
     assert policy["podSelector"]["matchLabels"] == pods[RELAY]["metadata"]["labels"]
     assert [rule["from"] for rule in policy["ingress"]] == [
-        [{"podSelector": {"matchLabels": pods[FILLERS[0]]["metadata"]["labels"]}}]
+        [{"podSelector": {"matchLabels": pods[STAGING_PODS[0]]["metadata"]["labels"]}}]
     ]
-    assert deleted(without(observed, "other_pods", RELAY)) == [f"NetworkPolicy {RELAY}"]
+    assert planned_deletions(without(observed, "other_pods", RELAY)) == [f"NetworkPolicy {RELAY}"]
 
 
 def test_relay_is_kept_during_downloads_and_recreated_for_retry() -> None:
-    observed = ended(ended(reading(), FILLERS[0], {"done": FACTS}), FILLERS[1], {"error": "no", "final": False}, code=1)
-    assert not deleted(observed)
-    observed = ended(observed, FILLERS[2], {"done": FACTS})
-    assert deleted(observed) == [f"Pod {RELAY}"]
+    observed = with_pod_result(
+        with_pod_result(download_in_progress(), STAGING_PODS[0], {"done": FETCH_RESULT}),
+        STAGING_PODS[1],
+        {"error": "no", "final": False},
+        code=1,
+    )
+    assert not planned_deletions(observed)
+    observed = with_pod_result(observed, STAGING_PODS[2], {"done": FETCH_RESULT})
+    assert planned_deletions(observed) == [f"Pod {RELAY}"]
     observed = without(without(observed, "other_pods", RELAY), "network_policies", RELAY)
-    assert not planned(observed).steps
-    assert deleted(replace(observed, at=NOW + timedelta(minutes=1))) == [f"Pod {FILLERS[1]}"]
-    assert RELAY in made(without(observed, "other_pods", FILLERS[1]), "other_pods").objects.other_pods
+    assert not plan_for(observed).steps
+    assert planned_deletions(replace(observed, at=NOW + timedelta(minutes=1))) == [f"Pod {STAGING_PODS[1]}"]
+    assert RELAY in apply_objects(without(observed, "other_pods", STAGING_PODS[1]), "other_pods").objects.other_pods
 
 
 @pytest.mark.parametrize(
@@ -91,29 +103,29 @@ def test_relay_is_kept_during_downloads_and_recreated_for_retry() -> None:
         {"status": {"phase": "Failed"}},
         {"status": {"phase": "Succeeded"}},
         {"metadata": {"deletionTimestamp": "2026-11-21T11:59:00Z", "deletionGracePeriodSeconds": 1}},
-        {"metadata": {"annotations": {n.RELAYS: "another"}}},
+        {"metadata": {"annotations": {n.RELAY_TARGET: "another"}}},
     ],
     ids=["evicted", "its node was shut down", "on a dead node", "of another backup"],
 )
 def test_unusable_relay_is_force_deleted(differs: dict[str, Any]) -> None:
-    step = the_step(relayed(**differs))
+    step = only_step(with_relay(**differs))
     assert isinstance(step, Delete)
-    assert (step.name, step.grace) == (RELAY, 0)
+    assert (step.name, step.grace_seconds) == (RELAY, 0)
 
 
 def test_relay_is_deleted_when_restore_is_canceled() -> None:
-    assert f"Pod {RELAY}" in deleted(applied(asking(reading(), text="")))
+    assert f"Pod {RELAY}" in planned_deletions(apply_record(with_restore_request(download_in_progress(), text="")))
 
 
 def test_relay_on_unresponsive_node_is_deleted() -> None:
     unready = {"type": "Ready", "status": "False", "lastTransitionTime": f"{NOW:%Y-%m-%dT%H:%M:%SZ}"}
-    observed = relayed(
+    observed = with_relay(
         status={**READY, "conditions": [unready], "containerStatuses": [{"name": "relay", "started": True}]}
     )
-    assert not deleted(observed)
-    assert deleted(replace(observed, at=NOW + timedelta(minutes=2))) == [f"Pod {RELAY}"]
+    assert not planned_deletions(observed)
+    assert planned_deletions(replace(observed, at=NOW + timedelta(minutes=2))) == [f"Pod {RELAY}"]
 
 
 def test_idle_relay_is_deleted_while_paused() -> None:
-    assert deleted(with_spec(relayed(status=READY), paused=True)) == [f"Pod {RELAY}"]
-    assert not deleted(with_spec(reading(), paused=True))
+    assert planned_deletions(with_spec(with_relay(status=READY), paused=True)) == [f"Pod {RELAY}"]
+    assert not planned_deletions(with_spec(download_in_progress(), paused=True))

@@ -10,28 +10,28 @@ from etcd_operator.controllers.cluster.plan.common.steps import Annotate, Apply
 from etcd_operator.controllers.cluster.state.observation import Observation
 from etcd_operator.core.backup.revision_bump import revision_bump
 from etcd_operator.core.kube import names as n
-from support.builders import RECORDED, annotated, live, with_object
-from support.plans import planned
-from unit.controllers.cluster.plan.restore.test_staging import applied, asking, progress, restored
+from support.builders import BOOTSTRAP_TIME, annotated, live, with_object
+from support.plans import plan_for
+from unit.controllers.cluster.plan.restore.test_staging import apply_record, progress, restored, with_restore_request
 
-KEPT = ("a-0/before", "a-1/before", "a-2/before")
-End = tuple[int, int]
+RETAINED_DIRECTORIES = ("a-0/before", "a-1/before", "a-2/before")
+LogEnd = tuple[int, int]
 
 
 def rolling_back(*lost: str) -> Observation:
     """Build a started rollback. The `lost` members no longer have their pre-restore data."""
-    observed = restored(state="Done", kept=KEPT, revision_before=30, version="3.7.2")
+    observed = restored(state="Done", kept=RETAINED_DIRECTORIES, revision_before=30, version="3.7.2")
     for member in ("a-0", "a-1", "a-2"):
         observed = annotated(
-            observed, "claims", f"data-{member}", old_data="" if member in lost else f"before={RECORDED}"
+            observed, "claims", f"data-{member}", old_data="" if member in lost else f"before={BOOTSTRAP_TIME}"
         )
-    return applied(asking(observed, rollback=True))
+    return apply_record(with_restore_request(observed, rollback=True))
 
 
-def looked(seen: Observation, **ends: End | None) -> Observation:
+def with_log_results(seen: Observation, **ends: LogEnd | None) -> Observation:
     """Add the planned log inspection pods, with the term and index that each reported."""
     pods = {}
-    for step in planned(seen).steps:
+    for step in plan_for(seen).steps:
         assert isinstance(step, Apply)
         name = step.manifest["metadata"]["name"]
         (container,) = step.manifest["spec"]["containers"]
@@ -47,9 +47,9 @@ def looked(seen: Observation, **ends: End | None) -> Observation:
     return replace(seen, objects=replace(seen.objects, other_pods=pods))
 
 
-def recorded(observed: Observation) -> dict[str, Any]:
+def planned_record(observed: Observation) -> dict[str, Any]:
     """Return the rollback record that the plan writes."""
-    (step,) = planned(observed).steps
+    (step,) = plan_for(observed).steps
     assert isinstance(step, Apply)
     result: dict[str, Any] = json.loads(step.manifest["metadata"]["annotations"][n.RESTORE])
     return result
@@ -64,35 +64,35 @@ def recorded(observed: Observation) -> dict[str, Any]:
     ],
     ids=["a later term", "the same", "a majority is enough"],
 )
-def test_rollback_uses_member_with_newest_log(ends: dict[str, End], source: str) -> None:
-    record = recorded(looked(rolling_back(), **ends))
+def test_rollback_uses_member_with_newest_log(ends: dict[str, LogEnd], source: str) -> None:
+    record = planned_record(with_log_results(rolling_back(), **ends))
     assert (record["members"], record["source"], record.get("problem", "")) == ([source], "before", "")
 
 
 def test_a_rollback_waits_until_a_majority_is_compared() -> None:
-    observed = looked(rolling_back(), a0=(4, 81), a1=(0, 0))
-    assert planned(observed).steps == ()
+    observed = with_log_results(rolling_back(), a0=(4, 81), a1=(0, 0))
+    assert plan_for(observed).steps == ()
     assert "looking for the member that had the latest data" in progress(observed).message
 
 
 @pytest.mark.parametrize(("lost", "ends"), [(("a-0", "a-2"), {"a1": (4, 80)}), ((), {"a0": (0, 0), "a2": (0, 0)})])
-def test_incomplete_log_comparison_is_reported(lost: tuple[str, ...], ends: dict[str, End]) -> None:
-    record = recorded(looked(rolling_back(*lost), **{"a1": (4, 80), **ends}))
+def test_incomplete_log_comparison_is_reported(lost: tuple[str, ...], ends: dict[str, LogEnd]) -> None:
+    record = planned_record(with_log_results(rolling_back(*lost), **{"a1": (4, 80), **ends}))
     assert (record["members"], record["problem"]) == (["a-1"], "only 1 of 3 members' logs could be compared")
 
 
 def test_rollback_stages_one_volume_with_revision_bump() -> None:
-    observed = applied(looked(rolling_back(), a0=(4, 80), a1=(4, 81)))
+    observed = apply_record(with_log_results(rolling_back(), a0=(4, 80), a1=(4, 81)))
     assert progress(observed).state == "RollingBack"
-    assert planned(observed).rule == "take_away_fillers"
+    assert plan_for(observed).rule == "clean_up_staging_pods"
     observed = replace(observed, objects=replace(observed.objects, other_pods={}))
-    (follows,) = planned(observed).steps
+    (follows,) = plan_for(observed).steps
     assert isinstance(follows, Apply)
     observed = with_object(observed, "stateful_sets", live(follows.manifest))
-    (reserve,) = planned(observed).steps
+    (reserve,) = plan_for(observed).steps
     assert isinstance(reserve, Annotate)
     observed = annotated(observed, "claims", "data-a-1", old_data=dict(reserve.annotations)[n.OLD_DATA])
-    (step,) = planned(observed).steps
+    (step,) = plan_for(observed).steps
     assert isinstance(step, Apply)
     containers = {item["name"]: item for item in step.manifest["spec"]["initContainers"]}
     assert list(containers) == ["prepare", "before", "save", "restore"]

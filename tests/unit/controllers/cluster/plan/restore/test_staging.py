@@ -10,44 +10,48 @@ import pytest
 from etcd_operator.api import EtcdClusterStatus, RestoreProgress
 from etcd_operator.controllers.cluster.plan.common.steps import Annotate, Apply, Outcome
 from etcd_operator.controllers.cluster.plan.phases import plan
-from etcd_operator.controllers.cluster.plan.restore.request import asked, standing, wish_of
-from etcd_operator.controllers.cluster.plan.restore.staging import fill_from_backup
+from etcd_operator.controllers.cluster.plan.restore.request import (
+    hash_restore_request,
+    pending_restore_request,
+    requested_restore,
+)
+from etcd_operator.controllers.cluster.plan.restore.staging import stage_restore
 from etcd_operator.controllers.cluster.plan.storage.claims import volume_annotations
 from etcd_operator.controllers.cluster.resources.config_map import config_map
 from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
 from etcd_operator.controllers.cluster.resources.restore_records import Restore, Restored
 from etcd_operator.controllers.cluster.resources.stateful_set import stateful_set
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
-from etcd_operator.controllers.cluster.state.observation import Nodes, Observation, Placement, RestoredKeys
+from etcd_operator.controllers.cluster.state.observation import NodeAvailability, Observation, Placement, RestoredKeys
 from etcd_operator.controllers.cluster.state.records.cluster import timestamp
-from etcd_operator.controllers.cluster.status.report import status
-from etcd_operator.core.backup.restorable import not_there
+from etcd_operator.controllers.cluster.status.report import build_cluster_status
+from etcd_operator.core.backup.restorable import not_found_problem
 from etcd_operator.core.backup.revision_bump import revision_bump
 from etcd_operator.core.etcd.model import KeyHash
 from etcd_operator.core.kube import names as n
 from etcd_operator.core.kube.compare import with_hash
 from support.builders import (
+    BOOTSTRAP_TIME,
     NAMES,
     NOW,
-    RECORDED,
     annotated,
     answer,
-    blueprint,
     down,
-    judged,
     live,
+    make_desired,
+    make_state,
     observation,
     with_object,
     with_spec,
 )
 from support.merge_patch import merged
-from support.plans import planned
+from support.plans import plan_for
 
 STORE = {"s3": {"bucket": "b"}}
-FACTS = {"revision": 40, "latest_revision": 40, "keys": 7, "etcd_version": "3.7.3", "snapshot_sha256": "ab"}
+FETCH_RESULT = {"revision": 40, "latest_revision": 40, "keys": 7, "etcd_version": "3.7.3", "snapshot_sha256": "ab"}
 
 
-def asking(seen: Observation, *, text: str | None = None, **request: Any) -> Observation:
+def with_restore_request(seen: Observation, *, text: str | None = None, **request: Any) -> Observation:
     """Add the annotation that requests a restore of the backup `old`."""
     fields = {"id": "one", "location": {"store": STORE, "name": "old"}, **request}
     annotations = {n.RESTORE: json.dumps(fields) if text is None else text}
@@ -56,46 +60,46 @@ def asking(seen: Observation, *, text: str | None = None, **request: Any) -> Obs
     return replace(seen, cluster=cluster, agent_image="operator:1")
 
 
-def told(observed: Observation) -> EtcdClusterStatus:
-    state = judged(observed)
-    return status(state, Outcome(plan=plan(state)))
+def reported_status(observed: Observation) -> EtcdClusterStatus:
+    state = make_state(observed)
+    return build_cluster_status(state, Outcome(plan=plan(state)))
 
 
 def progress(observed: Observation) -> RestoreProgress:
-    result = told(observed).restore
+    result = reported_status(observed).restore
     assert result is not None
     return result
 
 
-def applied(observed: Observation) -> Observation:
+def apply_record(observed: Observation) -> Observation:
     """Apply the planned ConfigMap and any StatefulSet update that follows from it."""
-    (step,) = planned(observed).steps
+    (step,) = plan_for(observed).steps
     assert isinstance(step, Apply)
     observed = with_object(observed, "config_maps", live(step.manifest))
-    follows = planned(observed)
-    if follows.rule == "keep_objects_right":
+    follows = plan_for(observed)
+    if follows.rule == "sync_workload":
         (step,) = follows.steps
         assert isinstance(step, Apply)
         observed = with_object(observed, "stateful_sets", live(step.manifest))
     return observed
 
 
-def filling(**request: Any) -> Observation:
+def staging_in_progress(**request: Any) -> Observation:
     """Build a restore whose directories are reserved and whose staging pods exist."""
-    observed = applied(asking(observation(), **request))
-    for step in planned(observed).steps:
+    observed = apply_record(with_restore_request(observation(), **request))
+    for step in plan_for(observed).steps:
         assert isinstance(step, Annotate)
         claim = observed.objects.claims[step.name]
         noted = {**claim["metadata"]["annotations"], **dict(step.annotations)}
         observed = with_object(observed, "claims", live(claim, annotations=noted))
     pods = {}
-    for step in planned(observed).steps:
+    for step in plan_for(observed).steps:
         assert isinstance(step, Apply)
         pods[step.manifest["metadata"]["name"]] = live(step.manifest)
     return replace(observed, objects=replace(observed.objects, other_pods=pods))
 
 
-def ended(observed: Observation, pod: str, message: dict[str, Any], *, code: int = 0) -> Observation:
+def with_pod_result(observed: Observation, pod: str, message: dict[str, Any], *, code: int = 0) -> Observation:
     """Terminate the pod's first container with this message. Exit code 0 makes the whole pod succeed."""
     state = {
         "terminated": {"exitCode": code, "message": json.dumps(message), "finishedAt": f"{NOW:%Y-%m-%dT%H:%M:%SZ}"}
@@ -112,8 +116,8 @@ def ended(observed: Observation, pod: str, message: dict[str, Any], *, code: int
 
 
 def test_cluster_without_restore_is_in_steady_state() -> None:
-    assert planned(observation()).rule == "at_rest"
-    assert told(observation()).restore is None
+    assert plan_for(observation()).rule == "at_rest"
+    assert reported_status(observation()).restore is None
 
 
 # --- staging ----------------------------------------------------------------------------------------------------------
@@ -121,23 +125,23 @@ def test_cluster_without_restore_is_in_steady_state() -> None:
 
 def test_no_defragmentation_during_staging() -> None:
     """Staging and defragmentation each need space for a whole database next to the running member's log."""
-    observed = filling()
+    observed = staging_in_progress()
     full: dict[str, Any] = {"db_size": 2 * 2**30, "db_size_in_use": 2**30, "errors": ("memberID:17 alarm:NOSPACE ",)}
-    observed = replace(observed, answers={name: answer(blueprint(), name, **full) for name in observed.answers})
-    assert planned(observed).rule == "wait_for_restore"
-    assert {entry.type: entry.reason for entry in told(observed).conditions}["Progressing"] == "Restoring"
+    observed = replace(observed, answers={name: answer(make_desired(), name, **full) for name in observed.answers})
+    assert plan_for(observed).rule == "wait_for_restore"
+    assert {entry.type: entry.reason for entry in reported_status(observed).conditions}["Progressing"] == "Restoring"
 
 
 def test_restore_is_recorded_and_reserves_directories_before_staging() -> None:
-    observed = asking(observation())
-    plan = planned(observed)
-    assert plan.rule == "fill_from_backup"
-    assert [type(step) for step in planned(applied(observed)).steps] == [Annotate] * 3
-    assert set(filling().objects.other_pods) == {"a-0-restore", "a-1-restore", "a-2-restore"}
+    observed = with_restore_request(observation())
+    plan = plan_for(observed)
+    assert plan.rule == "stage_restore"
+    assert [type(step) for step in plan_for(apply_record(observed)).steps] == [Annotate] * 3
+    assert set(staging_in_progress().objects.other_pods) == {"a-0-restore", "a-1-restore", "a-2-restore"}
 
 
 def test_staging_pod_restores_member_with_revision_bump() -> None:
-    pod = filling().objects.other_pods["a-1-restore"]
+    pod = staging_in_progress().objects.other_pods["a-1-restore"]
     fetch, restore = pod["spec"]["initContainers"]
     assert {"name": "BACKUP_NAME", "value": "old"} in fetch["env"]
     command = restore["command"]
@@ -150,33 +154,35 @@ def test_staging_pod_restores_member_with_revision_bump() -> None:
 
 def test_staging_pods_use_store_service_account() -> None:
     store = {"s3": {"bucket": "b", "serviceAccountName": "backups"}}
-    pods = filling(location={"store": store, "name": "old"}).objects.other_pods.values()
+    pods = staging_in_progress(location={"store": store, "name": "old"}).objects.other_pods.values()
     assert {pod["spec"]["serviceAccountName"] for pod in pods} == {"backups"}
 
 
 def test_staging_pods_get_azure_identity_label_and_no_member_labels() -> None:
     store = {"azure": {"account": "etcd", "container": "etcd", "serviceAccountName": "backups"}}
-    for pod in filling(location={"store": store, "name": "old"}).objects.other_pods.values():
+    for pod in staging_in_progress(location={"store": store, "name": "old"}).objects.other_pods.values():
         labels = pod["metadata"]["labels"]
         assert labels.pop("azure.workload.identity/use") == "true"
         assert labels == n.helper_labels("a", "restore")
 
 
 def test_healing_takes_priority_over_staging() -> None:
-    observed = down(filling(), "a-1")
-    plan = planned(observed)
-    assert plan.rule != "fill_from_backup"
+    observed = down(staging_in_progress(), "a-1")
+    plan = plan_for(observed)
+    assert plan.rule != "stage_restore"
 
 
 def test_store_timeout_is_reported_and_not_final() -> None:
-    observed = ended(filling(), "a-1-restore", {"error": "no answer in time", "final": False}, code=1)
-    assert planned(observed).steps == ()
+    observed = with_pod_result(
+        staging_in_progress(), "a-1-restore", {"error": "no answer in time", "final": False}, code=1
+    )
+    assert plan_for(observed).steps == ()
     assert progress(observed).state == "Filling"
     assert "a-1: no answer in time" in progress(observed).message
 
 
 def test_volume_is_staged_when_last_container_succeeds() -> None:
-    observed = filling()
+    observed = staging_in_progress()
     for code, staged in ((1, 0), (0, 1)):
         last = {"name": "finish", "state": {"terminated": {"exitCode": code}}}
         pod = merged(
@@ -189,7 +195,7 @@ def test_volume_is_staged_when_last_container_succeeds() -> None:
 
 
 def test_slow_staging_pod_is_reported_with_hint() -> None:
-    observed = filling()
+    observed = staging_in_progress()
     created_at = datetime.fromisoformat(observed.objects.other_pods["a-1-restore"]["metadata"]["creationTimestamp"])
     assert "kubectl" not in progress(replace(observed, at=created_at + timedelta(seconds=30))).message
     late = replace(observed, at=created_at + timedelta(minutes=2))
@@ -197,63 +203,72 @@ def test_slow_staging_pod_is_reported_with_hint() -> None:
 
 
 def test_damaged_backup_fails_restore_and_deletes_staging_pods() -> None:
-    observed = applied(ended(filling(), "a-1-restore", {"error": "backup old is damaged", "final": True}, code=1))
+    observed = apply_record(
+        with_pod_result(staging_in_progress(), "a-1-restore", {"error": "backup old is damaged", "final": True}, code=1)
+    )
     assert progress(observed).state == "Failed"
     assert "backup old is damaged; the members serve what they did before" in progress(observed).message
-    assert planned(observed).rule == "take_away_fillers"
+    assert plan_for(observed).rule == "clean_up_staging_pods"
 
 
 def test_backup_version_is_checked_before_members_stop() -> None:
-    observed = filling()
+    observed = staging_in_progress()
     for pod in observed.objects.other_pods:
-        observed = ended(observed, pod, {"done": {**FACTS, "etcd_version": "3.8.0"}})
-    assert "the backup is of etcd 3.8.0" in progress(applied(observed)).message
+        observed = with_pod_result(observed, pod, {"done": {**FETCH_RESULT, "etcd_version": "3.8.0"}})
+    assert "the backup is of etcd 3.8.0" in progress(apply_record(observed)).message
 
 
 def test_members_stop_once_all_volumes_are_staged() -> None:
-    observed = filling()
+    observed = staging_in_progress()
     for pod in list(observed.objects.other_pods):
-        assert planned(observed).steps == ()
-        observed = ended(observed, pod, {"done": FACTS})
-    observed = applied(observed)
+        assert plan_for(observed).steps == ()
+        observed = with_pod_result(observed, pod, {"done": FETCH_RESULT})
+    observed = apply_record(observed)
     assert progress(observed).state == "Stopping"
     observed = replace(observed, objects=replace(observed.objects, other_pods={}))
-    (stop,) = planned(observed).steps
+    (stop,) = plan_for(observed).steps
     assert isinstance(stop, Apply)
     assert (stop.manifest["kind"], stop.manifest["spec"]["replicas"]) == ("StatefulSet", 0)
 
 
-def stopping() -> Observation:
+def shutdown_in_progress() -> Observation:
     """Build a fully staged restore whose StatefulSet is scaled to zero but still has pods."""
-    observed = filling()
+    observed = staging_in_progress()
     for pod in list(observed.objects.other_pods):
-        observed = ended(observed, pod, {"done": FACTS})
-    observed = applied(observed)
+        observed = with_pod_result(observed, pod, {"done": FETCH_RESULT})
+    observed = apply_record(observed)
     observed = replace(observed, objects=replace(observed.objects, other_pods={}))
-    (stop,) = planned(observed).steps
+    (stop,) = plan_for(observed).steps
     assert isinstance(stop, Apply)
     return with_object(observed, "stateful_sets", live(stop.manifest))
 
 
-def out_of_reach(observed: Observation, member: str, *, after: timedelta = timedelta()) -> Observation:
+def with_unready_node(observed: Observation, member: str, *, after: timedelta = timedelta()) -> Observation:
     """Mark a member's node as not ready and advance the clock by `after`."""
-    placement = Placement(volume="v", uid="u", retained=False, home=Nodes.NOT_READY, homes="", node=Nodes.NOT_READY)
-    return replace(observed, places={member: placement}, at=observed.at + after)
+    placement = Placement(
+        volume="v",
+        uid="u",
+        retained=False,
+        volume_node_state=NodeAvailability.NOT_READY,
+        volume_nodes="",
+        pod_node_state=NodeAvailability.NOT_READY,
+    )
+    return replace(observed, placements={member: placement}, at=observed.at + after)
 
 
 def test_members_do_not_stop_while_a_node_is_unreachable() -> None:
-    observed = filling()
+    observed = staging_in_progress()
     for pod in list(observed.objects.other_pods):
-        observed = ended(observed, pod, {"done": FACTS})
-    away = out_of_reach(observed, "a-2")
-    assert planned(away).steps == ()
+        observed = with_pod_result(observed, pod, {"done": FETCH_RESULT})
+    away = with_unready_node(observed, "a-2")
+    assert plan_for(away).steps == ()
     assert "node node-a-2 of a-2 does not answer" in progress(away).message
-    assert progress(applied(observed)).state == "Stopping"
+    assert progress(apply_record(observed)).state == "Stopping"
 
 
 def test_members_resume_if_shutdown_cannot_be_confirmed() -> None:
-    assert planned(out_of_reach(stopping(), "a-2", after=timedelta(seconds=30))).steps == ()
-    observed = applied(out_of_reach(stopping(), "a-2", after=timedelta(seconds=61)))
+    assert plan_for(with_unready_node(shutdown_in_progress(), "a-2", after=timedelta(seconds=30))).steps == ()
+    observed = apply_record(with_unready_node(shutdown_in_progress(), "a-2", after=timedelta(seconds=61)))
     assert progress(observed).state == "Filling"
     assert observed.objects.stateful_sets["a"]["spec"]["replicas"] == 3
 
@@ -261,8 +276,8 @@ def test_members_resume_if_shutdown_cannot_be_confirmed() -> None:
 @pytest.mark.parametrize(("upgraded", "version"), [(3, "3.7.4"), (2, "3.7.3")])
 def test_cutover_uses_version_that_all_members_run(upgraded: int, version: str) -> None:
     """etcd may have migrated its data to the new version before the operator records the upgrade as done."""
-    observed = with_spec(stopping(), version="3.7.4")
-    desired = judged(observed).desired
+    observed = with_spec(shutdown_in_progress(), version="3.7.4")
+    desired = make_state(observed).desired
     moved = {
         name: replace(desired.member_records[name], revision=desired.target_revision)
         for name in desired.members[:upgraded]
@@ -271,22 +286,22 @@ def test_cutover_uses_version_that_all_members_run(upgraded: int, version: str) 
     observed = with_object(observed, "config_maps", live(with_hash(config_map(desired))))
     observed = replace(observed, answers={}, objects=replace(observed.objects, pods={}))
     for _ in range(2):  # The first step updates the StatefulSet.
-        (step,) = planned(observed).steps
+        (step,) = plan_for(observed).steps
         assert isinstance(step, Apply)
         observed, annotations = (
             with_object(observed, "stateful_sets", live(step.manifest)),
             step.manifest["metadata"]["annotations"],
         )
     assert json.loads(annotations[n.RESTORED])["version"] == version
-    member_records = json.loads(annotations[n.ROSTER]).values()
+    member_records = json.loads(annotations[n.MEMBER_RECORDS_ANNOTATION]).values()
     assert {member_record["revision"] for member_record in member_records} == {
         desired.target_revision if upgraded == 3 else desired.revision
     }
 
 
 def test_stalled_shutdown_is_reported() -> None:
-    paused = told(with_spec(stopping(), paused=True))
-    late = told(replace(stopping(), at=NOW + timedelta(minutes=2)))
+    paused = reported_status(with_spec(shutdown_in_progress(), paused=True))
+    late = reported_status(replace(shutdown_in_progress(), at=NOW + timedelta(minutes=2)))
     for found, reason in ((paused, "spec.paused is false"), (late, "a-0 stops")):
         degraded = next(entry for entry in found.conditions if entry.type == "Degraded")
         assert (degraded.status, reason in degraded.message) == ("True", True)
@@ -306,32 +321,34 @@ def test_stalled_shutdown_is_reported() -> None:
     ],
 )
 def test_invalid_request_fails_without_steps(request_: dict[str, Any], problem: str) -> None:
-    observed = asking(observation(), **request_)
-    assert planned(observed).steps == ()
+    observed = with_restore_request(observation(), **request_)
+    assert plan_for(observed).steps == ()
     assert (progress(observed).state, problem in progress(observed).message) == ("Failed", True)
 
 
 def test_malformed_annotation_is_reported() -> None:
-    observed = asking(observation(), text="{")
-    assert planned(observed).steps == ()
-    progressing = next(entry for entry in told(observed).conditions if entry.type == "Progressing")
+    observed = with_restore_request(observation(), text="{")
+    assert plan_for(observed).steps == ()
+    progressing = next(entry for entry in reported_status(observed).conditions if entry.type == "Progressing")
     assert (progressing.reason, "is no request for a restore" in progressing.message) == ("RestoreRefused", True)
 
 
 def test_data_in_memory_is_not_restored_in_place() -> None:
-    observed = asking(observation(storage={"medium": "Memory"}))
+    observed = with_restore_request(observation(storage={"medium": "Memory"}))
     assert "data in memory cannot be replaced in place" in progress(observed).message
 
 
 def test_rollback_without_restore_completes_immediately() -> None:
-    result = progress(asking(observation(), rollback=True))
+    result = progress(with_restore_request(observation(), rollback=True))
     assert (result.state, "nothing was restored" in result.message) == ("RolledBack", True)
 
 
 def test_previous_failure_does_not_affect_next_request() -> None:
-    observed = applied(ended(filling(), "a-1-restore", {"error": "it is damaged", "final": True}, code=1))
+    observed = apply_record(
+        with_pod_result(staging_in_progress(), "a-1-restore", {"error": "it is damaged", "final": True}, code=1)
+    )
     assert progress(observed).state == "Failed"
-    assert progress(asking(observed, id="two")).state == "Filling"
+    assert progress(with_restore_request(observed, id="two")).state == "Filling"
 
 
 # --- after the cutover ------------------------------------------------------------------------------------------------
@@ -339,12 +356,12 @@ def test_previous_failure_does_not_affect_next_request() -> None:
 
 def restored(**record: Any) -> Observation:
     """Build a cluster whose members run on restored data."""
-    fields: dict[str, Any] = {"id": "one", "state": "Starting", "since": RECORDED, "former": "abc"}
+    fields: dict[str, Any] = {"id": "one", "state": "Starting", "since": BOOTSTRAP_TIME, "former": "abc"}
     fields |= {"revision": 40, "latest": 40}
     desired = replace(
-        blueprint(), restored=Restored(**{**fields, "keys": 7, **record}), restore_history=frozenset({"one"})
+        make_desired(), restored=Restored(**{**fields, "keys": 7, **record}), restore_history=frozenset({"one"})
     )
-    observed = _with_record(asking(observation()), desired)
+    observed = _with_record(with_restore_request(observation()), desired)
     for claim in observed.objects.claims:
         observed = annotated(observed, "claims", claim, restores="one")
     return observed
@@ -352,13 +369,13 @@ def restored(**record: Any) -> Observation:
 
 def with_former_data() -> Observation:
     """Build a restored cluster in which a-0 still has its pre-restore data."""
-    return annotated(restored(kept=("a-0/before",)), "claims", "data-a-0", old_data=f"before={RECORDED}")
+    return annotated(restored(kept=("a-0/before",)), "claims", "data-a-0", old_data=f"before={BOOTSTRAP_TIME}")
 
 
 def _with_record(observed: Observation, desired: DesiredCluster) -> Observation:
-    with_ca_digests = judged(observed).desired
+    with_ca_digests = make_state(observed).desired
     desired = replace(
-        desired, peer_authority=with_ca_digests.peer_authority, client_authority=with_ca_digests.client_authority
+        desired, peer_ca_digest=with_ca_digests.peer_ca_digest, client_ca_digest=with_ca_digests.client_ca_digest
     )
     observed = with_object(observed, "config_maps", live(with_hash(config_map(desired))))
     return with_object(observed, "stateful_sets", live(with_hash(stateful_set(desired))))
@@ -373,19 +390,19 @@ def keys(*hashes: int, count: int | None = 7) -> RestoredKeys:
 
 
 def state_after(observed: Observation) -> str:
-    return progress(applied(observed)).state
+    return progress(apply_record(observed)).state
 
 
 def test_restore_is_done_when_all_members_match_backup() -> None:
-    assert planned(restored()).steps == ()
-    assert planned(replace(restored(), restored_keys=keys(1, 1, 2))).steps == ()
-    assert planned(replace(restored(), restored_keys=keys(1, 1))).steps == ()
+    assert plan_for(restored()).steps == ()
+    assert plan_for(replace(restored(), restored_keys=keys(1, 1, 2))).steps == ()
+    assert plan_for(replace(restored(), restored_keys=keys(1, 1))).steps == ()
     assert state_after(replace(restored(), restored_keys=keys(1, 1, 1))) == "Done"
     assert state_after(replace(restored(), restored_keys=keys(1, 1, 1, count=None))) == "Done"
 
 
 def test_key_count_mismatch_fails_and_suggests_rollback() -> None:
-    observed = applied(replace(with_former_data(), restored_keys=keys(1, 1, 1, count=6)))
+    observed = apply_record(replace(with_former_data(), restored_keys=keys(1, 1, 1, count=6)))
     assert "has 6 keys, and the backup 7" in progress(observed).message
     assert "spec.rollback: true" in progress(observed).message
     gone = annotated(observed, "claims", "data-a-0", old_data="")
@@ -393,7 +410,7 @@ def test_key_count_mismatch_fails_and_suggests_rollback() -> None:
 
 
 def test_rollback_is_not_suggested_after_bootstrap_from_backup() -> None:
-    result = progress(applied(replace(restored(former=""), restored_keys=keys(1, 1, 1, count=6))))
+    result = progress(apply_record(replace(restored(former=""), restored_keys=keys(1, 1, 1, count=6))))
     assert (result.state, "an EtcdRestore with clusterRef" in result.message) == ("Failed", True)
     assert "spec.rollback" not in result.message
 
@@ -414,19 +431,19 @@ def test_restored_cluster_without_quorum_reports_remediation() -> None:
 
 
 def test_rollback_is_refused_without_old_data() -> None:
-    observed = asking(restored(state="Done", kept=("a-0/before",)), rollback=True)
-    assert planned(observed).steps == ()
+    observed = with_restore_request(restored(state="Done", kept=("a-0/before",)), rollback=True)
+    assert plan_for(observed).steps == ()
     assert "the data of before is gone" in progress(observed).message
 
 
 def test_restore_starts_over_when_the_cluster_catches_up_with_its_revision() -> None:
-    observed = filling()
-    before = judged(observed).desired.restore
+    observed = staging_in_progress()
+    before = make_state(observed).desired.restore
     assert before is not None
     observed = replace(
-        observed, answers={name: answer(blueprint(), name, revision=before.raised) for name in observed.answers}
+        observed, answers={name: answer(make_desired(), name, revision=before.raised) for name in observed.answers}
     )
-    after = judged(applied(observed)).desired.restore
+    after = make_state(apply_record(observed)).desired.restore
     assert after is not None
     assert after.raised == before.raised + 1_000_000
 
@@ -440,17 +457,17 @@ def test_key_count_is_skipped_after_compaction() -> None:
 def test_old_data_is_kept_until_restore_ends(state: str, goes: bool) -> None:
     observed = with_spec(restored(state=state), healing={"keepOldData": "0s"})
     claim = observed.objects.claims["data-a-1"]
-    noted = {**claim["metadata"]["annotations"], n.OLD_DATA: f"before={RECORDED}"}
+    noted = {**claim["metadata"]["annotations"], n.OLD_DATA: f"before={BOOTSTRAP_TIME}"}
     observed = with_object(observed, "claims", live(claim, annotations=noted))
-    assert (planned(observed).rule == "delete_old_data") is goes
+    assert (plan_for(observed).rule == "delete_old_data") is goes
 
 
 def test_restore_recorded_on_claims_is_not_repeated() -> None:
-    desired = replace(blueprint(), restore_history=frozenset({"one"}))
+    desired = replace(make_desired(), restore_history=frozenset({"one"}))
     assert volume_annotations(desired, "a-0", "1")[n.RESTORES] == "one"
-    observed = annotated(asking(observation()), "claims", "data-a-0", restores="one")
-    assert standing(ClusterState.of(observed)) is None
-    assert (planned(observed).rule, progress(observed).state) == ("record_volumes", "Done")
+    observed = annotated(with_restore_request(observation()), "claims", "data-a-0", restores="one")
+    assert pending_restore_request(ClusterState.of(observed)) is None
+    assert (plan_for(observed).rule, progress(observed).state) == ("record_volumes", "Done")
 
 
 # --- bootstrap from a backup ------------------------------------------------------------------------------------------
@@ -459,8 +476,8 @@ def test_restore_recorded_on_claims_is_not_repeated() -> None:
 def test_bootstrap_from_backup_never_starts_empty_cluster() -> None:
     source = {"from": {"location": {"store": STORE, "name": "old"}}}
     observed = with_spec(observation(recorded=False), bootstrap=source)
-    plan = planned(observed)
-    assert plan.rule == "keep_objects_right"
+    plan = plan_for(observed)
+    assert plan.rule == "sync_workload"
     (files,) = (
         step.manifest for step in plan.steps if isinstance(step, Apply) and step.manifest["kind"] == "ConfigMap"
     )
@@ -470,20 +487,22 @@ def test_bootstrap_from_backup_never_starts_empty_cluster() -> None:
 def test_failed_bootstrap_from_backup_is_retried_unless_incompatible() -> None:
     source = {"from": {"location": {"store": STORE, "name": "old"}}}
     observed = replace(with_spec(observation(recorded=False), bootstrap=source), agent_image="operator:1")
-    request = asked(judged(observed))
+    request = requested_restore(make_state(observed))
     assert request
-    failed = Restore(id=request.id, wish=wish_of(request), state="Failed", since=timestamp(NOW), problem="no backup")
+    failed = Restore(
+        id=request.id, wish=hash_restore_request(request), state="Failed", since=timestamp(NOW), problem="no backup"
+    )
     for minutes, begins in ((4, False), (5, True)):
-        state = judged(replace(observed, at=NOW + timedelta(minutes=minutes)))
+        state = make_state(replace(observed, at=NOW + timedelta(minutes=minutes)))
         state = replace(state, desired=replace(state.desired, restore=failed))
-        assert bool(fill_from_backup(state)) is begins
+        assert bool(stage_restore(state)) is begins
     incompatible = replace(state, desired=replace(state.desired, restore=replace(failed, misfit=True)))
-    assert not fill_from_backup(incompatible), "the same backup would be fetched again and again"
+    assert not stage_restore(incompatible), "the same backup would be fetched again and again"
 
 
 def test_missing_backup_is_reported_and_blocks_bootstrap() -> None:
     observed = with_spec(observation(recorded=False), bootstrap={"from": {"backupRef": {"name": "none"}}})
-    observed = replace(observed, no_backup=not_there("EtcdBackup", "none"))
-    observed = with_object(observed, "config_maps", live(planned(observed).steps[0].manifest))  # type: ignore[union-attr]
-    assert planned(observed).steps == ()
-    assert "there is no EtcdBackup none" in planned(observed).waiting
+    observed = replace(observed, backup_problem=not_found_problem("EtcdBackup", "none"))
+    observed = with_object(observed, "config_maps", live(plan_for(observed).steps[0].manifest))  # type: ignore[union-attr]
+    assert plan_for(observed).steps == ()
+    assert "there is no EtcdBackup none" in plan_for(observed).waiting
