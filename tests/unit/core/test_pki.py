@@ -5,6 +5,9 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
+from cryptography import x509
+from cryptography.hazmat.primitives.asymmetric import ed25519
+from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
 from etcd_operator.core.pki import (
     CAKeyPair,
@@ -172,3 +175,15 @@ def test_a_certificate_is_never_due_in_the_first_half_of_its_life() -> None:
 
 def test_repr_omits_private_keys() -> None:
     assert "KEY" not in f"{TEST_CA!r} {leaf()!r}"
+
+
+def test_provided_ed25519_ca_can_sign() -> None:
+    key = ed25519.Ed25519PrivateKey.generate()
+    name = x509.Name.from_rfc4514_string("CN=provided")
+    builder = x509.CertificateBuilder(name, name, key.public_key(), 1, NOW, NOW + QUARTER)
+    certificate = builder.add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True).sign(key, None)
+    ca = CAKeyPair(
+        cert_pem=certificate.public_bytes(Encoding.PEM),
+        key_pem=key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()),
+    )
+    assert signed_by(leaf(ca).cert_pem, ca.cert_pem)

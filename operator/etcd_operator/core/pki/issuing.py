@@ -10,7 +10,7 @@ from datetime import datetime, timedelta
 
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
-from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.hazmat.primitives.asymmetric import ec, ed25519
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from etcd_operator.core.pki.inspection import PKIError, load_certificate, load_key
@@ -95,7 +95,9 @@ def issue(
     )
     if names := _alternative_names(dns_names, ip_addresses):
         builder = builder.add_extension(x509.SubjectAlternativeName(names), critical=False)
-    return Leaf(cert_pem=_pem(builder.sign(signer_key, hashes.SHA256())), key_pem=_key_pem(key))
+    # Ed25519 has a fixed hash function.
+    algorithm = None if isinstance(signer_key, ed25519.Ed25519PrivateKey) else hashes.SHA256()
+    return Leaf(cert_pem=_pem(builder.sign(signer_key, algorithm)), key_pem=_key_pem(key))
 
 
 def _builder(
