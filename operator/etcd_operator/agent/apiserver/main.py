@@ -85,7 +85,7 @@ def _is_replacement_pending(files: NodeFiles) -> bool:
     """Return whether a manifest replacement may have started and is neither verified nor rolled back."""
     try:
         record = ReplacementStore(files=files).read()
-    except OSError:
+    except (OSError, ValueError):
         return True
     return record is not None and not record.done
 

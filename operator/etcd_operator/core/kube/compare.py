@@ -32,7 +32,7 @@ QUANTITY_PARENTS = {"requests", "limits", "storage", "sizeLimit", "divisor"}
 #: Write-only: the API server moves `stringData` into `data`.
 WRITE_ONLY_FIELDS = {"stringData"}
 
-_QUANTITY = re.compile(r"^([+-]?[0-9.]+)(e[+-]?\d+|E[+-]?\d+|[KMGTPE]i|[numkMGTPE]?)$")
+_QUANTITY = re.compile(r"^([+-]?(?:\d+(?:\.\d*)?|\.\d+))([eE][+-]?\d{1,3}|[KMGTPE]i|[numkMGTPE]?)$")
 _SCALE = {"n": Decimal("1e-9"), "u": Decimal("1e-6"), "m": Decimal("1e-3"), "": Decimal(1), "k": Decimal(10**3)}
 _SCALE |= {unit: Decimal(10 ** (6 + 3 * i)) for i, unit in enumerate("MGTPE")}
 _SCALE |= {f"{unit}i": Decimal(1024 ** (i + 1)) for i, unit in enumerate("KMGTPE")}

@@ -63,9 +63,8 @@ def stored_member_records(observed: Observation) -> MemberRecords:
 
 
 def recorded_recovery(observed: Observation) -> Recovery | None:
-    """Read the last quorum recovery from the ConfigMap, or from the StatefulSet if the ConfigMap is missing."""
-    manifest = next((manifest for manifest in record_objects(observed) if manifest is not None), None)
-    return _parse_or_none(parse_recovery, annotations(manifest).get(RECOVERY, ""))
+    """Read the last quorum recovery."""
+    return _parse_or_none(parse_recovery, _read_record_annotation(observed, RECOVERY))
 
 
 def recorded_restore(observed: Observation) -> Restore | None:

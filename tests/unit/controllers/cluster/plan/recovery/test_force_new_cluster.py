@@ -496,3 +496,10 @@ def test_log_pod_uses_member_node_selector() -> None:
     )
     assert manifest["spec"]["nodeSelector"] == selector
     assert "affinity" not in manifest["spec"], "it need not keep apart from members"
+
+
+def test_members_stay_stopped_when_the_config_map_loses_its_annotations() -> None:
+    observed = edited(
+        recovery_in_state("Forcing"), "config_maps", "a-config", lambda live: live["metadata"].pop("annotations")
+    )
+    assert make_state(observed).desired.replicas == 0
