@@ -326,7 +326,7 @@ def claim(desired: DesiredCluster, member: str, *, phase: str = "Bound", **annot
         n.TLS_MODES: f"{desired.spec.tls.peer.mode}/{desired.spec.tls.client.mode}",
     }
     metadata = {"name": f"data-{member}", "namespace": "ns", "labels": n.object_labels("a")}
-    fields = {**(recorded if desired.bootstrapped else {}), **annotations}
+    fields = {**(recorded if desired.bootstrapped else {n.ORIGIN: desired.names.origin}), **annotations}
     storage = {"storage": str(desired.spec.storage.size)}
     bound = {"volumeName": f"pv-{member}"} if phase == "Bound" else {}
     spec, capacity = {"resources": {"requests": storage}, **bound}, {"capacity": dict(storage)} if bound else {}

@@ -120,6 +120,9 @@ def test_data_on_unannotated_volumes_is_not_served(etcd: Etcd) -> None:
         patch = json.dumps({"metadata": {"annotations": dict.fromkeys(ours)}})
         etcd.cluster.kubectl("-n", etcd.namespace, "patch", "pvc", name, "--type=merge", "-p", patch)
     etcd.apply(members=1)
+    etcd.wait_condition("RecordUnreadable", "data-a-0 may contain etcd data")
+    assert etcd.pods() == {}
+    etcd.cluster.kubectl("-n", etcd.namespace, "annotate", "pvc", "data-a-0", "externaletcd.io/allow-bootstrap=true")
     etcd.wait_available()
     assert etcd.status()["clusterID"] != before
     assert etcd.read("foreign") == ""

@@ -141,6 +141,7 @@ class Controllers:
         elif claim is None:
             labels = {**template["metadata"]["labels"], **owner["spec"]["selector"]["matchLabels"]}
             metadata = {"name": f"data-{pod}", "namespace": "ns", "labels": labels, "finalizers": [PROTECTION]}
+            metadata["annotations"] = template["metadata"]["annotations"]
             self.store.create({**template, "metadata": metadata, "status": {"phase": "Pending"}})
         elif is_terminating(claim):
             return

@@ -18,7 +18,7 @@ from etcd_operator.controllers.cluster.controller import reconciler
 from etcd_operator.controllers.cluster.controller.reconciler import EtcdClusterController
 from etcd_operator.controllers.cluster.execute import executor
 from etcd_operator.controllers.cluster.execute.executor import NameTakenError
-from etcd_operator.controllers.cluster.observe import members, observer
+from etcd_operator.controllers.cluster.observe import members, nodes, observer
 from etcd_operator.core.etcd.errors import EtcdError
 from etcd_operator.core.etcd.model import Endpoint, Handshake, MemberProbe, TLSIdentity
 from etcd_operator.core.kube.names import Manifest
@@ -249,6 +249,7 @@ class Operator:
         replace(observer, "uuid", SimpleNamespace(uuid4=self._next_uuid))
         # The controller creates its client in its constructor, so each client gets its own process's fault injector.
         replace(reconciler, "EtcdClient", lambda **_: ModelClient(self._etcd, self.kube))
+        replace(nodes, "monotonic", lambda: clock().timestamp())
         replace(reconciler, "monotonic", lambda: clock().timestamp())
 
     def _next_uuid(self) -> Any:

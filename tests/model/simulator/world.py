@@ -512,6 +512,9 @@ class World:
             self.tick(1.0 if idle_count == 0 else 5.0)
             wrote = self.reconcile()
             blocked = self.damaged or self.has_condition_reason("NameTaken")
+            blocked |= (
+                bool(self._edited_claim_uids) and not self.cluster_id and self.has_condition_reason("RecordUnreadable")
+            )
             # Members may keep crashing if the operator cannot, or may not, repair them.
             idle = not wrote and (blocked or self.cluster is None or self.store.version == before)
             idle_count = idle_count + 1 if idle else 0

@@ -67,6 +67,8 @@ CLUSTER_ID = f"{GROUP}/cluster-id"
 RECORDED_AT = f"{GROUP}/recorded-at"
 #: On StatefulSet, ConfigMap and PersistentVolumeClaims: the cluster that they were written for. See `Names.origin`.
 ORIGIN = f"{GROUP}/origin"
+#: On claims, set to "true" by the user: a new cluster may start on this volume, whatever it contains.
+ALLOW_BOOTSTRAP = f"{GROUP}/allow-bootstrap"
 #: On PersistentVolumeClaims: the member and cluster settings that the data belongs to.
 MEMBER_ID = f"{GROUP}/member-id"
 MEMBER_STATE = f"{GROUP}/member-state"

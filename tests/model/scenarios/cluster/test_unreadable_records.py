@@ -122,3 +122,27 @@ def test_unreadable_status_is_preserved_and_reported_in_an_event(world: World) -
         world.reconcile()
     assert world.restore["state"] == "Unheard"
     assert world.operator.events[-1].startswith("Warning RecordUnreadable: Cannot read status.restore.")
+
+
+def test_empty_cluster_starts_on_claims_without_records_only_on_request(world: World) -> None:
+    world.delete("EtcdCluster", "a")
+    world.settle()
+    claims = [(CLAIM, claim["metadata"]["name"]) for claim in world.store.all(CLAIM)]
+    for claim in claims:
+        world.store.patch(*claim, {"metadata": {"annotations": None}})
+    world.apply(spec())
+    assert world.operator.run() == ["apply status"]
+    assert_reported(world, FIRST_CLAIM, n.ALLOW_BOOTSTRAP)
+    for claim in claims:
+        write(world, claim, n.ALLOW_BOOTSTRAP, "true")
+    assert "apply ConfigMap" in world.operator.run()
+
+
+def test_deleted_restore_record_is_repaired_from_the_other_copy(world: World) -> None:
+    world.request_restore("one", "old")
+    world.settle()
+    valid = read(world, CONFIG_MAP, n.RESTORED)
+    for value in (None, ""):
+        write(world, CONFIG_MAP, n.RESTORED, value)
+        run_for(world, 3)
+        assert read(world, CONFIG_MAP, n.RESTORED) == read(world, STATEFUL_SET, n.RESTORED) == valid

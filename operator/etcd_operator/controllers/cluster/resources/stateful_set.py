@@ -13,6 +13,7 @@ from etcd_operator.core.kube.names import (
     DATA_MOUNT_PATH,
     HTTP_PORT,
     METRICS_PORT,
+    ORIGIN,
     PEER_PORT,
     REVISION,
     SERVING_LABEL,
@@ -193,6 +194,10 @@ def _volume_claim(desired: DesiredCluster) -> Manifest:
     return {
         "apiVersion": "v1",
         "kind": "PersistentVolumeClaim",
-        "metadata": {"name": "data", "labels": object_labels(desired.names.name)},
+        "metadata": {
+            "name": "data",
+            "labels": object_labels(desired.names.name),
+            "annotations": {ORIGIN: desired.names.origin},
+        },
         "spec": spec,
     }

@@ -92,6 +92,8 @@ def _unreadable_records(observed: Observation, desired: DesiredCluster) -> Itera
     yield from _unreadable_annotations(claims, VOLUME_RECORDS, scope)
     if not is_initialized:
         yield from _incomplete_volume_records(claims)
+    if not (is_initialized or desired.bootstrapped or desired.in_memory):
+        yield from _missing_volume_records(claims)
 
 
 def _unreadable_annotations(
@@ -125,6 +127,20 @@ def _incomplete_volume_records(claims: Iterable[n.Manifest]) -> Iterator[Blocker
             message = (
                 f"{_describe(claim)} has data of etcd cluster {recorded[n.CLUSTER_ID]}, but annotation {missing[0]} "
                 f"is missing. The members are not started. Set the annotation to {value}."
+            )
+            yield Blocker(reason=n.RECORD_UNREADABLE, message=message, scope=Scope.EVERYTHING)
+
+
+def _missing_volume_records(claims: Iterable[n.Manifest]) -> Iterator[Blocker]:
+    """Claims with a volume of unknown content. A claim that our StatefulSet created has the origin annotation."""
+    for claim in claims:
+        recorded = annotations(claim)
+        is_known = n.ORIGIN in recorded or n.CLUSTER_ID in recorded or recorded.get(n.ALLOW_BOOTSTRAP) == "true"
+        if claim["spec"].get("volumeName") and not is_known:
+            message = (
+                f"{_describe(claim)} may contain etcd data, but it has no {n.GROUP} annotations. The members are not "
+                "started. To use the data, restore the annotations of the original claim. To start a new cluster and "
+                f"leave the data unused, add the annotation {n.ALLOW_BOOTSTRAP}=true to the claim."
             )
             yield Blocker(reason=n.RECORD_UNREADABLE, message=message, scope=Scope.EVERYTHING)
 

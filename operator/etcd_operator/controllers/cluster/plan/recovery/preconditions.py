@@ -170,7 +170,10 @@ def _newer_data_problem(state: ClusterState, member: MemberState) -> str:
     source_report = _report(member)
     if source_report is None:
         cause = member.problem.message if member.problem else f"{member.name}: {member.unhealthy_reason}"
-        return f"how far the data of {member.name} goes is not known ({cause}); wait until it answers, {accept}"
+        return (
+            f"how far the data of {member.name} goes is not known ({cause}); wait until it answers, {accept}. "
+            "A member that restarted without a quorum does not answer until the quorum returns"
+        )
     best = max(_responding_voters(state), key=_raft_index)
     report = _report(best)
     if report is not None and _raft_index(best) > _raft_index(member):

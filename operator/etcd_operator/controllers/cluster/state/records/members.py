@@ -73,8 +73,9 @@ def recorded_restore(observed: Observation) -> Restore | None:
 
 
 def recorded_restored(observed: Observation) -> Restored | None:
-    """Read the last restore that reached its cutover."""
-    return _parse_or_none(parse_restored, _read_record_annotation(observed, RESTORED))
+    """Read the last restore that reached its cutover. The operator never removes this record, so either copy counts."""
+    copies = (annotations(manifest).get(RESTORED) for manifest in record_objects(observed))
+    return _parse_or_none(parse_restored, next(filter(None, copies), ""))
 
 
 def _parse_or_none(parse: Callable[[str], Record], text: str) -> Record | None:
