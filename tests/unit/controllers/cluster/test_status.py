@@ -23,6 +23,7 @@ from support.builders import (
     annotated,
     answer,
     down,
+    edited,
     etcd_cluster,
     make_desired,
     make_state,
@@ -383,3 +384,11 @@ def test_imminent_quorum_loss_is_reported() -> None:
     state = make_state(observed)
     assert summarize_cluster(state, Outcome(plan=Plan())) == "Losing its quorum: a-1, a-2 going"
     assert "only 1 of 3 voters stay: a-1, a-2 go" in available_condition(state).message
+
+
+def test_delayed_pod_status_is_not_reported_as_quorum_loss() -> None:
+    observed = observation()
+    for member in ("a-1", "a-2"):
+        observed = edited(observed, "pods", member, lambda pod: pod.update(status={"phase": "Pending"}))
+        observed = with_answer(observed, member, None)
+    assert summarize_cluster(make_state(observed), Outcome(plan=Plan())).startswith("Available")

@@ -11,7 +11,8 @@ from etcd_operator.controllers.cluster.plan.recovery.preconditions import (
     quorum_loss_advice,
 )
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
-from etcd_operator.controllers.cluster.state.members import Membership, Quorum
+from etcd_operator.controllers.cluster.state.members import Membership, MemberState, Quorum
+from etcd_operator.controllers.cluster.state.records.cluster import is_terminating
 from etcd_operator.controllers.cluster.status.restore import cutover_delay_message, is_in_cutover
 from etcd_operator.core.kube.conditions import ConditionState
 from etcd_operator.core.kube.names import NO_SPACE
@@ -70,9 +71,14 @@ def available_condition(state: ClusterState) -> ConditionState:
 def is_losing_quorum(state: ClusterState) -> bool:
     """Whether a quorum has just responded, but too many voters have gone down since."""
     members = state.membership
-    return (
-        members.quorum is Quorum.HEALTHY and members.voter_count - len(down_voter_names(members)) < members.quorum_size
-    )
+    stopped = [member for member in members.voters if member.down and not _has_pending_pod(member)]
+    return members.quorum is Quorum.HEALTHY and members.voter_count - len(stopped) < members.quorum_size
+
+
+def _has_pending_pod(member: MemberState) -> bool:
+    """Whether the pod is starting. etcd can join a quorum before the kubelet reports its container as running."""
+    pod = member.pod
+    return pod is not None and not is_terminating(pod) and pod.get("status", {}).get("phase") == "Pending"
 
 
 def down_voter_names(members: Membership) -> list[str]:
