@@ -18,7 +18,8 @@ from pathlib import Path
 from devtools import environment
 from devtools.areas import AREAS
 from devtools.project import ROOT
-from localcluster import prerequisites
+from localcluster import host_changes, prerequisites
+from localcluster.build import debian
 from localcluster.progress import Progress
 
 STATIC_CHECKS = {
@@ -173,6 +174,9 @@ def run_e2e(options: Options) -> Tally:
     workers = [None] if options.arguments else [f"gw{index}" for index in range(E2E_WORKERS)]
     clusters = [e2e_cluster(worker) for worker in workers]
     try:
+        # The image builds install packages, and start before `hack/cluster up` prints this notice.
+        if debian.missing_packages(debian.HOST_PACKAGES):
+            print(host_changes.describe(clusters[0]), flush=True)
         environment.start_image_builds(Progress())
         # The fixtures could start the clusters, but pytest would hide the progress of downloads and builds.
         for name in clusters:

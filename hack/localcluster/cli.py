@@ -70,7 +70,7 @@ def up(
     names = ", ".join(node.name for node in local_cluster.nodes)
     typer.echo(f"Cluster {name} is up ({names}; {time.monotonic() - started:.1f} s). Next:")
     typer.echo(f"  export KUBECONFIG={local_cluster.kubeconfig}")
-    typer.echo("  kubectl get nodes")
+    typer.echo(f"  kubectl get nodes   # or: hack/cluster kubectl --on {name} get nodes")
 
 
 @app.command()

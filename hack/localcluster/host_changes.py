@@ -16,7 +16,10 @@ def describe(name: str) -> str:
             f"hack/cluster down --name {name}",
         ),
         ("Programs, images and node disks in the cache directory", f"rm -rf {shlex.quote(str(cache_dir()))}"),
-        ("Sources and objects in Go's caches", "go clean -cache -modcache"),
+        (
+            "Sources and objects in Go's caches, which other projects share",
+            "go clean -cache -modcache   # without Go: rm -rf ~/.cache/go-build ~/go/pkg/mod",
+        ),
     ]
     if packages := " ".join(debian.missing_packages(debian.HOST_PACKAGES)):
         changes.append((f"Debian packages: {packages}", f"apt-get autoremove {packages}"))

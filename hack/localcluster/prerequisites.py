@@ -24,7 +24,7 @@ def problems() -> list[str]:
         messages.append("The local cluster requires Debian or a derivative, and apt-get is not on PATH.")
     elif _glibc_version() < versions.OLDEST_GLIBC:
         oldest = ".".join(map(str, versions.OLDEST_GLIBC))
-        messages.append(f"The local cluster requires glibc {oldest} or newer, as in Debian 12.")
+        messages.append(f"The local cluster requires glibc {oldest} or newer.")
     if os.geteuid() != 0:
         messages.append("The local cluster requires root to create namespaces, mounts and cgroups. Use sudo.")
     elif not _can_create_namespaces():

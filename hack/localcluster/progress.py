@@ -71,7 +71,7 @@ class Step:
         if self.text:
             parts.append(self.text[:DETAIL_WIDTH])
         remaining = self.remaining_seconds(now)
-        if remaining is not None:
+        if remaining is not None and remaining > 1:  # An exceeded estimate stays at one second.
             parts.append(f"about {duration(remaining)} left")
         return ", ".join(parts)
 

@@ -16,6 +16,7 @@ from devtools.demo import options as demo_options
 from devtools.demo.screen import MemberLine, Screen
 from devtools.project import OPERATOR, SAMPLES
 from localcluster import host_changes
+from localcluster.build import artifacts
 from localcluster.progress import Progress
 
 NAMESPACE = "etcd-demo"
@@ -24,9 +25,9 @@ SAMPLE = SAMPLES / "etcdcluster-minimal.yaml"
 CLUSTER_CHANGES = f"""\
 The demo adds the following to the cluster:
 - An etcd cluster in the namespace {NAMESPACE}
-    undo: kubectl delete namespace {NAMESPACE}
-- The operator, its CRDs and its RBAC objects
-    undo (also deletes every other EtcdCluster): kubectl delete -f deploy/install.yaml"""
+    undo: {{kubectl}} delete namespace {NAMESPACE}
+- The operator, its CRDs and its RBAC objects. An installed operator is replaced.
+    undo (also deletes every other EtcdCluster): {{kubectl}} delete -f deploy/install.yaml"""
 
 #: A template that prints only a Secret's key names, so that no private key appears on screen.
 SECRET_KEYS = """{{range $key, $_ := .data}}{{$key}} {{end}}"""
@@ -57,22 +58,22 @@ def set_up_demo(options: argparse.Namespace, screen: Screen) -> DemoContext:
     """Install the operator in the local cluster or in the user's cluster."""
     etcd = str(yaml.safe_load(SAMPLE.read_text())["metadata"]["name"])
     if options.kubeconfig:
-        screen.heading("1. The operator, into the cluster that you have")
-        screen.output(CLUSTER_CHANGES)
+        screen.heading("1. Install the operator in your cluster")
+        kubectl = shlex.join(["kubectl", "--kubeconfig", str(options.kubeconfig)])
+        screen.output(CLUSTER_CHANGES.format(kubectl=kubectl))
         cluster = kube.Cluster(options.kubeconfig)
         image = options.image
     else:
-        screen.heading("1. A local Kubernetes, and the operator in it")
+        screen.heading("1. Start a local Kubernetes cluster and install the operator")
         progress = Progress()
         if not environment.exists(options.name):
             screen.output(host_changes.describe(options.name))
         version = f" --kubernetes {options.kubernetes}" if options.kubernetes else ""
         screen.command(f"hack/cluster up --name {options.name} --nodes {options.nodes or environment.NODES}{version}")
-        if not options.image:
-            environment.start_image_builds(progress)
+        environment.start_image_builds(progress)
         local = environment.local_cluster(options.name, options.nodes, progress, kubernetes=options.kubernetes)
         cluster = kube.Cluster(local.kubeconfig)
-        image = options.image or environment.load_images(local, progress)
+        image = environment.load_images(local, progress)
         screen.output(cluster.kubectl("get", "nodes"))
     screen.command(f"kubectl apply -f deploy/install.yaml   # with image {image}")
     environment.install(cluster, image)
@@ -152,7 +153,7 @@ def write_and_read(demo: DemoContext) -> None:
     """Put and get a key over TLS, using only the client Secret."""
     demo.screen.heading("3. A key, over TLS, with the client Secret")
     demo.kubectl("get", "secret", f"{demo.etcd}-client", "-o", f"go-template={SECRET_KEYS}")
-    demo.screen.command("kubectl apply -f docs/etcdctl.yaml   # a pod that mounts the Secret")
+    demo.screen.command(f"kubectl -n {NAMESPACE} apply -f docs/etcdctl.yaml   # a pod that mounts the Secret")
     demo.kubectl("apply", "-f", "-", stdin=environment.etcdctl_pod(demo.etcd), show=False)
     pod = f"{demo.etcd}-etcdctl"
     demo.cluster.wait_for_one(kube.is_ready_pod, "pods", NAMESPACE, pod, timeout=READY_TIMEOUT_SECONDS)
@@ -187,6 +188,10 @@ def delete_leader_pod(demo: DemoContext) -> None:
 def print_next_steps(demo: DemoContext, options: argparse.Namespace) -> None:
     demo.screen.heading("It keeps running. Try next:")
     kubeconfig = options.kubeconfig or f"$(hack/cluster kubeconfig --name {options.name})"
+    if not options.kubeconfig:
+        demo.screen.output(
+            f"export PATH=$PATH:{artifacts.ensure_kubectl(Progress()).parent}   # if you have no kubectl"
+        )
     demo.screen.output(
         f"export KUBECONFIG={kubeconfig}\n"
         f"kubectl -n {NAMESPACE} get etcd -w\n"
@@ -194,7 +199,7 @@ def print_next_steps(demo: DemoContext, options: argparse.Namespace) -> None:
         f"kubectl -n {NAMESPACE} exec {demo.etcd}-etcdctl -- etcdctl endpoint status --cluster -w table"
     )
     if not options.kubeconfig:
-        demo.screen.remark(f"And when you have seen enough: hack/cluster down --name {options.name}")
+        demo.screen.remark(f"To clean up: hack/cluster down --name {options.name}")
 
 
 def main(argv: list[str] | None = None) -> int:

@@ -42,15 +42,23 @@ def parse(argv: list[str] | None = None) -> argparse.Namespace:
     parser.add_argument("--image", help="use this operator image, which the cluster can pull or has")
     parser.add_argument("--name", default="demo", help="the local cluster's name (%(default)s)")
     parser.add_argument("--nodes", type=int, help="the local cluster's nodes (three)")
-    parser.add_argument("--kubernetes", metavar="VERSION", help=f"the local cluster's version ({versions.KUBERNETES})")
+    parser.add_argument(
+        "--kubernetes",
+        metavar="VERSION",
+        help=f"the local cluster's version, {versions.OLDEST_KUBERNETES} to {versions.KUBERNETES} (default)",
+    )
     options = parser.parse_args(argv)
     if options.kubeconfig:
+        if options.kubernetes or options.nodes:
+            parser.error("--kubernetes and --nodes apply only to the local cluster")
         if not options.image:
             parser.error("--kubeconfig requires --image, an operator image that the cluster can pull")
         if not options.kubeconfig.is_file():
-            parser.error(f"the kubeconfig {options.kubeconfig} does not exist")
+            parser.error(f"the kubeconfig {options.kubeconfig} does not exist or is not a file")
         if shutil.which("kubectl") is None:
             parser.error("kubectl is not on PATH")
+    elif options.image:
+        parser.error("--image requires --kubeconfig, because the local cluster cannot pull images")
     elif problems := prerequisites.problems():
         parser.exit(1, "\n".join([*problems, "", ALTERNATIVES]))
     return options
