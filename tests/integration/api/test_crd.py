@@ -338,6 +338,6 @@ def test_kubectl_explain_shows_descriptions(kubectl: Kubectl) -> None:
     assert "<no description>" not in kubectl.ok("explain", "etcd.spec")
     assert "quotaBackendBytes" in whole
     members = kubectl.ok("explain", "etcd.spec.members")
-    assert "With 3 one may fail" in members
+    assert "Number of members: 1, 3, 5 or 7" in members
     template = kubectl.ok("explain", "etcd.spec.podTemplate.spec")
     assert "      nodeSelector: {disk: nvme}\n" in template, "the example keeps its lines"
