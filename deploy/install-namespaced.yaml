@@ -41,6 +41,7 @@ spec:
   selector:
     matchLabels:
       app.kubernetes.io/name: external-etcd-operator
+      externaletcd.io/operator-shard: default
 ---
 apiVersion: v1
 kind: ServiceAccount
@@ -331,6 +332,7 @@ spec:
   selector:
     matchLabels:
       app.kubernetes.io/name: external-etcd-operator
+      externaletcd.io/operator-shard: default
   strategy:
     rollingUpdate:
       maxSurge: 1
@@ -339,6 +341,7 @@ spec:
     metadata:
       labels:
         app.kubernetes.io/name: external-etcd-operator
+        externaletcd.io/operator-shard: default
       annotations:
         kubectl.kubernetes.io/default-container: operator
     spec:
