@@ -29,7 +29,7 @@ from devtools.bench.baseline import BENCH_TIMEOUT_SECONDS, NAMESPACE, etcd_clust
 from devtools.endpoints import Endpoints
 from devtools.s3_server import BUCKET, S3Server
 from etcd_operator.clients.etcd.client import EtcdClient
-from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
+from etcd_operator.core.etcd.errors import CONNECTION_ERROR_KINDS, ErrorKind, EtcdError
 from etcd_operator.core.etcd.model import Endpoint
 from localcluster import versions
 from localcluster.build.artifacts import ensure_etcd_programs
@@ -135,13 +135,17 @@ async def _write_objects(endpoints: list[Endpoint], mib: int) -> None:
 
 
 async def _put_with_retry(client: EtcdClient, endpoint: Endpoint, key: bytes, value: bytes) -> None:
-    """Write a key, and retry during a leader election. The bulk load can delay heartbeats enough to cause one."""
+    """Write a key, and retry like an etcd client does.
+
+    The bulk load can delay heartbeats enough to cause a leader election. The first connections can also coincide with
+    the update of the server certificate that follows the creation of the client Service.
+    """
     deadline = time.monotonic() + PUT_RETRY_SECONDS
     while True:
         try:
             await client.put(endpoint, key, value, timeout=30)
         except EtcdError as error:
-            if error.kind not in (ErrorKind.NO_LEADER, ErrorKind.TIMEOUT) or time.monotonic() >= deadline:
+            if error.kind not in (ErrorKind.NO_LEADER, *CONNECTION_ERROR_KINDS) or time.monotonic() >= deadline:
                 raise
             await asyncio.sleep(0.5)
         else:
