@@ -41,7 +41,6 @@ spec:
   selector:
     matchLabels:
       app.kubernetes.io/name: external-etcd-operator
-      externaletcd.io/operator-shard: default
 ---
 apiVersion: v1
 kind: ServiceAccount
@@ -332,7 +331,6 @@ spec:
   selector:
     matchLabels:
       app.kubernetes.io/name: external-etcd-operator
-      externaletcd.io/operator-shard: default
   strategy:
     rollingUpdate:
       maxSurge: 1
@@ -341,7 +339,6 @@ spec:
     metadata:
       labels:
         app.kubernetes.io/name: external-etcd-operator
-        externaletcd.io/operator-shard: default
       annotations:
         kubectl.kubernetes.io/default-container: operator
     spec:

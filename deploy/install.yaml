@@ -50,7 +50,6 @@ spec:
   selector:
     matchLabels:
       app.kubernetes.io/name: external-etcd-operator
-      externaletcd.io/operator-shard: default
 ---
 apiVersion: v1
 kind: ServiceAccount
@@ -5596,7 +5595,6 @@ spec:
   selector:
     matchLabels:
       app.kubernetes.io/name: external-etcd-operator
-      externaletcd.io/operator-shard: default
   strategy:
     rollingUpdate:
       maxSurge: 1
@@ -5605,7 +5603,6 @@ spec:
     metadata:
       labels:
         app.kubernetes.io/name: external-etcd-operator
-        externaletcd.io/operator-shard: default
       annotations:
         kubectl.kubernetes.io/default-container: operator
     spec:

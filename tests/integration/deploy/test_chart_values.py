@@ -81,11 +81,7 @@ def test_pod_fields_are_passed_through() -> None:
 
 def test_pod_labels_cannot_replace_the_selector() -> None:
     pod = operator_pod(podLabels={"team": "a", "app.kubernetes.io/name": "other"})
-    assert pod["metadata"]["labels"] == {
-        "team": "a",
-        "app.kubernetes.io/name": OPERATOR,
-        "externaletcd.io/operator-shard": "default",
-    }
+    assert pod["metadata"]["labels"] == {"team": "a", "app.kubernetes.io/name": OPERATOR}
 
 
 def test_operator_parses_the_rendered_settings(monkeypatch: pytest.MonkeyPatch) -> None:

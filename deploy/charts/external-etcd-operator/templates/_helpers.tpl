@@ -11,12 +11,6 @@ external-etcd-operator
 app.kubernetes.io/name: external-etcd-operator
 {{- end }}
 
-{{/* Selects the pods of one Deployment. The argument is the name of its shard. */}}
-{{- define "external-etcd-operator.shardLabels" -}}
-{{ include "external-etcd-operator.selectorLabels" . }}
-externaletcd.io/operator-shard: {{ quote . }}
-{{- end }}
-
 {{- define "external-etcd-operator.labels" -}}
 {{ include "external-etcd-operator.selectorLabels" . }}
 app.kubernetes.io/part-of: external-etcd-operator

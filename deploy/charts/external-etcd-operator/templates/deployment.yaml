@@ -10,7 +10,7 @@ spec:
   replicas: {{ .Values.replicas }}
   selector:
     matchLabels:
-      {{- include "external-etcd-operator.shardLabels" "default" | nindent 6 }}
+      {{- include "external-etcd-operator.selectorLabels" . | nindent 6 }}
   strategy:
     rollingUpdate:
       maxSurge: 1
@@ -18,7 +18,7 @@ spec:
   template:
     metadata:
       labels:
-        {{- merge (include "external-etcd-operator.shardLabels" "default" | fromYaml) .Values.podLabels | toYaml | nindent 8 }}
+        {{- merge (include "external-etcd-operator.selectorLabels" . | fromYaml) .Values.podLabels | toYaml | nindent 8 }}
       annotations:
         {{- merge (dict "kubectl.kubernetes.io/default-container" "operator") .Values.podAnnotations | toYaml | nindent 8 }}
     spec:

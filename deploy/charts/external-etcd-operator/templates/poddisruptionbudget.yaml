@@ -11,4 +11,4 @@ spec:
   unhealthyPodEvictionPolicy: AlwaysAllow
   selector:
     matchLabels:
-      {{- include "external-etcd-operator.shardLabels" "default" | nindent 6 }}
+      {{- include "external-etcd-operator.selectorLabels" . | nindent 6 }}
