@@ -21,6 +21,7 @@ import structlog
 
 from etcd_operator.api.base import VERSION
 from etcd_operator.clients.etcd.client import EtcdClient
+from etcd_operator.clients.kube.caching_client import CachingKube
 from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.connection import Connection, CredentialsError
 from etcd_operator.clients.kube.errors import KubeError
@@ -50,14 +51,16 @@ WATCH_BACKOFF_SECONDS = (0.5, 10.0)
 log = structlog.get_logger(__name__)
 
 #: Creates the controllers. Tests pass their own factory to run the runtime with other controllers.
-ControllerFactory = Callable[[Kube, EventRecorder, Settings, Metrics], Sequence[Controller]]
+ControllerFactory = Callable[[CachingKube, EventRecorder, Settings, Metrics], Sequence[Controller]]
 
 
 class StartError(Exception):
     """The operator cannot run in this environment. The message is shown to the user."""
 
 
-def create_controllers(kube: Kube, events: EventRecorder, settings: Settings, metrics: Metrics) -> Sequence[Controller]:
+def create_controllers(
+    kube: CachingKube, events: EventRecorder, settings: Settings, metrics: Metrics
+) -> Sequence[Controller]:
     """Create one controller for each custom resource."""
     from etcd_operator.controllers.backup.controller import EtcdBackupController
     from etcd_operator.controllers.binding.controller import ApiServerBindingController
@@ -66,7 +69,9 @@ def create_controllers(kube: Kube, events: EventRecorder, settings: Settings, me
     from etcd_operator.controllers.schedule.controller import EtcdBackupScheduleController
 
     etcd = EtcdClient(count=metrics.record_etcd_call)
-    context = Context(kube=kube, etcd=etcd, events=events, settings=settings, on_object=metrics.record_object)
+    context = Context(
+        kube=kube, cache=kube.cache, etcd=etcd, events=events, settings=settings, on_object=metrics.record_object
+    )
     return [
         ApiServerBindingController(context),
         EtcdClusterController(context),
@@ -182,7 +187,7 @@ class Operator:
                 identity=settings.pod_name,
                 duration=settings.lease_duration_seconds,
             )
-            kube = Kube(connection, observer=self._metrics.record_api_request, may_write=leader.may_write)
+            kube = CachingKube(connection, observer=self._metrics.record_api_request, may_write=leader.may_write)
             stack.push_async_callback(kube.close)
             events = EventRecorder(kube, instance=settings.pod_name)
             controllers = self._controller_factory(kube, events, settings, self._metrics)
@@ -197,7 +202,7 @@ class Operator:
     async def _run_as_leader(
         self,
         stop: asyncio.Event,
-        kube: Kube,
+        kube: CachingKube,
         events: EventRecorder,
         controllers: Sequence[Controller],
         leader: LeaderElector,
@@ -211,11 +216,13 @@ class Operator:
             observer=self._metrics.record_reconcile,
         )
         self._metrics.watch_queue(dispatcher.kinds, dispatcher.queue.depth)
+        self._metrics.watch_cache(kube.cache)
         self._dispatcher = dispatcher
-        resync = Resync(kube, dispatcher, namespaces=settings.watch_namespaces, interval=settings.resync_seconds)
+        resync = Resync(kube.cache, dispatcher, namespaces=settings.watch_namespaces, interval=settings.resync_seconds)
         watcher = Watcher(
             dispatcher.kinds,
             settings.watch_namespaces,
+            cache=kube.cache,
             on_change=dispatcher.add,
             on_list=resync.request,
             observer=self._metrics.record_api_request,

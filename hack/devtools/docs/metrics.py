@@ -1,8 +1,12 @@
 """Renders the reference of the operator's metrics from its registry."""
 
 from collections.abc import Iterator
+from typing import cast
 
 from devtools.docs.markup import blocks, code, escape, table
+from etcd_operator.clients.kube.cache import WatchCache
+from etcd_operator.clients.kube.client import Kube
+from etcd_operator.clients.kube.resources import PODS
 from etcd_operator.runtime.metrics import Metrics
 from etcd_operator.runtime.object_metrics import GAUGES, PREFIX
 
@@ -20,6 +24,9 @@ def _metric_rows() -> Iterator[list[str]]:
     # The registry reveals label names only in samples.
     metrics = Metrics()
     metrics.watch_queue(["EtcdCluster"], dict)
+    cache = WatchCache(cast(Kube, None))
+    cache.expect(PODS, None)
+    metrics.watch_cache(cache)
     metrics.record_reconcile("EtcdCluster", "ok", 0)
     metrics.record_api_request("get", "200")
     metrics.record_etcd_call("Status", "OK")

@@ -18,6 +18,7 @@ from etcd_operator.api.base import ApiModel
 from etcd_operator.clients.etcd.client import EtcdClient
 from etcd_operator.clients.etcd.probe import Prober
 from etcd_operator.clients.kube.agent_image import AgentImage
+from etcd_operator.clients.kube.cache import WatchCache
 from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.errors import Conflict, NotFound
 from etcd_operator.clients.kube.events import EventRecorder
@@ -85,6 +86,8 @@ class Context:
     """The clients, settings, and sources of time and IDs that controllers use."""
 
     kube: Kube
+    #: Answers reads without a request, but can be out of date. `kube` always asks the API server.
+    cache: WatchCache
     etcd: EtcdClient
     events: EventRecorder
     settings: Settings
@@ -132,6 +135,7 @@ class BaseController(ABC, Generic[MemoryT]):
 
     def __init__(self, context: Context) -> None:
         self._kube = context.kube
+        self._cache = context.cache
         self._events = context.events
         self._clock = context.clock
         self._on_object = context.on_object

@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterable, Mapping
 import prometheus_client as prometheus
 from prometheus_client.core import GaugeMetricFamily, Metric
 
+from etcd_operator.clients.kube.cache import WatchCache
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.runtime.controller import Key
 from etcd_operator.runtime.object_metrics import PREFIX, ObjectCollector
@@ -71,9 +72,31 @@ class Metrics:
         """Register a callback that provides the queue depth on each scrape."""
         self.registry.register(_QueueDepthCollector(tuple(kinds), depth))
 
+    def watch_cache(self, cache: WatchCache) -> None:
+        """Export the size and the state of the watch cache."""
+        self.registry.register(_CacheCollector(cache))
+
     def text(self) -> bytes:
         """Return all metrics in the Prometheus text format."""
         return prometheus.generate_latest(self.registry)
+
+
+class _CacheCollector(prometheus.registry.Collector):
+    def __init__(self, cache: WatchCache) -> None:
+        self._cache = cache
+
+    def collect(self) -> Iterable[Metric]:
+        yield GaugeMetricFamily(
+            f"{PREFIX}_cache_size_bytes", "Compressed size of the objects in the watch cache.", self._cache.total_bytes
+        )
+        synced = GaugeMetricFamily(
+            f"{PREFIX}_cache_synced",
+            "1 if the watches of a kind work. 0 if the operator reads the kind from the API server instead.",
+            labels=["kind"],
+        )
+        for kind, is_synced in self._cache.synced_kinds().items():
+            synced.add_metric([kind], is_synced)
+        yield synced
 
 
 class _QueueDepthCollector(prometheus.registry.Collector):

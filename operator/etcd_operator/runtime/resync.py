@@ -1,7 +1,7 @@
 """Periodically queues all of the operator's custom resources, so that a missed event only causes a delay.
 
-A resync runs at startup, every ten minutes by default, and shortly after a watch lists its objects. The watches ignore
-listed objects and cannot report deletions that happened before the list. A resync reads only object names.
+A resync runs at startup, every ten minutes by default, and shortly after a watch lists its objects, because a list
+causes no events. The names come from the watch cache, which sends a request only for a kind whose watch does not work.
 """
 
 import asyncio
@@ -12,7 +12,7 @@ from time import monotonic
 
 import structlog
 
-from etcd_operator.clients.kube.client import Kube
+from etcd_operator.clients.kube.cache import WatchCache
 from etcd_operator.clients.kube.errors import Forbidden, KubeError
 from etcd_operator.clients.kube.resources import OWN_KINDS
 from etcd_operator.runtime.controller import Key
@@ -21,6 +21,8 @@ from etcd_operator.runtime.dispatcher import Dispatcher
 #: Resync requests are debounced, because several watches usually list at about the same time.
 DEBOUNCE_SECONDS = 0.5
 MAX_DEBOUNCE_SECONDS = 5.0
+#: How long a resync waits for running lists. Until a list ends, every reconcile reads its kind from the API server.
+LIST_WAIT_SECONDS = 60.0
 #: Initial and maximum delay before a failed list is retried.
 RETRY_BACKOFF_SECONDS = (0.5, 30.0)
 
@@ -33,9 +35,11 @@ log = structlog.get_logger(__name__)
 class Resync:
     """Runs periodic and requested resyncs. Use it on one event loop."""
 
-    def __init__(self, kube: Kube, dispatcher: Dispatcher, *, namespaces: Sequence[str], interval: float) -> None:
+    def __init__(
+        self, cache: WatchCache, dispatcher: Dispatcher, *, namespaces: Sequence[str], interval: float
+    ) -> None:
         """`interval` is in seconds. An empty `namespaces` means all namespaces."""
-        self._kube = kube
+        self._cache = cache
         self._dispatcher = dispatcher
         self._namespaces: tuple[str | None, ...] = tuple(namespaces) or (None,)
         self._interval = interval
@@ -49,6 +53,8 @@ class Resync:
         """Run until canceled. A failed list is retried and does not block the other lists."""
         scopes = [(kind, namespace) for kind in self._dispatcher.kinds for namespace in self._namespaces]
         while True:
+            await self._cache.wait_for_lists(LIST_WAIT_SECONDS)
+            self._requested.clear()
             failed = await self._list_and_enqueue(scopes)
             _log_failures(failed)
             # Jitter keeps operators that share an API server from resyncing at the same time.
@@ -57,7 +63,6 @@ class Resync:
             while self._requested.is_set() and monotonic() < deadline:
                 self._requested.clear()
                 await self._wait_for_request(DEBOUNCE_SECONDS)
-            self._requested.clear()
 
     async def _retry_until(self, deadline: float, failed: Sequence[ListScope]) -> None:
         """Retry the failed lists until the next resync is requested or due."""
@@ -78,7 +83,7 @@ class Resync:
         failed = {}
         for kind, namespace in scopes:
             try:
-                names = await self._kube.names(OWN_KINDS[kind], namespace)
+                names = await self._cache.names(OWN_KINDS[kind], namespace)
             except KubeError as error:
                 failed[kind, namespace] = error
                 continue

@@ -1,7 +1,8 @@
-"""Converts Kopf watch events to work queue keys.
+"""Feeds the watch cache from Kopf's watches, and converts their events to work queue keys.
 
 Kopf watches the operator's custom resources and the objects that they own. It writes nothing: no finalizers, progress
-annotations or Events. The watches request only metadata, which saves memory and avoids transferring Secret data.
+annotations or Events. Listed objects go directly to the cache, because Kopf would start a task for each of them, and
+does not report the deletions that it missed before a list.
 
 Kopf runs in a separate thread with its own event loop. When it exits, it cancels every task on its loop that started
 after it. On a shared loop, restarting Kopf after an unrecoverable error would also cancel the controllers.
@@ -9,6 +10,7 @@ after it. On a shared loop, restarting Kopf after an unrecoverable error would a
 
 import asyncio
 import contextlib
+import json
 import random
 import threading
 from collections.abc import Callable, Iterator, Sequence
@@ -19,7 +21,8 @@ import aiohttp
 import kopf
 import structlog
 
-from etcd_operator.clients.kube.client import METADATA_LIST, PAGE_SIZE, RequestObserver
+from etcd_operator.clients.kube.cache import Entry, WatchCache, version_of
+from etcd_operator.clients.kube.client import RequestObserver
 from etcd_operator.clients.kube.connection import Connection, CredentialsError
 from etcd_operator.clients.kube.resources import CLUSTER_KINDS, JOBS, OWN_KINDS, Resource
 from etcd_operator.core.kube.names import (
@@ -29,13 +32,15 @@ from etcd_operator.core.kube.names import (
     HELPER_FOR,
     MANAGED_BY_LABEL,
     MANAGER,
+    Manifest,
 )
 from etcd_operator.runtime.controller import Key
 
 #: Events for these resources are mapped to a custom resource through the object's labels and annotations.
 OWNED_RESOURCES = (*CLUSTER_KINDS.values(), JOBS)
 
-METADATA_WATCH = "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1"
+#: Objects per page of a list. A larger page than `MAX_PAGE_BYTES` is not parsed, but requested with fewer objects.
+PAGE_SIZE, MAX_PAGE_BYTES = 250, 4 * 1024**2
 #: Interval between attempts to load credentials.
 LOGIN_INTERVAL_SECONDS = 2.0
 #: The watch thread counts as dead if its event loop produces no heartbeat within the timeout.
@@ -46,6 +51,8 @@ HEARTBEAT_TIMEOUT_SECONDS = 60.0
 WATCHES_TASK = "multidimensional multitasker"
 WATCHES_TASK_TIMEOUT_SECONDS = 6.0
 
+#: What one watch covers: a resource and a namespace, or None for all.
+Scope = tuple[Resource, str | None]
 
 log = structlog.get_logger(__name__)
 
@@ -62,6 +69,7 @@ class Watcher:
         kinds: Sequence[str],
         namespaces: Sequence[str],
         *,
+        cache: WatchCache,
         on_change: Callable[[Key], None],
         on_list: Callable[[], None],
         observer: RequestObserver = lambda verb, code: None,
@@ -70,12 +78,23 @@ class Watcher:
 
         Args:
             namespaces: Namespaces to watch. Empty means all namespaces.
-            on_change: Called with the key for each event.
-            on_list: Called when a watch lists its objects, which means that deletions may have been missed.
+            on_change: Called with the key for each event, after the cache was updated.
+            on_list: Called when a watch has listed its objects, which means that events may have been missed.
             observer: Called in the watch thread after each request.
         """
         self._kinds = tuple(kinds)
         self._namespaces = tuple(namespaces)
+        self._resources = (*(OWN_KINDS[kind] for kind in kinds), *OWNED_RESOURCES)
+        self._scopes: dict[str, Scope] = {
+            resource.path(namespace): (resource, namespace)
+            for resource in self._resources
+            for namespace in self._namespaces or (None,)
+        }
+        #: The reduced page size of the lists that contain large objects.
+        self._page_sizes: dict[Scope, int] = {}
+        self._cache = cache
+        for scope in self._scopes.values():
+            cache.expect(*scope)
         self._on_change = on_change
         self._on_list = on_list
         self._observer = observer
@@ -104,7 +123,11 @@ class Watcher:
 
         # Use a daemon thread, so that a stuck watch cannot prevent the process from exiting.
         threading.Thread(target=run_thread, name="watches", daemon=True).start()
-        await result
+        try:
+            await result
+        finally:
+            for scope in self._scopes.values():
+                self._cache.set_watching(*scope, False)
 
     def stop(self) -> None:
         """Signal the watches to stop. Safe to call from any thread."""
@@ -162,11 +185,8 @@ class Watcher:
     def _registry(self) -> kopf.OperatorRegistry:
         registry = kopf.OperatorRegistry()
         kopf.on.login(registry=registry, id="login")(self._login)
-        for kind in self._kinds:
-            resource = OWN_KINDS[kind]
-            _on_event(registry, resource)(self._handler(own=kind))
-        for resource in OWNED_RESOURCES:
-            _on_event(registry, resource)(self._handler(own=None))
+        for resource in self._resources:
+            _on_event(registry, resource)(self._handler(resource))
         return registry
 
     def _settings(self) -> kopf.OperatorSettings:
@@ -186,14 +206,16 @@ class Watcher:
             )
         return settings
 
-    def _handler(self, *, own: str | None) -> Callable[..., Any]:
+    def _handler(self, resource: Resource) -> Callable[..., Any]:
         async def handle(event: Any, **_: Any) -> None:
-            if event["type"] is None:
-                # Ignore listed objects. The following resync queues each cluster once instead of once per owned object.
-                return
-            metadata = event["object"].get("metadata") or {}
-            if own is not None:
-                self._notify(self._on_change, Key(own, metadata["namespace"], metadata["name"]))
+            raw = event["object"]
+            metadata = raw["metadata"]
+            if event["type"] == "DELETED":
+                self._notify(self._cache.delete, resource, (metadata["namespace"], metadata["name"]), version_of(raw))
+            else:
+                self._notify(self._cache.put, resource, Entry.of(resource, raw))
+            if resource.kind in OWN_KINDS:
+                self._notify(self._on_change, Key(resource.kind, metadata["namespace"], metadata["name"]))
                 return
             labels = metadata.get("labels") or {}
             owner = str((metadata.get("annotations") or {}).get(HELPER_FOR, ""))
@@ -236,7 +258,7 @@ class Watcher:
         session = aiohttp.ClientSession(
             connector=aiohttp.TCPConnector(limit=0),
             headers={"User-Agent": f"{MANAGER}/watch"},
-            middlewares=[self._middleware(connection)],
+            middlewares=[self._update_cache, self._middleware(connection)],
             request_class=Request,
             response_class=_Response,
             trust_env=True,
@@ -248,8 +270,6 @@ class Watcher:
             is_watch, is_list = "watch" in request.url.query, "limit" in request.url.query
             # Set the headers on every request, because the service account token rotates hourly.
             request.headers.update(await connection.headers())
-            if is_watch or is_list:
-                request.headers["Accept"] = METADATA_WATCH if is_watch else METADATA_LIST
             verb = "watch" if is_watch else "list" if is_list else "discover" if request.method == "GET" else "other"
             code = "none"
             try:
@@ -263,21 +283,78 @@ class Watcher:
                 response.release()
                 await connection.reload()
                 raise aiohttp.ClientConnectionError("The API server rejected the credentials (HTTP 401).")
-            if is_list and response.ok:
-                self._notify(self._on_list)
             return response
 
         return send
 
+    async def _update_cache(
+        self, request: aiohttp.ClientRequest, handler: aiohttp.ClientHandlerType
+    ) -> aiohttp.ClientResponse:
+        """A middleware that stores listed objects, and tells the cache which watches work.
+
+        A watch that ends is reopened at once. Kopf also reopens one without events or bookmarks for 70 seconds.
+        """
+        url = request.url
+        scope = next((scope for path, scope in self._scopes.items() if url.path.endswith(path)), None)
+        if scope is None:
+            return await handler(request)
+        is_watch = "watch" in url.query
+        succeeded = False
+        try:
+            response = await (handler(request) if is_watch else self._list_page(scope, request, handler))
+            succeeded = response.ok
+            return response
+        finally:
+            if is_watch or not succeeded:
+                self._notify(self._cache.set_watching, *scope, succeeded)
+
+    async def _list_page(
+        self, scope: Scope, request: aiohttp.ClientRequest, handler: aiohttp.ClientHandlerType
+    ) -> aiohttp.ClientResponse:
+        """Request the next page of a list and store it. The response has no items left for Kopf."""
+        while True:
+            page_size = self._page_sizes.get(scope, PAGE_SIZE)
+            request.url = request.url.update_query(limit=page_size)
+            response = await handler(request)
+            if not response.ok:
+                return response
+            # The API server limits the size of a single object.
+            content = await _read_body(response, MAX_PAGE_BYTES if page_size > 1 else None)
+            if content is not None:
+                break
+            self._page_sizes[scope] = max(1, page_size // 4)
+        if len(content) < MAX_PAGE_BYTES / 4:
+            self._page_sizes[scope] = min(PAGE_SIZE, 2 * page_size)
+        page = json.loads(content)
+        if "continue" not in request.url.query:
+            self._notify(self._cache.begin_list, *scope)
+        self._notify(self._cache.add_page, *scope, [Entry.of(scope[0], raw) for raw in page.get("items") or ()])
+        if not page["metadata"].get("continue"):
+            self._notify(self._cache.end_list, *scope, version_of(page))
+            self._notify(self._on_list)
+        assert isinstance(response, _Response)
+        response.replacement = {"metadata": page["metadata"], "items": []}
+        return response
+
 
 class _Response(aiohttp.ClientResponse):
-    """Replaces `items: null`, which the API server sends for an empty metadata list and Kopf cannot handle."""
+    """A response whose JSON body a middleware can replace."""
+
+    replacement: Manifest | None = None
 
     async def json(self, **options: Any) -> Any:
-        body = await super().json(**options)
-        if isinstance(body, dict) and body.get("items", ()) is None:
-            body["items"] = []
-        return body
+        return self.replacement or await super().json(**options)
+
+
+async def _read_body(response: aiohttp.ClientResponse, max_bytes: int | None) -> bytearray | None:
+    """Return the body, or close the response and return None if the body is larger than `max_bytes`."""
+    content = bytearray()
+    async for chunk in response.content.iter_any():
+        content += chunk
+        if max_bytes is not None and len(content) > max_bytes:
+            response.close()
+            return None
+    return content
 
 
 class _Backoffs:

@@ -4,6 +4,7 @@ from dataclasses import replace
 from typing import Any
 
 from etcd_operator.clients.etcd.client import EtcdClient
+from etcd_operator.clients.kube.cache import WatchCache
 from etcd_operator.runtime.controller import Context
 from etcd_operator.runtime.settings import Settings
 
@@ -13,6 +14,16 @@ _SETTINGS = Settings(
 
 
 def make_context(api: Any, **overrides: Any) -> Context:
-    """Return a context that uses `api` as both the Kubernetes client and the event recorder."""
-    defaults = Context(kube=api, events=api, etcd=EtcdClient(), settings=_SETTINGS, on_object=lambda key, raw: None)
+    """Return a context that uses `api` as both the Kubernetes client and the event recorder.
+
+    No watch feeds the cache, so it passes all reads to `api`.
+    """
+    defaults = Context(
+        kube=api,
+        cache=WatchCache(api),
+        events=api,
+        etcd=EtcdClient(),
+        settings=_SETTINGS,
+        on_object=lambda key, raw: None,
+    )
     return replace(defaults, **overrides)

@@ -8,6 +8,7 @@ from typing import cast
 import pytest
 import structlog
 
+from etcd_operator.clients.kube.cache import WatchCache
 from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.errors import Forbidden
 from etcd_operator.clients.kube.resources import Resource
@@ -47,7 +48,7 @@ class Queue:
 
 @contextmanager
 def running(api: ApiServer, queue: Queue) -> Iterator[Resync]:
-    resyncer = Resync(cast(Kube, api), cast(Dispatcher, queue), namespaces=NAMESPACES, interval=600)
+    resyncer = Resync(WatchCache(cast(Kube, api)), cast(Dispatcher, queue), namespaces=NAMESPACES, interval=600)
     task = asyncio.create_task(resyncer.run())
     try:
         yield resyncer

@@ -4,12 +4,15 @@ import asyncio
 import ssl
 from datetime import timedelta
 from pathlib import Path
-from typing import Any
+from typing import Any, cast
 
 import aiohttp
 import pytest
 from aiohttp import test_utils, web
 
+from etcd_operator.clients.kube.cache import WatchCache
+from etcd_operator.clients.kube.client import Kube
+from etcd_operator.clients.kube.resources import SECRETS
 from etcd_operator.core.kube.names import CLIENT_CLUSTER, CLIENT_NAMESPACE, CLUSTER_LABEL
 from etcd_operator.core.pki.issuing import issue
 from etcd_operator.runtime.controller import Key
@@ -17,13 +20,17 @@ from etcd_operator.runtime.watches import Watcher
 from unit.clients.kube.test_kubeconfig import CA, CLUSTER, NOW, OTHER, encoded, kubeconfig
 
 A = Key("EtcdCluster", "ns", "a")
+NO_API = cast(Kube, None)
 
 
 async def keys_of(labels: dict[str, str], namespaces: tuple[str, ...]) -> list[Key]:
     keys: list[Key] = []
-    watches = Watcher(("EtcdCluster",), namespaces, on_change=keys.append, on_list=lambda: None)
-    handler: Any = watches._handler(own=None)
-    await handler(event={"type": "ADDED", "object": {"metadata": {"name": "s", "namespace": "ns", "labels": labels}}})
+    watches = Watcher(
+        ("EtcdCluster",), namespaces, cache=WatchCache(NO_API), on_change=keys.append, on_list=lambda: None
+    )
+    handler: Any = watches._handler(SECRETS)
+    metadata = {"name": "s", "namespace": "ns", "labels": labels, "resourceVersion": "1"}
+    await handler(event={"type": "ADDED", "object": {"metadata": metadata}})
     await asyncio.sleep(0)
     return keys
 
@@ -70,7 +77,7 @@ async def test_new_client_certificate_is_used_after_401(tmp_path: Path, monkeypa
     monkeypatch.setenv("KUBECONFIG", str(config))
     monkeypatch.setenv("no_proxy", "127.0.0.1")
     monkeypatch.setattr("etcd_operator.clients.kube.connection.RELOAD_INTERVAL_SECONDS", 0)
-    login = await Watcher((), (), on_change=lambda key: None, on_list=lambda: None)._login()
+    login = await Watcher((), (), cache=WatchCache(NO_API), on_change=lambda key: None, on_list=lambda: None)._login()
 
     renewed = {"client-certificate-data": encoded(OTHER.cert_pem), "client-key-data": encoded(OTHER.key_pem)}
     config.write_bytes(kubeconfig({**CLUSTER, "server": url}, renewed))

@@ -1,0 +1,134 @@
+"""Tests that the watches and the operator's own requests keep the cache equal to a real API server."""
+
+import asyncio
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from pathlib import Path
+
+import pytest
+
+from etcd_operator.clients.kube.cache import MAX_OBJECT_BYTES
+from etcd_operator.clients.kube.caching_client import CachingKube
+from etcd_operator.clients.kube.client import Kube
+from etcd_operator.clients.kube.connection import Connection
+from etcd_operator.clients.kube.resources import CONFIGMAPS
+from etcd_operator.core.kube.names import CLUSTER_LABEL, Manifest, object_labels
+from etcd_operator.runtime import watches
+from etcd_operator.runtime.watches import Watcher
+from integration.api_server import ApiServer
+from integration.faulty_proxy import FaultyProxy
+from integration.support import until
+
+
+def config_map(namespace: str, name: str, value: str = "1", *, cluster: str = "a") -> Manifest:
+    metadata = {"name": name, "namespace": namespace, "labels": object_labels(cluster)}
+    return {"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": {"value": value}}
+
+
+class Client:
+    """The operator's client and cache. `requests` has the verbs of the client's requests, without the watches'."""
+
+    def __init__(self, connection: Connection, namespace: str) -> None:
+        self.requests: list[str] = []
+        self.kube = CachingKube(connection, observer=lambda verb, code: self.requests.append(verb))
+        self._namespace = namespace
+
+    async def values(self, cluster: str = "a") -> dict[str, str]:
+        listed = await self.kube.cache.list(CONFIGMAPS, self._namespace, labels={CLUSTER_LABEL: cluster})
+        return {raw["metadata"]["name"]: raw["data"]["value"] for raw in listed}
+
+    async def wait_for(self, expected: dict[str, str]) -> None:
+        async def is_current() -> bool:
+            return self.kube.cache.is_synced(CONFIGMAPS, self._namespace) and await self.values() == expected
+
+        await until(is_current, seconds=30)
+
+
+@pytest.fixture
+async def proxy(api_server: ApiServer, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[FaultyProxy]:
+    async with FaultyProxy(api_server.url, api_server.tls()) as faulty:
+        monkeypatch.setenv("KUBECONFIG", str(faulty.kubeconfig(tmp_path)))
+        yield faulty
+
+
+@asynccontextmanager
+async def watching(namespace: str) -> AsyncIterator[Client]:
+    client = Client(await Connection.open(), namespace)
+    watcher = Watcher((), (namespace,), cache=client.kube.cache, on_change=lambda key: None, on_list=lambda: None)
+    task = asyncio.create_task(watcher.run())
+    try:
+        await client.kube.cache.wait_for_lists(30)
+        yield client
+    finally:
+        watcher.stop()
+        await asyncio.wait_for(task, 30)
+        await client.kube.close()
+
+
+async def test_cache_follows_changes_without_requests(proxy: FaultyProxy, kube: Kube, namespace: str) -> None:
+    for name in ("changed", "deleted", "unlabeled"):
+        await kube.apply(config_map(namespace, name))
+    async with watching(namespace) as client:
+        assert await client.values() == {"changed": "1", "deleted": "1", "unlabeled": "1"}
+        await kube.apply(config_map(namespace, "changed", "2"))
+        await kube.apply(config_map(namespace, "new"))
+        await kube.delete(CONFIGMAPS, namespace, "deleted")
+        await kube.patch(CONFIGMAPS, namespace, "unlabeled", {"metadata": {"labels": None}}, kind="merge")
+        await client.wait_for({"changed": "2", "new": "1"})
+        assert client.requests == []
+
+
+async def test_broken_watch_is_bypassed_and_its_missed_deletion_is_found(
+    proxy: FaultyProxy, kube: Kube, namespace: str
+) -> None:
+    await kube.apply(config_map(namespace, "deleted"))
+    async with watching(namespace) as client:
+        proxy.fault = lambda request: 403 if request.headers["User-Agent"].endswith("/watch") else None
+        await proxy.expire_watches()
+
+        async def is_broken() -> bool:
+            return not client.kube.cache.synced_kinds()["ConfigMap"]
+
+        await until(is_broken)
+        await kube.apply(config_map(namespace, "new"))
+        assert await client.values() == {"deleted": "1", "new": "1"}
+        await kube.delete(CONFIGMAPS, namespace, "deleted")
+        proxy.fault = lambda request: None
+        await client.wait_for({"new": "1"})
+        assert client.requests == ["list"]
+
+
+async def test_large_objects_are_listed_in_small_pages_and_not_stored(
+    proxy: FaultyProxy, kube: Kube, namespace: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(watches, "MAX_PAGE_BYTES", MAX_OBJECT_BYTES)
+    large = {f"large-{number}": "x" * MAX_OBJECT_BYTES for number in range(3)}
+    for name, value in large.items():
+        await kube.apply(config_map(namespace, name, value, cluster="b"))
+    await kube.apply(config_map(namespace, "small"))
+    limits: list[str] = []
+    proxy.fault = lambda request: limits.append(request.query.get("limit", ""))
+    async with watching(namespace) as client:
+        assert "1" in limits
+        assert await client.values() == {"small": "1"}
+        assert client.requests == []
+        assert await client.values("b") == large
+        assert client.requests == ["list"]
+
+
+async def test_own_requests_update_the_cache_before_the_watch(proxy: FaultyProxy, kube: Kube, namespace: str) -> None:
+    client = Client(await Connection.open(), namespace)
+    client.kube.cache.expect(CONFIGMAPS, None)
+    client.kube.cache.set_watching(CONFIGMAPS, None, True)  # A watch that delivers nothing.
+    await client.kube.create(config_map(namespace, "created"))
+    await client.kube.apply(config_map(namespace, "applied"))
+    await client.kube.apply(config_map(namespace, "dry-run"), dry_run=True)
+    await client.kube.patch(CONFIGMAPS, namespace, "applied", {"data": {"value": "2"}}, kind="merge")
+    assert await client.values() == {"created": "1", "applied": "2"}
+    await client.kube.delete(CONFIGMAPS, namespace, "created")
+    assert await client.values() == {"applied": "2"}
+    await kube.delete(CONFIGMAPS, namespace, "applied")
+    assert await client.values() == {"applied": "2"}
+    assert await client.kube.get(CONFIGMAPS, namespace, "applied") is None
+    assert await client.values() == {}
+    await client.kube.close()
