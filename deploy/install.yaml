@@ -5635,6 +5635,10 @@ spec:
           value: Automatic
         - name: ROLLOUT_MAX_CONCURRENT
           value: '1'
+        - name: KUBE_API_QPS
+          value: '100'
+        - name: KUBE_API_BURST
+          value: '200'
         - name: LOG_LEVEL
           value: info
         ports:

@@ -26,6 +26,7 @@ from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.connection import Connection, CredentialsError
 from etcd_operator.clients.kube.errors import KubeError
 from etcd_operator.clients.kube.events import EventRecorder
+from etcd_operator.clients.kube.rate_limit import RateLimiter
 from etcd_operator.core.kube.names import GROUP
 from etcd_operator.runtime import logs
 from etcd_operator.runtime.controller import Context, Controller
@@ -172,7 +173,7 @@ class Operator:
                 health_port=self.health_port,
             )
 
-            # Leader election has its own client, so renewals bypass the write guard and never wait for other requests.
+            # Leader election has its own client, so renewals bypass the write guard and the rate limit.
             election_client = Kube(
                 await Connection.open(),
                 timeout=REQUEST_TIMEOUT_FRACTION * settings.lease_duration_seconds,
@@ -187,7 +188,14 @@ class Operator:
                 identity=settings.pod_name,
                 duration=settings.lease_duration_seconds,
             )
-            kube = CachingKube(connection, observer=self._metrics.record_api_request, may_write=leader.may_write)
+            limiter = RateLimiter(
+                rate=settings.kube_api_qps,
+                burst=settings.kube_api_burst,
+                observer=self._metrics.record_throttled_request,
+            )
+            kube = CachingKube(
+                connection, observer=self._metrics.record_api_request, may_write=leader.may_write, limiter=limiter
+            )
             stack.push_async_callback(kube.close)
             events = EventRecorder(kube, instance=settings.pod_name)
             controllers = self._controller_factory(kube, events, settings, self._metrics)
@@ -214,6 +222,7 @@ class Operator:
             workers=settings.workers,
             timeout=settings.reconcile_timeout_seconds,
             observer=self._metrics.record_reconcile,
+            wait_observer=self._metrics.record_queue_wait,
         )
         self._metrics.watch_queue(dispatcher.kinds, dispatcher.queue.depth)
         self._metrics.watch_cache(kube.cache)

@@ -51,6 +51,12 @@ rollout:
   # -- Maximum number of clusters that restart at the same time after an operator upgrade.
   maxConcurrent: 1
 
+kubeAPI:
+  # -- Maximum sustained rate of requests to the API server, per second. Lease renewals and watches are not limited.
+  qps: 100
+  # -- Number of requests that may exceed that rate after an idle period.
+  burst: 200
+
 # -- Log level: `debug`, `info`, `warning` or `error`.
 logLevel: info
 

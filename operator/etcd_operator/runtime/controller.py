@@ -8,6 +8,7 @@ import secrets
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import dataclass, field
+from enum import IntEnum
 from functools import cached_property
 from typing import Generic, Protocol, TypeVar
 
@@ -48,12 +49,27 @@ class Key:
         return f"{self.namespace}/{self.name}"
 
 
+class Priority(IntEnum):
+    """How soon a reconcile runs when the operator is busy. The members are in descending order."""
+
+    #: Restores the availability or fault tolerance of a running cluster.
+    URGENT = 3
+    #: Handles a watch event, or continues an operation.
+    NORMAL = 2
+    #: A resync, a health check, or a retry of something that is blocked.
+    BACKGROUND = 1
+
+
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Result:
     """Result of a successful reconcile."""
 
     #: Seconds until the next reconcile. None waits for a watch event or a resync.
     requeue_after: float | None = None
+    #: The priority of the next reconcile. A watch event raises it to at least NORMAL.
+    priority: Priority = Priority.NORMAL
+    #: Whether a watch event raises the priority to URGENT, because it may report a failure.
+    are_events_urgent: bool = False
 
 
 class Controller(Protocol):

@@ -11,14 +11,18 @@ from time import monotonic
 import structlog
 
 from etcd_operator.clients.kube.errors import KubeError
+from etcd_operator.clients.kube.rate_limit import REQUEST_FLOW
 from etcd_operator.runtime.controller import Controller, Key, Result
-from etcd_operator.runtime.queue import WorkQueue
+from etcd_operator.runtime.cpu import CPU_METER, CpuMeter, create_metered_task, wait_for_idle_loop
+from etcd_operator.runtime.queue import Run, WorkQueue
 
 #: Called after each reconcile with the kind, the outcome (ok, requeued, error, timeout, cancelled) and the seconds.
 RunObserver = Callable[[str, str, float], None]
+#: Called before each reconcile with its priority (urgent, normal, background) and the seconds that it was queued.
+WaitObserver = Callable[[str, float], None]
 
-#: A resync stops adding keys at this backlog, and polls until there is room.
-MAX_RESYNC_BACKLOG, BACKLOG_POLL_SECONDS = 100, 0.02
+#: The longest time between two starts while the event loop is busy.
+MAX_START_DELAY_SECONDS = 0.05
 
 log = structlog.get_logger(__name__)
 
@@ -33,40 +37,42 @@ class Dispatcher:
         workers: int,
         timeout: float,
         observer: RunObserver = lambda kind, outcome, seconds: None,
+        wait_observer: WaitObserver = lambda priority, seconds: None,
     ) -> None:
         self._controllers = {controller.kind: controller for controller in controllers}
         self._timeout = timeout
         self._observer = observer
+        self._wait_observer = wait_observer
+        self._loop = asyncio.get_running_loop()
+        self._loop.set_task_factory(create_metered_task)
+        self._starter: asyncio.Task[None] | None = None
         self._tasks: dict[Key, asyncio.Task[None]] = {}
         #: Objects that existed when last observed.
         self._known: set[Key] = set()
-        self.queue = WorkQueue(self._start, workers=workers, clock=asyncio.get_running_loop())
+        self.queue = WorkQueue(self._wake, workers=workers, clock=self._loop)
 
     @property
     def kinds(self) -> tuple[str, ...]:
         return tuple(self._controllers)
 
-    def add(self, key: Key) -> None:
-        """Queue a key that may have changed, and its dependents."""
+    def add(self, key: Key, *, resync: bool = False) -> None:
+        """Queue a key that may have changed, and its dependents. See `WorkQueue.add`."""
         if key.kind in self._controllers:
             self._known.add(key)
-            self.queue.add(key)
+            self.queue.add(key, resync=resync)
         for controller in self._controllers.values():
             for dependent in controller.dependents(key):
-                self.queue.add(dependent)
+                self.queue.add(dependent, resync=resync)
 
-    async def add_all(self, kind: str, namespace: str | None, listed: Sequence[Key]) -> None:
+    def add_all(self, kind: str, namespace: str | None, listed: Sequence[Key]) -> None:
         """Queue the listed keys, and known keys of that kind and namespace (None for all) that are no longer listed.
 
-        The latter covers deletions that the watches missed. Keys are added gradually, so that a watch event waits
-        behind at most `MAX_RESYNC_BACKLOG` of them. The call returns when all keys are queued.
+        The latter covers deletions that the watches missed.
         """
         known = {key for key in self._known if key.kind == kind and namespace in (None, key.namespace)}
         deleted_keys = known.difference(listed)
         for key in (*listed, *deleted_keys):
-            while self.queue.backlog >= MAX_RESYNC_BACKLOG:  # noqa: ASYNC110 - the queue has no event to wait on
-                await asyncio.sleep(BACKLOG_POLL_SECONDS)
-            self.add(key)
+            self.add(key, resync=True)
             if key in deleted_keys:
                 self._known.discard(key)
 
@@ -77,6 +83,8 @@ class Dispatcher:
     async def stop(self, *, grace: float) -> None:
         """Stop dispatching and cancel running reconciles after `grace` seconds. Every step is safe to interrupt."""
         self.queue.close()
+        if self._starter is not None:
+            self._starter.cancel()
         if self._tasks:
             _, pending = await asyncio.wait(self._tasks.values(), timeout=grace)
             for task in pending:
@@ -84,20 +92,39 @@ class Dispatcher:
             if pending:
                 await asyncio.wait(pending, timeout=grace)
 
-    def _start(self, key: Key, changed: bool) -> None:
-        # Use an empty context, so that the task does not inherit another reconcile's log fields.
-        self._tasks[key] = asyncio.get_running_loop().create_task(
-            self._run(key, changed), name=f"{key.kind} {key}", context=contextvars.Context()
-        )
+    def _wake(self) -> None:
+        if self._starter is None or self._starter.done():
+            self._starter = self._loop.create_task(self._start_runs(), name="dispatcher", context=contextvars.Context())
 
-    async def _run(self, key: Key, changed: bool) -> None:
+    async def _start_runs(self) -> None:
+        """Start one run at a time, when the running ones have no use for the CPU.
+
+        Work then waits in the queue, which is fair, instead of on the event loop, which is not. A backlog also cannot
+        delay Lease renewals or make health checks time out.
+        """
+        while run := self.queue.pop():
+            self._start(run)
+            await wait_for_idle_loop(MAX_START_DELAY_SECONDS)
+
+    def _start(self, run: Run) -> None:
+        self._wait_observer(run.priority.name.lower(), run.waited_seconds)
+        meter = CpuMeter()
+        # Use an empty context, so that the task does not inherit another reconcile's log fields.
+        context = contextvars.Context()
+        context.run(CPU_METER.set, meter)
+        context.run(REQUEST_FLOW.set, (run.key.namespace, run.priority))
+        name = f"{run.key.kind} {run.key}"
+        self._tasks[run.key] = self._loop.create_task(self._run(run, meter), name=name, context=context)
+
+    async def _run(self, run: Run, meter: CpuMeter) -> None:
+        key = run.key
         structlog.contextvars.bind_contextvars(kind=key.kind, namespace=key.namespace, name=key.name)
         started = monotonic()
         result: Result | None = None
         outcome = "cancelled"
         try:
             async with asyncio.timeout(self._timeout) as limit:
-                result = await self._controllers[key.kind].reconcile(key, changed=changed)
+                result = await self._controllers[key.kind].reconcile(key, changed=run.changed)
             outcome = "ok" if result.requeue_after is None else "requeued"
         except TimeoutError as error:
             outcome = "timeout" if limit.expired() else "error"
@@ -114,4 +141,4 @@ class Dispatcher:
         finally:
             del self._tasks[key]
             self._observer(key.kind, outcome, monotonic() - started)
-            self.queue.finish(key, failed=result is None, requeue_after=result.requeue_after if result else None)
+            self.queue.finish(key, result, cpu_seconds=meter.seconds)

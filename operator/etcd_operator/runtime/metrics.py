@@ -31,6 +31,19 @@ class Metrics:
             buckets=RECONCILE_BUCKETS_SECONDS,
             registry=registry,
         )
+        self._queue_waits = prometheus.Histogram(
+            f"{PREFIX}_queue_wait_seconds",
+            "Time that reconciles waited in the work queue, by priority (urgent, normal, background).",
+            ("priority",),
+            buckets=RECONCILE_BUCKETS_SECONDS,
+            registry=registry,
+        )
+        self._throttled_requests = prometheus.Histogram(
+            f"{PREFIX}_api_throttle_seconds",
+            "Time that API server requests waited for the rate limit. Requests that did not wait are not counted.",
+            buckets=RECONCILE_BUCKETS_SECONDS,
+            registry=registry,
+        )
         self._requests = prometheus.Counter(
             f"{PREFIX}_api_requests",
             "Number of API server requests by verb and HTTP status code. The code is none if there was no response.",
@@ -51,6 +64,12 @@ class Metrics:
 
     def record_reconcile(self, kind: str, outcome: str, seconds: float) -> None:
         self._reconciles.labels(kind, outcome).observe(seconds)
+
+    def record_queue_wait(self, priority: str, seconds: float) -> None:
+        self._queue_waits.labels(priority).observe(seconds)
+
+    def record_throttled_request(self, seconds: float) -> None:
+        self._throttled_requests.observe(seconds)
 
     def record_api_request(self, verb: str, code: str) -> None:
         self._requests.labels(verb, code).inc()

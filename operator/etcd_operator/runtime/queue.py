@@ -1,21 +1,25 @@
-"""Work queue with deduplication, backoff and fairness between keys.
+"""Work queue with deduplication, backoff, priorities and fairness between namespaces.
 
-The queue only schedules. It starts a reconcile through a callback and learns the result through `finish`.
+The queue only schedules. The dispatcher takes each run with `pop` and reports its result with `finish`.
 
 - A key never runs concurrently with itself. An event during a run causes one more run afterward.
 - A failed key backs off exponentially from 0.2 s to 60 s, with jitter. An event shortens the delay to at most one
   second. Without any delay, a failing reconcile that causes its own events would spin.
-- Keys whose last run was slow share at most half of the workers, so unresponsive clusters cannot starve the others.
+- The priorities share the CPU time by weight. A strict order would let a tenant starve the others with clusters that
+  always need healing.
+- Within a priority, the namespace that has used the least CPU time goes first.
+- A namespace gets at most three quarters of the workers. Keys whose last run was slow share at most half of them.
 """
 
 import asyncio
 import random
-from collections import Counter, deque
+from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Any, Protocol
+from typing import Any, NamedTuple, Protocol
 
-from etcd_operator.runtime.controller import Key
+from etcd_operator.core.fairness import FairShare
+from etcd_operator.runtime.controller import Key, Priority, Result
 
 INITIAL_BACKOFF_SECONDS = 0.2
 MAX_BACKOFF_SECONDS = 60.0
@@ -23,6 +27,10 @@ MAX_BACKOFF_WITH_EVENT_SECONDS = 1.0
 #: A key counts as slow if its last run took longer than this. A cluster with an unresponsive member exceeds it,
 #: because the member is probed twice for 1.5 s.
 SLOW_RUN_SECONDS = 2.0
+#: The relative shares of CPU time while several priorities have waiting keys.
+PRIORITY_WEIGHTS = {Priority.URGENT: 4, Priority.NORMAL: 2, Priority.BACKGROUND: 1}
+#: Charged when a run starts, so that namespaces take turns before the cost of their runs is known.
+START_COST_SECONDS = 0.001
 
 
 class Clock(Protocol):
@@ -33,17 +41,35 @@ class Clock(Protocol):
     def call_later(self, delay: float, callback: Callable[..., None], *args: Any) -> asyncio.TimerHandle: ...
 
 
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Run:
+    """One reconcile of a key. See `Controller.reconcile` for `changed`."""
+
+    key: Key
+    changed: bool
+    priority: Priority
+    waited_seconds: float
+
+
+class _Lane(NamedTuple):
+    """The keys that wait in order of arrival. Slow keys wait separately, so that they cannot hold up the others."""
+
+    namespace: str
+    slow: bool
+
+
 @dataclass(slots=True)
 class _Entry:
     """Scheduling state of a key that is queued, delayed or running. Other keys have no entry."""
 
     #: Whether an event is waiting to be handled.
     changed: bool = False
-    queued: bool = False
-    running: bool = False
-    #: The `changed` value passed to the current run. It is passed again if the run fails.
-    changed_at_start: bool = False
-    started: float = 0.0
+    #: The priority of the next run, and the one to which an event raises it.
+    priority: Priority = Priority.BACKGROUND
+    event_priority: Priority = Priority.NORMAL
+    queued_at: float | None = None
+    run: Run | None = None
+    started_at: float = 0.0
     timer: asyncio.TimerHandle | None = None
     failures: int = 0
     #: Earliest clock time of the next run, even if an event arrives.
@@ -56,54 +82,83 @@ class WorkQueue:
 
     def __init__(
         self,
-        start: Callable[[Key, bool], None],
+        on_ready: Callable[[], None],
         *,
         workers: int,
         clock: Clock,
         jitter: Callable[[], float] = random.random,
     ) -> None:
-        """The queue calls `start(key, changed)` to begin a run. The caller must call `finish` when the run ends."""
-        self._start = start
+        """The queue calls `on_ready` when `pop` may have a new run to return."""
+        self._on_ready = on_ready
         self._workers = workers
         self._max_slow_workers = max(1, workers // 2)
+        self._max_namespace_workers = max(1, workers * 3 // 4)
         self._clock = clock
         self._jitter = jitter
         self._entries: dict[Key, _Entry] = {}
-        self._fast: deque[Key] = deque()
-        self._slow: deque[Key] = deque()
-        self._running = 0
+        #: The queued keys. Each innermost dict is an ordered set that is never empty.
+        self._lanes: dict[Priority, dict[_Lane, dict[Key, None]]] = {priority: {} for priority in Priority}
+        self._priority_share: FairShare[Priority] = FairShare()
+        self._lane_shares: dict[Priority, FairShare[_Lane]] = {priority: FairShare() for priority in Priority}
+        self._running: Counter[str] = Counter()
         self._running_slow = 0
         self._closed = False
 
-    def add(self, key: Key) -> None:
-        """Mark a key as changed and run it when a worker is free. After a failure, wait up to one second first."""
+    def add(self, key: Key, *, resync: bool = False) -> None:
+        """Mark a key as changed and queue it. After a failure, wait up to one second first.
+
+        Args:
+            resync: There was no event, so the key keeps its priority. A new key is background work.
+        """
         if self._closed:
             return
         entry = self._entries.setdefault(key, _Entry())
         entry.changed = True
-        if not entry.running and not entry.queued:
+        if not resync and entry.event_priority > entry.priority:
+            self._raise_priority(key, entry)
+        if entry.run is None and entry.queued_at is None:
             self._enqueue_after(key, entry, entry.not_before - self._clock.time())
-            self._dispatch()
+        self._on_ready()
 
-    def finish(self, key: Key, *, failed: bool, requeue_after: float | None = None) -> None:
-        """Record the end of a run. `requeue_after` is in seconds and is ignored if the run failed."""
+    def pop(self) -> Run | None:
+        """Start the next run, or return None if no key can run now. The caller must call `finish` when it ends."""
+        if self._running.total() >= self._workers:
+            return None
+        ready = [priority for priority in Priority if any(map(self._has_free_worker, self._lanes[priority]))]
+        if not ready:
+            return None
+        priority = self._priority_share.choose(ready)
+        lane = self._lane_shares[priority].choose(filter(self._has_free_worker, self._lanes[priority]))
+        self._charge(priority, lane, START_COST_SECONDS)
+        key = next(iter(self._lanes[priority][lane]))
         entry = self._entries[key]
-        entry.running = False
-        self._running -= 1
+        assert entry.queued_at is not None
+        self._remove_from_lane(key, entry)
+        entry.started_at = self._clock.time()
+        waited_seconds = entry.started_at - entry.queued_at
+        entry.run = Run(key=key, changed=entry.changed, priority=priority, waited_seconds=waited_seconds)
+        entry.queued_at = None
+        entry.changed = False
+        entry.priority = Priority.BACKGROUND
+        self._running[key.namespace] += 1
+        self._running_slow += entry.slow
+        return entry.run
+
+    def finish(self, key: Key, result: Result | None, *, cpu_seconds: float = 0.0) -> None:
+        """Record the end of a run. `result` is None if it failed."""
+        entry = self._entries[key]
+        run = entry.run
+        assert run is not None
+        entry.run = None
+        self._running -= Counter([key.namespace])
         self._running_slow -= entry.slow
-        duration = self._clock.time() - entry.started
-        entry.slow = duration > SLOW_RUN_SECONDS
-        if failed:
-            self._back_off(key, entry)
+        self._charge(run.priority, _Lane(key.namespace, entry.slow), cpu_seconds)
+        entry.slow = self._clock.time() - entry.started_at > SLOW_RUN_SECONDS
+        if result is None:
+            self._back_off(key, entry, run)
         else:
-            entry.failures, entry.not_before = 0, 0.0
-            if entry.changed:
-                self._enqueue_after(key, entry, 0.0)
-            elif requeue_after is not None:
-                self._enqueue_after(key, entry, requeue_after)
-            else:
-                del self._entries[key]
-        self._dispatch()
+            self._requeue(key, entry, result)
+        self._on_ready()
 
     def close(self) -> None:
         """Stop starting runs and discard all pending keys."""
@@ -112,23 +167,39 @@ class WorkQueue:
             if entry.timer is not None:
                 entry.timer.cancel()
                 entry.timer = None
-        self._fast.clear()
-        self._slow.clear()
-
-    @property
-    def backlog(self) -> int:
-        """Number of keys ahead of a newly added key. Slow keys have a separate queue and are not counted."""
-        return len(self._fast)
+        for lanes in self._lanes.values():
+            lanes.clear()
 
     def depth(self) -> Counter[str]:
         """Return the number of keys of each kind that are waiting for a worker."""
-        return Counter(key.kind for key, entry in self._entries.items() if entry.queued)
+        return Counter(key.kind for key, entry in self._entries.items() if entry.queued_at is not None)
 
     def running_longer_than(self, seconds: float) -> list[Key]:
         since = self._clock.time() - seconds
-        return [key for key, entry in self._entries.items() if entry.running and entry.started < since]
+        return [key for key, entry in self._entries.items() if entry.run and entry.started_at < since]
 
-    def _back_off(self, key: Key, entry: _Entry) -> None:
+    def _has_free_worker(self, lane: _Lane) -> bool:
+        if lane.slow and self._running_slow >= self._max_slow_workers:
+            return False
+        return self._running.get(lane.namespace, 0) < self._max_namespace_workers
+
+    def _charge(self, priority: Priority, lane: _Lane, cpu_seconds: float) -> None:
+        self._priority_share.charge(priority, cpu_seconds / PRIORITY_WEIGHTS[priority])
+        self._lane_shares[priority].charge(lane, cpu_seconds)
+
+    def _requeue(self, key: Key, entry: _Entry, result: Result) -> None:
+        entry.failures = 0
+        entry.not_before = 0.0
+        entry.priority = max(entry.priority, result.priority)
+        entry.event_priority = Priority.URGENT if result.are_events_urgent else Priority.NORMAL
+        if entry.changed:
+            self._enqueue_after(key, entry, 0.0)
+        elif result.requeue_after is not None:
+            self._enqueue_after(key, entry, result.requeue_after)
+        else:
+            del self._entries[key]
+
+    def _back_off(self, key: Key, entry: _Entry, failed: Run) -> None:
         entry.failures += 1
         # The exponent is bounded, as 2.0 ** 1100 raises OverflowError.
         max_backoff = min(MAX_BACKOFF_SECONDS, INITIAL_BACKOFF_SECONDS * 2.0 ** min(entry.failures - 1, 20))
@@ -136,7 +207,8 @@ class WorkQueue:
         with_event = min(backoff, MAX_BACKOFF_WITH_EVENT_SECONDS)
         entry.not_before = self._clock.time() + with_event
         wait = with_event if entry.changed else backoff
-        entry.changed = entry.changed or entry.changed_at_start
+        entry.changed = entry.changed or failed.changed
+        entry.priority = max(entry.priority, failed.priority)
         self._enqueue_after(key, entry, wait)
 
     def _enqueue_after(self, key: Key, entry: _Entry, seconds: float) -> None:
@@ -149,27 +221,28 @@ class WorkQueue:
         if seconds > 0:
             entry.timer = self._clock.call_later(seconds, self._on_timer, key)
             return
-        entry.queued = True
-        (self._slow if entry.slow else self._fast).append(key)
+        entry.queued_at = self._clock.time()
+        self._add_to_lane(key, entry)
 
     def _on_timer(self, key: Key) -> None:
-        entry = self._entries[key]
-        entry.timer = None
-        self._enqueue_after(key, entry, 0.0)
-        self._dispatch()
+        self._enqueue_after(key, self._entries[key], 0.0)
+        self._on_ready()
 
-    def _dispatch(self) -> None:
-        while self._running < self._workers:
-            # Prefer slow keys up to their limit. The remaining workers are always available to fast keys.
-            if self._slow and self._running_slow < self._max_slow_workers:
-                key = self._slow.popleft()
-            elif self._fast:
-                key = self._fast.popleft()
-            else:
-                return
-            entry = self._entries[key]
-            entry.changed_at_start, entry.changed = entry.changed, False
-            entry.queued, entry.running, entry.started = False, True, self._clock.time()
-            self._running += 1
-            self._running_slow += entry.slow
-            self._start(key, entry.changed_at_start)
+    def _raise_priority(self, key: Key, entry: _Entry) -> None:
+        if entry.queued_at is None:
+            entry.priority = entry.event_priority
+            return
+        self._remove_from_lane(key, entry)
+        entry.priority = entry.event_priority
+        entry.queued_at = self._clock.time()
+        self._add_to_lane(key, entry)
+
+    def _add_to_lane(self, key: Key, entry: _Entry) -> None:
+        self._lanes[entry.priority].setdefault(_Lane(key.namespace, entry.slow), {})[key] = None
+
+    def _remove_from_lane(self, key: Key, entry: _Entry) -> None:
+        lanes = self._lanes[entry.priority]
+        lane = _Lane(key.namespace, entry.slow)
+        del lanes[lane][key]
+        if not lanes[lane]:
+            del lanes[lane]

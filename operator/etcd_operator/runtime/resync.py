@@ -87,7 +87,7 @@ class Resync:
             except KubeError as error:
                 failed[kind, namespace] = error
                 continue
-            await self._dispatcher.add_all(kind, namespace, [Key(kind, *name) for name in names])
+            self._dispatcher.add_all(kind, namespace, [Key(kind, *name) for name in names])
             log.debug("resync.completed", kind=kind, namespace=namespace or "all", objects=len(names))
         return failed
 

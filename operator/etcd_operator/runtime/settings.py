@@ -49,6 +49,10 @@ class Settings(BaseSettings):
     metrics_namespaces: Annotated[tuple[DnsLabel, ...], NoDecode, BeforeValidator(_split_names)] = ()
     #: Maximum number of concurrent reconciles.
     workers: int = Field(default=32, ge=1, le=1000)
+    #: Maximum sustained rate of requests to the API server, per second. Lease renewals and watches are not limited.
+    kube_api_qps: float = Field(default=100, ge=1, le=100_000)
+    #: Number of requests that may exceed that rate after an idle period.
+    kube_api_burst: int = Field(default=200, ge=1, le=100_000)
     #: Time after which a reconcile is canceled and counts as failed.
     reconcile_timeout_seconds: float = Field(default=60, ge=5, le=3600)
     #: Interval between full resyncs, which catch changes that the watches missed.

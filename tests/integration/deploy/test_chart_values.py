@@ -89,6 +89,7 @@ def test_operator_parses_the_rendered_settings(monkeypatch: pytest.MonkeyPatch) 
         watchNamespaces=["a", "b"],
         imagePullSecrets=[{"name": "one"}, {"name": "two"}],
         extraEnv=[{"name": "WORKERS", "value": "4"}],
+        kubeAPI={"qps": 20, "burst": 30},
     )
     for variable in pod["spec"]["containers"][0]["env"]:
         monkeypatch.setenv(variable["name"], variable.get("value", ""))
@@ -96,6 +97,7 @@ def test_operator_parses_the_rendered_settings(monkeypatch: pytest.MonkeyPatch) 
     assert settings.watch_namespaces == ("a", "b")
     assert settings.agent_pull_secrets == ("one", "two")
     assert settings.workers == 4
+    assert (settings.kube_api_qps, settings.kube_api_burst) == (20, 30)
 
 
 def test_watched_namespaces_get_roles() -> None:

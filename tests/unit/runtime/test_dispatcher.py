@@ -1,6 +1,8 @@
 """Tests for dispatching reconciles and isolating failures between keys."""
 
 import asyncio
+import time
+from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable
 
 import structlog
@@ -103,7 +105,7 @@ async def test_stop_cancels_reconciles_after_grace_period() -> None:
     dispatcher, _ = reconciler(do)
     dispatcher.add(A)
     dispatcher.add(B)
-    await asyncio.sleep(0)
+    await until(lambda: not dispatcher.queue.depth())
     await dispatcher.stop(grace=0.3)
     assert ended == ["a", "b cancelled"]
 
@@ -116,13 +118,13 @@ async def test_resync_reconciles_vanished_objects_once() -> None:
         return Result()
 
     dispatcher, _ = reconciler(do)
-    await dispatcher.add_all("EtcdCluster", None, [A, B])
+    dispatcher.add_all("EtcdCluster", None, [A, B])
     await until(lambda: len(reconciled) == 2)
-    await dispatcher.add_all("EtcdCluster", None, [B])
+    dispatcher.add_all("EtcdCluster", None, [B])
     await until(lambda: len(reconciled) == 4)
     assert sorted(reconciled[2:]) == ["a", "b"]
-    await dispatcher.add_all("EtcdCluster", "another", [])
-    await dispatcher.add_all("EtcdCluster", "ns", [])
+    dispatcher.add_all("EtcdCluster", "another", [])
+    dispatcher.add_all("EtcdCluster", "ns", [])
     await until(lambda: len(reconciled) == 5)
     assert reconciled[4] == "b"
 
@@ -135,10 +137,10 @@ async def test_deleted_object_is_forgotten_after_resync() -> None:
         return Result()
 
     dispatcher, _ = reconciler(do)
-    await dispatcher.add_all("EtcdCluster", None, [A])
+    dispatcher.add_all("EtcdCluster", None, [A])
     dispatcher.add(A)  # The watch reports the deletion.
     for _ in range(4):
-        await dispatcher.add_all("EtcdCluster", None, [])
+        dispatcher.add_all("EtcdCluster", None, [])
         await asyncio.sleep(0.01)
     assert len(reconciled) <= 3
     assert not dispatcher._known
@@ -153,14 +155,67 @@ async def test_event_does_not_wait_for_resync() -> None:
         return Result()
 
     dispatcher, _ = reconciler(do)
-    many = [Key("EtcdCluster", "ns", f"resting-{number}") for number in range(1000)]
-    resync = asyncio.create_task(dispatcher.add_all("EtcdCluster", None, many))
+    many = [Key("EtcdCluster", "ns", f"resting-{number}") for number in range(100)]
+    dispatcher.add_all("EtcdCluster", None, many)
     await until(lambda: bool(reconciled))
     dispatcher.add(A)
     await until(lambda: A.name in reconciled)
-    assert len(reconciled) < 200
-    await resync
-    await until(lambda: len(reconciled) == 1001)
+    assert reconciled.index(A.name) < 20
+    await until(lambda: len(reconciled) == 101)
+
+
+def compute(seconds: float) -> None:
+    deadline = time.thread_time() + seconds
+    while time.thread_time() < deadline:
+        pass
+
+
+async def test_running_reconcile_does_not_wait_for_a_backlog_at_each_await() -> None:
+    storm_steps = 0
+    steps_at_progress: list[int] = []
+
+    async def do(key: Key, changed: bool) -> Result:
+        nonlocal storm_steps
+        if key == A:
+            for _ in range(50):
+                await asyncio.sleep(0)
+                steps_at_progress.append(storm_steps)
+            return Result()
+        for _ in range(2):
+            compute(0.002)
+            storm_steps += 1
+            await asyncio.sleep(0)
+        return Result(requeue_after=0)
+
+    dispatcher, _ = reconciler(do)
+    for number in range(20):
+        dispatcher.add(Key("EtcdCluster", "storm", str(number)))
+    dispatcher.add(A)
+    await until(lambda: len(steps_at_progress) == 50)
+    await dispatcher.stop(grace=0.1)
+    # If the storm filled its three workers, it would take 150 steps.
+    assert steps_at_progress[-1] - steps_at_progress[0] < 30
+
+
+async def test_cpu_time_of_subtasks_is_charged_to_the_namespace() -> None:
+    runs: Counter[str] = Counter()
+
+    async def parse() -> None:
+        compute(0.02)
+
+    async def do(key: Key, changed: bool) -> Result:
+        runs[key.namespace] += 1
+        if key.namespace == "costly":
+            await asyncio.gather(parse())
+        return Result(requeue_after=0)
+
+    dispatcher, _ = reconciler(do)
+    for namespace in ("costly", "cheap"):
+        for number in range(5):
+            dispatcher.add(Key("EtcdCluster", namespace, str(number)))
+    await until(lambda: runs["cheap"] >= 60)
+    await dispatcher.stop(grace=0.1)
+    assert 1 <= runs["costly"] <= 15
 
 
 async def test_keys_of_kinds_without_a_controller_are_ignored() -> None:

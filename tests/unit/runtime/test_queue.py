@@ -3,6 +3,7 @@
 import asyncio
 import heapq
 import itertools
+from collections import Counter
 from collections.abc import Callable
 from typing import Any
 
@@ -12,7 +13,7 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
 
 from etcd_operator.controllers.cluster.observe.members import MEMBER_REQUEST_TIMEOUT_SECONDS
-from etcd_operator.runtime.controller import Key
+from etcd_operator.runtime.controller import Key, Priority, Result
 from etcd_operator.runtime.queue import INITIAL_BACKOFF_SECONDS, MAX_BACKOFF_SECONDS, SLOW_RUN_SECONDS, WorkQueue
 
 A = Key("EtcdCluster", "ns", "a")
@@ -58,18 +59,17 @@ class Runs:
     def __init__(self, workers: int = 4, jitter: float = 1.0) -> None:
         self.clock = FakeClock()
         self.started: list[tuple[str, bool]] = []
-        self.queue = WorkQueue(
-            lambda key, changed: self.started.append((key.name, changed)),
-            workers=workers,
-            clock=self.clock,
-            jitter=lambda: jitter,
-        )
+        self.queue = WorkQueue(self._start_runs, workers=workers, clock=self.clock, jitter=lambda: jitter)
+
+    def _start_runs(self) -> None:
+        while run := self.queue.pop():
+            self.started.append((run.key.name, run.changed))
 
     def fail(self, key: Key) -> None:
-        self.queue.finish(key, failed=True)
+        self.queue.finish(key, None)
 
     def succeed(self, key: Key, requeue_after: float | None = None) -> None:
-        self.queue.finish(key, failed=False, requeue_after=requeue_after)
+        self.queue.finish(key, Result(requeue_after=requeue_after))
 
 
 def test_events_for_queued_key_are_coalesced() -> None:
@@ -193,7 +193,7 @@ def test_success_resets_backoff() -> None:
 
 def test_slow_keys_use_at_most_half_of_workers() -> None:
     runs = Runs(workers=4)
-    hanging = [Key("EtcdCluster", "ns", f"hang-{number}") for number in range(100)]
+    hanging = [Key("EtcdCluster", f"ns-{number}", f"hang-{number}") for number in range(100)]
     for key in hanging:
         runs.queue.add(key)
     hung: set[Key] = set()
@@ -214,7 +214,7 @@ def test_slow_keys_use_at_most_half_of_workers() -> None:
 
 
 def test_reconcile_with_hanging_member_counts_as_slow() -> None:
-    runs = Runs(workers=2)
+    runs = Runs(workers=3)
     for key in (A, B):
         runs.queue.add(key)
     runs.clock.advance(2 * MEMBER_REQUEST_TIMEOUT_SECONDS - 0.5)  # Each member is probed twice.
@@ -244,10 +244,130 @@ def test_idle_key_is_forgotten(seconds: float) -> None:
     assert not runs.queue._entries
 
 
+def keys_in(namespace: str, count: int) -> list[Key]:
+    return [Key("EtcdCluster", namespace, f"{namespace}-{number}") for number in range(count)]
+
+
+def manual_queue(workers: int = 1) -> WorkQueue:
+    """Return a queue whose runs the test starts with `start_next`."""
+    return WorkQueue(lambda: None, workers=workers, clock=FakeClock())
+
+
+def start_next(queue: WorkQueue) -> Key:
+    run = queue.pop()
+    assert run is not None
+    return run.key
+
+
+def cpu_shares(keys: list[Key], result: Callable[[Key], Result], cost: Callable[[Key], float]) -> dict[str, float]:
+    """Run keys that always have more work, and return each namespace's fraction of the CPU time."""
+    queue = manual_queue()
+    for key in keys:
+        queue.add(key)
+    used = dict.fromkeys((key.namespace for key in keys), 0.0)
+    for _ in range(3000):
+        key = start_next(queue)
+        used[key.namespace] += cost(key)
+        queue.finish(key, result(key), cpu_seconds=cost(key))
+    return {namespace: seconds / sum(used.values()) for namespace, seconds in used.items()}
+
+
+def test_event_does_not_wait_for_the_backlog_of_another_namespace() -> None:
+    queue = manual_queue()
+    for key in keys_in("storm", 200):
+        queue.add(key)
+    running = start_next(queue)
+    queue.add(A)
+    queue.finish(running, Result())
+    assert start_next(queue) == A
+
+
+def test_namespaces_get_equal_cpu_time_whatever_the_number_and_cost_of_their_keys() -> None:
+    shares = cpu_shares(
+        [*keys_in("many", 200), *keys_in("costly", 1), *keys_in("modest", 1)],
+        result=lambda key: Result(requeue_after=0),
+        cost=lambda key: 0.3 if key.namespace == "costly" else 0.02,
+    )
+    assert shares == pytest.approx({"many": 1 / 3, "costly": 1 / 3, "modest": 1 / 3}, abs=0.03)
+
+
+def test_endless_urgent_work_does_not_starve_other_priorities() -> None:
+    shares = cpu_shares(
+        [*keys_in("URGENT", 50), *keys_in("NORMAL", 1), *keys_in("BACKGROUND", 1)],
+        result=lambda key: Result(requeue_after=0, priority=Priority[key.namespace]),
+        cost=lambda key: 0.02,
+    )
+    assert shares == pytest.approx({"URGENT": 4 / 7, "NORMAL": 2 / 7, "BACKGROUND": 1 / 7}, abs=0.03)
+
+
+def test_idle_namespace_does_not_save_up_credit() -> None:
+    queue = manual_queue()
+    queue.add(A)
+    for _ in range(100):
+        queue.finish(start_next(queue), Result(requeue_after=0), cpu_seconds=1)
+    for key in keys_in("late", 10):
+        queue.add(key)
+    started: Counter[str] = Counter()
+    for _ in range(10):
+        key = start_next(queue)
+        started[key.namespace] += 1
+        queue.finish(key, Result(requeue_after=0), cpu_seconds=1)
+    assert started["ns"] >= 4
+
+
+def test_one_namespace_cannot_hold_all_workers() -> None:
+    runs = Runs(workers=8)
+    for key in keys_in("hanging", 20):
+        runs.queue.add(key)
+    assert len(runs.started) == 6
+    runs.queue.add(A)
+    assert runs.started[-1] == ("a", True)
+
+
+def test_event_of_a_running_cluster_overtakes_its_own_namespace() -> None:
+    queue = manual_queue()
+    queue.add(A)
+    queue.finish(start_next(queue), Result(requeue_after=60, priority=Priority.BACKGROUND, are_events_urgent=True))
+    for key in keys_in("ns", 200):
+        queue.add(key)
+    queue.add(A)
+    assert start_next(queue) == A
+
+
+def test_event_moves_a_key_ahead_of_the_resync() -> None:
+    queue = manual_queue()
+    for key in (*keys_in("ns", 200), A):
+        queue.add(key, resync=True)
+    queue.add(A)
+    assert start_next(queue) == A
+    assert queue.depth() == {"EtcdCluster": 200}
+
+
+def test_failed_run_keeps_its_priority() -> None:
+    clock = FakeClock()
+    queue = WorkQueue(lambda: None, workers=1, clock=clock)
+    queue.add(A)
+    queue.finish(start_next(queue), Result(requeue_after=0, priority=Priority.URGENT))
+    queue.finish(start_next(queue), None)
+    clock.advance(INITIAL_BACKOFF_SECONDS + 3)
+    run = queue.pop()
+    assert run is not None
+    assert run.priority is Priority.URGENT
+    assert run.waited_seconds == pytest.approx(3, abs=INITIAL_BACKOFF_SECONDS)
+
+
+RESULTS = st.builds(
+    Result,
+    requeue_after=st.none() | st.floats(0, 10),
+    priority=st.sampled_from(Priority),
+    are_events_urgent=st.booleans(),
+)
+
+
 class QueueMachine(RuleBasedStateMachine):
     """Interleaves events, run completions, and clock advances in any order."""
 
-    KEYS = tuple(Key("EtcdCluster", "ns", name) for name in "abcdef")
+    KEYS = tuple(Key("EtcdCluster", namespace, name) for namespace in "xy" for name in "abc")
     WORKERS = 3
 
     def __init__(self) -> None:
@@ -255,7 +375,11 @@ class QueueMachine(RuleBasedStateMachine):
         self.clock = FakeClock()
         self.running: dict[Key, bool] = {}
         self.unseen: set[Key] = set()
-        self.queue = WorkQueue(self.start, workers=self.WORKERS, clock=self.clock)
+        self.queue = WorkQueue(self.start_runs, workers=self.WORKERS, clock=self.clock)
+
+    def start_runs(self) -> None:
+        while run := self.queue.pop():
+            self.start(run.key, run.changed)
 
     def start(self, key: Key, changed: bool) -> None:
         assert key not in self.running, "a key must not be reconciled concurrently"
@@ -263,13 +387,13 @@ class QueueMachine(RuleBasedStateMachine):
         self.running[key] = changed
         self.unseen.discard(key)
 
-    @rule(key=st.sampled_from(KEYS))
-    def event(self, key: Key) -> None:
+    @rule(key=st.sampled_from(KEYS), resync=st.booleans())
+    def event(self, key: Key, resync: bool) -> None:
         if key not in self.running:
             self.unseen.add(key)
-            self.queue.add(key)
+            self.queue.add(key, resync=resync)
         else:
-            self.queue.add(key)
+            self.queue.add(key, resync=resync)
             self.unseen.add(key)
 
     @rule(seconds=st.floats(0, 100))
@@ -277,13 +401,13 @@ class QueueMachine(RuleBasedStateMachine):
         self.clock.advance(seconds)
 
     @precondition(lambda self: self.running)
-    @rule(pick=st.integers(0, 100), failed=st.booleans(), requeue=st.none() | st.floats(0, 10))
-    def finish(self, pick: int, failed: bool, requeue: float | None) -> None:
+    @rule(pick=st.integers(0, 100), result=st.none() | RESULTS)
+    def finish(self, pick: int, result: Result | None) -> None:
         key = sorted(self.running, key=str)[pick % len(self.running)]
         changed = self.running.pop(key)
-        if failed and changed:
+        if result is None and changed:
             self.unseen.add(key)
-        self.queue.finish(key, failed=failed, requeue_after=requeue)
+        self.queue.finish(key, result)
 
     @invariant()
     def respects_worker_limit(self) -> None:
@@ -294,7 +418,7 @@ class QueueMachine(RuleBasedStateMachine):
         for _ in range(100):
             for key in list(self.running):
                 self.running.pop(key)
-                self.queue.finish(key, failed=False)
+                self.queue.finish(key, Result())
             self.clock.advance(MAX_BACKOFF_SECONDS + 1)
             if not self.running:
                 break

@@ -41,7 +41,7 @@ class Queue:
     def __init__(self) -> None:
         self.added: asyncio.Queue[Key] = asyncio.Queue()
 
-    async def add_all(self, kind: str, namespace: str | None, listed: Sequence[Key]) -> None:
+    def add_all(self, kind: str, namespace: str | None, listed: Sequence[Key]) -> None:
         for key in listed:
             self.added.put_nowait(key)
 

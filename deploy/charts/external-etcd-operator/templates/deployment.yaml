@@ -62,6 +62,10 @@ spec:
           value: {{ .Values.rollout.mode }}
         - name: ROLLOUT_MAX_CONCURRENT
           value: {{ .Values.rollout.maxConcurrent | int | quote }}
+        - name: KUBE_API_QPS
+          value: {{ .Values.kubeAPI.qps | int | quote }}
+        - name: KUBE_API_BURST
+          value: {{ .Values.kubeAPI.burst | int | quote }}
         - name: LOG_LEVEL
           value: {{ .Values.logLevel }}
         {{- with .Values.extraEnv }}

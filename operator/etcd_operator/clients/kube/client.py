@@ -29,6 +29,7 @@ from etcd_operator.clients.kube.errors import (
     Unavailable,
     error_from_response,
 )
+from etcd_operator.clients.kube.rate_limit import RateLimiter
 from etcd_operator.clients.kube.resources import Resource, resource_of
 from etcd_operator.core.kube.names import MANAGER, Manifest
 
@@ -69,11 +70,13 @@ class Kube:
         retry_delays: tuple[float, ...] = RETRY_DELAYS_SECONDS,
         observer: RequestObserver = lambda verb, code: None,
         may_write: WriteGuard = lambda: True,
+        limiter: RateLimiter | None = None,
     ) -> None:
         self._connection = connection
         self._timeout = aiohttp.ClientTimeout(total=timeout, sock_connect=min(timeout, CONNECT_TIMEOUT_SECONDS))
         self._retry_delays = retry_delays
         self._observer = observer
+        self._limiter = limiter
         #: Returns whether this process may still write. Check it before writes to other systems, too.
         self.may_write = may_write
         #: The Date header of the last response, and the local monotonic time when it arrived.
@@ -306,6 +309,9 @@ class Kube:
         delays = iter(self._retry_delays)
         reloaded = False
         while True:
+            if self._limiter is not None:
+                await self._limiter.acquire()
+            # Check after the wait, during which this process can lose the Lease.
             if method != "GET" and not self.may_write():
                 raise Fenced(request)
             try:

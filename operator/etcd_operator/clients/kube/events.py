@@ -1,12 +1,11 @@
 """Records Kubernetes Events without blocking or failing a reconcile.
 
-A background task posts events in order. It retries for about 30 seconds, then logs and drops the event. Duplicates are
-suppressed for an interval that doubles each time, up to ten minutes. A repeated change is thus reported again, but a
-flapping condition does not flood the API server.
+A background task posts each namespace's events in order, and the namespaces take turns. It retries for about 30
+seconds, then logs and drops the event. Duplicates are suppressed for an interval that doubles each time, up to ten
+minutes. A repeated change is thus reported again, but a flapping condition does not flood the API server.
 """
 
 import asyncio
-import contextlib
 import contextvars
 import secrets
 from collections import OrderedDict
@@ -18,13 +17,15 @@ import structlog
 
 from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.errors import Conflict, Forbidden, KubeError
+from etcd_operator.core.fairness import RoundRobin
 from etcd_operator.core.kube.names import MANAGER, Manifest
 from etcd_operator.core.kube.timestamps import timestamp
 
 #: Bounds of the interval in which the same (object, reason, message) is suppressed.
 MIN_DEDUP_SECONDS, MAX_DEDUP_SECONDS = 10.0, 600.0
-#: When either limit is reached, the oldest entry is dropped.
+#: At this limit, the oldest entry is dropped.
 MAX_RECENT_EVENTS = 4096
+#: At this limit, the namespace with the most queued events loses its oldest one.
 MAX_QUEUED_EVENTS = 1000
 #: Long enough for an overloaded API server to recover. Events from an incident are the ones that users need most.
 RETRY_DELAYS_SECONDS = (0.2, 1.0, 3.0, 10.0, 15.0)
@@ -45,7 +46,7 @@ class EventRecorder:
         self._instance = instance[:128]
         #: For each event, when it was last emitted and for how many seconds duplicates are suppressed.
         self._recent: OrderedDict[tuple[str, str, str], tuple[float, float]] = OrderedDict()
-        self._queue: asyncio.Queue[Manifest] = asyncio.Queue(MAX_QUEUED_EVENTS)
+        self._queue: RoundRobin[Manifest] = RoundRobin()
         self._poster: asyncio.Task[None] | None = None
 
     def emit(self, involved: Manifest, type_: Literal["Normal", "Warning"], reason: str, message: str) -> None:
@@ -58,17 +59,15 @@ class EventRecorder:
             self._poster = asyncio.get_running_loop().create_task(
                 self._post_all(), name="event poster", context=contextvars.Context()
             )
-        if self._queue.full():
-            self._queue.get_nowait()
-            self._queue.task_done()
-        self._queue.put_nowait(self._manifest(involved, type_, reason[:MAX_REASON_LENGTH], message))
+        if len(self._queue) >= MAX_QUEUED_EVENTS:
+            self._queue.drop_from_longest_flow()
+        event = self._manifest(involved, type_, reason[:MAX_REASON_LENGTH], message)
+        self._queue.push(event["metadata"]["namespace"], event)
 
     async def close(self, *, grace: float = 1.0) -> None:
         """Flush queued events for at most `grace` seconds, then stop."""
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(grace):
-                await self._queue.join()
         if self._poster is not None:
+            await asyncio.wait((self._poster,), timeout=grace)
             self._poster.cancel()
             await asyncio.gather(self._poster, return_exceptions=True)
 
@@ -85,8 +84,8 @@ class EventRecorder:
         return False
 
     async def _post_all(self) -> None:
-        while True:
-            event = await self._queue.get()
+        while self._queue:
+            event = self._queue.pop()
             try:
                 await self._post(event)
             except Conflict:
@@ -98,8 +97,6 @@ class EventRecorder:
                 log.warning(
                     "event.dropped", object=subject, reason=event["reason"], message=event["message"], error=str(error)
                 )
-            finally:
-                self._queue.task_done()
 
     async def _post(self, event: Manifest) -> None:
         """Post one event, retrying transient errors. Raises `KubeError`."""

@@ -28,6 +28,7 @@ from etcd_operator.clients.kube.errors import (
 )
 from etcd_operator.clients.kube.events import EventRecorder
 from etcd_operator.clients.kube.kubeconfig import UntrustedServerClient
+from etcd_operator.clients.kube.rate_limit import RateLimiter
 from etcd_operator.clients.kube.resources import ALL, CONFIGMAPS, ETCDCLUSTERS, NODES, PODS, resource_of
 
 Answer = Callable[[web.Request], Awaitable[web.StreamResponse]]
@@ -342,6 +343,35 @@ async def test_failing_event_does_not_block_later_events(api: Any) -> None:
         events.emit(pod(uid="1"), "Normal", "Reported", "then this")
         await events.close(grace=30.0)
     assert [body["reason"] for _, _, body in script.requests] == ["Lost", "Lost", "Lost", "Reported"]
+
+
+async def test_event_flood_does_not_delay_or_drop_events_of_other_namespaces(
+    api: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("etcd_operator.clients.kube.events.MAX_QUEUED_EVENTS", 5)
+    script = Script(ok({}))
+    async with api(script) as kube:
+        events = EventRecorder(kube, instance="operator-0")
+        for number in range(20):
+            events.emit(pod(uid="1"), "Normal", "Flood", str(number))
+            if number == 3:
+                events.emit(pod(uid="2", namespace="other"), "Normal", "Quiet", "once")
+        await events.close(grace=30.0)
+    assert [body["message"] for _, _, body in script.requests] == ["once", "16", "17", "18", "19"]
+
+
+async def test_throttled_write_is_not_sent_after_the_lease_is_lost(api: Any) -> None:
+    is_leader = True
+    limiter = RateLimiter(rate=10, burst=1)
+    script = Script(ok({}))
+    async with api(script, limiter=limiter, may_write=lambda: is_leader) as kube:
+        await limiter.acquire()
+        write = asyncio.create_task(kube.apply(pod()))
+        await asyncio.sleep(0)
+        is_leader = False
+        with pytest.raises(Fenced):
+            await write
+    assert script.requests == []
 
 
 # Untrusted (untrusted) API servers
