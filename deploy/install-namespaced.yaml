@@ -78,9 +78,14 @@ rules:
   resourceNames:
   - external-etcd-operator
   verbs:
-  - get
   - patch
   - update
+- apiGroups:
+  - coordination.k8s.io
+  resources:
+  - leases
+  verbs:
+  - get
 - apiGroups:
   - ''
   resources:

@@ -496,6 +496,27 @@ spec:
                 description: Name of the Secret in the binding's namespace that contains ca.crt, tls.crt and tls.key
                   for the API server.
                 type: string
+              shard:
+                description: The operator shard that manages this object. Omitted for the default shard.
+                properties:
+                  name:
+                    description: Name of the shard.
+                    maxLength: 20
+                    pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                    type: string
+                  state:
+                    description: 'Active: the shard manages the object. Released: the shard has stopped, and the
+                      next one has not started yet. Revoked: the shard has no leader, and another one is about to
+                      take over.'
+                    enum:
+                    - Active
+                    - Released
+                    - Revoked
+                    type: string
+                required:
+                - name
+                - state
+                type: object
               target:
                 description: Short name of the target, such as deployment/kube-apiserver.
                 type: string
@@ -987,6 +1008,27 @@ spec:
                 description: etcd revision at the start of the snapshot. The backup contains all writes up to this
                   revision.
                 type: integer
+              shard:
+                description: The operator shard that manages this object. Omitted for the default shard.
+                properties:
+                  name:
+                    description: Name of the shard.
+                    maxLength: 20
+                    pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                    type: string
+                  state:
+                    description: 'Active: the shard manages the object. Released: the shard has stopped, and the
+                      next one has not started yet. Revoked: the shard has no leader, and another one is about to
+                      take over.'
+                    enum:
+                    - Active
+                    - Released
+                    - Revoked
+                    type: string
+                required:
+                - name
+                - state
+                type: object
               size:
                 anyOf:
                 - type: integer
@@ -1585,6 +1627,27 @@ spec:
                 - Suspended
                 - Invalid
                 type: string
+              shard:
+                description: The operator shard that manages this object. Omitted for the default shard.
+                properties:
+                  name:
+                    description: Name of the shard.
+                    maxLength: 20
+                    pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                    type: string
+                  state:
+                    description: 'Active: the shard manages the object. Released: the shard has stopped, and the
+                      next one has not started yet. Revoked: the shard has no leader, and another one is about to
+                      take over.'
+                    enum:
+                    - Active
+                    - Released
+                    - Revoked
+                    type: string
+                required:
+                - name
+                - state
+                type: object
               sizeTrend:
                 description: Recent change in snapshot size, such as +12% in 7d.
                 type: string
@@ -4459,6 +4522,27 @@ spec:
               selector:
                 description: Label selector of the members' pods, for the scale subresource.
                 type: string
+              shard:
+                description: The operator shard that manages this object. Omitted for the default shard.
+                properties:
+                  name:
+                    description: Name of the shard.
+                    maxLength: 20
+                    pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                    type: string
+                  state:
+                    description: 'Active: the shard manages the object. Released: the shard has stopped, and the
+                      next one has not started yet. Revoked: the shard has no leader, and another one is about to
+                      take over.'
+                    enum:
+                    - Active
+                    - Released
+                    - Revoked
+                    type: string
+                required:
+                - name
+                - state
+                type: object
               toleratedFailures:
                 description: Number of additional members that can fail without loss of quorum.
                 type: integer
@@ -4995,6 +5079,27 @@ spec:
               safetySnapshot:
                 description: Name of the EtcdBackup of the pre-restore data. It is retained until you delete it.
                 type: string
+              shard:
+                description: The operator shard that manages this object. Omitted for the default shard.
+                properties:
+                  name:
+                    description: Name of the shard.
+                    maxLength: 20
+                    pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                    type: string
+                  state:
+                    description: 'Active: the shard manages the object. Released: the shard has stopped, and the
+                      next one has not started yet. Revoked: the shard has no leader, and another one is about to
+                      take over.'
+                    enum:
+                    - Active
+                    - Released
+                    - Revoked
+                    type: string
+                required:
+                - name
+                - state
+                type: object
               size:
                 anyOf:
                 - type: integer
@@ -5551,9 +5656,14 @@ rules:
   resourceNames:
   - external-etcd-operator
   verbs:
-  - get
   - patch
   - update
+- apiGroups:
+  - coordination.k8s.io
+  resources:
+  - leases
+  verbs:
+  - get
 - apiGroups:
   - ''
   resources:

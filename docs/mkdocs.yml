@@ -57,6 +57,7 @@ nav:
           - how-to/install.md
           - how-to/install-plugin.md
           - how-to/monitoring.md
+          - how-to/shard-operator.md
           - how-to/upgrade-operator.md
           - how-to/uninstall.md
       - Run a cluster:
@@ -133,6 +134,7 @@ nav:
       - reference/etcd-behavior.md
       - Decision records:
           - decisions/reconciliation.md
+          - decisions/sharding.md
           - decisions/member-pods.md
           - decisions/bootstrap.md
           - decisions/membership.md

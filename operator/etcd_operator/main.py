@@ -36,6 +36,7 @@ from etcd_operator.runtime.leader import REQUEST_TIMEOUT_FRACTION, LeaderElector
 from etcd_operator.runtime.metrics import Metrics
 from etcd_operator.runtime.resync import Resync
 from etcd_operator.runtime.settings import Settings, SettingsError
+from etcd_operator.runtime.shards import with_shard_gate
 from etcd_operator.runtime.watchdog import ApiServerUnreachableError, ApiServerWatchdog
 from etcd_operator.runtime.watches import Watcher
 
@@ -73,13 +74,14 @@ def create_controllers(
     context = Context(
         kube=kube, cache=kube.cache, etcd=etcd, events=events, settings=settings, on_object=metrics.record_object
     )
-    return [
+    controllers = (
         ApiServerBindingController(context),
         EtcdClusterController(context),
         EtcdBackupController(context),
         EtcdBackupScheduleController(context),
         EtcdRestoreController(context),
-    ]
+    )
+    return with_shard_gate(context, controllers)
 
 
 def main() -> None:
@@ -139,7 +141,7 @@ class Operator:
     def __init__(self, settings: Settings, controller_factory: ControllerFactory) -> None:
         self._settings = settings
         self._controller_factory = controller_factory
-        self._metrics = Metrics()
+        self._metrics = Metrics(shard=settings.shard_name, shards=(shard.name for shard in settings.shards))
         self._leader: LeaderElector | None = None
         self._dispatcher: Dispatcher | None = None
         self._watcher: Watcher | None = None
@@ -170,6 +172,7 @@ class Operator:
                 api_server=connection.server,
                 credentials=connection.origin,
                 namespaces=settings.watch_namespaces or "all",
+                shard=settings.shard_name,
                 health_port=self.health_port,
             )
 
@@ -184,7 +187,7 @@ class Operator:
             leader = LeaderElector(
                 election_client,
                 namespace=settings.lease_namespace,
-                name=settings.lease_name,
+                name=settings.lease_name_of(settings.shard_name),
                 identity=settings.pod_name,
                 duration=settings.lease_duration_seconds,
             )

@@ -21,6 +21,7 @@ from etcd_operator.api.base import (
 from etcd_operator.api.cel import immutable
 from etcd_operator.api.cluster.resources import ResourceRequirements
 from etcd_operator.api.pods import HelperSpec, PodTemplate
+from etcd_operator.api.shards import ShardClaim
 from etcd_operator.api.store import BackupLocation, Store
 from etcd_operator.api.units import Quantity
 
@@ -70,6 +71,8 @@ class EtcdBackupStatus(ApiModel):
 
     observed_generation: int | None = None
     """The metadata.generation that this status is based on."""
+    shard: ShardClaim | None = None
+    """The operator shard that manages this object. Omitted for the default shard."""
     phase: Literal["Pending", "Running", "Completed", "Failed"] | None = None
     """Phase of the backup. Only a Completed backup can be restored. It changes to Failed if a restore finds that the
     stored data is damaged. Failed is final.

@@ -21,6 +21,7 @@ from etcd_operator.api.base import (
     Time,
 )
 from etcd_operator.api.cel import exactly_one_of, immutable
+from etcd_operator.api.shards import ShardClaim
 from etcd_operator.api.store import BackupLocation
 from etcd_operator.api.units import Quantity
 
@@ -133,6 +134,8 @@ class EtcdRestoreStatus(ApiModel):
 
     observed_generation: int | None = None
     """The metadata.generation that this status is based on."""
+    shard: ShardClaim | None = None
+    """The operator shard that manages this object. Omitted for the default shard."""
     phase: (
         Literal[
             "Pending",

@@ -22,6 +22,7 @@ from etcd_operator.api.base import (
 from etcd_operator.api.cel import immutable, min_duration
 from etcd_operator.api.cluster.resources import ResourceRequirements
 from etcd_operator.api.pods import PodTemplate
+from etcd_operator.api.shards import ShardClaim
 from etcd_operator.api.store import Store
 from etcd_operator.api.units import Duration, Quantity
 
@@ -142,6 +143,8 @@ class EtcdBackupScheduleStatus(ApiModel):
 
     observed_generation: int | None = None
     """The metadata.generation that this status is based on."""
+    shard: ShardClaim | None = None
+    """The operator shard that manages this object. Omitted for the default shard."""
     phase: Literal["Active", "Degraded", "Suspended", "Invalid"] | None = None
     """Phase of the schedule. Active: no problem is known. Degraded: the latest run has a problem, or a backup is
     overdue. Suspended: spec.suspend is true. Invalid: spec.schedule or spec.timeZone must be corrected.

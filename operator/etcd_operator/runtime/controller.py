@@ -27,6 +27,7 @@ from etcd_operator.clients.kube.resources import OWN_KINDS
 from etcd_operator.core.kube.annotations import annotation_warnings
 from etcd_operator.core.kube.conditions import Event, as_json, has_changed, status_manifest
 from etcd_operator.core.kube.names import Manifest
+from etcd_operator.core.kube.shards import Claim
 from etcd_operator.core.kube.views import KubeObject
 from etcd_operator.runtime.clock import SYSTEM_CLOCK, Clock
 from etcd_operator.runtime.settings import Settings
@@ -155,6 +156,7 @@ class BaseController(ABC, Generic[MemoryT]):
         self._events = context.events
         self._clock = context.clock
         self._on_object = context.on_object
+        self._shard = context.settings.shard_name
         self._memories: dict[Key, MemoryT] = {}
         #: The reverse index of `Memory.dependencies`.
         self._dependents: dict[Key, set[Key]] = {}
@@ -190,12 +192,13 @@ class BaseController(ABC, Generic[MemoryT]):
     async def _read_and_run(self, key: Key, sync: Callable[[MemoryT, Manifest], Awaitable[Result]]) -> Result:
         """Read the object. Pass it to `sync`, or to `finalize` if it is terminating."""
         raw = await self._kube.get(OWN_KINDS[self.kind], key.namespace, key.name)
-        if raw is None:
-            await self._forget(key)
+        # The shard's gate reads the cache, which may not show yet that the object was recreated in another shard.
+        if raw is None or Claim.of(raw).shard != self._shard:
+            await self.forget(key)
             return Result()
         memory = self._memories.get(key)
         if memory is None or memory.uid != raw["metadata"]["uid"]:
-            await self._forget(key)
+            await self.forget(key)
             memory = self.memory_type(key=key, uid=raw["metadata"]["uid"])
             self._memories[key] = memory
             self._on_object(key, raw)  # A finished object never computes its status again.
@@ -208,10 +211,11 @@ class BaseController(ABC, Generic[MemoryT]):
             self._report_unparsable(raw, error)
             raise
         if memory.terminating and result.requeue_after is None:
-            await self._forget(key)
+            await self.forget(key)
         return result
 
-    async def _forget(self, key: Key) -> None:
+    async def forget(self, key: Key) -> None:
+        """Drop the memory, metrics and connections of an object that was deleted or belongs to another shard."""
         if memory := self._memories.pop(key, None):
             self._set_dependencies(memory)
             self._on_object(key, None)

@@ -10,8 +10,9 @@ from etcd_operator.api.binding import ApiServerBinding
 from etcd_operator.api.cluster.reasons import Reason
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.schedule import EtcdBackupSchedule
+from etcd_operator.api.shards import DEFAULT_SHARD
 from etcd_operator.core.kube.conditions import as_json, find_condition
-from etcd_operator.core.kube.names import APPROVE_ROLLOUT, MANAGER, SKIP_ROLLOUT, Manifest
+from etcd_operator.core.kube.names import APPROVE_ROLLOUT, MANAGER, OPERATOR_SHARD_LABEL, SKIP_ROLLOUT, Manifest
 from etcd_operator.core.kube.views import Pod, Workload
 from kubectl_etcd.model.backups import latest_backup, taken_at
 from kubectl_etcd.model.members import CONTAINER
@@ -44,16 +45,38 @@ class NextStep:
     command: str
 
 
-def is_operator_down(operators: Sequence[Workload] | None) -> bool:
-    return operators is not None and not any(operator.status.get("readyReplicas") for operator in operators)
+def shard_name(overview: Overview) -> str | None:
+    """Return the operator shard that manages the cluster or has just released it, or None if there are no shards."""
+    if claim := overview.cluster.status.shard:
+        return claim.name
+    is_sharded = any(_shard_of(operator) != DEFAULT_SHARD for operator in overview.operators or ())
+    return DEFAULT_SHARD if is_sharded else None
+
+
+def _shard_of(operator: Workload) -> str:
+    labels = (operator.spec.get("selector") or {}).get("matchLabels") or {}
+    return str(labels.get(OPERATOR_SHARD_LABEL, DEFAULT_SHARD))
+
+
+def _operator_problem(overview: Overview) -> str | None:
+    claim = overview.cluster.status.shard
+    if claim and claim.state != "Active":
+        return f"The cluster has left shard {claim.name}, and no other shard has claimed it yet."
+    if overview.operators is None:
+        return None
+    shard = shard_name(overview)
+    operators = [operator for operator in overview.operators if shard in (None, _shard_of(operator))]
+    if any(operator.status.get("readyReplicas") for operator in operators):
+        return None
+    return f"No operator pod of shard {shard} is ready." if shard else "No operator pod is ready."
 
 
 def stale_reasons(overview: Overview) -> list[str]:
     """Return the evidence that the status is out of date. Its age proves nothing: it is written only on a change."""
     cluster = overview.cluster
     reasons = []
-    if is_operator_down(overview.operators):
-        reasons.append("No operator pod is ready.")
+    if problem := _operator_problem(overview):
+        reasons.append(problem)
     if cluster.status.observed_generation != cluster.metadata.generation:
         reasons.append("The operator has not processed the current spec.")
     if overview.pods is not None and cluster.status.phase in ("Ready", "Degraded", "Paused", "Blocked"):

@@ -99,3 +99,31 @@ def test_release_lifecycle_does_not_disturb_etcd(
     assert identity(etcd) == original_identity
     assert etcd.container("sample-0") == container
     assert_helper_pods_get_pull_secrets(etcd)
+
+
+def test_cluster_moves_to_a_shard_and_back(
+    helm: Helm, cluster: kube.Cluster, namespace: str, operator_image: str
+) -> None:
+    def wait_for_claim(claim: dict[str, str] | None) -> None:
+        cluster.wait_for_one(
+            lambda item: item["status"].get("shard") == claim, "etcdclusters", namespace, "sample", timeout=120
+        )
+
+    repository, _, tag = operator_image.rpartition(":")
+    values = {"image": {"repository": repository, "tag": tag}, "replicas": 1}
+    helm.run("install", OPERATOR, CHART, NAMESPACE, "--wait", "--take-ownership", "--force-conflicts", values=values)
+    etcd = Etcd(cluster=cluster, namespace=namespace, name="sample")
+    etcd.create(members=1)
+    container = etcd.container("sample-0")
+
+    shards = [{"name": "a", "selector": {"matchLabels": {"shard": "a"}}}]
+    upgrade = ("upgrade", OPERATOR, CHART, NAMESPACE, "--wait", "--force-conflicts", "--reset-values")
+    helm.run(*upgrade, values={**values, "shards": shards})
+    cluster.kubectl("label", "etcdcluster", "-n", namespace, "sample", "shard=a")
+    wait_for_claim({"name": "a", "state": "Active"})
+    wait_for_repair(etcd)
+
+    helm.run(*upgrade, values=values)
+    wait_for_claim(None)
+    wait_for_repair(etcd)
+    assert etcd.container("sample-0") == container

@@ -66,6 +66,7 @@ def quota(percent: int) -> Series:
 
 
 LEADER = f"{gauges.PREFIX}_leader"
+SHARD_LEADER = f'{gauges.PREFIX}_shard_leader{{shard="a"}}'
 OPERATOR = {LEADER: ALWAYS}
 AVAILABLE = OPERATOR | available("True", Reason.QUORUM_HEALTHY)
 HEALTHY = AVAILABLE | member("up", ALWAYS) | member("etcd_server_has_leader", ALWAYS)
@@ -132,6 +133,9 @@ CASES: dict[str, tuple[Series, list[str]]] = {
         ["EtcdOperatorRolloutFailed"],
     ),
     "operator-failover": ({LEADER: "1x9 0 0 1x18"}, []),
+    "shard-failover": (OPERATOR | {SHARD_LEADER: "1x9 0 0 1x18"}, []),
+    "shard-without-leader": (OPERATOR | {SHARD_LEADER: NEVER}, ["EtcdOperatorShardNoLeader"]),
+    "no-shard-has-leader": ({LEADER: NEVER, SHARD_LEADER: NEVER}, ["EtcdOperatorNoLeader"]),
     "only-standby": ({LEADER: NEVER}, ["EtcdOperatorNoLeader"]),
 }
 
@@ -142,7 +146,7 @@ def test_only_expected_alerts_fire(tmp_path: Path) -> None:
     for name, (series, alerts) in CASES.items():
         samples = []
         for alert in alerts:
-            cluster = "" if alert == "EtcdOperatorNoLeader" else CLUSTER
+            cluster = "" if alert.endswith("NoLeader") else CLUSTER
             samples.append({"labels": f'{{alertname="{alert}", {cluster}}}', "value": 1})
         # The comment identifies the case in promtool's output.
         fired = f"group by (alertname, etcd_namespace, etcd_cluster) (max_over_time({FIRING}[1h])) # {name}"

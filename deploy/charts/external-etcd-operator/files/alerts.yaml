@@ -236,3 +236,17 @@ groups:
       description: >-
         Failed members are not replaced, backups do not start, and certificates are not renewed.
         Run: kubectl get pods -A -l app.kubernetes.io/name=external-etcd-operator
+
+  # Every replica has a series for every shard, so the alert also fires for a shard that has no pod.
+  - alert: EtcdOperatorShardNoLeader
+    expr: |
+      max by (namespace, shard) (external_etcd_operator_shard_leader) == 0
+      and on () external_etcd_operator_leader == 1
+    for: 5m
+    labels:
+      severity: critical
+    annotations:
+      summary: A shard of the etcd operator has no leader.
+      description: >-
+        The clusters of shard {{ $labels.shard }} are not managed, and their status is out of date.
+        Run: kubectl get pods -A -l externaletcd.io/operator-shard={{ $labels.shard }}

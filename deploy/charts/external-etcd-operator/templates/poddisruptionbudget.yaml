@@ -1,7 +1,11 @@
+{{- range include "external-etcd-operator.shardNames" . | splitList " " }}
+{{- $shard := dict "root" $ "name" . }}
+{{- with $ }}
+---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
-  name: {{ include "external-etcd-operator.name" . }}
+  name: {{ include "external-etcd-operator.shardObjectName" $shard }}
   namespace: {{ quote .Release.Namespace }}
   labels:
     {{- include "external-etcd-operator.labels" . | nindent 4 }}
@@ -11,4 +15,6 @@ spec:
   unhealthyPodEvictionPolicy: AlwaysAllow
   selector:
     matchLabels:
-      {{- include "external-etcd-operator.selectorLabels" . | nindent 6 }}
+      {{- include "external-etcd-operator.shardLabels" $shard | nindent 6 }}
+{{- end }}
+{{- end }}

@@ -7,6 +7,7 @@ from pydantic import Field
 from etcd_operator.api.base import ATOMIC, BY_NAME, BY_TYPE, ApiModel, Condition, Time
 from etcd_operator.api.cluster.recovery import QuorumLost, RecoveryStatus
 from etcd_operator.api.cluster.restore import RestoreProgress
+from etcd_operator.api.shards import ShardClaim
 from etcd_operator.api.units import Quantity
 
 #: The status is updated when the largest database file has changed by this fraction of the quota.
@@ -125,6 +126,8 @@ class EtcdClusterStatus(ApiModel):
 
     observed_generation: int | None = None
     """The metadata.generation that this status is based on."""
+    shard: ShardClaim | None = None
+    """The operator shard that manages this object. Omitted for the default shard."""
     ready_members: int | None = None
     """Number of members that respond and participate in the cluster."""
     selector: str | None = None

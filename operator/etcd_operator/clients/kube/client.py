@@ -224,13 +224,20 @@ class Kube:
             raise
 
     async def patch(
-        self, resource: Resource, namespace: str | None, name: str, patch: Patch, *, kind: Literal["json", "merge"]
+        self,
+        resource: Resource,
+        namespace: str | None,
+        name: str,
+        patch: Patch,
+        *,
+        kind: Literal["json", "merge"],
+        subresource: str | None = None,
     ) -> Manifest:
         """Patch an object that the operator does not fully own.
 
         A JSON patch is not retried after a lost response, because it may not be idempotent.
         """
-        path = resource.path(namespace, name)
+        path = resource.path(namespace, name, subresource)
         return await self._send(
             "patch",
             "PATCH",

@@ -76,7 +76,12 @@ def as_json(status: ApiModel) -> dict[str, Any]:
 
 def has_changed(raw: Manifest, status: ApiModel) -> bool:
     """Return whether the status differs from the stored one and must be written."""
-    return as_json(status) != (raw.get("status") or {})
+    return without_claim(as_json(status)) != without_claim(raw.get("status") or {})
+
+
+def without_claim(status: Manifest) -> Manifest:
+    """Return a serialized status without `shard`, which controllers neither compare nor write."""
+    return {key: value for key, value in status.items() if key != "shard"}
 
 
 def status_manifest(raw: Manifest, status: Manifest) -> Manifest:
@@ -86,5 +91,5 @@ def status_manifest(raw: Manifest, status: Manifest) -> Manifest:
         "apiVersion": raw["apiVersion"],
         "kind": raw["kind"],
         "metadata": {"name": metadata["name"], "namespace": metadata["namespace"], "uid": metadata["uid"]},
-        "status": status,
+        "status": without_claim(status),
     }

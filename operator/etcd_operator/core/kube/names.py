@@ -16,6 +16,8 @@ CLUSTER_LABEL = f"{GROUP}/cluster"
 MANAGED_BY_LABEL = "app.kubernetes.io/managed-by"
 #: On pods: "true" in the template. The operator sets "false" on a member that belongs to another etcd cluster.
 SERVING_LABEL = f"{GROUP}/serving"
+#: On the operator's pods, set by the chart if there are shards: the name of their shard.
+OPERATOR_SHARD_LABEL = f"{GROUP}/operator-shard"
 #: On pods, set by the StatefulSet controller: their own name.
 POD_NAME = "statefulset.kubernetes.io/pod-name"
 

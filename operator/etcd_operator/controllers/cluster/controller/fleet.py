@@ -24,6 +24,7 @@ from etcd_operator.controllers.cluster.state.fleet import (
     fleet_entry,
     rollout_reason,
 )
+from etcd_operator.core.kube.shards import select_shard
 from etcd_operator.core.kube.views import KubeObject
 from etcd_operator.runtime.controller import Context
 
@@ -34,7 +35,7 @@ LIST_INTERVAL = timedelta(seconds=30)
 
 
 class Fleet:
-    """The rollout state of all clusters that this operator watches.
+    """The rollout state of all clusters of this shard.
 
     Call `turn` and `record` without an await between them, so that two reconciles cannot take the same free place.
     """
@@ -115,7 +116,8 @@ class Fleet:
                 # The Role in a watched namespace is deleted with the namespace.
                 if namespace is None:
                     raise
-        return [live for live in clusters if not live.is_terminating]
+        shard, shards = self._settings.shard_name, self._settings.shards
+        return [live for live in clusters if not live.is_terminating and select_shard(live.raw, shards) == shard]
 
 
 def _name_of(cluster: EtcdCluster) -> ClusterName:
