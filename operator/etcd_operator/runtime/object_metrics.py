@@ -14,6 +14,7 @@ from prometheus_client.core import GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
 
 from etcd_operator.core.backup.reasons import ScheduleReason
+from etcd_operator.core.apiserver.reasons import Reason as BindingReason
 from etcd_operator.core.kube.names import Manifest, cluster_of_binding
 from etcd_operator.runtime.controller import Key
 
@@ -68,7 +69,8 @@ BACKUP_TOO_OLD = Gauge(
 )
 BINDING_CONDITION = Gauge(
     "binding_condition",
-    "1 for the current status and reason of each condition of the ApiServerBinding.",
+    "1 for the current status and reason of each condition of the ApiServerBinding. A binding that is not allowed has "
+    "its own namespace and no cluster.",
     (*CLUSTER_LABELS, "binding_namespace", "binding", *_CONDITION_LABELS),
 )
 GAUGES = (
@@ -135,7 +137,10 @@ def _object_samples(key: Key, manifest: Manifest) -> Iterator[Sample]:
         case "EtcdBackupSchedule":
             yield from _schedule_samples((key.namespace, manifest["spec"]["clusterRef"]["name"], key.name), status)
         case "ApiServerBinding":
-            labels = (*cluster_of_binding(manifest), key.namespace, key.name)
+            # A binding that is not allowed must not add series or alerts to the cluster that it names.
+            is_refused = _find_condition(status, "Ready").get("reason") == BindingReason.NAMESPACE_NOT_ALLOWED
+            cluster = (key.namespace, "") if is_refused else cluster_of_binding(manifest)
+            labels = (*cluster, key.namespace, key.name)
             yield from _condition_samples(BINDING_CONDITION, labels, status)
 
 

@@ -268,7 +268,7 @@ REFUSED: list[tuple[str, dict[str, Any], str]] = [
         f"Container api does not exist in deployment/{NAME} (found: {NAME})",
     ),
     ("ClusterNotFound", {"clusterRef": {"name": "none"}}, "EtcdCluster none was not found"),
-    ("ClusterNotFound", {"clusterRef": {"name": "a", "namespace": "kube-system"}}, "in namespace kube-system"),
+    ("NamespaceNotAllowed", {"clusterRef": {"name": "a", "namespace": "kube-system"}}, "in namespace kube-system"),
     ("PrefixConflict", {"target": {"manual": {}}, "prefix": "/registry/sub"}, "ApiServerBinding hosted"),
     ("TargetConflict", {"prefix": "/b"}, "ApiServerBinding hosted"),
 ]

@@ -74,6 +74,16 @@ def test_binding_is_labeled_with_cluster_in_other_namespace() -> None:
     assert series(metrics, "binding_condition") == {("ns", "a", "tenant", "api", "Ready", "True", "Bound"): 1}
 
 
+def test_binding_that_is_not_allowed_adds_no_series_to_cluster() -> None:
+    metrics = Metrics()
+    binding = {
+        "spec": {"clusterRef": {"name": "a", "namespace": "ns"}},
+        "status": {"conditions": [{"type": "Ready", "status": "False", "reason": "NamespaceNotAllowed"}]},
+    }
+    metrics.record_object(Key("ApiServerBinding", "tenant", "api"), binding)
+    assert [labels[:4] for labels in series(metrics, "binding_condition")] == [("tenant", "", "tenant", "api")]
+
+
 def test_labels_do_not_collide_with_target_labels() -> None:
     target_labels = {"namespace", "cluster", "job", "instance", "pod", "container", "endpoint", "service"}
     assert not {label for gauge in GAUGES for label in gauge.labels} & target_labels

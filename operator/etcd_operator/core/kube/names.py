@@ -155,6 +155,15 @@ def cluster_of_binding(binding: Manifest) -> tuple[str, str]:
     return str(reference.get("namespace") or binding["metadata"]["namespace"]), str(reference.get("name", ""))
 
 
+def allows_bindings_from(cluster: Manifest, namespace: str) -> bool:
+    """Return whether ApiServerBindings in `namespace` may use a raw EtcdCluster.
+
+    A binding that is not allowed must have no effect on other objects, whatever its status says.
+    """
+    listed = ((cluster.get("spec") or {}).get("access") or {}).get("bindingNamespaces") or ()
+    return namespace == cluster["metadata"]["namespace"] or namespace in listed
+
+
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Names:
     """The names derived from an EtcdCluster's name and namespace and the Kubernetes cluster domain."""

@@ -155,7 +155,7 @@ def test_failure_stops_the_fleet_until_the_cluster_is_skipped(start: Start, monk
     fleet.restart_operator()
     fleet.run(15)
     assert (fleet.reasons, fleet.replaced_pods) == ({"a": FAILED, "b": PENDING}, {"a": 1, "b": 0})
-    assert "EtcdCluster a/a" in fleet.message("b")
+    assert "failed rollout of an EtcdCluster in another namespace" in fleet.message("b")
     fleet.annotate("a", n.SKIP_ROLLOUT)
     fleet.run_until(a="RolloutSkipped", b=IN_PROGRESS)
     fleet.run(15)
@@ -301,7 +301,7 @@ def test_abandoned_rollout_is_named_and_ends_with_its_cluster(start: Start, monk
     fleet.restart_operator()
     fleet.tick(ROLLOUT_TIMEOUT.total_seconds())
     fleet.run(3)
-    assert "EtcdCluster a/a" in fleet.message("b")
+    assert "failed rollout of an EtcdCluster in another namespace" in fleet.message("b")
     fleet.worlds["a"].delete("EtcdCluster", "a")
     fleet.run_until(b=CURRENT)
 

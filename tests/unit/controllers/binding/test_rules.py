@@ -345,7 +345,7 @@ def with_claimed_prefix(source: ApiServerBinding) -> ApiServerBinding:
         pytest.param({"workload": workload("--etcd-servers")}, "ArgumentsUnreadable", id="no value"),
         pytest.param({"pods": (pod("p", workload(), ip="192.0.2.99"),)}, "HostCluster", id="host API server"),
         pytest.param(
-            {"binding": binding(clusterRef={"name": "a", "namespace": "elsewhere"})},
+            {"binding": binding(clusterRef={"name": "a", "namespace": "elsewhere"}), "cluster": None},
             "NamespaceNotAllowed",
             id="not allowed",
         ),

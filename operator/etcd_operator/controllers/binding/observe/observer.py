@@ -34,7 +34,7 @@ from etcd_operator.core.apiserver.arguments import split_servers
 from etcd_operator.core.apiserver.files import FileSource, file_source
 from etcd_operator.core.apiserver.task import tls_identity
 from etcd_operator.core.etcd.model import Comparison, TLSIdentity
-from etcd_operator.core.kube.names import Manifest, Names
+from etcd_operator.core.kube.names import Manifest, Names, allows_bindings_from
 from etcd_operator.core.kube.views import Pod, Secret, Workload
 from etcd_operator.core.problem import Problem
 
@@ -71,20 +71,22 @@ class Observer:
             base = await self._with_control_plane(base)
         if binding.metadata.deletion_timestamp:
             return base  # Finalization needs nothing else.
+        cluster = await self._read_allowed_cluster(base.binding_summary)
+        if cluster is None:
+            return base
         reference = binding.spec.cluster_ref
         cluster_namespace = reference.namespace or namespace
-        cluster = await self._read_cluster(cluster_namespace, reference.name)
         names = Names(name=reference.name, namespace=cluster_namespace, domain="")
-        access = await self._kube.get(SECRETS, cluster_namespace, names.client_access) if cluster else None
+        access = await self._kube.get(SECRETS, cluster_namespace, names.client_access)
         secret_copy = None
         if client_config.is_cross_namespace(base):
             secret_copy = await self._kube.get(SECRETS, namespace, client_config.secret_name(base))
         return replace(
             base,
-            cluster=cluster,
+            cluster=EtcdCluster.model_validate(cluster),
             client_secret_data=Secret(access).data if access else {},
             secret_copy=Secret.optional(secret_copy),
-            other_bindings=() if partial else await self._list_related_bindings(base.binding_summary),
+            other_bindings=() if partial else await self._list_competing_bindings(base, cluster),
             host_addresses=frozenset() if partial else await self._host_addresses(),
         )
 
@@ -140,13 +142,33 @@ class Observer:
         pods = tuple(node.api_server for node in control_plane.nodes if node.api_server)
         return replace(base, control_plane=control_plane, pods=pods, agent_image=image)
 
-    async def _read_cluster(self, namespace: str, name: str) -> EtcdCluster | None:
-        """Return the EtcdCluster, or None if it does not exist or the operator is not allowed to read it."""
+    async def _read_allowed_cluster(self, binding: BindingSummary) -> Manifest | None:
+        """Return the binding's EtcdCluster, or None if it is missing, is unreadable or does not allow the binding.
+
+        The result is the same in all three cases, so that nothing in the binding's status or events can reveal
+        whether a cluster exists in another namespace.
+        """
         try:
-            raw = await self._kube.get(ETCDCLUSTERS, namespace, name)
+            cluster = await self._kube.get(ETCDCLUSTERS, *binding.cluster)
         except Forbidden:
             return None
-        return EtcdCluster.model_validate(raw) if raw else None
+        return cluster if cluster and allows_bindings_from(cluster, binding.namespace) else None
+
+    async def _list_competing_bindings(self, observed: Observation, cluster: Manifest) -> tuple[BindingSummary, ...]:
+        """List the other bindings that use the same EtcdCluster or API servers, except those that are not allowed."""
+        binding = observed.binding_summary
+        competing = []
+        for other in await self._list_related_bindings(binding):
+            if other.cluster == binding.cluster:
+                is_competing = allows_bindings_from(cluster, other.namespace)
+            elif other.workload == binding.workload or any(other.identity in node.owners for node in observed.nodes):
+                is_local = other.cluster[0] == other.namespace
+                is_competing = is_local or await self._read_allowed_cluster(other) is not None
+            else:
+                is_competing = False
+            if is_competing:
+                competing.append(other)
+        return tuple(competing)
 
     async def _read_workload(self, binding: ApiServerBinding) -> tuple[Workload | None, tuple[Pod, ...]]:
         namespace, target = binding.metadata.namespace, binding.spec.target

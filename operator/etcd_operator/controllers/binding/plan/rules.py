@@ -11,7 +11,7 @@ from etcd_operator.controllers.binding.plan.control_plane import api_server_cont
 from etcd_operator.controllers.binding.plan.messages import cluster_name, target_name
 from etcd_operator.controllers.binding.state import client_config
 from etcd_operator.controllers.binding.state.client_config import EtcdClientConfig
-from etcd_operator.controllers.binding.state.observation import Observation
+from etcd_operator.controllers.binding.state.observation import BindingSummary, Observation
 from etcd_operator.core.apiserver import arguments
 from etcd_operator.core.apiserver.arguments import UnreadableArgumentsError
 from etcd_operator.core.apiserver.etcd_checks import (
@@ -76,15 +76,13 @@ def _is_within_grace_period(observed: Observation) -> bool:
 
 
 def _check_namespace_allowed(observed: Observation, desired: EtcdClientConfig | None) -> Problem | None:
-    namespace = observed.binding.metadata.namespace
-    if not client_config.is_cross_namespace(observed) or (
-        observed.cluster and namespace in observed.cluster.spec.access.binding_namespaces
-    ):
+    """Give the same answer for a missing cluster as for one that does not allow the namespace."""
+    if observed.cluster is not None or not client_config.is_cross_namespace(observed):
         return None
     return Problem(
         reason=Reason.NAMESPACE_NOT_ALLOWED,
-        message=f"{cluster_name(observed)} does not allow bindings from this namespace. Add {namespace} to its"
-        " spec.access.bindingNamespaces.",
+        message=f"{cluster_name(observed)} does not exist or does not allow bindings from this namespace. Add"
+        f" {observed.binding.metadata.namespace} to its spec.access.bindingNamespaces.",
     )
 
 
@@ -120,11 +118,18 @@ def _check_prefix_conflict(observed: Observation, desired: EtcdClientConfig | No
         if competes and has_precedence and _prefixes_overlap(other.prefix, binding.prefix):
             return Problem(
                 reason=Reason.PREFIX_CONFLICT,
-                message=f"ApiServerBinding {other.name} in namespace {other.namespace} already uses the prefix"
-                f" {other.prefix} of {cluster_name(observed)}. Recreate this binding with a spec.prefix that does not"
-                " overlap. Otherwise, it takes over that data when the other binding is deleted.",
+                message=f"{_describe_prefix_use(binding, other)} of {cluster_name(observed)}. Recreate this binding"
+                " with a spec.prefix that does not overlap. Otherwise, it takes over that data when the other binding"
+                " is deleted.",
             )
     return None
+
+
+def _describe_prefix_use(binding: BindingSummary, other: BindingSummary) -> str:
+    """Name the other binding only to its own namespace and to the namespace of the EtcdCluster."""
+    if binding.namespace not in (other.namespace, binding.cluster[0]):
+        return "An ApiServerBinding in another namespace already uses an overlapping prefix"
+    return f"ApiServerBinding {other.name} in namespace {other.namespace} already uses the prefix {other.prefix}"
 
 
 def _is_using_prefix(observed: Observation) -> bool:
@@ -299,8 +304,8 @@ def contention_problem(observed: Observation, contender: str) -> Problem:
 
 
 _RULES: tuple[Callable[[Observation, EtcdClientConfig | None], Problem | None], ...] = (
-    _check_cluster_exists,
     _check_namespace_allowed,
+    _check_cluster_exists,
     control_plane.check_target_reachable,
     _check_prefix_conflict,
     control_plane.check_etcd_exposed,

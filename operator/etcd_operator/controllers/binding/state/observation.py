@@ -127,13 +127,13 @@ class Observation:
     binding: ApiServerBinding
     raw: Manifest
     at: datetime
-    #: None if the EtcdCluster does not exist.
+    #: None if the EtcdCluster does not exist or does not allow the binding's namespace.
     cluster: EtcdCluster | None = None
     #: Data of the EtcdCluster's client Secret. Empty if the Secret is missing. It has no certificates without TLS.
     client_secret_data: Mapping[str, bytes] = field(default_factory=dict)
     #: The client Secret's copy in the binding's namespace, for a cross-namespace EtcdCluster.
     secret_copy: Secret | None = None
-    #: Other bindings that reference the same EtcdCluster or workload.
+    #: Other bindings that reference the same EtcdCluster or workload, and that their own EtcdCluster allows.
     other_bindings: tuple[BindingSummary, ...] = ()
     #: The Deployment or StatefulSet. None if it does not exist or the target is not a workload.
     workload: Workload | None

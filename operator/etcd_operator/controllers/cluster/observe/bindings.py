@@ -8,7 +8,7 @@ import structlog
 from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.errors import Forbidden, KubeError
 from etcd_operator.clients.kube.resources import APISERVERBINDINGS
-from etcd_operator.core.kube.names import Manifest, cluster_of_binding
+from etcd_operator.core.kube.names import Manifest, allows_bindings_from, cluster_of_binding
 from etcd_operator.core.kube.views import KubeObject
 from etcd_operator.core.pki.inspection import ca_bundle_digest, certificate_digest
 
@@ -29,9 +29,7 @@ async def find_outdated_bindings(
         access: The data of the client Secret. A kubeadm binding is also outdated until all its nodes have this
             certificate, because an older one stops working with the new CA.
     """
-    metadata, digests = cluster["metadata"], (ca_bundle_digest(trusted), certificate_digest(access))
-    bindings = ((cluster.get("spec") or {}).get("access") or {}).get("bindingNamespaces") or ()
-    allowed = {metadata["namespace"], *bindings}
+    digests = (ca_bundle_digest(trusted), certificate_digest(access))
     outdated: list[str] = []
     for namespace in tuple(watch_namespaces) or (None,):
         try:
@@ -40,24 +38,35 @@ async def find_outdated_bindings(
             continue
         outdated += [
             f"{binding.namespace}/{binding.name}"
-            for binding in map(KubeObject, items)
-            if cluster_of_binding(binding.raw) == (metadata["namespace"], metadata["name"])
-            if binding.namespace in allowed and _is_outdated(binding, *digests)
+            for binding in _allowed_bindings(cluster, items)
+            if _is_outdated(binding, *digests)
         ]
     return tuple(sorted(outdated))
 
 
-async def list_etcd_server_urls(kube: Kube, watch_namespaces: Sequence[str]) -> frozenset[str] | None:
-    """Return the etcd URLs in the desired or running arguments of API servers, or None if they cannot be read."""
+async def list_etcd_server_urls(
+    kube: Kube, watch_namespaces: Sequence[str], cluster: Manifest
+) -> frozenset[str] | None:
+    """Return the etcd URLs in the desired or running arguments of the cluster's API servers, or None if unknown."""
     urls: set[str] = set()
     try:
         for namespace in tuple(watch_namespaces) or (None,):
-            for binding in await kube.list(APISERVERBINDINGS, namespace):
-                urls |= _server_urls(KubeObject(binding).status)
+            for binding in _allowed_bindings(cluster, await kube.list(APISERVERBINDINGS, namespace)):
+                urls |= _server_urls(binding.status)
     except KubeError as error:
         log.info("bindings.list_failed", error=str(error))
         return None
     return frozenset(urls)
+
+
+def _allowed_bindings(cluster: Manifest, bindings: Sequence[Manifest]) -> list[KubeObject]:
+    """Return the bindings that refer to the cluster from a namespace that it allows."""
+    name = (cluster["metadata"]["namespace"], cluster["metadata"]["name"])
+    return [
+        binding
+        for binding in map(KubeObject, bindings)
+        if cluster_of_binding(binding.raw) == name and allows_bindings_from(cluster, binding.namespace)
+    ]
 
 
 def _server_urls(status: Manifest) -> set[str]:

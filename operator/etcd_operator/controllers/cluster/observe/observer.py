@@ -44,8 +44,8 @@ class Observer:
         self._objects = ObjectObserver(context.kube, self._placements, domain=domain, clock=context.clock)
         self._members = MemberObserver(context)
         self._restores = RestoreObserver(context.kube, context.etcd)
-        #: When the etcd URLs of the bindings were last read, and the result.
-        self._server_url_cache: tuple[float, frozenset[str] | None] = (float("-inf"), None)
+        #: By cluster, when the etcd URLs of its bindings were last read, and the result.
+        self._server_urls: dict[tuple[str, str], tuple[float, frozenset[str] | None]] = {}
 
     async def read_objects(self, raw: Manifest, previous: ObservedObjects | None) -> ObservedObjects:
         """Parse the EtcdCluster and read its objects."""
@@ -54,6 +54,7 @@ class Observer:
     def forget(self, namespace: str, name: str) -> None:
         """Drop what is cached for a deleted EtcdCluster."""
         self._members.forget(namespace, name)
+        self._server_urls.pop((namespace, name), None)
 
     def endpoints(self, live: ObservedObjects) -> dict[str, Endpoint]:
         """Return the client endpoints of the running members, by name."""
@@ -149,12 +150,12 @@ class Observer:
         members = {member for service in objects.services if (member := live.names.member_of_service(service))}
         if not members or (access.member_exposure == "NodePort" and members <= objects.pods.keys()):
             return None
-        if refresh or self._clock.monotonic() - self._server_url_cache[0] >= BINDING_CACHE_TTL_SECONDS:
-            self._server_url_cache = (
-                self._clock.monotonic(),
-                await bindings.list_etcd_server_urls(self._kube, self._watch_namespaces),
-            )
-        return self._server_url_cache[1]
+        key = (live.names.namespace, live.names.name)
+        read_at, urls = self._server_urls.get(key, (float("-inf"), None))
+        if refresh or self._clock.monotonic() - read_at >= BINDING_CACHE_TTL_SECONDS:
+            urls = await bindings.list_etcd_server_urls(self._kube, self._watch_namespaces, live.raw)
+            self._server_urls[key] = (self._clock.monotonic(), urls)
+        return urls
 
 
 def _needs_agent(live: ObservedObjects) -> bool:

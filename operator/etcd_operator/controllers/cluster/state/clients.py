@@ -75,15 +75,16 @@ def namespace_problem(observed: Observation, namespace: str) -> str | None:
     if error := observed.client_secrets.read_errors.get(namespace):
         return f"The operator cannot access namespace {namespace}. {error}"
     live = observed.client_secrets.namespaces.get(namespace)
-    if live is None:
-        return f"Namespace {namespace} does not exist. Create it, or remove it from spec.clients."
+    source = observed.names.namespace
+    # One message covers both cases, because a namespace that has not opted in must reveal nothing about itself.
+    if live is None or not accepts_copies(live, source):
+        return (
+            f"Namespace {namespace} does not exist or does not accept client Secrets from this namespace. To allow "
+            f"them, run 'kubectl label namespace {namespace} {ACCEPTS_CLIENTS}={source}'. If the label exists, append "
+            f"{ACCEPTS_SEPARATOR}{source} to its value."
+        )
     if live.is_terminating:
         return f"Namespace {namespace} is being deleted."
-    if _rejects_copies(observed, namespace):
-        return (
-            f"Namespace {namespace} does not accept client Secrets from this namespace. To allow them, run "
-            f"'{_opt_in_command(observed, live)}'."
-        )
     return None
 
 
@@ -100,12 +101,6 @@ def accepts_copies(namespace: KubeObject | None, source_namespace: str) -> bool:
     return namespace is not None and source_namespace in namespace.labels.get(ACCEPTS_CLIENTS, "").split(
         ACCEPTS_SEPARATOR
     )
-
-
-def _opt_in_command(observed: Observation, live: KubeObject) -> str:
-    current, name = live.labels.get(ACCEPTS_CLIENTS, ""), live.name
-    value = ACCEPTS_SEPARATOR.join(filter(None, (current, observed.names.namespace)))
-    return f"kubectl label {'--overwrite ' if current else ''}namespace {name} {ACCEPTS_CLIENTS}={value}"
 
 
 def client_problems(state: ClusterState) -> str | None:

@@ -78,9 +78,12 @@ def decide_turn(fleet: Mapping[ClusterName, FleetEntry], name: ClusterName, *, l
     """
     started = {other: entry for other, entry in fleet.items() if entry.started_at}
     if failed := [other for other, entry in started.items() if _has_failed(entry, now)]:
+        # The status must not reveal the clusters of other tenants.
+        local = [other for other in failed if other[0] == name[0]]
+        subject = f"EtcdCluster {'/'.join(min(local))}" if local else "an EtcdCluster in another namespace"
         return Turn(
-            message=f"All rollouts are stopped until the failed rollout of EtcdCluster {'/'.join(min(failed))} "
-            "completes or is skipped. See the UpToDate condition of that cluster."
+            message=f"All rollouts are stopped until the failed rollout of {subject} completes or is skipped. See the "
+            "UpToDate condition of that cluster."
         )
     place = (fleet[name].order, name)
     ahead = sum((entry.order, other) < place and _is_waiting(entry, now) for other, entry in fleet.items())

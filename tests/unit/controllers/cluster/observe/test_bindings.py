@@ -82,17 +82,22 @@ def test_forbidden_namespace_does_not_block_rotation() -> None:
     )
 
 
-def test_servers_are_collected_from_arguments_and_instances() -> None:
+def test_servers_are_collected_from_allowed_bindings_of_the_cluster() -> None:
     running = [{"name": "p", "etcdServers": "https://192.0.2.1:30001"}, {"name": "q"}]
     arguments = ["--etcd-cafile=/x", "--etcd-servers=https://192.0.2.1:30000,https://[2001:db8::1]:30002"]
-    bindings = {"ns": [binding(arguments=arguments, instances=running), binding("new")], "other": []}
+    forged = ["--etcd-servers=https://192.0.2.1:30003"]
+    ignored = [
+        binding(namespace="stranger", reference={"name": "a", "namespace": "ns"}, arguments=forged),
+        binding(namespace="other", arguments=forged),
+    ]
+    bindings = {"ns": [binding(arguments=arguments, instances=running), binding("new")], "other": ignored}
 
     async def list_bindings(resource: Resource, namespace: str | None) -> list[Manifest]:
         assert resource == APISERVERBINDINGS
         return bindings[str(namespace)]
 
     kube = cast(Kube, SimpleNamespace(list=list_bindings))
-    assert asyncio.run(list_etcd_server_urls(kube, ("ns", "other"))) == frozenset(
+    assert asyncio.run(list_etcd_server_urls(kube, ("ns", "other"), CLUSTER)) == frozenset(
         {
             "https://192.0.2.1:30000",
             "https://192.0.2.1:30001",
@@ -108,4 +113,4 @@ def test_unreadable_namespace_makes_server_list_unknown(kind: type[KubeError]) -
             return [binding(arguments=["--etcd-servers=https://192.0.2.1:30000"])]
         raise kind(status=0, reason="x", message="no", details={}, request="list")
 
-    assert asyncio.run(list_etcd_server_urls(cast(Kube, SimpleNamespace(list=refused)), ("ns", "other"))) is None
+    assert asyncio.run(list_etcd_server_urls(cast(Kube, SimpleNamespace(list=refused)), ("ns", "other"), CLUSTER)) is None

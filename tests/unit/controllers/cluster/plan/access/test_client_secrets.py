@@ -238,15 +238,7 @@ def test_opt_in_label_must_list_cluster_namespace(label: str, agrees: bool) -> N
 @pytest.mark.parametrize(
     ("elsewhere", "expected_text"),
     [
-        ({"namespaces": {"shop": None}}, "Namespace shop does not exist. Create it"),
-        (
-            {"namespaces": {"shop": KubeObject(namespace(""))}},
-            f"To allow them, run 'kubectl label namespace shop {n.ACCEPTS_CLIENTS}=ns'",
-        ),
-        (
-            {"namespaces": {"shop": KubeObject(namespace("other"))}},
-            f"To allow them, run 'kubectl label --overwrite namespace shop {n.ACCEPTS_CLIENTS}=other_ns'",
-        ),
+        ({"namespaces": {"shop": None}}, f"To allow them, run 'kubectl label namespace shop {n.ACCEPTS_CLIENTS}=ns'"),
         ({"namespaces": {"shop": KubeObject(namespace(deletionTimestamp="now"))}}, "Namespace shop is being deleted"),
         ({"read_errors": {"shop": "Denied."}}, "cannot access namespace shop. Denied."),
     ],
@@ -256,6 +248,12 @@ def test_blocked_copy_is_reported_with_remediation(elsewhere: dict[str, Any], ex
     assert plan_for(observed).rule == "steady_state"
     assert progressing_text(observed).startswith("ClientSecretSyncFailed: ")
     assert expected_text in progressing_text(observed)
+
+
+@pytest.mark.parametrize("live", [namespace(""), namespace("other"), namespace("other", deletionTimestamp="now")])
+def test_namespace_without_opt_in_looks_like_missing_namespace(live: Manifest) -> None:
+    missing = with_clients(SHOP, namespaces={"shop": None})
+    assert progressing_text(with_clients(SHOP, namespaces={"shop": KubeObject(live)})) == progressing_text(missing)
 
 
 def test_own_namespace_needs_no_label_or_copy() -> None:
