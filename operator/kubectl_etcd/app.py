@@ -237,6 +237,9 @@ def rotate_ca(
     ctx: Context,
     name: Name,
     ca: Annotated[Side, Option(help="The CA to replace.")],
+    force: Annotated[
+        bool, Option("--force", help="Continue the current client CA rotation without waiting for bound API servers.")
+    ] = False,
     yes: Yes = False,
     wait: Wait = False,
     timeout: Timeout = DEFAULT_TIMEOUT,
@@ -244,9 +247,10 @@ def rotate_ca(
     output: Format = None,
 ) -> None:
     """Replace a CA and all certificates that it issued. With a cert-manager issuer, switch to its current CA."""
-    from kubectl_etcd.commands.maintenance import request_rotation
+    from kubectl_etcd.commands.maintenance import force_rotation, request_rotation
 
-    request_rotation(ctx.obj, name, ca, ChangeOptions(wait, _seconds(timeout), dry_run, output, yes))
+    run = force_rotation if force else request_rotation
+    run(ctx.obj, name, ca, ChangeOptions(wait, _seconds(timeout), dry_run, output, yes))
 
 
 @command

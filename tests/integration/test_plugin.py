@@ -16,7 +16,7 @@ import yaml
 
 from devtools.plugin import Plugin
 from etcd_operator.api.base import API_VERSION, GROUP
-from etcd_operator.core.kube.names import ROTATE_PEER, Manifest
+from etcd_operator.core.kube.names import FORCE_CA_ROTATION, ROTATE_PEER, Manifest
 from integration.kubectl import Kubectl
 from integration.support import MakeUser
 from localcluster.build.artifacts import ensure_kubeadm, ensure_kubectl
@@ -137,6 +137,16 @@ def test_nothing_changes_in_a_dry_run_or_without_confirmation(plugin: Plugin, ku
         assert "Pass --yes" in refused.stderr
         assert change in plugin.run(*line.split(), "--dry-run", "--wait")
     assert stored(kubectl) == before
+
+
+@pytest.mark.slow
+def test_force_applies_to_the_current_rotation(plugin: Plugin, kubectl: Kubectl) -> None:
+    command = ("rotate-ca", "a", "--ca", "client", "--force", "--yes")
+    assert_one_line_error(plugin.try_run(*command), "has no client CA rotation")
+    rotation = {"id": "0123456789abcdef", "outdatedBindings": ["tenant/api"]}
+    set_status(kubectl, "etcdcluster/a", {"clientCARotation": rotation})
+    assert "ApiServerBinding tenant/api" in plugin.try_run(*command).stderr
+    assert json.loads(stored(kubectl))["items"][0]["metadata"]["annotations"] == {FORCE_CA_ROTATION: rotation["id"]}
 
 
 @pytest.mark.slow

@@ -4,7 +4,7 @@ from datetime import UTC, datetime
 from functools import partial
 
 from etcd_operator.api.cluster.spec import EtcdCluster
-from etcd_operator.core.kube.names import RESTART, ROTATE_CLIENT, ROTATE_PEER, Manifest
+from etcd_operator.core.kube.names import FORCE_CA_ROTATION, RESTART, ROTATE_CLIENT, ROTATE_PEER, Manifest
 from kubectl_etcd import terminal
 from kubectl_etcd.cluster import objects
 from kubectl_etcd.cluster.kubectl import Kubectl
@@ -39,6 +39,20 @@ def request_rotation(kubectl: Kubectl, name: str, side: Side, options: ChangeOpt
     result = changes.patch(kubectl, cluster, _new_request(annotation), dry_run=options.dry_run)
     check = partial(progress.rotation_progress, objects.parse(EtcdCluster, result), side)
     changes.finish(kubectl, EtcdCluster, result, options, verb=f"{side} CA rotation requested", check=check)
+
+
+def force_rotation(kubectl: Kubectl, name: str, side: Side, options: ChangeOptions) -> None:
+    if side != "client":
+        raise CommandError("A peer CA rotation does not wait for API servers. Omit --force.")
+    cluster = changes.get_active_cluster(kubectl, name)
+    rotation = cluster.status.client_ca_rotation
+    if rotation is None:
+        raise CommandError(f"EtcdCluster {name} has no client CA rotation to force. To start one, omit --force.")
+    changes.confirm(kubectl, cluster, consequences.of_forced_rotation(rotation), options)
+    request = {"metadata": {"annotations": {FORCE_CA_ROTATION: rotation.id}}}
+    result = changes.patch(kubectl, cluster, request, dry_run=options.dry_run)
+    check = progress.forced_rotation_progress
+    changes.finish(kubectl, EtcdCluster, result, options, verb="client CA rotation forced", check=check)
 
 
 def set_paused(kubectl: Kubectl, name: str, options: ChangeOptions, *, paused: bool) -> None:

@@ -5,6 +5,7 @@ from datetime import datetime
 
 from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.api.cluster.spec import EtcdCluster
+from etcd_operator.api.cluster.status import ClientCARotation
 from etcd_operator.api.restore import EtcdRestore
 from kubectl_etcd.model.arguments import Side
 from kubectl_etcd.model.backups import taken_at
@@ -66,6 +67,14 @@ def of_recovery(
         lines.append("Newer data on other members is discarded, because you passed --accept-data-loss.")
     lines.append("If the failed members can return with their data, wait for them instead. No writes are lost then.")
     return lines
+
+
+def of_forced_rotation(rotation: ClientCARotation) -> list[str]:
+    return [
+        "The client CA rotation stops waiting for bound API servers.",
+        "API servers that have not loaded the new CA lose access to etcd until they restart.",
+        *(f"ApiServerBinding {binding} is not up to date." for binding in rotation.outdated_bindings),
+    ]
 
 
 def of_rotation(cluster: EtcdCluster, side: Side) -> list[str]:

@@ -76,6 +76,10 @@ def rotation_progress(before: EtcdCluster, side: Side, cluster: EtcdCluster) -> 
     return until_ready(cluster, has_taken_effect=is_replaced)
 
 
+def forced_rotation_progress(cluster: EtcdCluster) -> Progress:
+    return until_ready(cluster, has_taken_effect=cluster.status.client_ca_rotation is None)
+
+
 def _issue_time(cluster: EtcdCluster, side: Side) -> datetime | None:
     """Return when the certificate that a rotation replaces was issued. An issuer may keep its CA."""
     names = names_of(cluster)

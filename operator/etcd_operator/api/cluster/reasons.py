@@ -72,6 +72,7 @@ class Reason(StrEnum):
     # Certificates.
     CA_SECRET_LOST = "CASecretLost"
     INVALID_CA = "InvalidCA"
+    CA_ROTATION_STALLED = "CARotationStalled"
     CERTIFICATE_ISSUANCE_FAILED = "CertificateIssuanceFailed"
     CERTIFICATE_NOT_ISSUED = "CertificateNotIssued"
     CERTIFICATE_EXPIRING = "CertificateExpiring"

@@ -121,6 +121,23 @@ class OperatorRollout(ApiModel):
     """Time when the rollout started. While it is set, the cluster counts toward the limit of concurrent rollouts."""
 
 
+class ClientCARotation(ApiModel):
+    """A rotation of the client CA that has not removed the old CA yet."""
+
+    id: str
+    """Identifies the rotation.
+
+    Set the annotation externaletcd.io/force-ca-rotation to this value to stop waiting for bound API servers. Those that
+    have not loaded the new CA lose access to etcd.
+    """
+    outdated_bindings: Annotated[tuple[str, ...], Field(json_schema_extra=ATOMIC)] = ()
+    """ApiServerBindings whose API servers have not loaded the new CA or certificate, as namespace/name. At most 10 are
+    listed.
+    """
+    forced: bool = False
+    """Whether the rotation continues without those API servers."""
+
+
 class EtcdClusterStatus(ApiModel):
     """Observed state of the etcd cluster."""
 
@@ -160,6 +177,8 @@ class EtcdClusterStatus(ApiModel):
     """Status of each member, including pods that are not in etcd's member list."""
     certificates: Annotated[tuple[CertificateStatus, ...], Field(json_schema_extra=BY_NAME)] | None = None
     """Validity of the CAs and certificates in the cluster's Secrets. Omitted if TLS is disabled."""
+    client_ca_rotation: Annotated[ClientCARotation | None, Field(alias="clientCARotation")] = None
+    """The client CA rotation that is in progress, if any. The Progressing condition reports what it waits for."""
     pending_changes: Annotated[tuple[str, ...], Field(json_schema_extra=ATOMIC)] = ()
     """Spec changes that are not applied yet, each with the reason."""
     operator_rollout: OperatorRollout | None = None

@@ -144,6 +144,12 @@ class ClientTLS(ApiModel):
     The rotation waits twice: after adding the new CA to the Secret, and after issuing a certificate from it. Mounted
     Secrets take up to two minutes to update. During each wait, restart clients that read the Secret only at startup.
     """
+    binding_timeout: Annotated[Duration, min_duration("1s", "10m")] = Duration("10m")
+    """How long bound API servers may take to load a new CA or certificate during a client CA rotation.
+
+    After this time, the cluster is Degraded and names the ApiServerBindings. The rotation keeps waiting for them unless
+    you force it; see status.clientCARotation.
+    """
 
 
 class TLSSpec(ApiModel):

@@ -3,6 +3,7 @@
 The API server cannot validate the annotations of a custom resource.
 """
 
+import re
 from difflib import get_close_matches
 
 from etcd_operator.core.kube import names as n
@@ -13,6 +14,7 @@ USER_ANNOTATIONS = {
     n.RESTART: "EtcdCluster",
     n.ROTATE_CLIENT: "EtcdCluster",
     n.ROTATE_PEER: "EtcdCluster",
+    n.FORCE_CA_ROTATION: "EtcdCluster",
     n.SKIP_ADMISSION_CHECK: "EtcdCluster",
     n.ACCEPT_DATA: "EtcdCluster",
     n.APPROVE_ROLLOUT: "EtcdCluster",
@@ -58,6 +60,8 @@ def _advice(kind: str, key: str, value: str) -> str | None:
         return f"Set it on the {USER_ANNOTATIONS[key]}."
     if key == n.SKIP_ADMISSION_CHECK and value not in ("true", "false"):
         return 'Its value must be "true" or "false".'
+    if key == n.FORCE_CA_ROTATION and not re.fullmatch("[0-9a-f]{16}", value):
+        return "Set it to the value of status.clientCARotation.id."
     return None
 
 

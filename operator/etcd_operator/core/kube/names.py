@@ -101,6 +101,8 @@ CLIENT_CA_DIGEST = f"{GROUP}/client-ca-digest"
 #: On an EtcdCluster: a new value requests a CA rotation. On the CA Secret: the value of the last rotation started.
 ROTATE_PEER = f"{GROUP}/rotate-peer-ca"
 ROTATE_CLIENT = f"{GROUP}/rotate-client-ca"
+#: On an EtcdCluster: the value of `status.clientCARotation.id` stops that rotation from waiting for bindings.
+FORCE_CA_ROTATION = f"{GROUP}/force-ca-rotation"
 #: On a CA Secret: the user's Secret that it was copied from.
 PROVIDED_BY = f"{GROUP}/provided-by"
 #: On pods: the certificate that the kubelet was last asked to mount. Setting it triggers an immediate refresh.

@@ -9,7 +9,10 @@ import pytest
 
 from etcd_operator.api.cluster.access import ClientAccess
 from etcd_operator.api.cluster.spec import EtcdClusterSpec
+from etcd_operator.api.cluster.status import EtcdClusterStatus
+from etcd_operator.controllers.cluster.status.events import events_for_status_change
 from etcd_operator.core.etcd.model import TLSIdentity
+from etcd_operator.core.kube.names import FORCE_CA_ROTATION
 from etcd_operator.core.pki.inspection import split_bundle
 from etcd_operator.core.pki.issuing import generate_ca
 from model.simulator.etcd import Process
@@ -95,6 +98,64 @@ def check_rotated(world: World, side: str, before: bytes) -> None:
         assert is_trusted(data["tls.crt"], now)
     for process in world.etcd.processes.values():
         assert (process.trusts_peers_of if side == "peer" else process.trusts_clients_of) == now
+
+
+def add_stuck_binding(world: World, namespace: str) -> None:
+    """Add a binding whose API server never becomes ready with a new CA."""
+    world.store.create(
+        {
+            "kind": "ApiServerBinding",
+            "metadata": {"name": "stuck", "namespace": namespace},
+            "spec": {"clusterRef": {"name": "a", "namespace": "ns"}, "target": {"deployment": {"name": "api"}}},
+            "status": {"arguments": ["--etcd-prefix=/registry"]},
+        }
+    )
+
+
+def status_of(world: World) -> EtcdClusterStatus:
+    assert world.cluster
+    return EtcdClusterStatus.model_validate(world.cluster["status"])
+
+
+def test_stuck_binding_stalls_each_rotation_until_it_is_forced(world: World) -> None:
+    before = ca_certificate(world, "client")
+    add_stuck_binding(world, "ns")
+    request_rotation(world, "client")
+    rotate(world, rounds=40)
+    assert not world.has_condition_reason("CARotationStalled")
+    world.tick(600)
+    world.reconcile()
+    status = status_of(world)
+    assert status.client_ca_rotation
+    assert status.client_ca_rotation.outdated_bindings == ("ns/stuck",)
+    assert status.phase == "Degraded"
+    assert world.has_condition_reason("CARotationStalled")
+    assert "ApiServerBinding ns/stuck" in str(status.message)
+    assert f"{FORCE_CA_ROTATION}={status.client_ca_rotation.id}" in str(status.message)
+    assert ca_certificate(world, "client") == before
+
+    world.edit("EtcdCluster", "a", {"metadata": {"annotations": {FORCE_CA_ROTATION: status.client_ca_rotation.id}}})
+    world.reconcile()
+    forced = status_of(world)
+    assert "CARotationForced" in [event.reason for event in events_for_status_change(status, forced)]
+    assert not events_for_status_change(forced, forced)
+    rotate(world)
+    check_rotated(world, "client", before)
+    assert (status_of(world).phase, status_of(world).client_ca_rotation) == ("Ready", None)
+
+    request_rotation(world, "client", "again")
+    rotate(world, rounds=40)
+    world.tick(600)
+    world.reconcile()
+    assert world.has_condition_reason("CARotationStalled")
+
+
+def test_binding_that_is_not_allowed_does_not_delay_rotation(world: World) -> None:
+    before = ca_certificate(world, "client")
+    add_stuck_binding(world, "stranger")
+    request_rotation(world, "client")
+    rotate(world)
+    check_rotated(world, "client", before)
 
 
 @pytest.mark.parametrize("side", ["peer", "client"])

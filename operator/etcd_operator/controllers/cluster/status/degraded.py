@@ -89,6 +89,8 @@ def _after_bootstrap(state: ClusterState, findings: Findings, rejection: Problem
     if findings.certificate_request_problem:
         effect = "The existing certificates stay in use."
         return _degraded(Reason.CERTIFICATE_NOT_ISSUED, findings.certificate_request_problem, effect)
+    if findings.stalled_rotation:
+        return _degraded(Reason.CA_ROTATION_STALLED, findings.stalled_rotation)
     size = state.observed.cluster.spec.members
     if members.voter_count % 2 == 0 and members.voter_count < size and members.list is not None:
         message = f"Only {members.voter_count} of {size} members are voters until the membership change is complete."
@@ -114,7 +116,8 @@ def _check_certificates(state: ClusterState, findings: Findings) -> ConditionSta
         effect = "The members keep their current CA." if is_usable else "The current CA of the members has expired."
         return _degraded(Reason.INVALID_CA, *problems, effect)
     if findings.expiry_warning:
-        return _degraded(Reason.CERTIFICATE_EXPIRING, findings.expiry_warning, findings.certificate_request_problem)
+        causes = (findings.certificate_request_problem, findings.stalled_rotation)
+        return _degraded(Reason.CERTIFICATE_EXPIRING, findings.expiry_warning, *causes)
     return None
 
 

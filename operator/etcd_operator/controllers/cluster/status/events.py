@@ -73,7 +73,19 @@ def events_for_status_change(before: EtcdClusterStatus | None, after: EtcdCluste
     """Return events for the significant changes between two statuses."""
     old = {condition.type: condition for condition in (before.conditions if before else ())}
     events = [_condition_event(old.get(new.type), new) for new in after.conditions]
-    return [event for event in (*events, _backup_not_restored_event(before, after)) if event is not None]
+    events += [_backup_not_restored_event(before, after), _forced_rotation_event(before, after)]
+    return [event for event in events if event is not None]
+
+
+def _forced_rotation_event(before: EtcdClusterStatus | None, after: EtcdClusterStatus) -> Event | None:
+    """Warn once when a client CA rotation stops waiting for bindings."""
+    rotation, previous = after.client_ca_rotation, before.client_ca_rotation if before else None
+    if rotation is None or not rotation.forced or (previous is not None and previous.forced):
+        return None
+    message = "The client CA rotation no longer waits for bound API servers."
+    if rotation.outdated_bindings:
+        message += f" Those of ApiServerBinding {', '.join(rotation.outdated_bindings)} lose access until they restart."
+    return Event(type="Warning", reason="CARotationForced", message=message)
 
 
 def _backup_not_restored_event(before: EtcdClusterStatus | None, after: EtcdClusterStatus) -> Event | None:

@@ -90,6 +90,7 @@ def build_cluster_status(state: ClusterState, findings: Findings, outcome: Outco
             for member in members.members
         ),
         certificates=_certificates(state) or None,
+        client_ca_rotation=findings.client_ca_rotation,
         pending_changes=pending_changes(state, findings),
         operator_rollout=operator_rollout,
         bootstrap=_bootstrap(state, findings),

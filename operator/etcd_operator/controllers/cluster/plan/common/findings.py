@@ -6,6 +6,7 @@ from datetime import datetime
 
 from etcd_operator.api.cluster.recovery import QuorumLost
 from etcd_operator.api.cluster.restore import RestoreProgress
+from etcd_operator.api.cluster.status import ClientCARotation
 from etcd_operator.core.problem import Problem
 
 
@@ -30,6 +31,7 @@ class Findings:
     rolling_restart: str | None
     restart_cause: str | None
     ca_rotation: str | None
+    client_ca_rotation: ClientCARotation | None
     expansion: str | None
 
     # Problems and warnings.
@@ -39,6 +41,7 @@ class Findings:
     corruption_alarm: str | None
     nospace_alarm: str | None
     quota_warning: str | None
+    stalled_rotation: str | None
     expiry_warning: str | None
     certificate_request_problem: str | None
     members_await_issuer: bool

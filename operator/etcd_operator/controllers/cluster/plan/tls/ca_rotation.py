@@ -4,11 +4,12 @@ etcd loads its trusted CAs only at startup, but loads its certificate at every h
 of two rolling restarts, with new certificates issued between them. Each phase is one write to the CA's Secret (see
 `state.ca`). Other rules then update the bundles, issue certificates and restart members. The next phase begins when TLS
 handshakes show that all members accept the new CA, or present a certificate from it. Clients cannot be probed, so they
-get a grace period.
+get a grace period. Bound API servers report their progress, so the rotation waits for them until the user forces it.
 """
 
 from datetime import datetime, timedelta
 
+from etcd_operator.api.cluster.status import ClientCARotation
 from etcd_operator.controllers.cluster.plan.common.steps import Apply, IssueCA, Plan
 from etcd_operator.controllers.cluster.plan.membership.changes import describe_membership_change
 from etcd_operator.controllers.cluster.plan.rollout import members_to_restart
@@ -31,11 +32,13 @@ from etcd_operator.controllers.cluster.state.trust import bundle_certificates, s
 from etcd_operator.core.kube import names as n
 from etcd_operator.core.kube.timestamps import timestamp_or
 from etcd_operator.core.kube.views import Secret, annotations_of
-from etcd_operator.core.pki.inspection import PKIError, inspect, signed_by
+from etcd_operator.core.pki.inspection import PKIError, ca_bundle_digest, inspect, signed_by
 from etcd_operator.core.problem import sentences
 
 #: The order of rotation when both CAs are due.
 ROTATION_ORDER: tuple[Side, ...] = ("client", "peer")
+#: Tenants can create any number of bindings, and the size of a status is limited.
+MAX_REPORTED_BINDINGS = 10
 PHASE_COMPLETE_MESSAGES = {
     Phase.TRUST: "All members trust the new CA, which now issues the certificates.",
     Phase.REISSUE: "No member presents a certificate from the old CA, so it is being removed.",
@@ -151,12 +154,8 @@ def next_phase_blocker(state: ClusterState, rotating_ca: StoredCA) -> str | None
         action = "trust the new CA" if rotating_ca.phase is Phase.TRUST else "present a certificate from the new CA"
         pending_names = ", ".join(member.name for member in members if member not in updated_members)
         return f"{len(updated_members)} of {len(members)} members {action}. Waiting for {pending_names}."
-    if rotating_ca.side == "client" and state.observed.outdated_bindings:
-        action = "trust the new CA" if rotating_ca.phase is Phase.TRUST else "load a certificate from the new CA"
-        return (
-            f"Waiting for the API servers of ApiServerBinding {', '.join(state.observed.outdated_bindings)} to "
-            f"{action}."
-        )
+    if _waits_for_bindings(state):
+        return _describe_outdated_bindings(state, rotating_ca)
     deadline = _client_deadline(state, rotating_ca.side)
     if deadline and state.observed.at < deadline:
         name = state.desired.names.client_access
@@ -164,6 +163,52 @@ def next_phase_blocker(state: ClusterState, rotating_ca: StoredCA) -> str | None
             f"Clients have until {deadline:%H:%M:%S} UTC to reload Secret {name} (spec.tls.client.rotationGracePeriod)."
         )
     return None
+
+
+def client_rotation_status(state: ClusterState) -> ClientCARotation | None:
+    """Return the state of a client CA rotation in the phases that depend on bindings, otherwise `None`."""
+    ca = state.rotating_ca
+    if ca is None or ca.side != "client" or ca.phase is Phase.DROP:
+        return None
+    # The bundle is the same in both phases and differs in the next rotation, so a request applies to one rotation.
+    rotation_id = ca_bundle_digest(ca.trust_bundle)
+    return ClientCARotation(
+        id=rotation_id,
+        outdated_bindings=state.observed.outdated_bindings[:MAX_REPORTED_BINDINGS],
+        forced=state.observed.cluster.metadata.annotations.get(n.FORCE_CA_ROTATION) == rotation_id,
+    )
+
+
+def describe_stalled_rotation(state: ClusterState) -> str | None:
+    """Report the bindings that have not loaded the client Secret within `spec.tls.client.bindingTimeout`."""
+    observed, ca, rotation = state.observed, state.rotating_ca, client_rotation_status(state)
+    if ca is None or rotation is None or not _waits_for_bindings(state) or not _is_issued(state, ca):
+        return None
+    ca_secret = observed.objects.secrets.get(state.desired.names.client_ca)
+    phase_started_at = timestamp_or(annotations_of(ca_secret).get(n.ISSUED_AT), observed.at)
+    timeout = state.desired.spec.tls.client.binding_timeout
+    if observed.at < phase_started_at + timedelta(seconds=timeout.total_seconds()):
+        return None
+    return sentences(
+        f"The client CA rotation has stalled for more than {timeout}, and the old CA is still trusted.",
+        _describe_outdated_bindings(state, ca),
+        f"Repair them, or set the annotation {n.FORCE_CA_ROTATION}={rotation.id} to continue without them.",
+        "They then lose access to etcd until they restart.",
+    )
+
+
+def _waits_for_bindings(state: ClusterState) -> bool:
+    rotation = client_rotation_status(state)
+    return rotation is not None and bool(rotation.outdated_bindings) and not rotation.forced
+
+
+def _describe_outdated_bindings(state: ClusterState, rotating_ca: StoredCA) -> str:
+    bindings = state.observed.outdated_bindings
+    names = ", ".join(bindings[:MAX_REPORTED_BINDINGS])
+    if len(bindings) > MAX_REPORTED_BINDINGS:
+        names += f" and {len(bindings) - MAX_REPORTED_BINDINGS} more"
+    action = "trust the new CA" if rotating_ca.phase is Phase.TRUST else "load a certificate from the new CA"
+    return f"Waiting for the API servers of ApiServerBinding {names} to {action}."
 
 
 def _is_issued(state: ClusterState, rotating_ca: StoredCA) -> bool:

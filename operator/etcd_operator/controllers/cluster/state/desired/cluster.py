@@ -281,6 +281,7 @@ def _with_live_fields(observed: Observation, running_spec: EtcdClusterSpec, *, b
     client_updates: dict[str, Any] = {
         "extra_sans": user_tls.client.extra_sans,
         "rotation_grace_period": user_tls.client.rotation_grace_period,
+        "binding_timeout": user_tls.client.binding_timeout,
     }
     client, peer = running_spec.tls.client, running_spec.tls.peer
     if "Disabled" not in (client.mode, user_tls.client.mode):

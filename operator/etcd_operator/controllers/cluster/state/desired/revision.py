@@ -29,6 +29,7 @@ LIVE_PATHS = (
     ("storage", "deletionPolicy"),
     ("tls", "client", "extraSANs"),
     ("tls", "client", "rotationGracePeriod"),
+    ("tls", "client", "bindingTimeout"),
     ("tls", "client", "secretRef"),
     ("tls", "client", "issuerRef"),
     ("tls", "client", "caSecretRef"),

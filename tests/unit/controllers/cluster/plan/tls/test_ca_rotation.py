@@ -314,6 +314,12 @@ def test_client_ca_rotation_waits_for_bound_api_servers() -> None:
     assert plan_for(replace(peers, outdated_bindings=("tenant/hosted",))).steps
 
 
+def test_message_names_a_limited_number_of_bindings() -> None:
+    observed = with_handshakes(after_trust_phase("client"), "client", "client")
+    bindings = tuple(f"tenant/{number}" for number in range(1000))
+    assert "tenant/9 and 990 more" in plan_for(replace(observed, outdated_bindings=bindings)).waiting
+
+
 def test_member_that_rejects_new_ca_restarts_again() -> None:
     observed = with_handshakes(after_trust_phase("peer"), "peer", "peer")
     observed = replace(
