@@ -122,6 +122,14 @@ networkPolicy:
   egress:
   - {}
 
+bindings:
+  # -- CIDRs in which the operator may read the previous etcd of a hosted API server, in addition to the pods of the
+  # binding's namespace. Anyone who can create an ApiServerBinding can make the operator connect to them.
+  etcdNetworks: []
+  # -- CIDRs in which the server of an ApiServerBinding's kubeconfig may be. If empty, all addresses except loopback and
+  # link-local ones are allowed.
+  kubeconfigNetworks: []
+
 monitoring:
   # -- Namespaces in which Prometheus runs. The NetworkPolicies of every EtcdCluster allow their pods to read metrics.
   prometheusNamespaces: []

@@ -14,6 +14,7 @@ from pydantic_settings import BaseSettings, NoDecode, SettingsConfigDict
 
 from etcd_operator.api.shards import DEFAULT_SHARD, ShardName
 from etcd_operator.core.kube.shards import Shard
+from etcd_operator.core.networks import Network
 
 OWN_NAMESPACE_FILE = Path("/var/run/secrets/kubernetes.io/serviceaccount/namespace")
 
@@ -55,6 +56,12 @@ class Settings(BaseSettings):
     #: Comma-separated namespaces whose pods may read the metrics of all members and proxies. See also
     #: `spec.access.metricsFrom`.
     metrics_namespaces: Annotated[tuple[DnsLabel, ...], NoDecode, BeforeValidator(_split_names)] = ()
+    #: Comma-separated CIDRs in which the operator may read the previous etcd of a hosted API server, in addition to the
+    #: pods of the binding's namespace. Anyone who can create an ApiServerBinding can make it connect to them.
+    etcd_networks: Annotated[tuple[Network, ...], NoDecode, BeforeValidator(_split_names)] = ()
+    #: Comma-separated CIDRs in which the server of an ApiServerBinding's kubeconfig may be. Empty means all. Loopback
+    #: and link-local addresses are allowed only by a CIDR that contains no other addresses.
+    kubeconfig_networks: Annotated[tuple[Network, ...], NoDecode, BeforeValidator(_split_names)] = ()
     #: Maximum number of concurrent reconciles.
     workers: int = Field(default=32, ge=1, le=1000)
     #: Maximum sustained rate of requests to the API server, per second. Lease renewals and watches are not limited.

@@ -53,6 +53,15 @@ def test_rollout_values_become_operator_settings() -> None:
     assert (variables["ROLLOUT_MODE"], variables["ROLLOUT_MAX_CONCURRENT"]) == ("Manual", "3")
 
 
+def test_binding_networks_become_operator_settings(monkeypatch: pytest.MonkeyPatch) -> None:
+    values = {"etcdNetworks": ["192.0.2.0/24", "2001:db8::/32"], "kubeconfigNetworks": ["198.51.100.7/32"]}
+    (container,) = operator_pod(bindings=values)["spec"]["containers"]
+    for variable in container["env"]:
+        monkeypatch.setenv(variable["name"], variable.get("value", ""))
+    settings = Settings.from_environment()
+    assert [list(map(str, settings.etcd_networks)), list(map(str, settings.kubeconfig_networks))] == [*values.values()]
+
+
 @pytest.mark.parametrize("image", ["registry.k8s.io/etcd:3.6.16-0", "mirror:5000/etcd@sha256:" + "a" * 64])
 def test_default_image_can_be_pinned_together_with_the_version(image: str) -> None:
     crds = render("CustomResourceDefinition", defaultImages={"etcdRepository": image, "etcdVersion": "3.6.16"})

@@ -68,6 +68,14 @@ spec:
         - name: SHARDS
           value: {{ toJson . | quote }}
         {{- end }}
+        {{- with .Values.bindings.etcdNetworks }}
+        - name: ETCD_NETWORKS
+          value: {{ join "," . | quote }}
+        {{- end }}
+        {{- with .Values.bindings.kubeconfigNetworks }}
+        - name: KUBECONFIG_NETWORKS
+          value: {{ join "," . | quote }}
+        {{- end }}
         - name: ROLLOUT_MODE
           value: {{ .Values.rollout.mode }}
         - name: ROLLOUT_MAX_CONCURRENT

@@ -2,8 +2,8 @@
 
 import asyncio
 import hashlib
-from collections.abc import Sequence
-from dataclasses import dataclass
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from urllib.parse import urlsplit
 
 from etcd_operator.clients.etcd.client import EtcdClient
@@ -19,17 +19,26 @@ KEYS_PER_PAGE = 200
 class StorageConfig:
     """An API server's etcd configuration: --etcd-servers, client certificate and key prefix.
 
-    `tls` is None if no server uses TLS.
+    `tls` is None if no server uses TLS. `addresses` has the `ip:port` to dial instead of resolving a server's name.
     """
 
     servers: tuple[str, ...]
     tls: TLSIdentity | None
     prefix: str
+    addresses: Mapping[str, str] = field(default_factory=dict)
+
+    def endpoint(self, server: str) -> Endpoint:
+        """Return the endpoint of one of the `servers`. Raises `EtcdError` if its address is invalid."""
+        endpoint = parse_endpoint(server, self.tls)
+        address = self.addresses.get(server, endpoint.address)
+        if address == endpoint.address:
+            return endpoint
+        return replace(endpoint, address=address, server_name=endpoint.address.rpartition(":")[0])
 
     @property
     def endpoints(self) -> tuple[Endpoint, ...]:
         """The parsed `servers`. Raises `EtcdError` if an address is invalid."""
-        return tuple(parse_endpoint(server, self.tls) for server in self.servers)
+        return tuple(self.endpoint(server) for server in self.servers)
 
 
 def parse_endpoint(server: str, identity: TLSIdentity | None) -> Endpoint:
@@ -49,7 +58,7 @@ async def check_read_access(etcd: EtcdClient, config: StorageConfig) -> dict[str
 
     async def query(server: str) -> str:
         try:
-            await etcd.get(parse_endpoint(server, config.tls), f"{config.prefix}/".encode())
+            await etcd.get(config.endpoint(server), f"{config.prefix}/".encode())
         except EtcdError as error:
             return error.message
         return ""
@@ -65,7 +74,7 @@ async def cluster_ids(etcd: EtcdClient, config: StorageConfig) -> tuple[dict[str
 
     async def query(server: str) -> None:
         try:
-            ids[server] = hex_id((await etcd.status(parse_endpoint(server, config.tls))).cluster_id)
+            ids[server] = hex_id((await etcd.status(config.endpoint(server))).cluster_id)
         except EtcdError as error:
             errors[server] = error.message
 

@@ -53,9 +53,11 @@ class Connection:
         return cls(configuration, environ=environ, origin=origin)
 
     @classmethod
-    def from_kubeconfig(cls, text: bytes, *, origin: str) -> "Connection":
+    def from_kubeconfig(
+        cls, text: bytes, *, origin: str, may_connect: kubeconfig.AddressFilter = lambda address: True
+    ) -> "Connection":
         """Create a connection to another cluster from a self-contained kubeconfig. Raises `KubeconfigError`."""
-        configuration, rest = kubeconfig.load_kubeconfig(text)
+        configuration, rest = kubeconfig.load_kubeconfig(text, may_connect)
         return cls(configuration, environ=None, origin=origin, rest=rest, untrusted=True)
 
     @property

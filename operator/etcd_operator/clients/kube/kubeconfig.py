@@ -2,11 +2,14 @@
 
 A user who can write a Secret must not be able to make the operator run a program, read a file or skip TLS verification.
 Only inline data is accepted. Size limits and a ban on YAML aliases bound the cost of parsing. The server is also
-untrusted, so requests to it use no proxy and follow no redirects.
+untrusted, so requests to it use no proxy, follow no redirects, and go only to allowed addresses.
 """
 
 import base64
-from collections.abc import Mapping
+import errno
+import re
+import socket
+from collections.abc import Callable, Mapping
 from contextlib import ExitStack
 from json import dumps
 from typing import Any
@@ -26,6 +29,11 @@ _MAX_YAML_EVENTS = 10_000
 _MAX_YAML_DEPTH = 20
 #: A cluster has only a few API servers, so a binding needs few connections.
 _MAX_CONNECTIONS = 8
+#: A gateway can need a path prefix. A query or a fragment would replace the path of every request.
+_SERVER_PATTERN = re.compile(r"https://[][A-Za-z0-9._:-]+(/[A-Za-z0-9._~:%-]*)*")
+
+#: Returns whether the operator may connect to an IP address.
+AddressFilter = Callable[[str], bool]
 
 
 class KubeconfigError(Exception):
@@ -59,6 +67,20 @@ class UntrustedServerClient(RESTClientObject):  # type: ignore[misc]
 
     pool_manager: aiohttp.ClientSession | None
 
+    def __init__(self, configuration: Configuration, may_connect: AddressFilter) -> None:
+        self._may_connect = may_connect
+        super().__init__(configuration)
+
+    def _create_connector(self) -> aiohttp.TCPConnector:
+        return aiohttp.TCPConnector(limit=self.maxsize, ssl=self.ssl_context, socket_factory=self._create_socket)
+
+    def _create_socket(self, destination: aiohttp.AddrInfoType) -> socket.socket:
+        """Check the resolved address of every connection, because a name can resolve differently each time."""
+        family, kind, protocol, _, address = destination
+        if not self._may_connect(str(address[0])):
+            raise OSError(errno.EACCES, f"the address {address[0]} is not allowed")
+        return socket.socket(family, kind, protocol)
+
     def _create_pool_manager(self) -> aiohttp.ClientSession:
         return aiohttp.ClientSession(
             connector=self._create_connector(),
@@ -91,7 +113,7 @@ class UntrustedServerClient(RESTClientObject):  # type: ignore[misc]
         return RESTResponse(response)
 
 
-def load_kubeconfig(text: bytes) -> tuple[Configuration, RESTClientObject]:
+def load_kubeconfig(text: bytes, may_connect: AddressFilter) -> tuple[Configuration, RESTClientObject]:
     """Return the configuration and HTTP client for the kubeconfig's current context. Raises `KubeconfigError`."""
     cluster, user = _resolve_current_context(text)
     config = Configuration(host=_get_string(cluster, "server").rstrip("/"))
@@ -108,7 +130,7 @@ def load_kubeconfig(text: bytes) -> tuple[Configuration, RESTClientObject]:
                     raise KubeconfigError("client-key-data is encrypted, which is not supported")
                 config.cert_file = stack.enter_context(memory_file(_get_base64(user, "client-certificate-data")))
                 config.key_file = stack.enter_context(memory_file(_get_base64(user, "client-key-data")))
-            client = UntrustedServerClient(config)  # Only the constructor reads the files.
+            client = UntrustedServerClient(config, may_connect)  # Only the constructor reads the files.
     except (OSError, ValueError) as error:  # ssl.SSLError is an OSError
         raise KubeconfigError(f"the certificates cannot be read: {error}") from error
     return config, client
@@ -126,8 +148,8 @@ def _resolve_current_context(text: bytes) -> tuple[dict[str, Any], dict[str, Any
         if unknown:
             names = ", ".join(sorted(allowed))
             raise KubeconfigError(f"the {kind} sets {unknown[0]}, but only these fields are supported: {names}")
-    if not _get_string(cluster, "server").startswith("https://"):
-        raise KubeconfigError("server must be an https:// URL")
+    if not _SERVER_PATTERN.fullmatch(_get_string(cluster, "server")):
+        raise KubeconfigError("server must be an https:// URL without credentials, a query or a fragment")
     if "certificate-authority-data" not in cluster:
         raise KubeconfigError("the cluster has no certificate-authority-data")
     if "token" not in user and not {"client-certificate-data", "client-key-data"} <= user.keys():

@@ -5,10 +5,12 @@ from dataclasses import dataclass, field
 
 import structlog
 
+from etcd_operator.clients.kube.domain import cluster_domain
 from etcd_operator.clients.kube.errors import Forbidden, Invalid, NotFound
 from etcd_operator.clients.kube.metadata import ensure_finalizer
 from etcd_operator.controllers.binding.execute import FINALIZER, Executor, SecretConflictError
 from etcd_operator.controllers.binding.observe.control_plane import ControlPlanes
+from etcd_operator.controllers.binding.observe.destinations import Destinations
 from etcd_operator.controllers.binding.observe.observer import Observer
 from etcd_operator.controllers.binding.plan import kubeadm, rules
 from etcd_operator.controllers.binding.plan.control_plane import check_cluster_uid
@@ -85,13 +87,15 @@ class ApiServerBindingController(BaseController[BindingMemory]):
 
     def __init__(self, context: Context) -> None:
         super().__init__(context)
-        self._control_planes = ControlPlanes(context.kube)
+        self._control_planes = ControlPlanes(context.kube, context.settings.kubeconfig_networks)
+        domain = context.settings.cluster_domain or cluster_domain()
         self._observer = Observer(
             kube=context.kube,
             etcd=context.etcd,
             namespaces=context.settings.watch_namespaces,
             planes=self._control_planes,
             images=context.agent_image,
+            destinations=Destinations(context.kube, domain=domain, networks=context.settings.etcd_networks),
         )
         self._executor = Executor(context.kube, self._control_planes, context.settings.agent_pull_secrets)
 

@@ -4,7 +4,9 @@ Each binding's client is cached until its kubeconfig changes.
 """
 
 import asyncio
+from collections.abc import Sequence
 from dataclasses import dataclass, field
+from functools import partial
 
 import structlog
 
@@ -19,6 +21,7 @@ from etcd_operator.controllers.binding.state.observation import ControlPlane, Co
 from etcd_operator.core.apiserver.reasons import Reason
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.kube.views import KubeObject, Pod, Secret
+from etcd_operator.core.networks import ALL_NETWORKS, Network, is_allowed_address
 from etcd_operator.core.problem import Problem
 
 log = structlog.get_logger(__name__)
@@ -42,8 +45,9 @@ class _CachedClient:
 class ControlPlanes:
     """Connects to and reads the target clusters of all kubeadm bindings."""
 
-    def __init__(self, kube: Kube) -> None:
-        """`kube` is the client for the host cluster, in which the operator runs."""
+    def __init__(self, kube: Kube, networks: Sequence[Network] = ()) -> None:
+        """`kube` is the client for the host cluster, in which the operator runs. `networks` limits the targets."""
+        self._may_connect = partial(is_allowed_address, networks=networks or ALL_NETWORKS)
         self._kube = kube
         self._clients: dict[tuple[str, str], _CachedClient] = {}
         self._cached_host_uid = ""
@@ -74,8 +78,9 @@ class ControlPlanes:
         if (cached := self._clients.get(key)) and cached.kubeconfig == text:
             return cached.kube
         await self.forget(*key)
+        origin = f"Secret {metadata.namespace}/{reference.name}"
         try:
-            connection = Connection.from_kubeconfig(text, origin=f"Secret {metadata.namespace}/{reference.name}")
+            connection = Connection.from_kubeconfig(text, origin=origin, may_connect=self._may_connect)
         except KubeconfigError as error:
             message = f"Cannot use the kubeconfig in Secret {reference.name}: {error}."
             return Problem(reason=Reason.KUBECONFIG_INVALID, message=message)
@@ -103,7 +108,8 @@ class ControlPlanes:
             )
             return Problem(reason=Reason.KUBECONFIG_FORBIDDEN, message=message)
         except KubeError as error:
-            message = f"Cannot reach the target cluster with Secret {target.kubeconfig_ref.name} ({error})."
+            log.info("control_plane.unreachable", error=str(error))
+            message = f"Cannot reach the target cluster with Secret {target.kubeconfig_ref.name}. {_cause(error)}"
             return Problem(reason=Reason.API_SERVER_UNREACHABLE, message=message, transient=True)
 
     async def _read(self, kube: Kube, target: KubeadmTarget) -> ControlPlane:
@@ -142,6 +148,16 @@ class ControlPlanes:
             except Forbidden as error:
                 log.info("control_plane.host_unknown", error=error.message)
         return self._cached_host_uid
+
+
+def _cause(error: KubeError) -> str:
+    """Describe all connection errors alike. The details would let a tenant scan the operator's network."""
+    if error.reason not in ("Timeout", "ConnectionFailed"):
+        return f"The request failed ({error})."
+    return (
+        "Check that the server is running, that its certificate matches certificate-authority-data, and that the"
+        " operator's setting KUBECONFIG_NETWORKS allows its address. The operator's log has the error."
+    )
 
 
 async def _read_cluster_uid(kube: Kube) -> str:

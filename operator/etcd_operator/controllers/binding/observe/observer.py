@@ -26,6 +26,7 @@ from etcd_operator.clients.kube.resources import (
     Resource,
 )
 from etcd_operator.controllers.binding.observe.control_plane import ControlPlanes
+from etcd_operator.controllers.binding.observe.destinations import Destinations, Resolution
 from etcd_operator.controllers.binding.state import client_config
 from etcd_operator.controllers.binding.state.client_config import EtcdClientConfig
 from etcd_operator.controllers.binding.state.observation import BindingSummary, Observation
@@ -49,13 +50,21 @@ class Observer:
     """Reads ApiServerBindings. Safe for concurrent use."""
 
     def __init__(
-        self, *, kube: Kube, etcd: EtcdClient, namespaces: Sequence[str], planes: ControlPlanes, images: AgentImage
+        self,
+        *,
+        kube: Kube,
+        etcd: EtcdClient,
+        namespaces: Sequence[str],
+        planes: ControlPlanes,
+        images: AgentImage,
+        destinations: Destinations,
     ) -> None:
         """`namespaces` lists the watched namespaces. Empty means all."""
         self._kube = kube
         self._planes = planes
         self._images = images
         self._etcd = etcd
+        self._destinations = destinations
         self._namespaces: tuple[str | None, ...] = tuple(namespaces) or (None,)
 
     async def observe(self, raw: Manifest, now: datetime, *, partial: bool = False) -> Observation:
@@ -92,22 +101,29 @@ class Observer:
 
     async def probe_endpoints(self, observed: Observation, desired: EtcdClientConfig) -> dict[str, str]:
         """Read from each endpoint with the client certificate. Return the error per endpoint, or "" on success."""
-        return await keyspace.check_read_access(self._etcd, _desired_side(observed, desired))
+        resolved = await self._destinations.resolve(desired.servers, observed.binding.metadata.namespace)
+        errors = await keyspace.check_read_access(self._etcd, _desired_side(observed, resolved))
+        return {**errors, **resolved.unavailable, **resolved.refused}
 
     async def compare_data(self, observed: Observation, desired: EtcdClientConfig) -> Comparison:
         """Compare the data in the API server's current etcd with the data in the desired etcd."""
         assert observed.container is not None
         servers, prefix = arguments.servers_and_prefix(observed.container)
-        urls = split_servers(servers)
+        urls, namespace = split_servers(servers), observed.binding.metadata.namespace
+        old = await self._destinations.resolve(urls, namespace)
+        new = await self._destinations.resolve(desired.servers, namespace)
+        # A server that is down can be skipped. One that is refused may be the one that has the data.
+        if errors := old.refused or (old.unavailable if not old.addresses else {}):
+            return Comparison(servers=servers, problem=next(iter(errors.values())))
         try:
             identity = await self._read_current_identity(observed) if any("https://" in url for url in urls) else None
         except _UnreadableFileError as error:
             return Comparison(servers=servers, problem=str(error))
-        current = StorageConfig(servers=urls, tls=identity, prefix=prefix)
+        current = StorageConfig(servers=tuple(old.addresses), addresses=old.addresses, tls=identity, prefix=prefix)
         result = await keyspace.compare_keyspaces(
             self._etcd,
             current=current,
-            desired=_desired_side(observed, desired),
+            desired=_desired_side(observed, new),
             timeout_seconds=COMPARISON_TIMEOUT_SECONDS,
         )
         return replace(result, servers=servers)
@@ -218,9 +234,12 @@ class _UnreadableFileError(Exception):
     """A file of the API server's current etcd client certificate cannot be read."""
 
 
-def _desired_side(observed: Observation, desired: EtcdClientConfig) -> StorageConfig:
+def _desired_side(observed: Observation, resolved: Resolution) -> StorageConfig:
     return StorageConfig(
-        servers=desired.servers, tls=tls_identity(observed.client_secret_data), prefix=observed.binding.spec.prefix
+        servers=tuple(resolved.addresses),
+        addresses=resolved.addresses,
+        tls=tls_identity(observed.client_secret_data),
+        prefix=observed.binding.spec.prefix,
     )
 
 

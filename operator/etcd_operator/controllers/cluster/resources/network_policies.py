@@ -67,11 +67,11 @@ def _members_policy(desired: DesiredCluster) -> Manifest:
 
 
 def _proxy_policy(desired: DesiredCluster) -> Manifest:
-    """Admit clients, and the operator, which drains members through the statistics port."""
+    """Admit clients, and the operator, which tests the address of a binding and drains members."""
     members, proxies = selector_labels(desired.names.name), proxy_selector(desired.names.name)
     ingress = [
         _client_rule(desired),
-        allow_from([operator_pods(desired.operator_namespace)], STATS_PORT),
+        allow_from([operator_pods(desired.operator_namespace)], CLIENT_PORT, STATS_PORT),
         *_metrics_rules(desired, STATS_PORT),
     ]
     egress = [allow_to(pods(members), CLIENT_PORT, HTTP_PORT, METRICS_PORT), *allow_dns()]

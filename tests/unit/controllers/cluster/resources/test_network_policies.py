@@ -54,7 +54,7 @@ def test_clients_can_reach_members_and_proxies_by_default() -> None:
         METRICS_PORT: ["etcd-proxy", OPERATOR],
     }
     assert allowed(desired_with(), "a-proxy") == {
-        CLIENT_PORT: [EVERYBODY],
+        CLIENT_PORT: [EVERYBODY, OPERATOR],
         HTTP_PORT: [EVERYBODY],
         STATS_PORT: [OPERATOR],
     }
@@ -81,7 +81,7 @@ def test_access_from_admits_listed_peers_and_labeled_pods() -> None:
     assert members[METRICS_PORT] == ["etcd-proxy", OPERATOR, PROMETHEUS]
     assert members[PEER_PORT] == ["etcd", OPERATOR]
     assert allowed(desired, "a-proxy") == {
-        CLIENT_PORT: [NETWORK, LABELED_CLIENTS],
+        CLIENT_PORT: [NETWORK, LABELED_CLIENTS, OPERATOR],
         HTTP_PORT: [NETWORK, LABELED_CLIENTS],
         STATS_PORT: [OPERATOR, PROMETHEUS],
     }
@@ -103,7 +103,7 @@ def test_binding_namespaces_are_admitted_automatically() -> None:
     named = desired_with(access={"from": [NETWORK], "bindingNamespaces": ["tenant"]})
     assert allowed(named, "a-members")[CLIENT_PORT] == ["etcd-proxy", OPERATOR, NETWORK, LABELED_CLIENTS, bound]
     assert allowed(named, "a-proxy")[CLIENT_PORT] == [NETWORK, LABELED_CLIENTS, bound]
-    assert allowed(desired_with(access={"bindingNamespaces": ["tenant"]}), "a-proxy")[CLIENT_PORT] == [EVERYBODY]
+    assert allowed(desired_with(access={"bindingNamespaces": ["tenant"]}), "a-proxy")[CLIENT_PORT] == [EVERYBODY, OPERATOR]
 
 
 def test_backup_pods_are_admitted_by_label() -> None:
