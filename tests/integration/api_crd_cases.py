@@ -88,6 +88,12 @@ BAD_FIELDS: dict[str, tuple[dict[str, Any], str, str]] = {
         "spec.tls.peer",
         "secretRef is required if mode is Provided, and must be omitted otherwise",
     ),
+    "shared CA without a check of peer identities": (
+        {"version": "3.5.14", "tls": {"peer": {"mode": "Provided", "secretRef": {"name": "ours"}}}},
+        "spec.tls.peer.mode",
+        "only with etcd 3.5.15 or later",
+    ),
+    "proxy image with a space": ({"proxy": {"image": "haproxy: 3.0"}}, "spec.proxy.image", "must be an image reference"),
     "Issuer mode without issuerRef": (
         {"tls": {"peer": {"mode": "Issuer"}}},
         "spec.tls.peer",

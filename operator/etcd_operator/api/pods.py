@@ -8,6 +8,11 @@ from typing_extensions import TypedDict
 from etcd_operator.api.base import ApiModel
 from etcd_operator.api.cluster.resources import ResourceRequirements
 
+#: An optional registry, a path, an optional tag and an optional digest. The container runtime checks the details.
+IMAGE_PATTERN = (
+    "^([][A-Za-z0-9.:-]+/)?[a-z0-9][a-z0-9._/-]*(:[A-Za-z0-9_][A-Za-z0-9._-]*)?(@[a-z0-9+._-]+:[0-9a-f]{32,})?$"
+)
+
 
 @with_config(use_attribute_docstrings=True)
 class PodTemplateMetadata(TypedDict, total=False):

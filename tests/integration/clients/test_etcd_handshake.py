@@ -95,3 +95,18 @@ def context(identity: TLSIdentity, etcd: LocalEtcd) -> ssl.SSLContext:
     files.write_bytes((identity.cert or b"") + b"\n" + (identity.key or b""))
     tls_context.load_cert_chain(files)
     return tls_context
+
+
+@pytest.mark.parametrize("version", VERSIONS)
+async def test_peer_port_rejects_other_certificates_of_its_ca(tmp_path: Path, version: str) -> None:
+    async with local_etcd(tmp_path, version) as etcd:
+        await etcd.bootstrap(1)
+        address = f"127.0.0.1:{etcd.members['m0'].ports[PEER_PORT_INDEX]}"
+        # These certificates have no names that etcd 3.5 would look up, so only the common name can reject them.
+        identities = IdentityCache()
+        targets = {
+            name: (address, identities.signed_by(etcd.peer_ca, etcd.peer_ca.cert_pem, datetime.now(UTC), name))
+            for name in ("peer", "root", "app")
+        }
+        handshakes = await probe_tls(targets, timeout=5)
+    assert {name for name in targets if handshakes[name].accepted} == {"peer"}

@@ -7,7 +7,7 @@ from pydantic import Field
 from etcd_operator.api.base import CIDR, SET, ApiModel, Rule
 from etcd_operator.api.cel import is_duration
 from etcd_operator.api.cluster.resources import ResourceRequirements
-from etcd_operator.api.pods import PodTemplate
+from etcd_operator.api.pods import IMAGE_PATTERN, PodTemplate
 from etcd_operator.api.units import Duration
 
 #: HAProxy fails to start with a timeout above 2^31 ms.
@@ -87,7 +87,11 @@ class ProxySpec(ApiModel):
     """
     replicas: Annotated[int, Field(ge=1, le=9)] = 2
     """Number of proxy pods."""
-    image: Annotated[str, Field(min_length=1, max_length=512)] = "docker.io/library/haproxy:3.0"
+    image: Annotated[
+        str,
+        Field(min_length=1, max_length=512),
+        Rule(f"self.matches('{IMAGE_PATTERN}')", "must be an image reference, such as registry.example/haproxy:3.0"),
+    ] = "docker.io/library/haproxy:3.0"
     """Container image of HAProxy 2.6 or later. It must have the same layout as the official image."""
     pull_policy: Literal["Always", "IfNotPresent", "Never"] = "IfNotPresent"
     """Image pull policy. The proxy uses the pull secrets in spec.image.pullSecrets."""

@@ -28,7 +28,7 @@ from etcd_operator.api.cluster.resources import ResourceRequirements
 from etcd_operator.api.cluster.restore import BootstrapSpec
 from etcd_operator.api.cluster.status import EtcdClusterStatus
 from etcd_operator.api.cluster.tls import TLSSpec
-from etcd_operator.api.pods import HelperSpec, PodTemplate
+from etcd_operator.api.pods import IMAGE_PATTERN, HelperSpec, PodTemplate
 from etcd_operator.api.units import Quantity
 
 #: The latest etcd version that this release was tested with.
@@ -62,12 +62,6 @@ def _minimum_patch_rules() -> Iterator[Rule]:
         )
 
 
-#: An optional registry, a path, an optional tag and an optional digest. The container runtime checks the details.
-_IMAGE_PATTERN = (
-    "^([][A-Za-z0-9.:-]+/)?[a-z0-9][a-z0-9._/-]*(:[A-Za-z0-9_][A-Za-z0-9._-]*)?(@[a-z0-9+._-]+:[0-9a-f]{32,})?$"
-)
-
-
 class ImageSpec(ApiModel):
     """Container image for etcd."""
 
@@ -75,7 +69,7 @@ class ImageSpec(ApiModel):
         str,
         Field(min_length=1, max_length=512),
         Rule(
-            f"self.matches('{_IMAGE_PATTERN}')",
+            f"self.matches('{IMAGE_PATTERN}')",
             "must be an image reference, such as registry.example/etcd, registry.k8s.io/etcd:3.7.3-0 or "
             "registry.example/etcd@sha256: followed by 64 hexadecimal digits",
         ),
@@ -304,6 +298,13 @@ class EtcdCluster(ApiModel):
             " in ['', ':' + self.spec.version, ':v' + self.spec.version]",
             "has the tag of another etcd version than spec.version. Set both fields to the same version",
             field_path=".spec.image.repository",
+        ),
+        # Only these releases accept any certificate of the peer CA. See ALLOWED_CN_VERSION in `core.etcd.config`.
+        Rule(
+            "!self.spec.version.matches('^3[.]5[.]1[1-4]$') || self.spec.tls.peer.mode in ['Managed', 'Disabled']",
+            "can be Provided or Issuer only with etcd 3.5.15 or later: older releases accept any certificate of that "
+            "CA as a member. Upgrade etcd first, or use Managed",
+            field_path=".spec.tls.peer.mode",
         ),
         Rule(
             "!has(self.spec.clients) || size(self.spec.clients) == 0 || self.spec.tls.client.mode != 'Disabled'",

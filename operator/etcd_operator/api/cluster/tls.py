@@ -67,6 +67,8 @@ class PeerTLS(ApiModel):
     Managed: the operator issues and renews them with a CA dedicated to this EtcdCluster. Provided: it uses the CA in
     secretRef. Issuer: it requests them from the cert-manager issuer in issuerRef. Disabled: peer traffic is neither
     encrypted nor authenticated; use only for testing.
+
+    Provided and Issuer require etcd 3.5.15 or later, which accepts only the members' own common name on the peer port.
     """
     secret_ref: LocalObjectReference | None = None
     """Secret with a self-signed CA certificate in tls.crt and its key in tls.key, both PEM. Required for mode Provided.

@@ -10,9 +10,11 @@ from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.errors import Forbidden, Invalid
 from etcd_operator.clients.kube.events import EventRecorder
 from etcd_operator.clients.kube.resources import NETWORKPOLICIES
-from etcd_operator.controllers.backup.resources import JOB_NAME_LABEL, job_name
+from etcd_operator.controllers.backup.resources import JOB_NAME_LABEL, job_name, job_settings
 from etcd_operator.controllers.backup.state import Observation
 from etcd_operator.core.helper.protocol import PROGRESS_PORT
+from etcd_operator.core.helper.settings import HELPER_CONTAINER
+from etcd_operator.core.kube.merge import keyed_items
 from etcd_operator.core.kube.names import CLIENT_PORT, Manifest, selector_labels
 from etcd_operator.core.kube.network_policy import (
     allow_dns,
@@ -37,12 +39,29 @@ def build_job_policy(observed: Observation, job: Manifest, operator_namespace: s
         egress.append(allow_object_store(access))
     ingress = [allow_from([operator_pods(operator_namespace)], PROGRESS_PORT)]
     selector = {"matchLabels": {JOB_NAME_LABEL: job["metadata"]["name"]}}
+    spec = policy_spec(selector, ingress=ingress, egress=egress)
+    if _leaves_egress_to_namespace(observed):
+        spec = {"podSelector": selector, "policyTypes": ["Ingress"], "ingress": ingress}
     return {
         "apiVersion": "networking.k8s.io/v1",
         "kind": "NetworkPolicy",
         "metadata": job["metadata"],
-        "spec": policy_spec(selector, ingress=ingress, egress=egress),
+        "spec": spec,
     }
+
+
+def _leaves_egress_to_namespace(observed: Observation) -> bool:
+    """Whether the policy would open all destinations to a container that the creator of the EtcdBackup chose.
+
+    A policy applies to the whole pod, so a sidecar would escape the restrictions of its namespace. Containers from the
+    EtcdCluster do not count, because whoever sets them can also set `spec.access.backupsTo`.
+    """
+    backup, cluster = observed.backup, observed.cluster
+    if backup.spec.store.volume or (cluster and cluster.spec.access.backups_to):
+        return False
+    pod = (backup.spec.helpers if cluster else job_settings(backup, None)).pod_template.spec
+    containers = {container["name"] for container in keyed_items(pod.get("containers"), "name")}
+    return bool(containers - {HELPER_CONTAINER} or pod.get("initContainers"))
 
 
 class JobPolicies:
@@ -58,6 +77,12 @@ class JobPolicies:
         policy = build_job_policy(observed, job, self._operator_namespace)
         if policy is None:
             return
+        if _leaves_egress_to_namespace(observed):
+            message = (
+                "The operator allows no outgoing traffic for this Job, because its pod has additional containers. If "
+                "the namespace denies traffic by default, set spec.access.backupsTo in the EtcdCluster."
+            )
+            self._events.emit(observed.raw, "Normal", "EgressNotGranted", message)
         try:
             await self._kube.apply(policy)
         except (Forbidden, Invalid) as error:

@@ -18,6 +18,8 @@ SigningKey = ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey | ed25519.Ed25519Pri
 
 #: RFC 5280, ub-common-name. Longer names are truncated.
 MAX_COMMON_NAME_CHARS = 64
+#: The organization in the subject of a CA that the operator creates. The organizational unit is the namespace.
+MANAGED_CA_ORGANIZATION = "externaletcd.io"
 
 
 class PKIError(ValueError):
@@ -29,10 +31,12 @@ class CertInfo:
     """The fields of a certificate. Times are UTC. The SHA-256 fingerprint is hexadecimal.
 
     For a leaf that is followed by intermediate CAs, `pem` is the whole chain and `not_after` is its earliest expiry.
+    `managed_namespace` is the namespace for which the operator created a CA, or "" for any other certificate.
     """
 
     pem: bytes
     common_name: str
+    managed_namespace: str
     not_before: datetime
     not_after: datetime
     dns_names: tuple[str, ...]
@@ -65,10 +69,12 @@ def inspect(cert_pem: bytes) -> CertInfo:
     constraints = extensions.get(x509.BasicConstraints)
     usages = extensions.get(x509.ExtendedKeyUsage)
     is_ca = bool(constraints and constraints.ca)
+    is_managed = _subject_field(certificate, NameOID.ORGANIZATION_NAME) == MANAGED_CA_ORGANIZATION
     chain = [certificate] if is_ca else _load_all(cert_pem)
     return CertInfo(
         pem=b"".join(link.public_bytes(serialization.Encoding.PEM) for link in chain),
-        common_name=_common_name(certificate),
+        common_name=_subject_field(certificate, NameOID.COMMON_NAME),
+        managed_namespace=_subject_field(certificate, NameOID.ORGANIZATIONAL_UNIT_NAME) if is_managed else "",
         not_before=certificate.not_valid_before_utc,
         not_after=min(link.not_valid_after_utc for link in chain),
         dns_names=tuple(names.get_values_for_type(x509.DNSName)) if names else (),
@@ -193,8 +199,8 @@ def _load_all(pem: bytes) -> list[x509.Certificate]:
         raise PKIError("the value is not a PEM certificate") from None
 
 
-def _common_name(certificate: x509.Certificate) -> str:
-    attributes = certificate.subject.get_attributes_for_oid(NameOID.COMMON_NAME)
+def _subject_field(certificate: x509.Certificate, field: x509.ObjectIdentifier) -> str:
+    attributes = certificate.subject.get_attributes_for_oid(field)
     return str(attributes[0].value) if attributes else ""
 
 

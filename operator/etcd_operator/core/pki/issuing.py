@@ -13,7 +13,13 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-from etcd_operator.core.pki.inspection import MAX_COMMON_NAME_CHARS, PKIError, load_certificate, load_key
+from etcd_operator.core.pki.inspection import (
+    MANAGED_CA_ORGANIZATION,
+    MAX_COMMON_NAME_CHARS,
+    PKIError,
+    load_certificate,
+    load_key,
+)
 
 #: Certificates are backdated by this much, because node clocks differ.
 CLOCK_SKEW_ALLOWANCE = timedelta(minutes=5)
@@ -30,10 +36,18 @@ class KeyPair:
     key_pem: bytes = field(repr=False)
 
 
-def generate_ca(common_name: str, now: datetime, lifetime: timedelta = DEFAULT_CA_LIFETIME) -> KeyPair:
-    """Create a self-signed CA that cannot sign intermediate CAs. `now` must be timezone-aware."""
+def generate_ca(
+    common_name: str, now: datetime, lifetime: timedelta = DEFAULT_CA_LIFETIME, *, namespace: str = ""
+) -> KeyPair:
+    """Create a self-signed CA that cannot sign intermediate CAs. `now` must be timezone-aware.
+
+    With a `namespace`, the subject marks the CA as managed by the operator there. See `managed_namespace`.
+    """
     key = ec.generate_private_key(ec.SECP256R1())
     subject = _name(common_name)
+    if namespace:
+        organization = x509.NameAttribute(NameOID.ORGANIZATION_NAME, MANAGED_CA_ORGANIZATION)
+        subject = x509.Name([organization, x509.NameAttribute(NameOID.ORGANIZATIONAL_UNIT_NAME, namespace), *subject])
     identifier = x509.SubjectKeyIdentifier.from_public_key(key.public_key())
     certificate = (
         _builder(key, subject, issuer=subject, not_before=now - CLOCK_SKEW_ALLOWANCE, not_after=now + lifetime)

@@ -150,6 +150,22 @@ def test_stuck_binding_stalls_each_rotation_until_it_is_forced(world: World) -> 
     assert world.has_condition_reason("CARotationStalled")
 
 
+def test_cluster_keeps_its_ca_and_heals_while_a_managed_ca_is_refused(world: World) -> None:
+    before = ca_certificate(world, "client")
+    client = {"mode": "Provided", "secretRef": {"name": "copy"}}
+    world.apply(EtcdClusterSpec.model_validate({"members": 3, "tls": {"client": client}}))
+    world.reconcile()
+    peer_ca = world.store.get("Secret", "a-peer-ca")
+    assert peer_ca
+    world.store.create({"kind": "Secret", "metadata": {"name": "copy", "namespace": "ns"}, "data": peer_ca["data"]})
+    world.wipe("a-1")
+    rotate(world, rounds=80)
+    status = status_of(world)
+    assert (status.quorum, ca_certificate(world, "client")) == ("3/3", before)
+    assert world.has_condition_reason("InvalidCA")
+    assert "The operator created this CA for another" in str(status.message)
+
+
 def test_binding_that_is_not_allowed_does_not_delay_rotation(world: World) -> None:
     before = ca_certificate(world, "client")
     add_stuck_binding(world, "stranger")

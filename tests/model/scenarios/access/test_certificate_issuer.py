@@ -15,7 +15,8 @@ from model.scenarios.access.test_ca_rotation import TrustChecker, request_rotati
 from model.scenarios.builders import condition, run
 from model.simulator.issuer import Issuer, IssuerWorld
 from model.simulator.operator import Fault
-from support.fakes.issuers import hierarchy
+from etcd_operator.core.pki.issuing import generate_ca
+from support.fakes.issuers import Hierarchy, hierarchy
 from support.manifests import secret_data
 
 CORP = {"mode": "Issuer", "issuerRef": {"name": "corp"}}
@@ -344,6 +345,15 @@ def test_request_that_was_redirected_to_another_issuer_is_not_used(world: Issuer
     run(world, 10)
     assert_reported(world, "was changed to refer to another issuer")
     assert "next.crt" not in data(world, "a-peer-ca")
+
+
+def test_issuer_that_signs_with_the_ca_of_another_cluster_is_not_used(empty: IssuerWorld) -> None:
+    theirs = generate_ca("b client CA", empty.now, namespace="ns")
+    empty.issuers["corp"].ca = Hierarchy(theirs, theirs)
+    empty.apply(spec())
+    run(empty, 10)
+    assert_reported(empty, "The operator created its CA for another EtcdCluster")
+    assert empty.store.get("Secret", "a-client") is None
 
 
 def test_lost_ca_secret_is_obtained_from_the_issuer_again(world: IssuerWorld) -> None:

@@ -2,6 +2,8 @@
 
 from typing import Any
 
+import pytest
+
 from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.controllers.backup.network_policy import build_job_policy
 from etcd_operator.core.kube.names import Manifest
@@ -70,6 +72,15 @@ def test_backups_to_limits_the_object_store() -> None:
 
 def test_volume_backup_cannot_reach_an_object_store() -> None:
     assert ANY_DESTINATION not in egress_with({}, store={"volume": {"claimName": "backups"}})
+
+
+@pytest.mark.parametrize("field", ["containers", "initContainers"])
+def test_additional_container_gets_no_open_egress(field: str) -> None:
+    template = {"spec": {field: [{"name": "shell", "image": "shell"}]}}
+    policy = policy_with({}, podTemplate=template)
+    assert policy is not None
+    assert (policy["spec"]["policyTypes"], policy["spec"].get("egress")) == (["Ingress"], None)
+    assert {"to": [STORE]} in egress_with({"backupsTo": [STORE]}, podTemplate=template)
 
 
 def test_disabled_policy_is_not_built() -> None:

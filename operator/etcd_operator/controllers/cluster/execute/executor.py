@@ -28,7 +28,7 @@ from etcd_operator.clients.kube.resources import (
 from etcd_operator.controllers.cluster.execute.proxy_drain import Proxies
 from etcd_operator.controllers.cluster.plan.common import steps
 from etcd_operator.controllers.cluster.resources.certificate_requests import certificate_request
-from etcd_operator.controllers.cluster.resources.secrets import ca_secret_name, rotate_annotation, secret
+from etcd_operator.controllers.cluster.resources.secrets import ca_common_name, ca_secret_name, rotate_annotation, secret
 from etcd_operator.controllers.cluster.state.ca import StoredCA
 from etcd_operator.controllers.cluster.state.observation import (
     DeliveryRejection,
@@ -245,7 +245,8 @@ async def _execute_certificate_step(executor: Executor, step: steps.CertificateS
 async def _issue_ca(executor: Executor, step: steps.IssueCA) -> None:
     name, now = ca_secret_name(step.desired, step.side), _signing_time(executor)
     lifetime = timedelta(seconds=step.desired.spec.tls.ca_duration.total_seconds())
-    new_ca = generate_ca(f"{step.desired.names.name} {step.side} CA", now, lifetime)
+    names = step.desired.names
+    new_ca = generate_ca(ca_common_name(names, step.side), now, lifetime, namespace=names.namespace)
     if step.current_ca:
         ca_bundle = step.current_ca.start_rotation(new_ca)
     elif step.expired_ca:

@@ -28,6 +28,7 @@ from etcd_operator.core.kube.names import (
     ROTATE_CLIENT,
     ROTATE_PEER,
     Manifest,
+    Names,
 )
 
 Side = Literal["peer", "client"]
@@ -51,6 +52,10 @@ class LeafRequest:
 
 def ca_secret_name(desired: DesiredCluster, side: Side) -> str:
     return desired.names.peer_ca if side == "peer" else desired.names.client_ca
+
+
+def ca_common_name(names: Names, side: Side) -> str:
+    return f"{names.name} {side} CA"
 
 
 def rotate_annotation(side: Side) -> str:

@@ -22,7 +22,12 @@ from etcd_operator.controllers.cluster.resources.secrets import (
 )
 from etcd_operator.controllers.cluster.state.ca import IssuerCA, has_expired, parse_stored_ca
 from etcd_operator.controllers.cluster.state.observation import Observation
-from etcd_operator.controllers.cluster.state.trust import bundle_certificates, earliest_time, key_pair_problem
+from etcd_operator.controllers.cluster.state.trust import (
+    bundle_certificates,
+    earliest_time,
+    is_foreign_managed_ca,
+    key_pair_problem,
+)
 from etcd_operator.core.kube.compare import digest
 from etcd_operator.core.kube.views import KubeObject
 from etcd_operator.core.pki.inspection import PKIError, inspect, load_key, needs_renewal, signed_by
@@ -199,6 +204,8 @@ def _certificate_problem(
     """Return why the certificate is not the requested one. An issuer is free to change any part of a request."""
     if problem := key_pair_problem(leaf.cert_pem, leaf.key_pem, ca_pem):
         return f"It is invalid: {problem}."
+    if is_foreign_managed_ca(observed, request.side, ca_pem):
+        return "The operator created its CA for another EtcdCluster or purpose. Give the issuer its own CA."
     if has_expired(ca_pem, observed.at):
         return f"Its CA expired at {inspect(ca_pem).not_after:%Y-%m-%d %H:%M} UTC. Renew the issuer's CA."
     if any(inspect(pem).has_name_constraints for pem in (ca_pem, *bundle_certificates(leaf.cert_pem))):

@@ -9,11 +9,14 @@ from datetime import timedelta
 from etcd_operator.controllers.cluster.resources.secrets import Side, requested_tls
 from etcd_operator.controllers.cluster.state.ca import ca_key_pair_problem
 from etcd_operator.controllers.cluster.state.observation import Observation
+from etcd_operator.controllers.cluster.state.trust import is_foreign_managed_ca
+from etcd_operator.core.kube.names import CLUSTER_LABEL
 from etcd_operator.core.pki.inspection import PKIError, inspect, signed_by, split_bundle
 from etcd_operator.core.pki.issuing import KeyPair
 
 #: Replacing a CA takes two rolling restarts, so it must remain valid for at least this long.
 MIN_CA_VALIDITY = timedelta(hours=1)
+_SHARED_CA_ADVICE = "A shared CA grants access to all that trust it. Provide another CA, or use the mode Managed."
 
 
 def provided_ca_secret_name(observed: Observation, side: Side) -> str:
@@ -44,6 +47,8 @@ def _problem(observed: Observation, side: Side) -> str | None:
     live = observed.provided_ca_secrets.get(side)
     if live is None:
         return f"It does not exist. Create it in namespace {observed.names.namespace}."
+    if live.labels.get(CLUSTER_LABEL, observed.names.name) != observed.names.name:
+        return f"It belongs to another EtcdCluster. {_SHARED_CA_ADVICE}"
     data = live.data
     for key in ("tls.crt", "tls.key"):
         if not data.get(key):
@@ -55,6 +60,8 @@ def _problem(observed: Observation, side: Side) -> str | None:
         info = inspect(data["tls.crt"])
     except PKIError as error:
         return f"The value of tls.crt is invalid: {error}. Set it to the CA certificate."
+    if is_foreign_managed_ca(observed, side, data["tls.crt"]):
+        return f"The operator created this CA for another EtcdCluster or purpose. {_SHARED_CA_ADVICE}"
     if problem := ca_key_pair_problem(data["tls.crt"], data["tls.key"]):
         field = "tls.key" if info.is_ca else "tls.crt"
         return f"The value of {field} is invalid: {problem}."

@@ -4,10 +4,10 @@ from datetime import datetime
 from functools import lru_cache
 
 from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
-from etcd_operator.controllers.cluster.resources.secrets import Side, ca_secret_name, member_leaf
+from etcd_operator.controllers.cluster.resources.secrets import Side, ca_common_name, ca_secret_name, member_leaf
 from etcd_operator.controllers.cluster.state.ca import StoredCA, has_expired, parse_stored_ca
 from etcd_operator.controllers.cluster.state.observation import Observation
-from etcd_operator.core.pki.inspection import PKIError, key_matches, signed_by, split_bundle
+from etcd_operator.core.pki.inspection import PKIError, inspect, key_matches, signed_by, split_bundle
 
 
 def expired_ca(observed: Observation, desired: DesiredCluster, side: Side) -> StoredCA | None:
@@ -21,6 +21,16 @@ def expired_ca(observed: Observation, desired: DesiredCluster, side: Side) -> St
         return None
     trusted, next_cert = trusted_bundle(observed, desired, side), ca.next.cert_pem if ca.next else b""
     return ca if is_in_bundle(next_cert, trusted) else None
+
+
+def is_foreign_managed_ca(observed: Observation, side: Side, certificate: bytes) -> bool:
+    """Whether the operator created this CA for another cluster or for the other side. Raises `PKIError`.
+
+    The subject identifies the CA in any copy. No other object is read, so tenants cannot detect or block each other.
+    """
+    info, names = inspect(certificate), observed.names
+    is_own = (info.managed_namespace, info.common_name) == (names.namespace, ca_common_name(names, side))
+    return bool(info.managed_namespace) and not is_own
 
 
 def earliest_time(observed: Observation) -> datetime:

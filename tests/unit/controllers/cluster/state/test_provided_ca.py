@@ -71,6 +71,23 @@ def test_unusable_provided_ca_blocks_bootstrap() -> None:
     assert "Secret our-ca (spec.tls.client.secretRef). It does not exist" in message
 
 
+@pytest.mark.parametrize(
+    ("namespace", "common_name", "is_refused"),
+    [("ns", "b client CA", True), ("other", "a client CA", True), ("ns", "a peer CA", True), ("ns", "a client CA", False)],
+)
+def test_copy_of_managed_ca_serves_only_its_own_cluster(namespace: str, common_name: str, is_refused: bool) -> None:
+    copy = generate_ca(common_name, NOW, namespace=namespace)
+    new = with_provided_ca(uninitialized(tls=PROVIDED), copy)
+    assert (plan_for(new).rule == "wait_for_valid_spec") is is_refused
+    assert (plan_for(running(of=copy)).rule == "steady_state") is is_refused
+
+
+def test_secret_of_another_cluster_is_refused_whatever_it_contains() -> None:
+    observed = with_provided_ca(uninitialized(tls=PROVIDED))
+    observed.provided_ca_secrets["client"].raw["metadata"]["labels"] = {n.CLUSTER_LABEL: "b"}
+    assert "It belongs to another EtcdCluster" in plan_for(observed).waiting
+
+
 def test_different_provided_ca_starts_rotation() -> None:
     (step,) = plan_for(running()).steps
     assert isinstance(step, Apply)
