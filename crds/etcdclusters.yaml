@@ -726,6 +726,8 @@ spec:
                             Source of peer certificates. Cannot be changed to or from Disabled.
 
                             Managed: the operator issues and renews them with a CA dedicated to this EtcdCluster. Provided: it uses the CA in secretRef. Issuer: it requests them from the cert-manager issuer in issuerRef. Disabled: peer traffic is neither encrypted nor authenticated; use only for testing.
+
+                            Provided and Issuer require etcd 3.5.15 or later, which accepts only the members' own common name on the peer port.
                           type: string
                           enum:
                             - Managed
@@ -909,9 +911,21 @@ spec:
                             - message: must be a duration such as 5m
                               rule: self.matches('^([0-9]{1,5}(h|m|s|ms)){1,4}$')
                           default: 5m
+                        bindingTimeout:
+                          description: |-
+                            How long bound API servers may take to load a new CA or certificate during a client CA rotation.
+
+                            After this time, the cluster is Degraded and names the ApiServerBindings. The rotation keeps waiting for them unless you force it; see status.clientCARotation.
+                          type: string
+                          maxLength: 32
+                          x-kubernetes-validations:
+                            - message: must be a duration of at least 1s, such as 10m
+                              rule: self.matches('^([0-9]{1,5}(h|m|s|ms)){1,4}$') && duration(self) >= duration('1s')
+                          default: 10m
                       default:
                         mode: Managed
                         rotationGracePeriod: 5m
+                        bindingTimeout: 10m
                     certificateDuration:
                       description: Validity period of server, peer and client certificates.
                       type: string
@@ -952,6 +966,7 @@ spec:
                     client:
                       mode: Managed
                       rotationGracePeriod: 5m
+                      bindingTimeout: 10m
                     certificateDuration: 2160h
                     renewBefore: 720h
                     caDuration: 87600h
@@ -982,6 +997,9 @@ spec:
                       type: string
                       minLength: 1
                       maxLength: 512
+                      x-kubernetes-validations:
+                        - message: must be an image reference, such as registry.example/haproxy:3.0
+                          rule: self.matches('^([][A-Za-z0-9.:-]+/)?[a-z0-9][a-z0-9._/-]*(:[A-Za-z0-9_][A-Za-z0-9._-]*)?(@[a-z0-9+._-]+:[0-9a-f]{32,})?$')
                       default: docker.io/library/haproxy:3.0
                     pullPolicy:
                       description: Image pull policy. The proxy uses the pull secrets in spec.image.pullSecrets.
@@ -2377,6 +2395,7 @@ spec:
                   client:
                     mode: Managed
                     rotationGracePeriod: 5m
+                    bindingTimeout: 10m
                   certificateDuration: 2160h
                   renewBefore: 720h
                   caDuration: 87600h
@@ -2612,6 +2631,29 @@ spec:
                           CA that you provide.
                         type: string
                         format: date-time
+                clientCARotation:
+                  description: The client CA rotation that is in progress, if any. The Progressing condition reports
+                    what it waits for.
+                  type: object
+                  required:
+                    - id
+                  properties:
+                    id:
+                      description: |-
+                        Identifies the rotation.
+
+                        Set the annotation externaletcd.io/force-ca-rotation to this value to stop waiting for bound API servers. Those that have not loaded the new CA lose access to etcd.
+                      type: string
+                    outdatedBindings:
+                      description: ApiServerBindings whose API servers have not loaded the new CA or certificate,
+                        as namespace/name. At most 10 are listed.
+                      type: array
+                      x-kubernetes-list-type: atomic
+                      items:
+                        type: string
+                    forced:
+                      description: Whether the rotation continues without those API servers.
+                      type: boolean
                 pendingChanges:
                   description: Spec changes that are not applied yet, each with the reason.
                   type: array
@@ -2865,6 +2907,11 @@ spec:
               message: has the tag of another etcd version than spec.version. Set both fields to the same version
               rule: self.spec.image.repository.find(':v?3[.][0-9]+[.][0-9]+') in ['', ':' + self.spec.version, ':v'
                 + self.spec.version]
+            - fieldPath: .spec.tls.peer.mode
+              message: 'can be Provided or Issuer only with etcd 3.5.15 or later: older releases accept any certificate
+                of that CA as a member. Upgrade etcd first, or use Managed'
+              rule: '!self.spec.version.matches(''^3[.]5[.]1[1-4]$'') || self.spec.tls.peer.mode in [''Managed'',
+                ''Disabled'']'
             - fieldPath: .spec.clients
               message: 'must be empty while spec.tls.client.mode is Disabled: client certificates require TLS'
               rule: '!has(self.spec.clients) || size(self.spec.clients) == 0 || self.spec.tls.client.mode != ''Disabled'''

@@ -1785,6 +1785,7 @@ spec:
                 caRenewBefore: 8760h
                 certificateDuration: 2160h
                 client:
+                  bindingTimeout: 10m
                   mode: Managed
                   rotationGracePeriod: 5m
                 peer:
@@ -3471,6 +3472,9 @@ spec:
                     maxLength: 512
                     minLength: 1
                     type: string
+                    x-kubernetes-validations:
+                    - message: must be an image reference, such as registry.example/haproxy:3.0
+                      rule: self.matches('^([][A-Za-z0-9.:-]+/)?[a-z0-9][a-z0-9._/-]*(:[A-Za-z0-9_][A-Za-z0-9._-]*)?(@[a-z0-9+._-]+:[0-9a-f]{32,})?$')
                   podTemplate:
                     description: Customizations for proxy pods, whose container is named haproxy. They take precedence
                       over what the proxies inherit from spec.podTemplate.
@@ -3827,6 +3831,7 @@ spec:
                   caRenewBefore: 8760h
                   certificateDuration: 2160h
                   client:
+                    bindingTimeout: 10m
                     mode: Managed
                     rotationGracePeriod: 5m
                   peer:
@@ -3861,10 +3866,24 @@ spec:
                       rule: self.matches('^([0-9]{1,5}(h|m|s|ms)){1,4}$') && duration(self) >= duration('10m')
                   client:
                     default:
+                      bindingTimeout: 10m
                       mode: Managed
                       rotationGracePeriod: 5m
                     description: TLS between clients and members.
                     properties:
+                      bindingTimeout:
+                        default: 10m
+                        description: 'How long bound API servers may take to load a new CA or certificate during
+                          a client CA rotation.
+
+
+                          After this time, the cluster is Degraded and names the ApiServerBindings. The rotation
+                          keeps waiting for them unless you force it; see status.clientCARotation.'
+                        maxLength: 32
+                        type: string
+                        x-kubernetes-validations:
+                        - message: must be a duration of at least 1s, such as 10m
+                          rule: self.matches('^([0-9]{1,5}(h|m|s|ms)){1,4}$') && duration(self) >= duration('1s')
                       caSecretRef:
                         description: 'Secret with the issuer''s root CA certificate in ca.crt, as PEM. Set it if
                           the issuer does not return its root CA.
@@ -4041,7 +4060,11 @@ spec:
                           Managed: the operator issues and renews them with a CA dedicated to this EtcdCluster.
                           Provided: it uses the CA in secretRef. Issuer: it requests them from the cert-manager
                           issuer in issuerRef. Disabled: peer traffic is neither encrypted nor authenticated; use
-                          only for testing.'
+                          only for testing.
+
+
+                          Provided and Issuer require etcd 3.5.15 or later, which accepts only the members'' own
+                          common name on the peer port.'
                         enum:
                         - Managed
                         - Provided
@@ -4170,6 +4193,30 @@ spec:
                 x-kubernetes-list-map-keys:
                 - name
                 x-kubernetes-list-type: map
+              clientCARotation:
+                description: The client CA rotation that is in progress, if any. The Progressing condition reports
+                  what it waits for.
+                properties:
+                  forced:
+                    description: Whether the rotation continues without those API servers.
+                    type: boolean
+                  id:
+                    description: 'Identifies the rotation.
+
+
+                      Set the annotation externaletcd.io/force-ca-rotation to this value to stop waiting for bound
+                      API servers. Those that have not loaded the new CA lose access to etcd.'
+                    type: string
+                  outdatedBindings:
+                    description: ApiServerBindings whose API servers have not loaded the new CA or certificate,
+                      as namespace/name. At most 10 are listed.
+                    items:
+                      type: string
+                    type: array
+                    x-kubernetes-list-type: atomic
+                required:
+                - id
+                type: object
               clusterID:
                 description: etcd's cluster ID in hexadecimal, as etcdctl prints it.
                 type: string
@@ -4591,6 +4638,10 @@ spec:
           message: has the tag of another etcd version than spec.version. Set both fields to the same version
           rule: self.spec.image.repository.find(':v?3[.][0-9]+[.][0-9]+') in ['', ':' + self.spec.version, ':v'
             + self.spec.version]
+        - fieldPath: .spec.tls.peer.mode
+          message: 'can be Provided or Issuer only with etcd 3.5.15 or later: older releases accept any certificate
+            of that CA as a member. Upgrade etcd first, or use Managed'
+          rule: '!self.spec.version.matches(''^3[.]5[.]1[1-4]$'') || self.spec.tls.peer.mode in [''Managed'', ''Disabled'']'
         - fieldPath: .spec.clients
           message: 'must be empty while spec.tls.client.mode is Disabled: client certificates require TLS'
           rule: '!has(self.spec.clients) || size(self.spec.clients) == 0 || self.spec.tls.client.mode != ''Disabled'''

@@ -80,6 +80,7 @@ nav:
           - how-to/connect-http-client.md
           - how-to/expose.md
           - how-to/network-policies.md
+          - how-to/restrict-users.md
           - how-to/enable-authentication.md
           - how-to/own-ca.md
           - how-to/cert-manager.md

@@ -93,7 +93,11 @@ BAD_FIELDS: dict[str, tuple[dict[str, Any], str, str]] = {
         "spec.tls.peer.mode",
         "only with etcd 3.5.15 or later",
     ),
-    "proxy image with a space": ({"proxy": {"image": "haproxy: 3.0"}}, "spec.proxy.image", "must be an image reference"),
+    "proxy image with a space": (
+        {"proxy": {"image": "haproxy: 3.0"}},
+        "spec.proxy.image",
+        "must be an image reference",
+    ),
     "Issuer mode without issuerRef": (
         {"tls": {"peer": {"mode": "Issuer"}}},
         "spec.tls.peer",

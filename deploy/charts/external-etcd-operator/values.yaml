@@ -122,6 +122,27 @@ networkPolicy:
   egress:
   - {}
 
+admissionPolicy:
+  # -- Create a ValidatingAdmissionPolicy that keeps users from running their own code, or from using Secrets that they
+  # may not read, through the operator's resources. Users with the verb `bypass-policy` on a resource are exempt.
+  enabled: false
+  # -- What happens to a request that violates the policy: `Deny` or `Warn`, and optionally `Audit`.
+  actions: [Deny]
+  # -- Images that users may choose in addition to the default images. A repository allows all its tags and digests.
+  images: []
+  # -- Names of the ServiceAccounts that users may choose for pods and backup stores.
+  serviceAccounts: []
+  # -- Names of the pull secrets that users may choose without permission to read Secrets.
+  pullSecrets: []
+  # -- cert-manager issuers that all users may choose, as `KIND.GROUP/NAME`, such as `ClusterIssuer.cert-manager.io/peers`.
+  issuers: []
+  # -- Fields that users may set in the `spec` of a pod template. Their content is not checked, so adding `containers`,
+  # `initContainers` or `volumes` gives users access to all Secrets in their namespace.
+  podFields: [affinity, nodeSelector, tolerations, topologySpreadConstraints]
+  # -- Keys of the annotations that users may add to pods and Secrets. Other controllers can act on annotations, for
+  # example by injecting a container or copying a Secret.
+  annotations: []
+
 bindings:
   # -- CIDRs in which the operator may read the previous etcd of a hosted API server, in addition to the pods of the
   # binding's namespace. Anyone who can create an ApiServerBinding can make the operator connect to them.

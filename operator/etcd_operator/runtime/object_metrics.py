@@ -13,8 +13,8 @@ from typing import NamedTuple
 from prometheus_client.core import GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
 
-from etcd_operator.core.backup.reasons import ScheduleReason
 from etcd_operator.core.apiserver.reasons import Reason as BindingReason
+from etcd_operator.core.backup.reasons import ScheduleReason
 from etcd_operator.core.kube.names import Manifest, cluster_of_binding
 from etcd_operator.runtime.controller import Key
 

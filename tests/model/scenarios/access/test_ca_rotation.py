@@ -117,6 +117,7 @@ def status_of(world: World) -> EtcdClusterStatus:
     return EtcdClusterStatus.model_validate(world.cluster["status"])
 
 
+@pytest.mark.slow
 def test_stuck_binding_stalls_each_rotation_until_it_is_forced(world: World) -> None:
     before = ca_certificate(world, "client")
     add_stuck_binding(world, "ns")

@@ -11,11 +11,11 @@ from etcd_operator.api.cluster.spec import EtcdClusterSpec
 from etcd_operator.clients.kube.errors import Unavailable
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.pki.inspection import CertInfo, inspect, signed_by
+from etcd_operator.core.pki.issuing import generate_ca
 from model.scenarios.access.test_ca_rotation import TrustChecker, request_rotation
 from model.scenarios.builders import condition, run
 from model.simulator.issuer import Issuer, IssuerWorld
 from model.simulator.operator import Fault
-from etcd_operator.core.pki.issuing import generate_ca
 from support.fakes.issuers import Hierarchy, hierarchy
 from support.manifests import secret_data
 

@@ -88,7 +88,9 @@ class FakeKube:
         metadata = manifest["metadata"]
         self.writes.append(f"status {metadata['name']}")
         existing = self.objects["ApiServerBinding", metadata["namespace"], metadata["name"]]
-        self.put("ApiServerBinding", metadata["name"], {**existing, "status": manifest["status"]}, metadata["namespace"])
+        self.put(
+            "ApiServerBinding", metadata["name"], {**existing, "status": manifest["status"]}, metadata["namespace"]
+        )
 
     def emit(self, _: Manifest, __: str, reason: str, message: str) -> None:
         self.events.append(f"{reason}: {message}")

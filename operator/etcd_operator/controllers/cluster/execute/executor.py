@@ -28,7 +28,12 @@ from etcd_operator.clients.kube.resources import (
 from etcd_operator.controllers.cluster.execute.proxy_drain import Proxies
 from etcd_operator.controllers.cluster.plan.common import steps
 from etcd_operator.controllers.cluster.resources.certificate_requests import certificate_request
-from etcd_operator.controllers.cluster.resources.secrets import ca_common_name, ca_secret_name, rotate_annotation, secret
+from etcd_operator.controllers.cluster.resources.secrets import (
+    ca_common_name,
+    ca_secret_name,
+    rotate_annotation,
+    secret,
+)
 from etcd_operator.controllers.cluster.state.ca import StoredCA
 from etcd_operator.controllers.cluster.state.observation import (
     DeliveryRejection,

@@ -130,7 +130,10 @@ def _disabled_features(spec: EtcdClusterSpec) -> Iterator[tuple[str, tuple[str, 
     if spec.storage.medium == "Memory":
         yield "spec.storage.medium is Memory", ("storage.storageClassName", "healing.oldDataRetention")
     if spec.tls.client.mode == "Disabled":
-        yield "spec.tls.client.mode is Disabled", ("tls.client.extraSANs", "tls.client.rotationGracePeriod", "tls.client.bindingTimeout")
+        yield (
+            "spec.tls.client.mode is Disabled",
+            ("tls.client.extraSANs", "tls.client.rotationGracePeriod", "tls.client.bindingTimeout"),
+        )
     if tls_modes == {"Disabled"}:
         options = (f"options.extra.{key}" for key in ("cipher-suites", "tls-min-version", "tls-max-version"))
         yield "TLS is disabled", ("tls.certificateDuration", "tls.renewBefore", "tls.caRenewBefore", *options)

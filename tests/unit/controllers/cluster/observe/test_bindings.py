@@ -113,4 +113,6 @@ def test_unreadable_namespace_makes_server_list_unknown(kind: type[KubeError]) -
             return [binding(arguments=["--etcd-servers=https://192.0.2.1:30000"])]
         raise kind(status=0, reason="x", message="no", details={}, request="list")
 
-    assert asyncio.run(list_etcd_server_urls(cast(Kube, SimpleNamespace(list=refused)), ("ns", "other"), CLUSTER)) is None
+    assert (
+        asyncio.run(list_etcd_server_urls(cast(Kube, SimpleNamespace(list=refused)), ("ns", "other"), CLUSTER)) is None
+    )

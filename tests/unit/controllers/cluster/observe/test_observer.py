@@ -116,7 +116,8 @@ class NodePortApi(RacingApi):
                 raise Unavailable(status=503, reason="x", message="x")
             return [{"metadata": {"name": "n1"}, "status": {"addresses": []}}]
         if resource.kind == "ApiServerBinding":
-            return [{"status": {"arguments": ["--etcd-servers=https://192.0.2.1:30000"]}}]
+            binding = {"metadata": {"name": "b", "namespace": "ns"}, "spec": {"clusterRef": {"name": "a"}}}
+            return [{**binding, "status": {"arguments": ["--etcd-servers=https://192.0.2.1:30000"]}}]
         if resource.kind == "Service":
             return [{"kind": "Service", "metadata": {"name": f"{member}-node-port"}} for member in self.members]
         return await super().list(resource, namespace or "", **selected)

@@ -102,8 +102,11 @@ def test_binding_namespaces_are_admitted_automatically() -> None:
     bound = {"namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": "tenant"}}}
     named = desired_with(access={"from": [NETWORK], "bindingNamespaces": ["tenant"]})
     assert allowed(named, "a-members")[CLIENT_PORT] == ["etcd-proxy", OPERATOR, NETWORK, LABELED_CLIENTS, bound]
-    assert allowed(named, "a-proxy")[CLIENT_PORT] == [NETWORK, LABELED_CLIENTS, bound]
-    assert allowed(desired_with(access={"bindingNamespaces": ["tenant"]}), "a-proxy")[CLIENT_PORT] == [EVERYBODY, OPERATOR]
+    assert allowed(named, "a-proxy")[CLIENT_PORT] == [NETWORK, LABELED_CLIENTS, bound, OPERATOR]
+    assert allowed(desired_with(access={"bindingNamespaces": ["tenant"]}), "a-proxy")[CLIENT_PORT] == [
+        EVERYBODY,
+        OPERATOR,
+    ]
 
 
 def test_backup_pods_are_admitted_by_label() -> None:

@@ -73,7 +73,12 @@ def test_unusable_provided_ca_blocks_bootstrap() -> None:
 
 @pytest.mark.parametrize(
     ("namespace", "common_name", "is_refused"),
-    [("ns", "b client CA", True), ("other", "a client CA", True), ("ns", "a peer CA", True), ("ns", "a client CA", False)],
+    [
+        ("ns", "b client CA", True),
+        ("other", "a client CA", True),
+        ("ns", "a peer CA", True),
+        ("ns", "a client CA", False),
+    ],
 )
 def test_copy_of_managed_ca_serves_only_its_own_cluster(namespace: str, common_name: str, is_refused: bool) -> None:
     copy = generate_ca(common_name, NOW, namespace=namespace)

@@ -1,0 +1,228 @@
+{{- /*
+A CEL list with the value at a path of the spec, if the request sets or changes it, and otherwise an empty list. Checking
+only changes lets a user edit other fields of an object that an administrator customized.
+Arguments: the variable (spec or cluster), and the path.
+*/}}
+{{- define "external-etcd-operator.changed" -}}
+{{- $path := splitList "." (last .) | join ".?" -}}
+{{- $new := printf "variables.%s.?%s" (first .) $path -}}
+{{- $old := printf "variables.old%s.?%s" (first . | title) $path -}}
+({{ $new }} == {{ $old }} ? [] : [?{{ $new }}])
+{{- end }}
+
+{{- if .Values.admissionPolicy.enabled }}
+{{- $policy := .Values.admissionPolicy }}
+{{- $changed := "external-etcd-operator.changed" }}
+{{- $operator := include "external-etcd-operator.name" . }}
+{{- $name := print $operator "." .Release.Namespace }}
+{{- $etcdImage := .Values.defaultImages.etcdRepository | default "gcr.io/etcd-development/etcd" }}
+{{- $proxyImage := .Values.defaultImages.haproxy | default "docker.io/library/haproxy:3.0" }}
+{{- /* An authorization check uses a third of the cost limit of one expression, so each Secret has its own validation. */}}
+{{- $maxSecrets := 8 }}
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: {{ $name }}
+  labels:
+    {{- include "external-etcd-operator.labels" . | nindent 4 }}
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    resourceRules:
+    - apiGroups: [externaletcd.io]
+      apiVersions: ["*"]
+      operations: [CREATE, UPDATE]
+      resources: [etcdclusters, etcdbackups, etcdbackupschedules, etcdrestores, apiserverbindings]
+  matchConditions:
+  # The operator copies settings only from objects that this policy has checked.
+  - name: not-the-operator
+    expression: request.userInfo.username != 'system:serviceaccount:{{ .Release.Namespace }}:{{ $operator }}'
+  - name: not-exempt
+    expression: "!authorizer.requestResource.check('bypass-policy').allowed()"
+  variables:
+  - name: kind
+    expression: request.kind.kind
+  - name: spec
+    expression: dyn(object).?spec.orValue({})
+  - name: oldSpec
+    expression: "oldObject == null ? dyn({}) : dyn(oldObject).?spec.orValue({})"
+  # The spec of an EtcdCluster, including one that an EtcdRestore creates.
+  - name: cluster
+    expression: "variables.kind == 'EtcdCluster' ? variables.spec : variables.spec.?newCluster.?spec.orValue({})"
+  - name: oldCluster
+    expression: "variables.kind == 'EtcdCluster' ? variables.oldSpec : variables.oldSpec.?newCluster.?spec.orValue({})"
+  - name: templates
+    expression: >-
+      {{ include $changed (list "cluster" "podTemplate") }}
+      + {{ include $changed (list "cluster" "proxy.podTemplate") }}
+      + {{ include $changed (list "cluster" "helpers.podTemplate") }}
+      + {{ include $changed (list "spec" "podTemplate") }}
+      + {{ include $changed (list "spec" "agent.podTemplate") }}
+  # A changed store is checked in full, because a new endpoint would receive the existing credentials.
+  - name: stores
+    expression: >-
+      {{ include $changed (list "spec" "store") }}
+      + {{ include $changed (list "spec" "from.location.store") }}
+      + {{ include $changed (list "cluster" "bootstrap.from.location.store") }}
+  - name: backends
+    expression: variables.stores.map(store, store.?s3.or(store.?gcs).or(store.?azure).orValue({}))
+  - name: tls
+    expression: >-
+      {{ include $changed (list "cluster" "tls.peer") }}
+      + {{ include $changed (list "cluster" "tls.client") }}
+  # A change of the target is not possible, so this applies only to a new ApiServerBinding.
+  - name: targets
+    expression: >-
+      {{ include $changed (list "spec" "target") }}
+  - name: podFields
+    expression: >-
+      variables.templates.map(template, template.?spec.orValue({}).filter(field,
+      !(field in {{ concat $policy.podFields (list "imagePullSecrets" "serviceAccountName") | toJson }})))
+      .filter(fields, size(fields) > 0)
+  - name: annotations
+    expression: >-
+      (variables.templates.map(template, template.?metadata.orValue({}))
+      + {{ include $changed (list "cluster" "objectMetadata.common") }}
+      + {{ include $changed (list "cluster" "objectMetadata.secrets") }})
+      .map(metadata, metadata.?annotations.orValue({}).filter(key, !(key in {{ toJson $policy.annotations }})))
+      .filter(keys, size(keys) > 0)
+  - name: images
+    expression: >-
+      ({{ include $changed (list "cluster" "image.repository") }}
+      + {{ include $changed (list "cluster" "proxy.image") }})
+      .filter(image, !{{ concat $policy.images (list $etcdImage $proxyImage) | toJson }}
+      .exists(allowed, allowed in [string(image), string(image).split('@')[0].find('^(.*/)?[^:]*')]))
+  - name: serviceAccounts
+    expression: >-
+      (variables.templates.map(template, template.?spec.orValue({})) + variables.backends)
+      .map(pod, has(pod.serviceAccountName), pod.serviceAccountName)
+      .filter(name, !(name in {{ toJson $policy.serviceAccounts }}))
+  - name: pullSecrets
+    expression: >-
+      (variables.templates.map(template, template.?spec.?imagePullSecrets.orValue([]))
+      + {{ include $changed (list "cluster" "image.pullSecrets") }})
+      .map(list, list.filter(secret, !(secret.name in {{ toJson $policy.pullSecrets }})))
+      .filter(list, size(list) > 0)
+  - name: clusterName
+    expression: >-
+      variables.kind == 'EtcdCluster' ? dyn(object).metadata.name
+      : variables.spec.?newCluster.or(variables.spec.?clusterRef).value().name
+  # Whether the request can send the cluster's data or credentials somewhere, or replace its data.
+  - name: usesCluster
+    expression: >-
+      variables.kind != 'EtcdCluster' && has(variables.spec.clusterRef) && (oldObject == null || size(variables.stores) > 0)
+      || {{ include $changed (list "cluster" "clients") }}
+      .exists(clients, clients.exists(client, size(client.?namespaces.orValue([])) > 0))
+      || {{ include $changed (list "cluster" "access.bindingNamespaces") }}.exists(namespaces, size(namespaces) > 0)
+  # `namespace` is a reserved word in CEL.
+  - name: clientSecret
+    expression: >-
+      variables.spec.?clusterRef[?'namespace'].orValue(request.namespace) == request.namespace
+      ? variables.clusterName + '-client' : dyn(object).metadata.name + '-etcd-client'
+  - name: secrets
+    expression: >-
+      (variables.tls.map(tls, has(tls.secretRef), tls.secretRef)
+      + variables.tls.map(tls, has(tls.caSecretRef), tls.caSecretRef)
+      + variables.backends.map(backend, has(backend.credentialsRef), backend.credentialsRef)
+      + variables.backends.map(backend, has(backend.caRef), backend.caRef)
+      + variables.targets.map(target, has(target.kubeadm), target.kubeadm.kubeconfigRef))
+      .map(reference, string(reference.name))
+      + (variables.usesCluster ? [string(variables.clientSecret)] : [])
+  - name: issuers
+    expression: >-
+      variables.tls.map(tls, has(tls.issuerRef), string(tls.issuerRef.?kind.orValue('Issuer')) + '.'
+      + string(tls.issuerRef.?group.orValue('cert-manager.io')) + '/' + string(tls.issuerRef.name))
+      .filter(issuer, !(issuer in {{ toJson $policy.issuers }}))
+  - name: requests
+    expression: >-
+      ['externaletcd.io/restore', 'externaletcd.io/inherited-settings'].filter(key,
+      dyn(object).metadata.?annotations[?key].hasValue()
+      && (oldObject == null || dyn(object).metadata.?annotations[?key] != dyn(oldObject).metadata.?annotations[?key]))
+  validations:
+  - expression: size(variables.podFields) == 0
+    messageExpression: >-
+      'A podTemplate may not set spec.' + string(variables.podFields[0][0])
+      + '. Remove it, or ask an administrator to add it to admissionPolicy.podFields.'
+    reason: Forbidden
+  - expression: size(variables.annotations) == 0
+    messageExpression: >-
+      'Pods and Secrets may not have the annotation ' + string(variables.annotations[0][0])
+      + '. Remove it, or ask an administrator to add it to admissionPolicy.annotations.'
+    reason: Forbidden
+  - expression: size(variables.images) == 0
+    messageExpression: >-
+      'The image ' + string(variables.images[0])
+      + ' is not allowed. Use the default image, or ask an administrator to add it to admissionPolicy.images.'
+    reason: Forbidden
+  - expression: size(variables.serviceAccounts) == 0
+    messageExpression: >-
+      'The ServiceAccount ' + string(variables.serviceAccounts[0])
+      + ' is not allowed. Remove it, or ask an administrator to add it to admissionPolicy.serviceAccounts.'
+    message: This ServiceAccount is not allowed. Remove serviceAccountName.
+    reason: Forbidden
+  - expression: >-
+      size(variables.pullSecrets) == 0
+      || authorizer.group('').resource('secrets').namespace(request.namespace).check('get').allowed()
+    messageExpression: >-
+      'The pull secret ' + string(variables.pullSecrets[0][0].name) + ' requires permission to get all Secrets in the'
+      + ' namespace. Remove it, or ask an administrator to add it to admissionPolicy.pullSecrets.'
+    reason: Forbidden
+  # A valid object has fewer references. This keeps any others from going unchecked.
+  - expression: size(variables.secrets) <= {{ $maxSecrets }}
+    message: One request may add at most {{ $maxSecrets }} references to Secrets. Remove some of them.
+    reason: Forbidden
+  {{- range $index := until $maxSecrets }}
+  - expression: >-
+      size(variables.secrets) <= {{ $index }} || authorizer.group('').resource('secrets')
+      .namespace(request.namespace).name(variables.secrets[{{ $index }}]).check('get').allowed()
+    messageExpression: >-
+      'This request uses Secret ' + variables.secrets[{{ $index }}] + ', which you may not read. Ask for permission to get it.'
+    reason: Forbidden
+  {{- end }}
+  - expression: >-
+      size(variables.issuers) == 0 || variables.issuers.all(issuer, issuer.startsWith('Issuer.cert-manager.io/'))
+      && authorizer.group('cert-manager.io').resource('certificaterequests').namespace(request.namespace)
+      .check('create').allowed()
+    messageExpression: >-
+      'These issuers are not allowed: ' + variables.issuers.join(', ') + '. Use an Issuer in a namespace in which you may'
+      + ' create CertificateRequests, or ask an administrator to add them to admissionPolicy.issuers.'
+    reason: Forbidden
+  - expression: >-
+      variables.stores.all(store, !has(store.volume) || authorizer.group('').resource('persistentvolumeclaims')
+      .namespace(request.namespace).name(store.volume.claimName).check('update').allowed())
+    message: The store is a PersistentVolumeClaim that you may not update. Ask for that permission, or use another store.
+    reason: Forbidden
+  {{- range $field, $resource := dict "deployment" "deployments" "statefulSet" "statefulsets" }}
+  - expression: >-
+      variables.targets.all(target, !has(target.{{ $field }}) || authorizer.group('apps').resource('{{ $resource }}')
+      .namespace(request.namespace).name(target.{{ $field }}.name).check('patch').allowed())
+    message: The target is a {{ title $field }} that you may not patch. Ask for that permission.
+    reason: Forbidden
+  {{- end }}
+  # The only setting in spec.options.extra that names files.
+  - expression: >-
+      {{ include $changed (list "cluster" "options.extra") }}
+      .all(extra, !string(extra[?'auth-token'].orValue('')).contains('-key'))
+    message: The setting auth-token in spec.options.extra may not name key files. Remove pub-key and priv-key.
+    reason: Forbidden
+  # These annotations contain a store or a pod template as JSON, which CEL cannot parse.
+  - expression: size(variables.requests) == 0
+    messageExpression: "'Only the operator may set the annotation ' + variables.requests[0] + '. Remove it.'"
+    reason: Forbidden
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: {{ $name }}
+  labels:
+    {{- include "external-etcd-operator.labels" . | nindent 4 }}
+spec:
+  policyName: {{ $name }}
+  validationActions: {{ toJson $policy.actions }}
+  {{- with .Values.watchNamespaces }}
+  matchResources:
+    namespaceSelector:
+      matchExpressions:
+      - {key: kubernetes.io/metadata.name, operator: In, values: {{ toJson . }}}
+  {{- end }}
+{{- end }}

@@ -1,0 +1,299 @@
+"""Installs the chart's admission policy in a real API server, and tries to bypass it as a restricted user."""
+
+import asyncio
+from collections.abc import AsyncIterator, Iterator
+from contextlib import asynccontextmanager
+from dataclasses import dataclass
+from typing import Any
+from uuid import uuid4
+
+import pytest
+
+from devtools.helm import Helm
+from devtools.project import OPERATOR
+from etcd_operator.api.base import API_VERSION, GROUP
+from etcd_operator.clients.kube.client import Kube
+from etcd_operator.clients.kube.errors import Forbidden, KubeError
+from etcd_operator.clients.kube.resources import OWN_KINDS
+from etcd_operator.core.kube.names import INHERITED_SETTINGS, RESTORE, Manifest
+from integration.api_server import ApiServer
+from integration.kubectl import Kubectl
+from integration.support import grant, open_kube, until
+from support.merge_patch import merged
+
+POLICY = {
+    "enabled": True,
+    "images": ["mirror/etcd", "etcd"],
+    "serviceAccounts": ["backup"],
+    "pullSecrets": ["registry"],
+    "issuers": ["ClusterIssuer.cert-manager.io/peers"],
+    "annotations": ["prometheus.io/scrape"],
+}
+OWN_RESOURCES = {"apiGroups": [GROUP], "resources": ["*"], "verbs": ["create", "patch", "delete"]}
+TENANT_RULES = [
+    OWN_RESOURCES,
+    {"apiGroups": [""], "resources": ["secrets"], "resourceNames": ["a-client", "mine"], "verbs": ["get"]},
+    {"apiGroups": [""], "resources": ["persistentvolumeclaims"], "resourceNames": ["mine"], "verbs": ["update"]},
+    {"apiGroups": ["apps"], "resources": ["deployments"], "resourceNames": ["mine"], "verbs": ["patch"]},
+]
+MINE, THEIRS = {"name": "mine"}, {"name": "theirs"}
+STORE = {"s3": {"bucket": "b", "credentialsRef": MINE}}
+SIDECAR = {"spec": {"containers": [{"name": "shell", "image": "shell"}]}}
+VALID_SPECS: dict[str, Manifest] = {
+    "EtcdCluster": {},
+    "EtcdBackup": {"clusterRef": {"name": "a"}, "store": STORE},
+    "EtcdBackupSchedule": {"clusterRef": {"name": "a"}, "store": STORE, "schedule": "@daily"},
+    "EtcdRestore": {"clusterRef": {"name": "a"}, "from": {"backupRef": MINE}},
+    "ApiServerBinding": {"clusterRef": {"name": "a"}, "target": {"kubeadm": {"kubeconfigRef": MINE}}},
+}
+
+
+def resource(kind: str, annotations: Manifest | None = None, **spec: Any) -> Manifest:
+    """Build an allowed object, with some fields of its spec replaced. None removes a field."""
+    fields = {name: value for name, value in (VALID_SPECS[kind] | spec).items() if value is not None}
+    metadata = {"name": "b", "annotations": annotations or {}}
+    return {"apiVersion": API_VERSION, "kind": kind, "metadata": metadata, "spec": fields}
+
+
+def with_cluster_spec(**spec: Any) -> Iterator[Manifest]:
+    yield resource("EtcdCluster", **spec)
+    yield resource("EtcdRestore", clusterRef=None, newCluster={"name": "b", "spec": spec})
+
+
+def with_template(template: Manifest) -> Iterator[Manifest]:
+    yield from with_cluster_spec(podTemplate=template)
+    yield from with_cluster_spec(proxy={"podTemplate": template})
+    yield from with_cluster_spec(helpers={"podTemplate": template})
+    yield resource("EtcdBackup", podTemplate=template)
+    yield resource("EtcdBackupSchedule", podTemplate=template)
+    yield resource("ApiServerBinding", agent={"podTemplate": template})
+
+
+def with_store(**store: Any) -> Iterator[Manifest]:
+    source = {"from": {"location": {"store": store, "name": "b"}}}
+    yield resource("EtcdBackup", store=store)
+    yield resource("EtcdBackupSchedule", store=store)
+    yield resource("EtcdRestore", None, **source)
+    yield resource("EtcdCluster", bootstrap=source)
+
+
+def with_tls(**tls: Any) -> Iterator[Manifest]:
+    for side in ("peer", "client"):
+        yield from with_cluster_spec(tls={side: tls})
+
+
+def with_image(image: str) -> Iterator[Manifest]:
+    yield from with_cluster_spec(image={"repository": image})
+    yield from with_cluster_spec(proxy={"image": image})
+
+
+def attempts() -> Iterator[tuple[str, Iterator[Manifest] | list[Manifest]]]:
+    """Yield a part of the expected error, and the objects that must get it."""
+    fields: Manifest = {
+        "containers": [{"name": "etcd", "envFrom": [{"secretRef": THEIRS}]}],
+        "initContainers": [{"name": "shell", "image": "shell"}],
+        "ephemeralContainers": [{"name": "shell", "image": "shell"}],
+        "volumes": [{"name": "theirs", "secret": {"secretName": "theirs"}}],
+        "serviceAccount": "admin",
+        "ServiceAccountName": "admin",
+        "automountServiceAccountToken": True,
+        "hostPID": True,
+        "hostAliases": [{"ip": "192.0.2.1", "hostnames": ["s3.amazonaws.com"]}],
+        "securityContext": None,
+    }
+    for field, value in fields.items():
+        yield f"may not set spec.{field}.", with_template({"spec": {"nodeSelector": {}, field: value}})
+    injection = {"annotations": {"sidecar.istio.io/proxyImage": "shell"}}
+    yield "annotation sidecar.istio.io", with_template({"metadata": injection})
+    for section in ("common", "secrets"):
+        yield "annotation sidecar.istio.io", with_cluster_spec(objectMetadata={section: injection})
+    for image in ("shell", "mirror/etcd-shell", "mirror/etcd/shell", "etcd:5000/shell", "shell/mirror/etcd"):
+        yield f"The image {image} is not", with_image(image)
+    yield "ServiceAccount admin", with_template({"spec": {"serviceAccountName": "admin"}})
+    yield "pull secret theirs", with_template({"spec": {"imagePullSecrets": [{"name": "registry"}, THEIRS]}})
+    yield "pull secret theirs", with_cluster_spec(image={"pullSecrets": [THEIRS]})
+    for kind, required in (("s3", {"bucket": "b"}), ("gcs", {"bucket": "b"}), ("azure", AZURE)):
+        yield "ServiceAccount admin", with_store(**{kind: {**required, "serviceAccountName": "admin"}})
+        yield "Secret theirs", with_store(**{kind: {**required, "credentialsRef": THEIRS}})
+    yield "Secret theirs", with_store(s3={**STORE["s3"], "caRef": THEIRS})
+    yield "PersistentVolumeClaim", with_store(volume={"claimName": "data-theirs-0"})
+    yield "Secret theirs", with_tls(mode="Provided", secretRef=THEIRS)
+    yield "Secret theirs", with_tls(mode="Issuer", issuerRef=PEERS, caSecretRef=THEIRS)
+    for issuer in (THEIRS, {**PEERS, **THEIRS}, {**PEERS, "group": "other.example"}):
+        yield "issuers are not allowed", with_tls(mode="Issuer", issuerRef=issuer)
+    yield "Secret b-client", with_cluster_spec(clients=[{"name": "web", "namespaces": ["home"]}])
+    yield "Secret b-client", with_cluster_spec(access={"bindingNamespaces": ["home"]})
+    yield "Secret theirs-client", [resource(kind, clusterRef=THEIRS) for kind in list(VALID_SPECS)[1:]]
+    yield "Secret b-etcd-client", [resource("ApiServerBinding", clusterRef={"name": "a", "namespace": "other"})]
+    yield "Secret theirs", [resource("ApiServerBinding", target={"kubeadm": {"kubeconfigRef": THEIRS}})]
+    yield "may not patch", [resource("ApiServerBinding", target={key: THEIRS}) for key in ("deployment", "statefulSet")]
+    yield "key files", with_cluster_spec(options={"extra": {"auth-token": "jwt,priv-key=/tls/peer/tls.key"}})
+    yield RESTORE, [resource("EtcdCluster", {RESTORE: "{}"})]
+    yield INHERITED_SETTINGS, [resource("EtcdBackup", {INHERITED_SETTINGS: "{}"})]
+
+
+AZURE = {"account": "abc", "container": "abc"}
+PEERS = {"name": "peers", "kind": "ClusterIssuer"}
+
+
+def allowed_objects() -> Iterator[Manifest]:
+    yield from map(resource, VALID_SPECS)
+    pod = {"nodeSelector": {"disk": "ssd"}, "serviceAccountName": "backup", "imagePullSecrets": [{"name": "registry"}]}
+    metadata = {"labels": {"team": "a"}, "annotations": {"prometheus.io/scrape": "true"}}
+    yield from with_template({"metadata": metadata, "spec": pod})
+    for image in ("mirror/etcd", "etcd:latest", f"mirror/etcd:latest@sha256:{'a' * 64}"):
+        yield from with_image(image)
+    yield from with_store(s3={**STORE["s3"], "caRef": MINE, "serviceAccountName": "backup"})
+    yield from with_store(volume={"claimName": "mine"})
+    yield from with_tls(mode="Provided", secretRef=MINE)
+    yield from with_tls(mode="Issuer", issuerRef=PEERS, caSecretRef=MINE)
+    yield from with_cluster_spec(clients=[{"name": "web"}], options={"extra": {"log-level": "debug"}})
+    yield resource("ApiServerBinding", target={"deployment": MINE})
+
+
+@dataclass(frozen=True)
+class Tenancy:
+    """A namespace to which the policy applies."""
+
+    server: ApiServer
+    namespace: str
+
+    @asynccontextmanager
+    async def user(self, admin: Kube, rules: list[Any], name: str = "") -> AsyncIterator[Kube]:
+        """Yield the client of a new user, after its permissions and the policy have taken effect."""
+        name = name or f"user-{uuid4().hex[:8]}"
+        await grant(admin, name, rules, self.namespace)
+        client = await open_kube(self.server.kubeconfig(name))
+
+        async def is_authorized() -> bool:
+            return "cannot create resource" not in await self.error_of(client, resource("EtcdCluster"))
+
+        try:
+            await until(is_authorized)
+            yield client
+        finally:
+            await client.close()
+
+    async def error_of(self, user: Kube, manifest: Manifest) -> str:
+        """Return the error of a dry run, or "" if the object is accepted."""
+        try:
+            await user.create({**manifest, "metadata": self.metadata(manifest)}, dry_run=True)
+        except KubeError as error:
+            return error.message
+        return ""
+
+    def metadata(self, manifest: Manifest) -> Manifest:
+        return {**manifest["metadata"], "namespace": self.namespace}
+
+
+@pytest.fixture(scope="module")
+def tenancy(api_server: ApiServer, crds: None) -> Iterator[Tenancy]:
+    namespace = f"policy-{uuid4().hex[:8]}"
+    kubectl = Kubectl(api_server.admin_kubeconfig, namespace)
+    kubectl.ok("create", "namespace", namespace)
+    values = {"admissionPolicy": POLICY, "watchNamespaces": [namespace], "crds": {"enabled": False}}
+    rendered = Helm().template(values, namespace="operators")
+    items = [item for item in rendered if item["kind"].startswith("ValidatingAdmissionPolicy")]
+    objects = {"apiVersion": "v1", "kind": "List", "items": items}
+    kubectl.ok("create", "-f", "-", stdin=objects)
+    yield Tenancy(api_server, namespace)
+    kubectl("delete", "-f", "-", stdin=objects)
+
+
+@pytest.fixture
+async def tenant(tenancy: Tenancy, kube: Kube) -> AsyncIterator[Kube]:
+    async with tenancy.user(kube, TENANT_RULES) as client:
+
+        async def is_enforced() -> bool:
+            return bool(await tenancy.error_of(client, resource("EtcdCluster", podTemplate=SIDECAR)))
+
+        await until(is_enforced)
+        yield client
+
+
+def test_policy_is_off_by_default() -> None:
+    assert not [item for item in Helm().template({"crds": {"enabled": False}}) if "Admission" in item["kind"]]
+
+
+async def test_bypass_attempts_are_denied(tenancy: Tenancy, tenant: Kube) -> None:
+    cases = [(expected, manifest) for expected, manifests in attempts() for manifest in manifests]
+    errors = [await tenancy.error_of(tenant, manifest) for _, manifest in cases]
+    assert [(case, error) for case, error in zip(cases, errors, strict=True) if case[0] not in error] == []
+
+
+async def test_ordinary_objects_are_allowed(tenancy: Tenancy, tenant: Kube) -> None:
+    results = [(manifest, await tenancy.error_of(tenant, manifest)) for manifest in allowed_objects()]
+    assert [(manifest, error) for manifest, error in results if error] == []
+
+
+async def test_permissions_of_the_requester_allow_more(tenancy: Tenancy, tenant: Kube, kube: Kube) -> None:
+    rules = [
+        OWN_RESOURCES,
+        {"apiGroups": [""], "resources": ["secrets"], "verbs": ["get"]},
+        {"apiGroups": ["cert-manager.io"], "resources": ["certificaterequests"], "verbs": ["create"]},
+    ]
+    side = {"mode": "Issuer", "issuerRef": THEIRS, "caSecretRef": THEIRS}
+    source = {"from": {"location": {"store": {"s3": {**STORE["s3"], "caRef": THEIRS}}, "name": "b"}}}
+    spec = {"image": {"pullSecrets": [THEIRS]}, "access": {"bindingNamespaces": ["home"]}, "bootstrap": source}
+    async with tenancy.user(kube, rules) as user:
+        assert not await tenancy.error_of(
+            user, resource("EtcdCluster", None, tls={"peer": side, "client": side}, **spec)
+        )
+        shared = {"mode": "Issuer", "issuerRef": {**PEERS, **THEIRS}}
+        assert "issuers are not allowed" in await tenancy.error_of(
+            user, resource("EtcdCluster", tls={"client": shared})
+        )
+
+
+async def test_operator_and_exempt_users_are_not_restricted(tenancy: Tenancy, tenant: Kube, kube: Kube) -> None:
+    manifest = resource("EtcdBackup", {INHERITED_SETTINGS: "{}"}, podTemplate=SIDECAR)
+    async with (
+        tenancy.user(kube, [OWN_RESOURCES], f"system:serviceaccount:operators:{OPERATOR}") as operator,
+        tenancy.user(kube, [OWN_RESOURCES, {**OWN_RESOURCES, "verbs": ["bypass-policy"]}]) as exempt,
+        tenancy.user(kube, [OWN_RESOURCES], f"system:serviceaccount:{tenancy.namespace}:{OPERATOR}") as impostor,
+    ):
+        errors = await asyncio.gather(*(tenancy.error_of(user, manifest) for user in (operator, exempt, impostor)))
+    assert [bool(error) for error in errors] == [False, False, True]
+
+
+@pytest.mark.parametrize(
+    ("kind", "spec", "allowed", "denied"),
+    [
+        (
+            "EtcdCluster",
+            {"podTemplate": SIDECAR, "image": {"repository": "shell"}},
+            {"spec": {"members": 5}},
+            {"spec": {"podTemplate": {"spec": {"containers": [{"name": "shell", "image": "other"}]}}}},
+        ),
+        (
+            "EtcdCluster",
+            {},
+            {"metadata": {"annotations": {RESTORE: None}}},
+            {"metadata": {"annotations": {RESTORE: "1"}}},
+        ),
+        (
+            "EtcdBackupSchedule",
+            {"store": {"s3": {"bucket": "b", "credentialsRef": THEIRS}}},
+            {"spec": {"suspend": True}},
+            {"spec": {"store": {"s3": {"endpoint": "https://attacker.example"}}}},
+        ),
+        (
+            "ApiServerBinding",
+            {"target": {"kubeadm": {"kubeconfigRef": THEIRS}}, "deletionPolicy": "Revert"},
+            {"spec": {"deletionPolicy": "Retain"}},
+            {"spec": {"agent": {"podTemplate": SIDECAR}}},
+        ),
+    ],
+)
+async def test_only_changes_are_checked_and_deletion_is_not_blocked(
+    tenancy: Tenancy, tenant: Kube, kube: Kube, kind: str, spec: Manifest, allowed: Manifest, denied: Manifest
+) -> None:
+    manifest = resource(kind, {RESTORE: "{}"}, **spec)
+    await kube.create(merged(manifest, {"metadata": {**tenancy.metadata(manifest), "finalizers": ["test.example/a"]}}))
+    location = (OWN_KINDS[kind], tenancy.namespace, "b")
+    with pytest.raises(Forbidden, match="ValidatingAdmissionPolicy"):
+        await tenant.patch(*location, denied, kind="merge")
+    await tenant.patch(*location, allowed, kind="merge")
+    await tenant.delete(*location)
+    await tenant.patch(*location, {"metadata": {"finalizers": None}}, kind="merge")
+    assert await kube.get(*location) is None
