@@ -1,0 +1,65 @@
+"""A tenant's ApiServerBinding cannot read, block or stall the EtcdCluster of another namespace."""
+
+from collections.abc import Iterator
+
+import pytest
+
+from e2e.framework.cluster import Cluster, Etcd, fresh_namespace
+from e2e.framework.hosted import Binding, HostedApiServer
+from etcd_operator.core.kube.names import FORCE_CA_ROTATION, ROTATE_CLIENT
+
+pytestmark = pytest.mark.slow
+
+ROTATION_TIMEOUT_SECONDS = 240.0
+
+
+@pytest.fixture
+def tenant(installed: Cluster) -> Iterator[str]:
+    with fresh_namespace(installed) as namespace:
+        yield namespace
+
+
+def add_api_server_that_never_starts(cluster: Cluster, namespace: str, *arguments: str) -> None:
+    secret, deployment = HostedApiServer(cluster=cluster, namespace=namespace).manifests(
+        replicas=1, arguments=arguments
+    )
+    deployment["spec"]["template"]["spec"]["nodeSelector"] = {"no-such-node": "true"}
+    cluster.apply(secret, deployment)
+
+
+def test_tenant_cannot_reserve_prefix_or_read_data(etcd: Etcd, tenant: str) -> None:
+    cluster = etcd.cluster
+    intruder = Binding(cluster=cluster, namespace=tenant, name="intruder")
+    intruder.apply(clusterRef={"name": "a", "namespace": etcd.namespace}, target={"manual": {}})
+    before = intruder.wait_reason("NamespaceNotAllowed")["status"]
+    own = Etcd(cluster=cluster, namespace=tenant, name="a")
+    own.apply(members=1)
+    etcd.create(members=1, tls={"client": {"mode": "Disabled"}})
+    owner = Binding(cluster=cluster, namespace=etcd.namespace)
+    owner.apply(target={"manual": {}}, endpoints="Members")
+    owner.wait_reason("Manual")
+    assert intruder.wait_reason("NamespaceNotAllowed")["status"] == before
+
+    own.wait_available()
+    add_api_server_that_never_starts(cluster, tenant, f"--etcd-servers=http://a.{etcd.namespace}.svc:2379")
+    binding = Binding(cluster=cluster, namespace=tenant)
+    binding.apply(endpoints="Members")
+    binding.wait_reason("ComparisonFailed", f"is not a pod or Service of namespace {tenant}")
+
+
+def test_rotation_that_a_guest_stalls_is_reported_and_can_be_forced(etcd: Etcd, tenant: str) -> None:
+    tls = {"client": {"rotationGracePeriod": "1s", "bindingTimeout": "5s"}}
+    etcd.create(members=1, tls=tls, access={"bindingNamespaces": [tenant]})
+    add_api_server_that_never_starts(etcd.cluster, tenant)
+    binding = Binding(cluster=etcd.cluster, namespace=tenant)
+    binding.apply(clusterRef={"name": "a", "namespace": etcd.namespace})
+    binding.wait_reason("RollingOut")
+    old_ca = etcd.secret("client")["ca.crt"]
+
+    etcd.patch({"metadata": {"annotations": {ROTATE_CLIENT: "1"}}})
+    etcd.wait_condition("CARotationStalled", f"{tenant}/hosted", timeout=ROTATION_TIMEOUT_SECONDS)
+    stalled = etcd.wait(lambda live: "clientCARotation" in live["status"], what="status.clientCARotation")
+    etcd.patch({"metadata": {"annotations": {FORCE_CA_ROTATION: stalled["status"]["clientCARotation"]["id"]}}})
+    etcd.wait_event("CARotationForced", f"{tenant}/hosted")
+    etcd.wait_reconciled(timeout=ROTATION_TIMEOUT_SECONDS)
+    assert old_ca not in etcd.secret("client")["ca.crt"]
