@@ -52,6 +52,7 @@ nav:
       - concepts/data-safety.md
       - concepts/tls.md
       - concepts/status.md
+      - concepts/scheduling.md
   - How-to guides:
       - Install:
           - how-to/install.md

@@ -36,6 +36,8 @@ log = structlog.get_logger(__name__)
 
 #: Delay before an object is read again after another writer changed it.
 CONFLICT_RETRY_SECONDS = 0.1
+#: A blocked object is retried after this fraction of the time since its status changed, up to the maximum.
+BLOCKED_BACKOFF_FACTOR, MAX_BLOCKED_POLL_SECONDS = 0.25, 120.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -133,6 +135,8 @@ class Memory:
 
     key: Key
     uid: str
+    #: The monotonic time of the last status write, or of the first reconcile.
+    status_changed_at: float = 0.0
     terminating: bool = False
     dependencies: tuple[Key, ...] = ()
     annotation_warnings: tuple[str, ...] = ()
@@ -199,7 +203,7 @@ class BaseController(ABC, Generic[MemoryT]):
         memory = self._memories.get(key)
         if memory is None or memory.uid != raw["metadata"]["uid"]:
             await self.forget(key)
-            memory = self.memory_type(key=key, uid=raw["metadata"]["uid"])
+            memory = self.memory_type(key=key, uid=raw["metadata"]["uid"], status_changed_at=self._clock.monotonic())
             self._memories[key] = memory
             self._on_object(key, raw)  # A finished object never computes its status again.
         memory.terminating = bool(raw["metadata"].get("deletionTimestamp"))
@@ -231,6 +235,12 @@ class BaseController(ABC, Generic[MemoryT]):
         for dependency in memory.dependencies:
             self._dependents.setdefault(dependency, set()).add(memory.key)
 
+    def _retry_blocked(self, memory: MemoryT, min_seconds: float) -> Result:
+        """Poll with a growing delay for the end of a problem that no watch reports."""
+        unchanged_seconds = self._clock.monotonic() - memory.status_changed_at
+        delay = min(max(min_seconds, BLOCKED_BACKOFF_FACTOR * unchanged_seconds), MAX_BLOCKED_POLL_SECONDS)
+        return Result(requeue_after=delay, priority=Priority.BACKGROUND)
+
     async def _write_status(
         self, key: Key, raw: Manifest, status: ApiModel, events: Iterable[Event], *, is_due: bool | None = None
     ) -> Manifest | None:
@@ -253,6 +263,8 @@ class BaseController(ABC, Generic[MemoryT]):
             updated = await self._kube.apply_status(status_manifest(raw, fields))
         except NotFound:
             return None
+        if memory := self._memories.get(key):
+            memory.status_changed_at = self._clock.monotonic()
         distinct: dict[tuple[str, str], Event] = {}
         for event in events:
             distinct.setdefault((event.type, event.reason), event)

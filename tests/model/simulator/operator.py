@@ -19,7 +19,7 @@ from etcd_operator.core.etcd.errors import EtcdError
 from etcd_operator.core.etcd.model import Endpoint, Handshake, MemberProbe, TLSIdentity
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.runtime.clock import Clock
-from etcd_operator.runtime.controller import Key
+from etcd_operator.runtime.controller import Key, Result
 from etcd_operator.runtime.settings import Settings
 from model.profiles import PROFILE
 from model.simulator.etcd import Etcd
@@ -196,6 +196,8 @@ class Operator:
         self._observed_version = -1
         self._loop = asyncio.new_event_loop()
         self.events: list[str] = []
+        #: The result of the last successful reconcile.
+        self.result = Result()
         self.restart()
 
     def close(self) -> None:
@@ -218,18 +220,23 @@ class Operator:
 
     def run(self, faults: Mapping[int, Fault] | None = None, *, watch_lags: bool = False) -> list[str]:
         """Reconcile once and return the attempted writes. `faults` is keyed by write number, starting at 1."""
-        changed = self._observed_version != self._store.version and not watch_lags
+        changed = self.has_event and not watch_lags
         if changed:
             self._observed_version = self._store.version
         kube = self.kube
         kube.faults, kube.writes, kube.reads = dict(faults or {}), [], 0
         try:
-            self._loop.run_until_complete(self.controller.reconcile(self._key, changed=changed))
+            self.result = self._loop.run_until_complete(self.controller.reconcile(self._key, changed=changed))
         except Crashed:
             self.restart()
         except (KubeError, EtcdError, NameConflictError):
             self._observed_version = -1
         return kube.writes
+
+    @property
+    def has_event(self) -> bool:
+        """Whether an object has changed since the last reconcile started."""
+        return self._observed_version != self._store.version
 
     def dependents(self, kind: str, name: str) -> list[Key]:
         """Return the EtcdClusters to reconcile when this object changes."""

@@ -29,11 +29,11 @@ from etcd_operator.core.kube.names import BACKUP_ID, INHERITED_SETTINGS, STORED_
 from etcd_operator.core.problem import Problem, sentences
 from etcd_operator.runtime.controller import BaseController, Context, Key, Memory, Result
 
-#: Poll interval while the backup is blocked by a problem that no watch reports.
+#: The first poll interval while the backup is blocked by a problem that no watch reports.
 BLOCKED_POLL_SECONDS = 10.0
 #: A running Job is polled at a fraction of its age, within these bounds. A watch reports its completion.
 MIN_POLL_SECONDS, MAX_POLL_SECONDS, POLL_AGE_FRACTION = 2.0, 15.0, 0.1
-#: The upper bound while the Job waits for a pod. No watch reports the events that give the cause.
+#: The first upper bound while the Job waits for a pod. No watch reports the events that give the cause.
 POD_START_POLL_SECONDS = 5.0
 
 
@@ -100,7 +100,11 @@ class EtcdBackupController(BaseController[Memory]):
                 await delete_job(self._kube, observed.job)  # A sidecar would hold its resources until the deadline.
             return Result()
         await unblock_job(self._kube, observed)
-        return Result(requeue_after=BLOCKED_POLL_SECONDS if problem else _poll_delay(observed))
+        if problem is not None:
+            return self._retry_blocked(memory, BLOCKED_POLL_SECONDS)
+        if observed.is_waiting_for_pod:
+            return self._retry_blocked(memory, _poll_delay(observed))
+        return Result(requeue_after=_poll_delay(observed))
 
     async def _create_job(self, observed: Observation) -> Problem | None:
         """Create the Job. Return a problem if the API server rejects it."""

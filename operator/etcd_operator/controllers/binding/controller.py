@@ -1,5 +1,6 @@
 """The ApiServerBinding reconcile loop: observe, plan, execute, update the status."""
 
+import random
 from collections import deque
 from dataclasses import dataclass, field
 
@@ -28,12 +29,12 @@ from etcd_operator.core.etcd.model import Comparison
 from etcd_operator.core.kube.conditions import transition_events
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.problem import Problem
-from etcd_operator.runtime.controller import BaseController, Context, Key, Memory, Result
+from etcd_operator.runtime.controller import BaseController, Context, Key, Memory, Priority, Result
 
 log = structlog.get_logger(__name__)
 
-#: Poll intervals during a rollout, while blocked, and in steady state. The steady poll only needs to detect edits to
-#: the workload, because a watch reports changes to the EtcdCluster.
+#: Poll intervals during a rollout, when first blocked, and in steady state. The steady poll only needs to detect edits
+#: to the workload, because a watch reports changes to the EtcdCluster.
 ROLLOUT_POLL_SECONDS, BLOCKED_POLL_SECONDS, STEADY_POLL_SECONDS = 1.0, 5.0, 10.0
 #: Poll interval for an unreachable target cluster. Each attempt occupies a worker for several seconds.
 UNREACHABLE_POLL_SECONDS = 30.0
@@ -132,7 +133,7 @@ class ApiServerBindingController(BaseController[BindingMemory]):
         events = transition_events(before, status.conditions, "Bound", warning=status.phase == "Degraded")
         await self._write_status(memory.key, observed.raw, status, events, is_due=has_changed(status, observed))
         memory.steady = outcome is None
-        return Result(requeue_after=self._poll_delay(observed, outcome, is_rolling_out=status.phase == "RollingOut"))
+        return self._next_poll(memory, observed, outcome, is_rolling_out=status.phase == "RollingOut")
 
     async def _configure(self, memory: BindingMemory, observed: Observation, desired: EtcdClientConfig) -> Outcome:
         try:
@@ -324,14 +325,18 @@ class ApiServerBindingController(BaseController[BindingMemory]):
         ]
         return recent_actors[-1] if len(recent_actors) >= MAX_DRIFT_CORRECTIONS else ""
 
-    def _poll_delay(self, observed: Observation, outcome: Outcome, *, is_rolling_out: bool) -> float:
+    def _next_poll(
+        self, memory: BindingMemory, observed: Observation, outcome: Outcome, *, is_rolling_out: bool
+    ) -> Result:
         if isinstance(outcome, Wait):
-            return outcome.seconds
+            return Result(requeue_after=outcome.seconds)
         if outcome is not None:
-            return UNREACHABLE_POLL_SECONDS if observed.unreachable else BLOCKED_POLL_SECONDS
+            min_seconds = UNREACHABLE_POLL_SECONDS if observed.unreachable else BLOCKED_POLL_SECONDS
+            return self._retry_blocked(memory, min_seconds)
         if is_rolling_out:
-            return ROLLOUT_POLL_SECONDS
-        return max(STEADY_POLL_SECONDS, STEADY_POLL_SECONDS_PER_BINDING * len(self._memories))
+            return self._retry_blocked(memory, ROLLOUT_POLL_SECONDS)
+        interval = max(STEADY_POLL_SECONDS, STEADY_POLL_SECONDS_PER_BINDING * len(self._memories))
+        return Result(requeue_after=interval * random.uniform(0.8, 1.0), priority=Priority.BACKGROUND)
 
 
 def _data_location(observed: Observation) -> tuple[str | None, ...]:

@@ -90,6 +90,18 @@ class Fleet:
         fleet = {**self._listed, **self._reconciled, name: own}
         return decide_turn(fleet, name, limit=self._settings.rollout_max_concurrent, now=now)
 
+    def needs_evaluation(self, namespace: str, name: str, previous: Turn) -> bool:
+        """Keep a waiting cluster's place in the order, and return whether its turn may differ from `previous`."""
+        entry = self._reconciled.get((namespace, name))
+        if entry is None or entry.reason != Reason.ROLLOUT_PENDING:
+            return False
+        if self._listed is None:
+            return True
+        now = self._clock.now()
+        self._reconciled[namespace, name] = replace(entry, seen_at=now)
+        fleet = {**self._listed, **self._reconciled}
+        return decide_turn(fleet, (namespace, name), limit=self._settings.rollout_max_concurrent, now=now) != previous
+
     def record(self, cluster: EtcdCluster, status: EtcdClusterStatus) -> None:
         """Record the status that a reconcile computed, before it is written."""
         name = _name_of(cluster)

@@ -1,7 +1,6 @@
 """Reconciles an EtcdCluster: observe, plan, execute, and update the status.
 
-The controller's in-memory state is safe to lose. It caches observed objects between reconciles to save reads, and
-reads them again before it changes anything.
+The controller's in-memory state is safe to lose. `polling` decides when a cluster is reconciled without an event.
 """
 
 import asyncio
@@ -18,6 +17,15 @@ from etcd_operator.clients.kube.errors import Conflict, Fenced, Forbidden, KubeE
 from etcd_operator.controllers.cluster.controller.etcd_requests import RecentRequests
 from etcd_operator.controllers.cluster.controller.finalizer import ClusterFinalizer
 from etcd_operator.controllers.cluster.controller.fleet import Fleet
+from etcd_operator.controllers.cluster.controller.health_check import HealthCheck
+from etcd_operator.controllers.cluster.controller.polling import (
+    MAX_CLUSTERS_WITH_COMPLETE_CHECKS,
+    PollSchedule,
+    is_impaired,
+    is_progress,
+    progress_marker,
+    schedule_polls,
+)
 from etcd_operator.controllers.cluster.execute.admission import run_check
 from etcd_operator.controllers.cluster.execute.executor import (
     AcceptedMutations,
@@ -45,8 +53,9 @@ from etcd_operator.controllers.cluster.plan.findings import collect_findings
 from etcd_operator.controllers.cluster.plan.phases import decide
 from etcd_operator.controllers.cluster.plan.revert import POD_CREATION_TIMEOUT_SECONDS, awaited_pods
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
-from etcd_operator.controllers.cluster.state.diagnosis import MAX_CAUSE_CHARACTERS, is_running
+from etcd_operator.controllers.cluster.state.diagnosis import MAX_CAUSE_CHARACTERS
 from etcd_operator.controllers.cluster.state.etcd_errors import explain_etcd_error
+from etcd_operator.controllers.cluster.state.fleet import Turn
 from etcd_operator.controllers.cluster.state.observation import ResizeRejection
 from etcd_operator.controllers.cluster.status.events import events_for_status_change, events_for_steps
 from etcd_operator.controllers.cluster.status.report import build_cluster_status, has_changed
@@ -56,26 +65,23 @@ from etcd_operator.core.kube.conditions import as_json
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.pki.inspection import PKIError
 from etcd_operator.core.problem import Problem
-from etcd_operator.runtime.controller import BaseController, Context, Key, Memory, Result
+from etcd_operator.runtime.controller import BaseController, Context, Key, Memory, Priority, Result
 
 log = structlog.get_logger(__name__)
 
-#: Poll interval while etcd is running and about to become ready.
-STARTUP_POLL_SECONDS = 0.1
-#: Poll interval for an unhealthy cluster. Watch events trigger additional reconciles.
-DEGRADED_POLL_SECONDS = 1.0
-#: In steady state, the poll interval grows with the number of clusters and has a minimum. With a thousand clusters,
-#: each is polled once a minute.
-STEADY_POLL_SECONDS, STEADY_POLL_SECONDS_PER_CLUSTER = 4.0, 0.06
-#: Delay after a plan repeats the previous steps, which means that they did not have the intended effect.
-REPEATED_STEPS_DELAY_SECONDS = 5.0
-#: Lower and upper bound of the object cache's lifetime outside steady state. The lifetime grows with the idle time.
-CACHE_TTL_RANGE_SECONDS = (2.0, 30.0)
-#: The poll interval backs off to this fraction of the idle time, up to STEADY_POLL_SECONDS. A cluster that stays
-#: broken therefore costs little more than one in steady state.
-IDLE_BACKOFF_FACTOR = 0.1
+#: Delay between the cleanup steps of a terminating cluster.
+FINALIZE_POLL_SECONDS = 1.0
 
 WriteError = NameConflictError | PKIError | KubeError | EtcdError
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class PendingEvaluation:
+    """What the polls need until the next evaluation, which is due at a monotonic time."""
+
+    due_at: float
+    schedule: PollSchedule
+    health_check: HealthCheck
 
 
 @dataclass(kw_only=True, slots=True)
@@ -83,11 +89,13 @@ class ClusterMemory(Memory):
     """The in-memory state of one EtcdCluster. Times are monotonic seconds."""
 
     cached_objects: ObservedObjects | None = None
-    cached_at: float = 0.0
-    #: Whether the last reconcile had nothing to do or wait for.
-    steady: bool = False
-    #: When the cluster last had a watch event, an executed step, or a status change.
+    #: None if the last evaluation did not finish.
+    pending: PendingEvaluation | None = None
+    #: When a step, an object or a condition last changed the cluster.
     idle_since: float = 0.0
+    progress_marker: int | None = None
+    #: The result of `Fleet.turn` for the last status.
+    turn: Turn = field(default_factory=Turn)
     #: No object can be created in a terminating namespace.
     namespace_terminating: bool = False
     last_steps: tuple[Step, ...] = ()
@@ -128,25 +136,28 @@ class EtcdClusterController(BaseController[ClusterMemory]):
 
     async def sync(self, memory: ClusterMemory, raw: Manifest) -> Result:
         """Reconcile once. Raises KubeError for a failure that may be transient; rejections go into the status."""
-        memory.idle_since = self._clock.monotonic()
         return await self._sync_objects(memory, raw)
 
     async def poll(self, memory: ClusterMemory) -> Result:
-        """Query the members. Read the objects again only if the cache expired or something must be written."""
-        cached = self._cached_objects(memory)
-        if cached is None:
-            return await self._read_and_run(memory.key, self._sync_objects)
-        current = await self._evaluate(memory, cached, None, refresh=False)
-        if current.plan.steps or _is_status_outdated(cached, self._build_status(current)):
-            # Reuse the members' responses. Querying an unresponsive member again would only delay the status update.
-            sync = partial(self._sync_objects, answers=current.state.observed.answers)
-            return await self._read_and_run(memory.key, sync)
-        return await self._execute(current)
+        """Check the members' health. Evaluate the cluster only if that is due or something has changed."""
+        pending, key = memory.pending, memory.key
+        if (
+            pending is None
+            or self._clock.monotonic() >= pending.due_at
+            or self._fleet.needs_evaluation(key.namespace, key.name, memory.turn)
+        ):
+            return await self._read_and_run(key, self._sync_objects)
+        all_members = len(self._memories) <= MAX_CLUSTERS_WITH_COMPLETE_CHECKS
+        answers = await self._observer.probe_members(pending.health_check.next_endpoints(all_members=all_members))
+        if not pending.health_check.has_changed(answers):
+            return self._next_poll(pending)
+        # Reuse the members' responses. Querying an unresponsive member again would only delay the status update.
+        return await self._read_and_run(key, partial(self._sync_objects, answers=answers if all_members else None))
 
     async def finalize(self, memory: ClusterMemory, raw: Manifest) -> Result:
         self._fleet.forget(memory.key.namespace, memory.key.name)
         finalized = await self._finalizer.finalize(raw)
-        return Result(requeue_after=None if finalized else DEGRADED_POLL_SECONDS)
+        return Result(requeue_after=None if finalized else FINALIZE_POLL_SECONDS)
 
     async def release(self, memory: ClusterMemory) -> None:
         self._observer.forget(memory.key.namespace, memory.key.name)
@@ -157,19 +168,23 @@ class EtcdClusterController(BaseController[ClusterMemory]):
     async def _sync_objects(
         self, memory: ClusterMemory, raw: Manifest, answers: Mapping[str, MemberProbe] | None = None
     ) -> Result:
-        """Read the cluster's objects and act on them. `answers` are recent responses from the cached pods."""
+        """Read the cluster's objects and act on them. `answers` are recent responses from all members."""
+        memory.pending = None
         if memory.namespace_terminating:
             return Result()
         previous = memory.cached_objects
         live = await self._observer.read_objects(raw, previous)
         memory.cached_objects = live
-        memory.cached_at = self._clock.monotonic()
         if backup := bootstrap_backup_name(live.cluster):
             self._set_dependencies(memory, Key("EtcdBackup", memory.key.namespace, backup))
         else:
             self._set_dependencies(memory)
-        reusable = _reusable_answers(answers, previous, live) if previous and answers is not None else None
-        return await self._execute(await self._evaluate(memory, live, reusable, refresh=True))
+        marker = progress_marker(live.cluster, live.names, live.objects)
+        if marker != memory.progress_marker:
+            memory.progress_marker = marker
+            memory.idle_since = self._clock.monotonic()
+            answers = None  # They may come from pods that no longer exist.
+        return await self._execute(await self._evaluate(memory, live, answers, refresh=True))
 
     async def _execute(self, current: Evaluation) -> Result:
         memory, plan = current.memory, current.plan
@@ -180,8 +195,7 @@ class EtcdClusterController(BaseController[ClusterMemory]):
         self._record_completed(current, Plan(steps=confirmed))
         if plan.steps and (interrupted := await self._execute_steps(current)):
             return interrupted
-        await self._update_status(current)
-        return self._schedule_next_reconcile(memory, current.state, plan)
+        return self._schedule_next_reconcile(current, await self._update_status(current))
 
     async def _passes_checks(self, current: Evaluation) -> bool:
         """Run the plan's admission checks. Raises KubeError for a failure that may be transient."""
@@ -206,7 +220,6 @@ class EtcdClusterController(BaseController[ClusterMemory]):
         log.info("cluster.executing_plan", reasons=list(dict.fromkeys(step.reason for step in plan.steps)))
         executor = self._build_executor(memory, current.live, current.state)
         started_at = self._clock.monotonic()
-        memory.cached_at = 0.0  # Even a step that fails may take effect.
         try:
             await execute_steps(executor, current.live.raw, plan.steps)
         except (Fenced, Conflict):
@@ -219,7 +232,7 @@ class EtcdClusterController(BaseController[ClusterMemory]):
             if rejected:
                 return await self._report_rejection(current)
             memory.etcd_requests.pause(error, self._clock.monotonic())
-            return Result(requeue_after=0.0)
+            return _continue_now(current)
         except (NameConflictError, PKIError, KubeError) as error:
             if isinstance(error, Forbidden) and error.namespace_terminating:
                 # The EtcdCluster will be deleted with its namespace, so do not recreate its objects.
@@ -239,9 +252,7 @@ class EtcdClusterController(BaseController[ClusterMemory]):
     async def _report_rejection(self, current: Evaluation) -> Result:
         """Report the rejection. Other work continues from a new observation, as some steps may have taken effect."""
         await self._update_status(replace(current, plan=self._plan(current.memory, current.state)))
-        current.memory.steady = False
-        current.memory.cached_at = 0.0
-        return Result(requeue_after=0.0)
+        return _continue_now(current)
 
     def _record_completed(self, current: Evaluation, completed: Plan) -> None:
         current.memory.etcd_requests.record_success(completed.steps, self._clock.monotonic())
@@ -330,34 +341,37 @@ class EtcdClusterController(BaseController[ClusterMemory]):
         overdue = frozenset(name for name, since in awaited.items() if now - since >= POD_CREATION_TIMEOUT_SECONDS)
         return replace(state, observed=replace(state.observed, overdue_pods=overdue))
 
-    def _cached_objects(self, memory: ClusterMemory) -> ObservedObjects | None:
-        """Return the cached objects, or None if they are missing or expired. They do not expire in steady state."""
-        stale_after = max(CACHE_TTL_RANGE_SECONDS[0], min(CACHE_TTL_RANGE_SECONDS[1], self._idle_seconds(memory) / 5))
-        fresh = memory.steady or self._clock.monotonic() - memory.cached_at < stale_after
-        return memory.cached_objects if fresh else None
-
-    def _schedule_next_reconcile(self, memory: ClusterMemory, state: ClusterState, plan: Plan) -> Result:
-        is_steady = not plan.steps and not plan.waiting and state.desired.bootstrapped
-        is_steady = is_steady and not memory.failed_writes.rejections(self._clock.monotonic())
-        memory.steady = is_steady
-        repeated = bool(plan.steps) and plan.steps == memory.last_steps
+    def _schedule_next_reconcile(self, current: Evaluation, status: EtcdClusterStatus) -> Result:
+        memory, plan, now = current.memory, current.plan, self._clock.monotonic()
+        is_repeated = bool(plan.steps) and plan.steps == memory.last_steps
         memory.last_steps = plan.steps
-        if plan.steps:
-            memory.idle_since = self._clock.monotonic()
-            return Result(requeue_after=REPEATED_STEPS_DELAY_SECONDS if repeated else 0.0)
-        if is_steady or state.observed.cluster.spec.paused:
-            return Result(requeue_after=max(STEADY_POLL_SECONDS, STEADY_POLL_SECONDS_PER_CLUSTER * len(self._memories)))
-        running = [member for member in state.membership.members if member.pod and is_running(member.pod)]
-        almost_ready = any(not member.healthy for member in running) or not state.desired.bootstrapped
-        almost_ready |= bool(state.membership.learners) or plan.operation is Operation.AWAIT_MEMBERSHIP
-        base = STARTUP_POLL_SECONDS if running and almost_ready else DEGRADED_POLL_SECONDS
-        return Result(
-            requeue_after=min(STEADY_POLL_SECONDS, max(base, IDLE_BACKOFF_FACTOR * self._idle_seconds(memory)))
+        if is_progress(plan) and not is_repeated:
+            memory.idle_since = now
+            return _continue_now(current)
+        schedule = schedule_polls(
+            current.state,
+            plan,
+            status,
+            has_rejections=bool(memory.failed_writes.rejections(now)),
+            idle_seconds=now - memory.idle_since,
+            cluster_count=len(self._memories),
         )
+        health_check = HealthCheck(
+            self._observer.endpoints(current.live),
+            current.state.observed.answers,
+            quota_bytes=current.state.desired.spec.options.quota_backend_bytes.bytes,
+        )
+        memory.pending = PendingEvaluation(
+            due_at=now + schedule.evaluation_delay, schedule=schedule, health_check=health_check
+        )
+        return self._next_poll(memory.pending)
 
-    def _idle_seconds(self, memory: ClusterMemory) -> float:
-        """Return the seconds since the last watch event, executed step, or status change."""
-        return self._clock.monotonic() - memory.idle_since
+    def _next_poll(self, pending: PendingEvaluation) -> Result:
+        schedule = pending.schedule
+        delay = pending.due_at - self._clock.monotonic()
+        if pending.health_check.has_members:
+            delay = min(delay, schedule.health_check_interval)
+        return Result(requeue_after=delay, priority=schedule.priority, are_events_urgent=schedule.are_events_urgent)
 
     def _build_status(self, current: Evaluation) -> EtcdClusterStatus:
         problem = summarize(current.memory.failed_writes.rejections(self._clock.monotonic()))
@@ -366,16 +380,16 @@ class EtcdClusterController(BaseController[ClusterMemory]):
         else:
             outcome = Outcome(plan=current.plan, error=problem)
         cluster = current.live.cluster
-        status = build_cluster_status(
-            current.state, collect_findings(current.state), outcome, self._fleet.turn(cluster)
-        )
+        current.memory.turn = self._fleet.turn(cluster)
+        status = build_cluster_status(current.state, collect_findings(current.state), outcome, current.memory.turn)
         self._fleet.record(cluster, status)
         return status
 
-    async def _update_status(self, current: Evaluation) -> None:
-        if current.plan.operation is Operation.RECORD_BOOTSTRAP:
-            return  # The step just wrote status.bootstrap. The next reconcile updates the other fields.
+    async def _update_status(self, current: Evaluation) -> EtcdClusterStatus:
+        """Write the status if it is outdated. Return it, even if it was not written."""
         memory, live = current.memory, current.live
+        if current.plan.operation is Operation.RECORD_BOOTSTRAP:
+            return live.cluster.status  # The step just wrote status.bootstrap. The next reconcile updates the rest.
         new = self._build_status(current)
         started_at = self._clock.monotonic()
         rejection = memory.failed_writes.rejections(started_at).get(STATUS_WRITE)
@@ -387,27 +401,21 @@ class EtcdClusterController(BaseController[ClusterMemory]):
         except KubeError as error:
             if isinstance(error, Fenced) or not self._record_failure(current, STATUS_WRITE, error, started_at):
                 raise
-            return
+            return new
         if updated is not None:
             memory.failed_writes.forget(STATUS_WRITE)
-            memory.idle_since = self._clock.monotonic()
-            memory.cached_objects = live.with_raw(updated)
+            if new.conditions != live.cluster.status.conditions:
+                memory.idle_since = self._clock.monotonic()
+        return new
 
 
 def _is_status_outdated(live: ObservedObjects, new: EtcdClusterStatus) -> bool:
     return has_changed(as_json(new), live.raw.get("status"), live.cluster.spec.options.quota_backend_bytes)
 
 
-def _reusable_answers(
-    answers: Mapping[str, MemberProbe], previous: ObservedObjects, current: ObservedObjects
-) -> dict[str, MemberProbe]:
-    """Return the responses of members whose pods are still running and were not replaced."""
-    old, new = previous.objects.pods, current.objects.pods
-    return {
-        name: answer
-        for name, answer in answers.items()
-        if name in old and name in new and old[name].uid == new[name].uid and is_running(new[name])
-    }
+def _continue_now(current: Evaluation) -> Result:
+    priority = Priority.URGENT if is_impaired(current.state, current.plan) else Priority.NORMAL
+    return Result(requeue_after=0.0, priority=priority)
 
 
 def _completed_part(plan: Plan, executor: Executor) -> Plan:

@@ -4,7 +4,7 @@ Requests go to pod IPs, so that the results do not depend on DNS.
 """
 
 import asyncio
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from datetime import datetime
 
 from etcd_operator.clients.etcd.probe import fetch_key_hashes
@@ -19,7 +19,7 @@ from etcd_operator.core.kube.names import CLIENT_PORT, HTTP_PORT, PEER_PORT
 from etcd_operator.core.kube.views import Pod
 from etcd_operator.runtime.controller import Context
 
-#: Timeouts for one request, and for querying all members including retries. Together with the steady-state poll
+#: Timeouts for one request, and for querying all members including retries. Together with the shortest health check
 #: interval, they must detect a hung member within ten seconds.
 MEMBER_REQUEST_TIMEOUT_SECONDS, MEMBER_QUERY_BUDGET_SECONDS = 1.5, 3.5
 #: How long responsive members can have no leader before quorum counts as lost. An election after a leader failure
@@ -54,11 +54,17 @@ class MemberObserver:
     async def query(self, live: ObservedObjects) -> Mapping[str, MemberProbe]:
         """Query each running member for its status and its view of the cluster."""
         starting = {name for name, pod in live.objects.pods.items() if not pod.container("etcd").started}
+        return await self.probe(self.endpoints(live), starting=starting, leaving=_removed_members(live))
+
+    async def probe(
+        self, endpoints: Mapping[str, Endpoint], *, starting: Collection[str] = (), leaving: Collection[str] = ()
+    ) -> Mapping[str, MemberProbe]:
+        """Query these members. See `probe_members` for the arguments."""
         return await self._prober.members(
             self._etcd,
-            self.endpoints(live),
+            endpoints,
             starting=starting,
-            leaving=_removed_members(live),
+            leaving=leaving,
             timeout=MEMBER_REQUEST_TIMEOUT_SECONDS,
             election=ELECTION_GRACE_SECONDS,
             budget=MEMBER_QUERY_BUDGET_SECONDS,

@@ -60,6 +60,10 @@ class Observer:
         """Return the client endpoints of the running members, by name."""
         return self._members.endpoints(live)
 
+    async def probe_members(self, endpoints: Mapping[str, Endpoint]) -> Mapping[str, MemberProbe]:
+        """Query these members without reading any object."""
+        return await self._members.probe(endpoints)
+
     async def observe(
         self, live: ObservedObjects, answers: Mapping[str, MemberProbe] | None = None, *, refresh: bool = True
     ) -> Observation:

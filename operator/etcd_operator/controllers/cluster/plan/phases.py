@@ -169,6 +169,7 @@ _OPERATIONS: dict[Rule, Operation] = {
     claims.retire_volumes_of_removed_members: Operation.RETIRE_VOLUMES,
     requests.sync_certificate_requests: Operation.REQUEST_CERTIFICATES,
     changes.wait_for_membership: Operation.AWAIT_MEMBERSHIP,
+    workload.retry_pod_creation: Operation.RETRY_POD_CREATION,
 }
 
 

@@ -321,6 +321,7 @@ class Operation(Enum):
     RETIRE_VOLUMES = auto()
     AWAIT_MEMBERSHIP = auto()
     REQUEST_CERTIFICATES = auto()
+    RETRY_POD_CREATION = auto()
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

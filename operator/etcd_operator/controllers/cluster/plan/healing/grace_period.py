@@ -21,8 +21,8 @@ from etcd_operator.controllers.cluster.state.observation import UNAVAILABLE_NODE
 
 #: How many times the timer is saved during `replaceAfter`, and the minimum interval between those writes.
 CHECKPOINTS_PER_GRACE_PERIOD, MIN_CHECKPOINT_INTERVAL = 10, timedelta(seconds=2)
-#: A degraded cluster is reconciled at least every 4 s, and a reconcile takes about as long when members hang.
-#: A longer interval is a gap in observation.
+#: A reconcile is scheduled for each checkpoint, and takes about 4 s when members hang. A checkpoint that is later than
+#: this is a gap in observation.
 OBSERVATION_GAP = timedelta(seconds=8)
 #: Problems that a replacement may fix. Only an unexplained exit is likely to be caused by the member's own data.
 #: Other problems need the user's action, or have a known reason to wait.
@@ -60,7 +60,7 @@ def unhealthy_period(state: ClusterState, member: MemberState) -> UnhealthyPerio
         return None
     if previous is None or previous.until > now:
         return UnhealthyPeriod(since=now, until=now)
-    elapsed, interval = now - previous.until, max(MIN_CHECKPOINT_INTERVAL, grace_period / CHECKPOINTS_PER_GRACE_PERIOD)
+    elapsed, interval = now - previous.until, _checkpoint_interval(grace_period)
     if elapsed < interval:
         return previous
     if elapsed < interval + OBSERVATION_GAP:
@@ -86,6 +86,21 @@ def remediation_due_at(state: ClusterState, member: MemberState) -> datetime | N
         return None
     started_at = member.running_since if choose_remediation(state, member) is Remediation.RESTART else None
     return max(period.since, started_at or period.since) + grace_period
+
+
+def timer_deadlines(state: ClusterState) -> list[datetime]:
+    """Return the times of the next checkpoint and of the remediation for each running timer. They may have passed."""
+    grace_period = state.observed.cluster.spec.healing.grace_period
+    deadlines = []
+    for member in state.membership.members:
+        period, due_at = unhealthy_period(state, member), remediation_due_at(state, member)
+        if grace_period is not None and period is not None and due_at is not None:
+            deadlines += [period.until + _checkpoint_interval(grace_period), due_at]
+    return deadlines
+
+
+def _checkpoint_interval(grace_period: timedelta) -> timedelta:
+    return max(MIN_CHECKPOINT_INTERVAL, grace_period / CHECKPOINTS_PER_GRACE_PERIOD)
 
 
 def choose_remediation(state: ClusterState, member: MemberState) -> Remediation | None:

@@ -19,7 +19,7 @@ from etcd_operator.core.etcd.errors import ErrorKind
 from etcd_operator.core.kube import names as n
 from etcd_operator.core.kube.compare import digest
 from etcd_operator.core.kube.timestamps import timestamp_or
-from etcd_operator.core.kube.views import annotations_of
+from etcd_operator.core.kube.views import Secret, annotations_of
 
 #: The time in which a kubelet notices a changed Secret, even if it is short of CPU.
 SECRET_PROPAGATION_DELAY = timedelta(seconds=10)
@@ -44,11 +44,8 @@ def refresh_certificates(state: ClusterState) -> Plan | None:
     If the old ones were damaged, no new client can connect until then (observed for 90 s). The rule compares the
     timestamps of Secret and pod, so clock skew can cause that delay or an extra write.
     """
-    desired, secrets = state.desired, state.observed.objects.secrets
-    mounted = [secrets.get(name) for name in (desired.names.peer_certificate, desired.names.server_certificate)]
-    earliest = datetime.min.replace(tzinfo=UTC)
-    issued_at = max(timestamp_or(annotations_of(secret).get(n.ISSUED_AT), earliest) for secret in mounted)
-    fingerprint = ".".join(digest(secret.raw["data"])[:8] for secret in mounted if secret is not None)
+    desired, issued_at = state.desired, _last_issued_at(state)
+    fingerprint = ".".join(digest(secret.raw["data"])[:8] for secret in _mounted_secrets(state) if secret is not None)
     fingerprint += ".again" if state.observed.at - issued_at > SECRET_PROPAGATION_DELAY else ""
     reason = "The pod's certificates or CA bundle have changed."
     return Plan.if_any(
@@ -57,6 +54,21 @@ def refresh_certificates(state: ClusterState) -> Plan | None:
         if desired.bootstrapped and (pod := member.active_pod)
         if pod.created_at < issued_at and pod.annotations.get(n.CERTIFICATES_REFRESHED) != fingerprint
     )
+
+
+def time_until_second_refresh(state: ClusterState) -> timedelta:
+    """Return the time until `refresh_certificates` annotates the pods again. It is negative afterward."""
+    return SECRET_PROPAGATION_DELAY - (state.observed.at - _last_issued_at(state))
+
+
+def _mounted_secrets(state: ClusterState) -> list[Secret | None]:
+    names, secrets = state.desired.names, state.observed.objects.secrets
+    return [secrets.get(name) for name in (names.peer_certificate, names.server_certificate)]
+
+
+def _last_issued_at(state: ClusterState) -> datetime:
+    earliest = datetime.min.replace(tzinfo=UTC)
+    return max(timestamp_or(annotations_of(secret).get(n.ISSUED_AT), earliest) for secret in _mounted_secrets(state))
 
 
 def restart_all_after_ca_loss(state: ClusterState) -> Plan | None:

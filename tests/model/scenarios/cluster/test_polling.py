@@ -1,0 +1,200 @@
+"""What the operator notices and how much it works if it reconciles only when the work queue would call it."""
+
+from collections.abc import Callable, Iterator
+from dataclasses import replace
+from datetime import timedelta
+from typing import Any
+
+import pytest
+
+from etcd_operator.clients.kube.errors import Forbidden
+from etcd_operator.controllers.cluster.controller import reconciler
+from etcd_operator.controllers.cluster.controller.polling import (
+    HEALTH_CHECK_SECONDS_PER_CLUSTER,
+    JITTER_FRACTION,
+    MAX_POLL_SECONDS,
+    MIN_HEALTH_CHECK_SECONDS,
+)
+from etcd_operator.core.etcd.model import Endpoint, MemberProbe, MemberReport
+from etcd_operator.core.kube.names import Manifest
+from etcd_operator.runtime.controller import Key, Priority
+from model.scenarios.builders import condition, spec
+from model.simulator.etcd import Etcd, Process
+from model.simulator.world import World
+
+FLEET_SIZE = 1000
+CHECK_SECONDS = (1 + JITTER_FRACTION) * (MIN_HEALTH_CHECK_SECONDS + HEALTH_CHECK_SECONDS_PER_CLUSTER * FLEET_SIZE)
+
+
+class Scheduler:
+    """Reconciles after an event or after `requeue_after`, and counts the operator's work."""
+
+    def __init__(self, world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+        self.world = world
+        self.evaluations = 0
+        self.probes = 0
+        self._due_at = world.now
+        decide, answer = reconciler.decide, Etcd.answer  # type: ignore[attr-defined]
+
+        def count_evaluation(*arguments: Any) -> Any:
+            self.evaluations += 1
+            return decide(*arguments)
+
+        def count_probe(etcd: Etcd, endpoint: Endpoint, now: Any) -> MemberProbe:
+            self.probes += 1
+            return answer(etcd, endpoint, now)
+
+        monkeypatch.setattr(reconciler, "decide", count_evaluation)
+        monkeypatch.setattr(Etcd, "answer", count_probe)
+
+    def run(self, seconds: float, until: Callable[[], bool] = lambda: False) -> float:
+        """Reset the counters, run for up to `seconds`, and return the elapsed seconds."""
+        world, started_at = self.world, self.world.now
+        self.evaluations = 0
+        self.probes = 0
+        while (elapsed := (world.now - started_at).total_seconds()) < seconds and not until():
+            if world.operator.has_event or world.now >= self._due_at:
+                world.reconcile()
+                assert world.operator.result.requeue_after is not None
+                self._due_at = world.now + timedelta(seconds=world.operator.result.requeue_after)
+                world.tick(0.2)
+            else:
+                world.tick(min(5.0, (self._due_at - world.now).total_seconds()))
+        return elapsed
+
+    def join_fleet(self, **fields: Any) -> None:
+        """Create a cluster in steady state, as one of `FLEET_SIZE`."""
+        self.world.apply(spec(**fields))
+        self.world.settle()
+        memories = self.world.operator.controller._memories
+        for number in range(FLEET_SIZE - 1):
+            key = Key("EtcdCluster", "other", str(number))
+            memories[key] = reconciler.ClusterMemory(key=key, uid=key.name)
+        self.run(20)
+
+    @property
+    def status(self) -> Manifest:
+        assert self.world.cluster is not None
+        status: Manifest = self.world.cluster.get("status", {})
+        return status
+
+
+@pytest.fixture
+def scheduler(monkeypatch: pytest.MonkeyPatch) -> Iterator[Scheduler]:
+    world = World()
+    yield Scheduler(world, monkeypatch)
+    world.close()
+
+
+def test_steady_cluster_with_clients_costs_one_connection_per_check(scheduler: Scheduler) -> None:
+    scheduler.join_fleet()
+    assert scheduler.world.write()
+    scheduler.run(600)
+    assert scheduler.evaluations == 0
+    assert 4 <= scheduler.probes <= 8
+    assert scheduler.world.operator.result.priority is Priority.BACKGROUND
+    assert scheduler.world.operator.result.are_events_urgent
+
+
+def test_leader_change_is_reported_within_one_check(scheduler: Scheduler) -> None:
+    scheduler.join_fleet()
+    etcd = scheduler.world.etcd
+    leader = etcd.processes[scheduler.status["leader"]]
+    successor = next(process for process in etcd.processes.values() if process is not leader)
+    assert etcd.transfer_leadership(leader, successor)
+    scheduler.run(CHECK_SECONDS)
+    assert scheduler.status["leader"] == successor.name
+
+
+def change_reports(monkeypatch: pytest.MonkeyPatch, members: str, changes: Callable[[MemberReport], Manifest]) -> None:
+    """Change the Status responses of the members whose names start with `members`."""
+    report = Etcd.report
+
+    def changed_report(etcd: Etcd, process: Process) -> MemberReport:
+        original = report(etcd, process)
+        return replace(original, **changes(original)) if process.name.startswith(members) else original
+
+    monkeypatch.setattr(Etcd, "report", changed_report)
+
+
+@pytest.mark.parametrize(
+    ("changes", "message"),
+    [
+        (lambda report: {"errors": (f"memberID:{report.member_id} alarm:NOSPACE ",)}, "NOSPACE"),
+        (lambda report: {"db_size": int(0.81 * 2**31)}, "more than 80%"),
+    ],
+    ids=["alarm", "growth"],
+)
+def test_database_problem_is_reported_within_one_check(
+    scheduler: Scheduler, monkeypatch: pytest.MonkeyPatch, changes: Callable[[MemberReport], Manifest], message: str
+) -> None:
+    scheduler.join_fleet()
+    change_reports(monkeypatch, "a-", changes)
+    scheduler.run(CHECK_SECONDS, until=lambda: scheduler.status["phase"] != "Ready")
+    assert message in scheduler.status["message"]
+
+
+@pytest.mark.parametrize("member", ["a-0", "a-2"])
+def test_foreign_member_is_reported_within_one_round_of_checks(
+    scheduler: Scheduler, monkeypatch: pytest.MonkeyPatch, member: str
+) -> None:
+    scheduler.join_fleet()
+    change_reports(monkeypatch, member, lambda report: {"cluster_id": 1})
+    scheduler.run(3 * CHECK_SECONDS, until=lambda: scheduler.status["phase"] != "Ready")
+    assert {entry["name"]: entry.get("reason") for entry in scheduler.status["members"]}[member] == "ForeignData"
+
+
+def test_healing_starts_on_time_after_a_long_grace_period(scheduler: Scheduler) -> None:
+    scheduler.join_fleet(healing={"replaceAfter": "10m"})
+    world = scheduler.world
+    before = set(world.membership.members)
+    follower = next(name for name in world.etcd.processes if name != scheduler.status["leader"])
+    pod = world.store.get("Pod", follower)
+    assert pod is not None
+    world.kubernetes.fail_node(pod["spec"]["nodeName"])
+    elapsed = scheduler.run(900, until=lambda: not before <= set(world.membership.members))
+    assert 600 <= elapsed <= 605
+    assert world.operator.result.priority is Priority.URGENT
+
+
+def test_certificate_is_renewed_on_time(scheduler: Scheduler) -> None:
+    scheduler.join_fleet(tls=True)
+    world = scheduler.world
+    certificates = scheduler.status["certificates"]
+    due_at = min(world.now.fromisoformat(certificate["renewalTime"]) for certificate in certificates)
+    world.tick((due_at - world.now).total_seconds() - 200)
+    assert scheduler.run(400, until=lambda: scheduler.status["certificates"] != certificates) <= 203
+
+
+def test_cluster_with_rejected_writes_backs_off_and_recovers_without_an_event(scheduler: Scheduler) -> None:
+    world = scheduler.world
+    world.operator.kube.denied["apply StatefulSet"] = Forbidden(status=403, reason="Forbidden", message="quota")
+    world.apply(spec())
+    scheduler.run(300)
+    assert condition(world, "Progressing")["reason"] == "Forbidden"
+    scheduler.run(600)
+    assert scheduler.evaluations <= 21
+    assert world.operator.result.priority is Priority.BACKGROUND
+    world.operator.kube.denied.clear()
+    scheduler.run((1 + JITTER_FRACTION) * MAX_POLL_SECONDS + 30, until=lambda: scheduler.status["phase"] == "Ready")
+    assert scheduler.status["phase"] == "Ready"
+
+
+def test_cluster_without_pods_backs_off_although_it_retries(scheduler: Scheduler) -> None:
+    world = scheduler.world
+    world.kubernetes.admits = lambda pod: False
+    world.apply(spec())
+    scheduler.run(1500)
+    scheduler.run(600)
+    assert 4 <= scheduler.evaluations <= 14
+
+
+def test_unschedulable_cluster_backs_off_and_wakes_on_an_event(scheduler: Scheduler) -> None:
+    world = scheduler.world
+    world.kubernetes.nodes.unschedulable.update({"a-0", "a-1", "a-2"})
+    world.apply(spec())
+    scheduler.run(300)
+    scheduler.run(600)
+    assert scheduler.evaluations <= 7
+    world.kubernetes.nodes.unschedulable.clear()
+    assert scheduler.run(60, until=lambda: scheduler.status["phase"] == "Ready") < 20
