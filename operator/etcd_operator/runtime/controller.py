@@ -143,12 +143,14 @@ class Memory:
 
 
 MemoryT = TypeVar("MemoryT", bound=Memory)
+ResultT = TypeVar("ResultT", bound=Result | None)
 
 
 class BaseController(ABC, Generic[MemoryT]):
     """Handles deletion, per-object memory, write conflicts, unparsable objects, and status updates for one kind.
 
-    A subclass sets `kind` and `memory_type`, and implements `sync`. It can override `poll`, `finalize` and `release`.
+    A subclass sets `kind` and `memory_type`, and implements `sync`. It can override `sync_cached`, `poll`, `finalize`
+    and `release`. `sync` and `finalize` receive an object that was just read from the API server.
     """
 
     kind: str
@@ -169,9 +171,16 @@ class BaseController(ABC, Generic[MemoryT]):
     async def sync(self, memory: MemoryT, raw: Manifest) -> Result:
         """Observe, plan, execute, and update the status of an object that was just read and is not terminating."""
 
+    async def sync_cached(self, memory: MemoryT, raw: Manifest) -> Result | None:
+        """Reconcile from the watch cache, which can be out of date. Return None to continue with `sync`.
+
+        Override this to save requests when there is nothing to do, and return None if something must be written.
+        """
+        return None
+
     async def poll(self, memory: MemoryT) -> Result:
-        """Reconcile an object that had no watch event since the last reconcile. Override this to save reads."""
-        return await self._read_and_run(memory.key, self.sync)
+        """Reconcile an object that had no watch event since the last reconcile. Override this to save work."""
+        return await self._run_cached(memory.key, self.sync_cached) or await self._read_and_run(memory.key, self.sync)
 
     async def finalize(self, memory: MemoryT, raw: Manifest) -> Result:
         """Run the next cleanup step for a terminating object. A result without `requeue_after` ends the cleanup."""
@@ -187,19 +196,42 @@ class BaseController(ABC, Generic[MemoryT]):
         memory = self._memories.get(key)
         try:
             if changed or memory is None or memory.terminating:
-                return await self._read_and_run(key, self.sync)
+                return await self._run_cached(key, self.sync_cached) or await self._read_and_run(key, self.sync)
             return await self.poll(memory)
         except Conflict as error:
             log.info("reconcile.conflict", error=str(error))
             return Result(requeue_after=CONFLICT_RETRY_SECONDS)
 
+    async def _run_cached(
+        self, key: Key, sync: Callable[[MemoryT, Manifest], Awaitable[Result | None]]
+    ) -> Result | None:
+        """Pass the cached object to `sync`. Return None if a live read is needed, as for every deletion."""
+        resource, memory = OWN_KINDS[self.kind], self._memories.get(key)
+        if not self._cache.is_synced(resource, key.namespace):
+            return None
+        raw = await self._cache.get(resource, key.namespace, key.name)
+        if raw is None:
+            return None if memory else Result()
+        is_recreated = memory is not None and memory.uid != raw["metadata"]["uid"]
+        if is_recreated or raw["metadata"].get("deletionTimestamp") or Claim.of(raw).shard != self._shard:
+            return None
+        return await self._run(await self._remember(key, raw), raw, sync)
+
     async def _read_and_run(self, key: Key, sync: Callable[[MemoryT, Manifest], Awaitable[Result]]) -> Result:
-        """Read the object. Pass it to `sync`, or to `finalize` if it is terminating."""
+        """Read the object from the API server. Pass it to `sync`, or to `finalize` if it is terminating."""
         raw = await self._kube.get(OWN_KINDS[self.kind], key.namespace, key.name)
         # The shard's gate reads the cache, which may not show yet that the object was recreated in another shard.
         if raw is None or Claim.of(raw).shard != self._shard:
             await self.forget(key)
             return Result()
+        memory = await self._remember(key, raw)
+        result = await self._run(memory, raw, self.finalize if memory.terminating else sync)
+        if memory.terminating and result.requeue_after is None:
+            await self.forget(key)
+        return result
+
+    async def _remember(self, key: Key, raw: Manifest) -> MemoryT:
+        """Return the memory of the object, which is new if the object is."""
         memory = self._memories.get(key)
         if memory is None or memory.uid != raw["metadata"]["uid"]:
             await self.forget(key)
@@ -208,15 +240,16 @@ class BaseController(ABC, Generic[MemoryT]):
             self._on_object(key, raw)  # A finished object never computes its status again.
         memory.terminating = bool(raw["metadata"].get("deletionTimestamp"))
         self._report_ignored_annotations(memory, raw)
-        handler = self.finalize if memory.terminating else sync
+        return memory
+
+    async def _run(
+        self, memory: MemoryT, raw: Manifest, handler: Callable[[MemoryT, Manifest], Awaitable[ResultT]]
+    ) -> ResultT:
         try:
-            result = await handler(memory, raw)
+            return await handler(memory, raw)
         except ValidationError as error:
             self._report_unparsable(raw, error)
             raise
-        if memory.terminating and result.requeue_after is None:
-            await self.forget(key)
-        return result
 
     async def forget(self, key: Key) -> None:
         """Drop the memory, metrics and connections of an object that was deleted or belongs to another shard."""
@@ -242,13 +275,21 @@ class BaseController(ABC, Generic[MemoryT]):
         return Result(requeue_after=delay, priority=Priority.BACKGROUND)
 
     async def _write_status(
-        self, key: Key, raw: Manifest, status: ApiModel, events: Iterable[Event], *, is_due: bool | None = None
+        self,
+        key: Key,
+        raw: Manifest,
+        status: ApiModel,
+        events: Iterable[Event],
+        *,
+        is_due: bool | None = None,
+        is_cached: bool = False,
     ) -> Manifest | None:
         """Write the status if it differs from the one in `raw`. Return the updated object, or None without a write.
 
         Args:
             events: Emitted after the write. Only the first event with each type and reason is used.
             is_due: Replaces the comparison, for a kind that ignores some changes.
+            is_cached: Whether `raw` is from the watch cache. The write then fails if the object has changed.
 
         Raises:
             KubeError: The write failed.
@@ -259,8 +300,11 @@ class BaseController(ABC, Generic[MemoryT]):
             is_due = has_changed(raw, status)
         if not is_due:
             return None
+        manifest = status_manifest(raw, fields)
+        if is_cached:
+            manifest["metadata"]["resourceVersion"] = raw["metadata"]["resourceVersion"]
         try:
-            updated = await self._kube.apply_status(status_manifest(raw, fields))
+            updated = await self._kube.apply_status(manifest)
         except NotFound:
             return None
         if memory := self._memories.get(key):

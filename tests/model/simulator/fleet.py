@@ -53,7 +53,7 @@ class Fleet:
         for world in self.worlds.values():
             world.operator.restart()
         context = self._current.operator.context
-        clients = {name: self._forward(name) for name in ("kube", "etcd", "events", "prober", "clock")}
+        clients = {name: self._forward(name) for name in ("kube", "cache", "etcd", "events", "prober", "clock")}
         clients["kube"].list = self._list
         settings = context.settings.model_copy(update=self.settings)
         controller = EtcdClusterController(replace(context, settings=settings, **clients))

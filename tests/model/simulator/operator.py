@@ -11,8 +11,10 @@ from datetime import datetime
 from types import SimpleNamespace
 from typing import Any, Literal, TypeVar, cast
 
+from etcd_operator.clients.kube.cache import WatchCache
+from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.errors import KubeError, NotFound, Unavailable
-from etcd_operator.clients.kube.resources import Resource
+from etcd_operator.clients.kube.resources import ALL, Resource
 from etcd_operator.controllers.cluster.controller.reconciler import EtcdClusterController
 from etcd_operator.controllers.cluster.execute.executor import NameConflictError
 from etcd_operator.core.etcd.errors import EtcdError
@@ -26,11 +28,13 @@ from model.simulator.etcd import Etcd
 from model.simulator.etcd_client import ModelClient
 from model.simulator.store import Propagation, Store
 from model.simulator.tls import simulate_handshake
+from model.simulator.watches import Watches
 from support.fakes.context import make_context
 
 T = TypeVar("T")
 
 KEY = Key("EtcdCluster", "ns", "a")
+BY_KIND = {resource.kind: resource for resource in ALL}
 
 #: A fault injected at one write. With `between`, the write succeeds and Kubernetes and etcd run before the next one.
 Fault = Literal["crash before", "crash after", "fail before", "fail after", "between"]
@@ -59,7 +63,10 @@ def _unavailable() -> Unavailable:
 
 
 class StoreKube:
-    """A fake `Kube` backed by the store. It also injects faults into the operator's etcd requests."""
+    """A fake `Kube` backed by the store. It also injects faults into the operator's etcd requests.
+
+    Like `CachingKube`, it records the responses in the real watch cache.
+    """
 
     def __init__(self, store: Store, meanwhile: Callable[[], None]) -> None:
         self._store = store
@@ -69,6 +76,7 @@ class StoreKube:
         self.denied: dict[str, KubeError] = {}
         self.writes: list[str] = []
         self.reads = 0
+        self.cache = WatchCache(cast(Kube, self))
         self._dead = False
         self.server_time: datetime | None = None
 
@@ -78,7 +86,9 @@ class StoreKube:
     async def get(self, resource: Resource, namespace: str | None, name: str) -> Manifest | None:
         self.check()
         self.reads += 1
-        return _copy(self._store.get(resource.kind, name))
+        raw = _copy(self._store.get(resource.kind, name))
+        self.cache.record_read(resource, self.cache.entries(resource, namespace, name=name), [raw] if raw else [])
+        return raw
 
     async def list(
         self,
@@ -87,34 +97,39 @@ class StoreKube:
         *,
         labels: Mapping[str, str] | None = None,
         fields: str = "",
+        metadata_only: bool = False,
         limit: int | None = None,
     ) -> list[Manifest]:
         self.check()
         self.reads += 1
         if resource.kind in self._store.unserved_kinds:
             raise NotFound(status=404, reason="NotFound", message="the server could not find the requested resource")
-        return [cast(Manifest, _copy(manifest)) for manifest in self._store.all(resource.kind, labels)]
+        stored = self._store.all(resource.kind, labels, with_foreign=metadata_only)
+        manifests = [cast(Manifest, _copy(manifest)) for manifest in stored]
+        if not metadata_only:
+            self.cache.record_read(resource, self.cache.entries(resource, namespace, labels=labels), manifests)
+        return manifests
 
     async def create(self, manifest: Manifest, *, dry_run: bool = False) -> Manifest:
         if dry_run:
             self._admit(f"create {manifest['kind']}")
             return manifest
-        return self.write(f"create {manifest['kind']}", lambda: self._store.create_new(manifest))
+        return self._write_object(f"create {manifest['kind']}", lambda: self._store.create_new(manifest))
 
     async def apply(self, manifest: Manifest, *, dry_run: bool = False) -> Manifest:
         if dry_run:
             self.check()
             return manifest
-        return self.write(f"apply {manifest['kind']}", lambda: self._store.apply(manifest))
+        return self._write_object(f"apply {manifest['kind']}", lambda: self._store.apply(manifest))
 
     async def apply_status(self, manifest: Manifest) -> Manifest:
-        return self.write("apply status", lambda: self._store.apply(manifest, status=True))
+        return self._write_object("apply status", lambda: self._store.apply(manifest, status=True))
 
     async def patch(
         self, resource: Resource, namespace: str | None, name: str, patch: Manifest, *, kind: str
     ) -> Manifest:
         assert kind == "merge"
-        return self.write(f"patch {resource.kind}", lambda: self._store.patch(resource.kind, name, patch))
+        return self._write_object(f"patch {resource.kind}", lambda: self._store.patch(resource.kind, name, patch))
 
     async def delete(
         self,
@@ -130,10 +145,16 @@ class StoreKube:
         if dry_run:
             self._admit(f"delete {resource.kind}")
             return True
+        self.cache.invalidate(resource, namespace, name)
         return self.write(
             f"delete {resource.kind}",
             lambda: self._store.delete(resource.kind, name, uid, propagation, grace=grace),
         )
+
+    def _write_object(self, what: str, write: Callable[[], Manifest]) -> Manifest:
+        written = self.write(what, write)
+        self.cache.record(BY_KIND[written["kind"]], written)
+        return written
 
     def write(self, what: str, write: Callable[[], T], failure: Callable[[], Exception] = _unavailable) -> T:
         """Perform a write and inject its fault, if any. `failure` creates the error for a failed write."""
@@ -206,8 +227,10 @@ class Operator:
     def restart(self) -> None:
         """Start a new process with no in-memory state."""
         self.kube = StoreKube(self._store, self._meanwhile)
+        self.watches = Watches(self._store, self.kube.cache, self._key.namespace)
         self.context = make_context(
             self.kube,
+            cache=self.kube.cache,
             etcd=ModelClient(self._etcd, self.kube),
             events=SimpleNamespace(emit=self._emit),
             settings=Settings(cluster_domain=self.domain, agent_image="operator:1"),
@@ -219,8 +242,13 @@ class Operator:
         self._observed_version = -1
 
     def run(self, faults: Mapping[int, Fault] | None = None, *, watch_lags: bool = False) -> list[str]:
-        """Reconcile once and return the attempted writes. `faults` is keyed by write number, starting at 1."""
-        changed = self.has_event and not watch_lags
+        """Reconcile once and return the attempted writes. `faults` is keyed by write number, starting at 1.
+
+        `watch_lags` delays the events of all kinds for this reconcile. See `watches` for other delays.
+        """
+        self.watches.record_changes()
+        has_events = not watch_lags and self.watches.deliver()
+        changed = has_events or (self.has_event and not watch_lags)
         if changed:
             self._observed_version = self._store.version
         kube = self.kube

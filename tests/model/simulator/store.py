@@ -17,6 +17,7 @@ from support.manifests import claim_requested_size, is_terminating
 
 Propagation = Literal["Foreground", "Background", "Orphan"]
 FOREGROUND, ORPHAN, PROTECTION = "foregroundDeletion", "orphan", "kubernetes.io/pvc-protection"
+PRECONDITIONS = ("uid", "resourceVersion")
 IMMUTABLE_STATEFUL_SET_FIELDS = ("serviceName", "podManagementPolicy", "selector", "volumeClaimTemplates")
 LIST_KEYS: Mapping[str, tuple[str, ...]] = {
     "containers": ("name",),
@@ -53,13 +54,15 @@ class Store:
     def get(self, kind: str, name: str) -> Manifest | None:
         return self._objects.get((kind, name))
 
-    def all(self, kind: str | None = None, labels: Mapping[str, str] | None = None) -> list[Manifest]:
+    def all(
+        self, kind: str | None = None, labels: Mapping[str, str] | None = None, *, with_foreign: bool = False
+    ) -> list[Manifest]:
         wanted = (labels or {}).items()
         return [
             manifest
             for (object_kind, name), manifest in sorted(self._objects.items())
             if kind in (None, object_kind)
-            and (object_kind, name) not in self.foreign
+            and (with_foreign or (object_kind, name) not in self.foreign)
             and wanted <= (manifest["metadata"].get("labels") or {}).items()
         ]
 
@@ -110,6 +113,7 @@ class Store:
         """Perform a forced server-side apply as the only field manager. `status` selects the status subresource."""
         metadata = manifest["metadata"]
         live = self.get(manifest["kind"], metadata["name"])
+        manifest = {**manifest, "metadata": {key: value for key, value in metadata.items() if key not in PRECONDITIONS}}
         if live is None or ("uid" in metadata and metadata["uid"] != live["metadata"]["uid"]):
             if status:
                 raise NotFound(status=404, reason="NotFound", message=f"{metadata['name']} not found")
@@ -118,6 +122,8 @@ class Store:
             live = self.create(manifest)
             self._applied[live["metadata"]["uid"]] = copy.deepcopy(manifest)
             return copy.deepcopy(live)
+        if metadata.get("resourceVersion") not in (None, live["metadata"]["resourceVersion"]):
+            raise Conflict(status=409, reason="Conflict", message="Precondition failed: resourceVersion")
         if status:
             return self._write(live, {**live, "status": copy.deepcopy(manifest["status"])})
         pruned = _prune(copy.deepcopy(live), self._applied.get(live["metadata"]["uid"], {}), manifest, "")
@@ -130,7 +136,7 @@ class Store:
         live = self.get(kind, name)
         if live is None:
             raise NotFound(status=404, reason="NotFound", message=f"{name} not found")
-        for key in ("uid", "resourceVersion"):
+        for key in PRECONDITIONS:
             if patch.get("metadata", {}).get(key, live["metadata"][key]) != live["metadata"][key]:
                 raise Conflict(status=409, reason="Conflict", message=f"Precondition failed: {key}")
         return self._write(live, _merge_patch(copy.deepcopy(live), patch))

@@ -501,6 +501,7 @@ class World:
         """Clear transient faults and run until the operator is idle and the cluster is healthy or blocked."""
         for process in self.etcd.processes.values():
             process.frozen = process.lagging = False
+        self.operator.watches.recover()
         self.etcd.kill_at_first_write = False
         self.etcd.changes_to_reject = 0
         self.kubernetes.backups.unreachable = False

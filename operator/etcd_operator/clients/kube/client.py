@@ -45,6 +45,8 @@ PAGE_SIZE = 500
 #: Limits for an untrusted server, which is one named in a user's kubeconfig.
 MAX_UNTRUSTED_BYTES = 16 * 1024 * 1024
 MAX_UNTRUSTED_PAGES = 20
+#: No object has this resourceVersion. An apply with it creates the object, and raises `Conflict` if it exists.
+ABSENT_VERSION = "1"
 #: Accept header for listing only object metadata.
 METADATA_LIST = "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1"
 

@@ -3,6 +3,7 @@
 The operator can restart at any point. The Job keeps running and is found again by its name.
 """
 
+from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.clients.kube.errors import Forbidden, Invalid
 from etcd_operator.clients.kube.metadata import ensure_annotation, ensure_finalizer
 from etcd_operator.clients.kube.resources import JOBS
@@ -63,6 +64,17 @@ class EtcdBackupController(BaseController[Memory]):
         if (status := deletion_status(observed, wait.problem)) != observed.backup.status:
             await self._write_status(memory.key, raw, status, ())
         return Result(requeue_after=wait.seconds)
+
+    async def sync_cached(self, memory: Memory, raw: Manifest) -> Result | None:
+        """Skip a finished backup. One that is not finished is read live, because its result is recorded only once."""
+        observed = Observation(backup=EtcdBackup.model_validate(raw), raw=raw, at=self._clock.now())
+        backup = observed.backup
+        has_finalizer = STORED_BACKUP_FINALIZER in backup.metadata.finalizers
+        is_current = backup.status.observed_generation == backup.metadata.generation
+        if observed.is_finished and is_current and has_finalizer == (backup.spec.deletion_policy == "Delete"):
+            self._set_dependencies(memory)
+            return Result()
+        return None
 
     async def sync(self, memory: Memory, raw: Manifest) -> Result:
         key = memory.key

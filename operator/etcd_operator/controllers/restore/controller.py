@@ -2,10 +2,11 @@
 
 import structlog
 
+from etcd_operator.api.restore import EtcdRestore
 from etcd_operator.clients.kube.errors import Forbidden, Invalid
 from etcd_operator.clients.kube.metadata import ensure_annotation, ensure_finalizer
 from etcd_operator.controllers.restore import execute
-from etcd_operator.controllers.restore.observe import observe
+from etcd_operator.controllers.restore.observe import is_finalized, observe
 from etcd_operator.controllers.restore.plan import (
     CreateCluster,
     RestoreStep,
@@ -36,6 +37,13 @@ class EtcdRestoreController(BaseController[Memory]):
 
     async def finalize(self, memory: Memory, raw: Manifest) -> Result:
         return await self.sync(memory, raw)  # A deleted restore needs the same cleanup as a finished one.
+
+    async def sync_cached(self, memory: Memory, raw: Manifest) -> Result | None:
+        """Skip a finished restore. Every step of a running restore is planned from live reads."""
+        if not is_finalized(EtcdRestore.model_validate(raw)):
+            return None
+        self._set_dependencies(memory)
+        return Result()
 
     async def sync(self, memory: Memory, raw: Manifest) -> Result:
         observed = await observe(self._kube, raw, self._clock.now())

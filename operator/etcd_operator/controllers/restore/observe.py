@@ -23,16 +23,21 @@ from etcd_operator.core.kube.names import RESTORE_FINALIZER, Manifest
 from etcd_operator.core.problem import Problem
 
 
-async def observe(kube: Kube, raw: Manifest, now: datetime) -> Observation | None:
-    """Parse the restore and read its dependencies. Return None if it is finished and finalized."""
-    restore = EtcdRestore.model_validate(raw)
-    namespace = restore.metadata.namespace
-    if (
+def is_finalized(restore: EtcdRestore) -> bool:
+    """Whether the restore is finished and needs no further write."""
+    return (
         is_finished(restore)
         and is_marked_finished(restore)
         and restore.status.observed_generation == restore.metadata.generation
         and RESTORE_FINALIZER not in restore.metadata.finalizers
-    ):
+    )
+
+
+async def observe(kube: Kube, raw: Manifest, now: datetime) -> Observation | None:
+    """Parse the restore and read its dependencies. Return None if it is finished and finalized."""
+    restore = EtcdRestore.model_validate(raw)
+    namespace = restore.metadata.namespace
+    if is_finalized(restore):
         return None
     source = await _resolve_source(kube, restore)
     observed = Observation(restore=restore, raw=raw, at=now, cluster=None, source=source)

@@ -10,6 +10,7 @@ from dataclasses import replace
 import structlog
 
 from etcd_operator.api.schedule import SCHEDULE_LABEL, EtcdBackupSchedule, EtcdBackupScheduleStatus
+from etcd_operator.clients.kube.cache import Reader
 from etcd_operator.clients.kube.errors import Conflict, Forbidden, Invalid, NotFound
 from etcd_operator.clients.kube.resources import ETCDBACKUPS, ETCDCLUSTERS, ETCDRESTORES
 from etcd_operator.controllers.schedule.plan.backups import (
@@ -24,7 +25,7 @@ from etcd_operator.controllers.schedule.plan.runs import Run, find_due_run, requ
 from etcd_operator.controllers.schedule.state.observation import BackupRecord, Observation
 from etcd_operator.controllers.schedule.state.timetable import InvalidScheduleError, Timetable
 from etcd_operator.controllers.schedule.status import build_invalid_status, build_status
-from etcd_operator.core.kube.conditions import transition_events
+from etcd_operator.core.kube.conditions import has_changed, transition_events
 from etcd_operator.core.kube.names import STORED_BACKUP_FINALIZER, Manifest
 from etcd_operator.core.problem import Problem, sentences
 from etcd_operator.runtime.controller import BaseController, Key, Memory, Result
@@ -46,8 +47,24 @@ class EtcdBackupScheduleController(BaseController[Memory]):
         schedule = Key(self.kind, key.namespace, parse_schedule_name(key.name)) if key.kind == "EtcdBackup" else None
         return [schedule] if schedule in self._memories else []
 
+    async def sync_cached(self, memory: Memory, raw: Manifest) -> Result | None:
+        """Wait for the next run if nothing is due. A backup is created or deleted only after a live read."""
+        observed = await self._observe(self._cache, raw)
+        try:
+            timetable = Timetable(observed.schedule.spec.schedule, observed.schedule.spec.time_zone)
+        except InvalidScheduleError:
+            return None
+        run = find_due_run(observed, timetable)
+        if isinstance(run, Run) or await self._find_prunable(self._cache, observed, timetable):
+            return None
+        status = build_status(observed, timetable, run)
+        if has_changed(raw, status):
+            return None
+        await self._update_status(memory.key, observed, status)  # This only updates the metrics.
+        return Result(requeue_after=requeue_delay(observed, timetable))
+
     async def sync(self, memory: Memory, raw: Manifest) -> Result:
-        observed = await self._observe(raw)
+        observed = await self._observe(self._kube, raw)
         try:
             timetable = Timetable(observed.schedule.spec.schedule, observed.schedule.spec.time_zone)
         except InvalidScheduleError as error:
@@ -57,14 +74,15 @@ class EtcdBackupScheduleController(BaseController[Memory]):
         if isinstance(run, Run):
             observed, run = await self._create_backup(observed, run)
             should_retry = run is not None
-        await self._prune_backups(observed, timetable)
+        for record in await self._find_prunable(self._kube, observed, timetable):
+            await self._delete(memory.key.namespace, record)
         await self._update_status(memory.key, observed, build_status(observed, timetable, run))
         return Result(requeue_after=CREATE_RETRY_SECONDS if should_retry else requeue_delay(observed, timetable))
 
-    async def _observe(self, raw: Manifest) -> Observation:
+    async def _observe(self, reader: Reader, raw: Manifest) -> Observation:
         metadata = raw["metadata"]
         labels = {SCHEDULE_LABEL: metadata["name"]}
-        manifests = await self._kube.list(ETCDBACKUPS, metadata["namespace"], labels=labels)
+        manifests = await reader.list(ETCDBACKUPS, metadata["namespace"], labels=labels)
         schedule = EtcdBackupSchedule.model_validate(raw)
         # An earlier schedule with this name may have backed up a different EtcdCluster. Ignore those backups.
         own_backups = [
@@ -100,19 +118,17 @@ class EtcdBackupScheduleController(BaseController[Memory]):
         restore = ((raw or {}).get("status") or {}).get("restore") or {}
         return restore.get("phase") in ("Stopping", "Starting", "RollingBack")
 
-    async def _prune_backups(self, observed: Observation, timetable: Timetable) -> None:
-        """Delete expired and replaced backups, including their stored data, unless a restore uses them."""
+    async def _find_prunable(self, reader: Reader, observed: Observation, timetable: Timetable) -> list[BackupRecord]:
+        """Return the expired and replaced backups that no restore uses."""
         expired = expired_backups(observed.backups, observed.schedule.spec.retention, timetable)
         candidates = [record for record in (*observed.replaced_backups, *expired) if not record.terminating]
         if not candidates:
-            return
+            return []
         namespace = observed.schedule.metadata.namespace
         names_in_use = backups_in_use(
-            await self._kube.list(ETCDRESTORES, namespace), await self._kube.list(ETCDCLUSTERS, namespace)
+            await reader.list(ETCDRESTORES, namespace), await reader.list(ETCDCLUSTERS, namespace)
         )
-        for record in candidates:
-            if record.name not in names_in_use:
-                await self._delete(namespace, record)
+        return [record for record in candidates if record.name not in names_in_use]
 
     async def _delete(self, namespace: str, record: BackupRecord) -> None:
         """Delete an EtcdBackup and its stored data. A backup that never started has no data.

@@ -1,6 +1,7 @@
 """In random histories, no acknowledged write is lost, no cluster bootstraps twice, and the cluster converges.
 
-Hypothesis interleaves the operator's writes with user actions, drift, disk and node failures, and operator crashes.
+Hypothesis interleaves the operator's writes with user actions, drift, disk and node failures, operator crashes,
+and a watch cache that lags or misses events.
 `World.check` asserts the invariants after every step. At the end, the cluster must be healthy and have its data,
 and the operator must stop writing.
 """
@@ -16,11 +17,13 @@ from model.profiles import machine_settings
 from model.simulator.kubernetes import NODE_NAMES
 from model.simulator.operator import Fault
 from model.simulator.store import Propagation
+from model.simulator.watches import WATCHED_KINDS
 from model.simulator.world import World
 
 PODS = st.sampled_from(["a-0", "a-1", "a-2", "a-0", "a-1", "a-2", "a-3", "a-4"])
 FAULTS = st.sampled_from(list(Fault.__args__))  # type: ignore[attr-defined]
 SECRETS = st.sampled_from(["a-peer-ca", "a-client-ca", "a-peer", "a-server", "a-client"])
+KINDS = st.sampled_from(["EtcdCluster", "Pod", "PersistentVolumeClaim", *WATCHED_KINDS])
 PROPAGATIONS = st.sampled_from(list(Propagation.__args__))  # type: ignore[attr-defined]
 
 #: Spec changes. Each applies immediately, waits, restarts the bootstrap, or is rejected.
@@ -91,8 +94,9 @@ class ClusterMachine(RuleBasedStateMachine):
         tls=st.booleans(),
         rounds=st.sampled_from([0, 2, 3, 4, 5, 14]),
         failure=st.sampled_from(["", "", "a member is unschedulable", "an initial member is killed"]),
+        lagging=st.sets(KINDS, max_size=2),
     )
-    def create_cluster(self, members: int, tls: bool, rounds: int, failure: str) -> None:
+    def create_cluster(self, members: int, tls: bool, rounds: int, failure: str, lagging: set[str]) -> None:
         self.world.etcd.kill_at_first_write = failure == "an initial member is killed"
         if failure == "a member is unschedulable":
             self.world.kubernetes.nodes.unschedulable.add(f"a-{max(members, self.fewest) - 1}")
@@ -101,6 +105,7 @@ class ClusterMachine(RuleBasedStateMachine):
         self.base: dict[str, Any] = {"tls": {"peer": mode, "client": client}, "storage": self.storage}
         self.request_count = 0
         self._apply(members)
+        self.world.operator.watches.lagging = lagging
         for _ in range(rounds):
             self.world.reconcile()
             self.world.tick()
@@ -120,6 +125,20 @@ class ClusterMachine(RuleBasedStateMachine):
     @rule()
     def the_operator_is_killed(self) -> None:
         self.world.operator.restart()
+
+    @rule(kinds=st.sets(KINDS, max_size=3))
+    def set_lagging_watches(self, kinds: set[str]) -> None:
+        self.world.operator.watches.lagging = kinds
+
+    @rule(kind=KINDS, fault=st.sampled_from(["old events arrive", "events are lost", "the watch fails"]))
+    def a_watch_misbehaves(self, kind: str, fault: str) -> None:
+        watches = self.world.operator.watches
+        if fault == "old events arrive":
+            watches.deliver_oldest(kind, 2)
+        elif fault == "events are lost":
+            watches.lose_events(kind)
+        else:
+            watches.fail(kind)
 
     # --- Kubernetes, etcd, time --------------------------------------------------------------------------------------
 

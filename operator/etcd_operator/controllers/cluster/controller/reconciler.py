@@ -1,6 +1,8 @@
 """Reconciles an EtcdCluster: observe, plan, execute, and update the status.
 
 The controller's in-memory state is safe to lose. `polling` decides when a cluster is reconciled without an event.
+A reconcile starts from the watch cache. Before it changes anything, it reads the objects from the API server and plans
+again. `confirmation` defines the exceptions.
 """
 
 import asyncio
@@ -14,6 +16,12 @@ import structlog
 from etcd_operator.api.cluster.reasons import Reason
 from etcd_operator.api.cluster.status import EtcdClusterStatus
 from etcd_operator.clients.kube.errors import Conflict, Fenced, Forbidden, KubeError, NotFound
+from etcd_operator.controllers.cluster.controller.confirmation import (
+    continues_creation,
+    is_creation_status,
+    needs_confirmation,
+    starts_creation,
+)
 from etcd_operator.controllers.cluster.controller.etcd_requests import RecentRequests
 from etcd_operator.controllers.cluster.controller.finalizer import ClusterFinalizer
 from etcd_operator.controllers.cluster.controller.fleet import Fleet
@@ -35,7 +43,7 @@ from etcd_operator.controllers.cluster.execute.executor import (
 )
 from etcd_operator.controllers.cluster.execute.proxy_drain import Proxies
 from etcd_operator.controllers.cluster.observe.clients import ClientObserver
-from etcd_operator.controllers.cluster.observe.objects import ObservedObjects
+from etcd_operator.controllers.cluster.observe.objects import ObservedObjects, PreviousRead
 from etcd_operator.controllers.cluster.observe.observer import Observer
 from etcd_operator.controllers.cluster.observe.restore import bootstrap_backup_name
 from etcd_operator.controllers.cluster.observe.template_check import TemplateCheck
@@ -48,7 +56,7 @@ from etcd_operator.controllers.cluster.plan.common.rejections import (
     summarize,
     write_of,
 )
-from etcd_operator.controllers.cluster.plan.common.steps import Operation, Outcome, Plan, Step
+from etcd_operator.controllers.cluster.plan.common.steps import Apply, Operation, Outcome, Plan, Step
 from etcd_operator.controllers.cluster.plan.findings import collect_findings
 from etcd_operator.controllers.cluster.plan.phases import decide
 from etcd_operator.controllers.cluster.plan.revert import POD_CREATION_TIMEOUT_SECONDS, awaited_pods
@@ -88,7 +96,11 @@ class PendingEvaluation:
 class ClusterMemory(Memory):
     """The in-memory state of one EtcdCluster. Times are monotonic seconds."""
 
-    cached_objects: ObservedObjects | None = None
+    previous_read: PreviousRead = field(default_factory=PreviousRead)
+    #: Whether the next evaluation skips the watch cache, because it will probably write or the cache lacks an object.
+    needs_live_read: bool = False
+    #: The EtcdCluster's generation while this process creates it and nothing unexpected has happened, otherwise None.
+    creating_generation: int | None = None
     #: None if the last evaluation did not finish.
     pending: PendingEvaluation | None = None
     #: When a step, an object or a condition last changed the cluster.
@@ -116,6 +128,10 @@ class Evaluation:
     live: ObservedObjects
     state: ClusterState
     plan: Plan
+    #: Whether the objects are from the watch cache.
+    is_cached: bool
+    #: The status for this plan, if it was already built.
+    status: EtcdClusterStatus | None = None
 
 
 class EtcdClusterController(BaseController[ClusterMemory]):
@@ -129,14 +145,27 @@ class EtcdClusterController(BaseController[ClusterMemory]):
         self._pull_secrets = context.settings.agent_pull_secrets
         self._etcd = context.etcd
         self._observer = Observer(context)
-        self._clients = ClientObserver(context.kube, namespaces=context.settings.watch_namespaces, clock=context.clock)
+        self._clients = ClientObserver(
+            context.kube, context.cache, namespaces=context.settings.watch_namespaces, clock=context.clock
+        )
         self._finalizer = ClusterFinalizer(context.kube, context.events, self._clients, context.clock)
         self._templates = TemplateCheck(context.kube, context.clock)
         self._fleet = Fleet(context)
 
     async def sync(self, memory: ClusterMemory, raw: Manifest) -> Result:
         """Reconcile once. Raises KubeError for a failure that may be transient; rejections go into the status."""
-        return await self._sync_objects(memory, raw)
+        return await self._sync_live(memory, raw)
+
+    async def sync_cached(
+        self, memory: ClusterMemory, raw: Manifest, answers: Mapping[str, MemberProbe] | None = None
+    ) -> Result | None:
+        """Evaluate the cached objects. Act on the result if that is safe, and otherwise confirm it with a live read."""
+        if memory.namespace_terminating or memory.needs_live_read:
+            return None
+        cached = await self._read_and_evaluate(memory, raw, answers, refresh=False)
+        if accepted := await self._accept_cached(cached):
+            return await self._execute(accepted)
+        return await self._read_and_run(memory.key, partial(self._sync_live, answers=cached.state.observed.answers))
 
     async def poll(self, memory: ClusterMemory) -> Result:
         """Check the members' health. Evaluate the cluster only if that is due or something has changed."""
@@ -146,13 +175,15 @@ class EtcdClusterController(BaseController[ClusterMemory]):
             or self._clock.monotonic() >= pending.due_at
             or self._fleet.needs_evaluation(key.namespace, key.name, memory.turn)
         ):
-            return await self._read_and_run(key, self._sync_objects)
+            return await super().poll(memory)
         all_members = len(self._memories) <= MAX_CLUSTERS_WITH_COMPLETE_CHECKS
         answers = await self._observer.probe_members(pending.health_check.next_endpoints(all_members=all_members))
         if not pending.health_check.has_changed(answers):
             return self._next_poll(pending)
         # Reuse the members' responses. Querying an unresponsive member again would only delay the status update.
-        return await self._read_and_run(key, partial(self._sync_objects, answers=answers if all_members else None))
+        reusable = answers if all_members else None
+        result = await self._run_cached(key, partial(self.sync_cached, answers=reusable))
+        return result or await self._read_and_run(key, partial(self._sync_live, answers=reusable))
 
     async def finalize(self, memory: ClusterMemory, raw: Manifest) -> Result:
         self._fleet.forget(memory.key.namespace, memory.key.name)
@@ -165,16 +196,26 @@ class EtcdClusterController(BaseController[ClusterMemory]):
         self._templates.forget(memory.key.namespace, memory.key.name)
         self._fleet.forget(memory.key.namespace, memory.key.name)
 
-    async def _sync_objects(
+    async def _sync_live(
         self, memory: ClusterMemory, raw: Manifest, answers: Mapping[str, MemberProbe] | None = None
     ) -> Result:
-        """Read the cluster's objects and act on them. `answers` are recent responses from all members."""
-        memory.pending = None
+        """Read the cluster's objects from the API server and act on them."""
         if memory.namespace_terminating:
+            memory.pending = None
             return Result()
-        previous = memory.cached_objects
-        live = await self._observer.read_objects(raw, previous)
-        memory.cached_objects = live
+        current = await self._read_and_evaluate(memory, raw, answers, refresh=True)
+        memory.needs_live_read = current.live.has_unwatched_objects
+        return await self._execute(current)
+
+    async def _read_and_evaluate(
+        self, memory: ClusterMemory, raw: Manifest, answers: Mapping[str, MemberProbe] | None, *, refresh: bool
+    ) -> Evaluation:
+        """Plan from live objects if `refresh`, otherwise from cached ones. `answers` are recent, from all members."""
+        memory.pending = None
+        live = await self._observer.read_objects(raw, memory.previous_read, refresh=refresh)
+        memory.previous_read = live.for_next_read()
+        if memory.creating_generation != live.cluster.metadata.generation:
+            memory.creating_generation = None
         if backup := bootstrap_backup_name(live.cluster):
             self._set_dependencies(memory, Key("EtcdBackup", memory.key.namespace, backup))
         else:
@@ -184,7 +225,26 @@ class EtcdClusterController(BaseController[ClusterMemory]):
             memory.progress_marker = marker
             memory.idle_since = self._clock.monotonic()
             answers = None  # They may come from pods that no longer exist.
-        return await self._execute(await self._evaluate(memory, live, answers, refresh=True))
+        return await self._evaluate(memory, live, answers, refresh=refresh)
+
+    async def _accept_cached(self, cached: Evaluation) -> Evaluation | None:
+        """Return the evaluation if its writes are safe without a live read, otherwise None."""
+        memory, plan = cached.memory, cached.plan
+        is_creating = memory.creating_generation is not None
+        if needs_confirmation(cached.state, plan, is_creating=is_creating):
+            return None
+        if is_progress(plan):
+            if plan.steps == memory.last_steps or await self._would_mount_existing_claim(cached):
+                return None
+            return cached
+        status = self._build_status(cached)
+        may_report = is_creating and is_creation_status(status)
+        return replace(cached, status=status) if may_report or not _is_status_outdated(cached.live, status) else None
+
+    async def _would_mount_existing_claim(self, cached: Evaluation) -> bool:
+        """Whether the plan creates the StatefulSet while a claim, which the cache may not have, has a member's name."""
+        created_kinds = [step.manifest["kind"] for step in cached.plan.steps if isinstance(step, Apply) and step.absent]
+        return "StatefulSet" in created_kinds and await self._observer.has_member_claims(cached.live)
 
     async def _execute(self, current: Evaluation) -> Result:
         memory, plan = current.memory, current.plan
@@ -193,7 +253,7 @@ class EtcdClusterController(BaseController[ClusterMemory]):
             return await self._report_rejection(current)
         confirmed = memory.etcd_requests.pop_confirmed(current.state.membership)
         self._record_completed(current, Plan(steps=confirmed))
-        if plan.steps and (interrupted := await self._execute_steps(current)):
+        if plan.steps and (interrupted := await self._execute_tracked(current)):
             return interrupted
         return self._schedule_next_reconcile(current, await self._update_status(current))
 
@@ -214,11 +274,26 @@ class EtcdClusterController(BaseController[ClusterMemory]):
             current.memory.failed_writes.forget(write)
         return True
 
+    async def _execute_tracked(self, current: Evaluation) -> Result | None:
+        """Call `_execute_steps`, and decide whether the next evaluation may start from the watch cache."""
+        memory, state, plan = current.memory, current.state, current.plan
+        is_creating = memory.creating_generation is not None and continues_creation(state, plan)
+        is_creating |= starts_creation(state, plan)
+        # After a failure, the cache may lack a write that took effect.
+        memory.needs_live_read = True
+        memory.creating_generation = None
+        if interrupted := await self._execute_steps(current):
+            return interrupted
+        if not current.live.has_unwatched_objects:
+            memory.needs_live_read = not is_creating and needs_confirmation(state, plan, is_creating=False)
+            memory.creating_generation = current.live.cluster.metadata.generation if is_creating else None
+        return None
+
     async def _execute_steps(self, current: Evaluation) -> Result | None:
         """Execute the plan's steps. Return None if all succeed, and otherwise the result of the reconcile."""
         memory, plan = current.memory, current.plan
         log.info("cluster.executing_plan", reasons=list(dict.fromkeys(step.reason for step in plan.steps)))
-        executor = self._build_executor(memory, current.live, current.state)
+        executor = self._build_executor(current)
         started_at = self._clock.monotonic()
         try:
             await execute_steps(executor, current.live.raw, plan.steps)
@@ -238,8 +313,11 @@ class EtcdClusterController(BaseController[ClusterMemory]):
                 # The EtcdCluster will be deleted with its namespace, so do not recreate its objects.
                 log.info("cluster.namespace_terminating")
                 memory.namespace_terminating = True
-                memory.cached_objects = None
                 return Result()
+            if current.is_cached:
+                # Old objects may have caused the error. The next attempt follows a live read and is reported.
+                log.info("cluster.cached_plan_failed", error=str(error))
+                return _continue_now(current)
             if not self._record_attempt(current, executor, started_at):
                 await self._update_status(current)
                 raise
@@ -256,7 +334,9 @@ class EtcdClusterController(BaseController[ClusterMemory]):
 
     def _record_completed(self, current: Evaluation, completed: Plan) -> None:
         current.memory.etcd_requests.record_success(completed.steps, self._clock.monotonic())
-        self._emit_events(current.live.raw, events_for_steps(completed, published=current.state.published))
+        # Cached plans are the routine steps of a new cluster, some of which follow its publication.
+        published = current.state.published and not current.is_cached
+        self._emit_events(current.live.raw, events_for_steps(completed, published=published))
 
     def _record_attempt(self, current: Evaluation, executor: Executor, started_at: float) -> bool:
         """Record the result of each step, and return whether any write was rejected."""
@@ -297,12 +377,15 @@ class EtcdClusterController(BaseController[ClusterMemory]):
                 memory.failed_writes.forget(write)
         return decision.plan
 
-    def _build_executor(self, memory: ClusterMemory, live: ObservedObjects, state: ClusterState) -> Executor:
+    def _build_executor(self, current: Evaluation) -> Executor:
+        memory, live, state = current.memory, current.live, current.state
         return Executor(
             kube=self._kube,
             etcd=self._etcd,
             endpoints=self._observer.endpoints(live),
             cluster_id=state.desired.cluster_id,
+            objects=live.objects,
+            is_cached=current.is_cached,
             resize_rejections=memory.resize_rejections,
             delivery_rejections=self._clients.rejections(memory.key.namespace, memory.key.name),
             accepted_mutations=memory.accepted_mutations,
@@ -317,7 +400,7 @@ class EtcdClusterController(BaseController[ClusterMemory]):
         await self._fleet.load(live.cluster)
         started_at = self._clock.monotonic()
         observed, cross_namespace = await asyncio.gather(
-            self._observer.observe(live, answers, refresh=refresh),
+            self._observer.observe(live, answers, refresh=refresh, is_creating=memory.creating_generation is not None),
             self._clients.observe(live.cluster, live.objects.secrets, refresh=refresh),
         )
         observed = replace(
@@ -331,7 +414,7 @@ class EtcdClusterController(BaseController[ClusterMemory]):
         if rejected_pods := await self._templates.find_rejections(state):
             state = ClusterState.of(replace(observed, template_rejections=rejected_pods))
         state = self._with_overdue_pods(memory, state)
-        return Evaluation(memory, live, state, self._plan(memory, state))
+        return Evaluation(memory, live, state, self._plan(memory, state), is_cached=not refresh)
 
     def _with_overdue_pods(self, memory: ClusterMemory, state: ClusterState) -> ClusterState:
         now = self._clock.monotonic()
@@ -390,15 +473,24 @@ class EtcdClusterController(BaseController[ClusterMemory]):
         memory, live = current.memory, current.live
         if current.plan.operation is Operation.RECORD_BOOTSTRAP:
             return live.cluster.status  # The step just wrote status.bootstrap. The next reconcile updates the rest.
-        new = self._build_status(current)
+        if current.is_cached and is_progress(current.plan):
+            return live.cluster.status  # The next reconcile follows at once, and reports the result.
+        new = current.status or self._build_status(current)
+        if new.phase == "Ready" or not is_creation_status(new):
+            memory.creating_generation = None
         started_at = self._clock.monotonic()
         rejection = memory.failed_writes.rejections(started_at).get(STATUS_WRITE)
         # A rejected update is retried even without a change, because only a success unblocks restores.
         is_due = rejection.retry_due if rejection else _is_status_outdated(live, new)
         events = events_for_status_change(live.cluster.status, new)
         try:
-            updated = await self._write_status(memory.key, live.raw, new, events, is_due=is_due)
+            updated = await self._write_status(
+                memory.key, live.raw, new, events, is_due=is_due, is_cached=current.is_cached
+            )
         except KubeError as error:
+            memory.needs_live_read = True
+            if current.is_cached and isinstance(error, Conflict):
+                raise
             if isinstance(error, Fenced) or not self._record_failure(current, STATUS_WRITE, error, started_at):
                 raise
             return new

@@ -6,6 +6,7 @@ after any step, and can repeat it.
 
 import asyncio
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from typing import assert_never
@@ -13,7 +14,7 @@ from typing import assert_never
 import structlog
 
 from etcd_operator.clients.etcd.client import EtcdClient
-from etcd_operator.clients.kube.client import Kube
+from etcd_operator.clients.kube.client import ABSENT_VERSION, Kube
 from etcd_operator.clients.kube.errors import Conflict, Fenced, Forbidden, Invalid, KubeError
 from etcd_operator.clients.kube.metadata import set_finalizers
 from etcd_operator.clients.kube.resources import (
@@ -38,6 +39,7 @@ from etcd_operator.controllers.cluster.state.ca import StoredCA
 from etcd_operator.controllers.cluster.state.observation import (
     DeliveryRejection,
     NamespacedName,
+    Objects,
     ResizeRejection,
     write_version,
 )
@@ -82,6 +84,9 @@ class Executor:
     etcd: EtcdClient
     endpoints: Mapping[str, Endpoint]
     cluster_id: str
+    #: The objects that the steps were planned from, and whether they came from the watch cache.
+    objects: Objects = field(default_factory=Objects)
+    is_cached: bool = False
     #: Volume expansions that the API server rejected, by claim UID.
     resize_rejections: dict[str, ResizeRejection] = field(default_factory=dict)
     #: Failed writes and deletions of client Secrets in other namespaces.
@@ -110,7 +115,7 @@ async def _execute_step(executor: Executor, raw: Manifest, step: steps.Step) -> 
     match step:
         case steps.Apply():
             manifest = with_pull_secrets(step.manifest, executor.pull_secrets)
-            live = await _apply(kube, manifest, absent=step.absent)
+            live = await _apply(executor, manifest, absent=step.absent)
             _record_mutation(manifest, live, executor.accepted_mutations)
         case steps.IssueCA() | steps.IssueLeaf() | steps.StoreRequestKeys() | steps.RequestCertificate():
             await _execute_certificate_step(executor, step)
@@ -186,16 +191,37 @@ async def _verified_endpoint(executor: Executor, member: str) -> Endpoint:
     return endpoint
 
 
-async def _apply(kube: Kube, manifest: Manifest, *, absent: bool) -> Manifest:
-    """Apply the manifest. If the object was observed as `absent`, first check that no unowned object has its name."""
+async def _apply(executor: Executor, manifest: Manifest, *, absent: bool) -> Manifest:
+    """Apply the manifest. If the object may be `absent`, do not change an unowned object that has its name.
+
+    Raises:
+        Conflict: The step was planned from the watch cache, and the object is not as it was cached.
+    """
+    kube, metadata = executor.kube, manifest["metadata"]
+    identity = (manifest["kind"], metadata["name"])
+    observed = next((live for live in executor.objects.all() if (live.kind, live.name) == identity), None)
     is_secret = manifest["kind"] == SECRETS.kind
+    if executor.is_cached:
+        manifest = with_secret_type(manifest, observed.raw) if is_secret and observed else manifest
+        return await kube.apply(_if_unchanged(manifest, observed))
+    if absent and observed is None:
+        with suppress(Conflict):
+            return await kube.apply(_if_unchanged(manifest, None))
     if not absent and not is_secret:
         return await kube.apply(manifest)
-    metadata = manifest["metadata"]
     existing = await kube.get(resource_of(manifest), metadata["namespace"], metadata["name"])
     if absent and existing is not None:
         _check_ownership(KubeObject(manifest), KubeObject(existing))
     return await kube.apply(with_secret_type(manifest, existing) if is_secret else manifest)
+
+
+def _if_unchanged(manifest: Manifest, observed: KubeObject | None) -> Manifest:
+    """Add the precondition that the object is as observed. None means that it does not exist."""
+    if observed is None:
+        preconditions = {"resourceVersion": ABSENT_VERSION}
+    else:
+        preconditions = {"uid": observed.uid, "resourceVersion": observed.metadata["resourceVersion"]}
+    return {**manifest, "metadata": {**manifest["metadata"], **preconditions}}
 
 
 def _record_mutation(desired: Manifest, live: Manifest, accepted: AcceptedMutations) -> None:
@@ -260,7 +286,7 @@ async def _issue_ca(executor: Executor, step: steps.IssueCA) -> None:
         ca_bundle = StoredCA(side=step.side, signer=new_ca)
     rotation = {rotate_annotation(step.side): step.rotation} if step.rotation else {}
     manifest = secret(step.desired, name, ca_bundle.data, issued_at=_local_timestamp(executor), rotation=rotation)
-    await _apply(executor.kube, manifest, absent=True)
+    await _apply(executor, manifest, absent=True)
 
 
 async def _issue_leaf(executor: Executor, step: steps.IssueLeaf) -> None:
@@ -277,13 +303,13 @@ async def _issue_leaf(executor: Executor, step: steps.IssueLeaf) -> None:
     )
     data = {"tls.crt": leaf.cert_pem, "tls.key": leaf.key_pem, **step.extra_data}
     manifest = secret(step.desired, request.secret, data, issued_at=_local_timestamp(executor))
-    await _apply(executor.kube, manifest, absent=True)
+    await _apply(executor, manifest, absent=True)
 
 
 async def _store_request_keys(executor: Executor, step: steps.StoreRequestKeys) -> None:
     data = {name: key or generate_key() for name, key in step.keys.items()}
     manifest = secret(step.desired, step.desired.names.request_keys, data, issued_at=_local_timestamp(executor))
-    await _apply(executor.kube, manifest, absent=True)
+    await _apply(executor, manifest, absent=True)
 
 
 async def _request_certificate(executor: Executor, step: steps.RequestCertificate) -> None:

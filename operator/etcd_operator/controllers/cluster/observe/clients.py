@@ -11,6 +11,7 @@ from dataclasses import replace
 import structlog
 
 from etcd_operator.api.cluster.spec import EtcdCluster
+from etcd_operator.clients.kube.cache import WatchCache
 from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.errors import Forbidden, KubeError
 from etcd_operator.clients.kube.resources import NAMESPACES, SECRETS, Resource
@@ -41,11 +42,13 @@ Key = tuple[str, str]
 class ClientObserver:
     """Observes the clients of all clusters. `namespaces` are the watched namespaces; empty means all."""
 
-    def __init__(self, kube: Kube, *, namespaces: tuple[str, ...], clock: Clock = SYSTEM_CLOCK) -> None:
+    def __init__(
+        self, kube: Kube, cache: WatchCache, *, namespaces: tuple[str, ...], clock: Clock = SYSTEM_CLOCK
+    ) -> None:
         self._kube = kube
+        self._watch_cache = cache
         self._clock = clock
         self._watch_namespaces: tuple[str | None, ...] = namespaces or (None,)
-        self._observations: dict[Key, ObservedClientSecrets] = {}
         self._rejections: dict[Key, dict[NamespacedName, DeliveryRejection]] = {}
         #: The time and result of the last read, by kind, namespace and name.
         self._cache: dict[tuple[str, str | None, str], tuple[float, KubeObject | KubeError | None]] = {}
@@ -55,7 +58,6 @@ class ClientObserver:
         return self._rejections.setdefault((namespace, name), {})
 
     def forget(self, namespace: str, name: str) -> None:
-        self._observations.pop((namespace, name), None)
         self._rejections.pop((namespace, name), None)
 
     async def observe(
@@ -66,31 +68,31 @@ class ClientObserver:
         key = (names.namespace, names.name)
         desired = copies_in_spec(cluster, names)
         if not cluster.spec.clients and not has_copies_finalizer(cluster):
-            self._observations.pop(key, None)
             return ObservedClientSecrets()
-        cached = None if refresh else self._observations.get(key)
-        observed = cached or ObservedClientSecrets()
-        if cached is None and (desired or has_copies_finalizer(cluster)):
-            copies, list_error = await self.list_copies(names.namespace, names.name)
+        observed = ObservedClientSecrets()
+        if desired or has_copies_finalizer(cluster):
+            copies, list_error = await self.list_copies(names.namespace, names.name, refresh=refresh)
             observed = replace(observed, copies=copies, list_error=list_error)
         if desired:
-            observed = await self._with_namespaces(observed, desired, names, refresh=cached is None)
+            observed = await self._with_namespaces(observed, desired, names, refresh=refresh)
         observed = replace(
-            observed, name_conflicts=await self._find_name_conflicts(cluster, names, secrets, refresh=cached is None)
+            observed, name_conflicts=await self._find_name_conflicts(cluster, names, secrets, refresh=refresh)
         )
-        self._observations[key] = observed
         return replace(observed, refusals=self._prune_rejections(key, observed, desired))
 
-    async def list_copies(self, namespace: str, name: str) -> tuple[dict[NamespacedName, KubeObject], str]:
+    async def list_copies(
+        self, namespace: str, name: str, *, refresh: bool = True
+    ) -> tuple[dict[NamespacedName, KubeObject], str]:
         """Return the cluster's labeled Secret copies, and the error message if a list was forbidden (otherwise "")."""
         labels = _copy_labels(namespace, name)
         copies: dict[NamespacedName, KubeObject] = {}
         list_error = ""
+        reader = self._kube if refresh else self._watch_cache
         for watched_namespace in self._watch_namespaces:
             if watched_namespace == namespace:
                 continue  # Copies exist only in other namespaces.
             try:
-                secrets = await self._kube.list(SECRETS, watched_namespace, labels=labels)
+                secrets = await reader.list(SECRETS, watched_namespace, labels=labels)
             except Forbidden as error:
                 list_error = error.message
             else:

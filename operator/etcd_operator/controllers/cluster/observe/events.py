@@ -1,7 +1,13 @@
-"""Reads the Kubernetes Warning events of objects that fail to start. A healthy cluster causes no requests."""
+"""Reads the Kubernetes Warning events of objects that fail to start. A healthy cluster causes no requests.
+
+Events are not watched, because a large cluster has too many. Each object costs one request.
+"""
 
 import asyncio
 import re
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
+from datetime import datetime
 
 from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.warning_events import list_warnings
@@ -10,9 +16,38 @@ from etcd_operator.controllers.cluster.state.observation import Objects, Objects
 from etcd_operator.core.kube.views import KubeObject
 from etcd_operator.core.kube.warning_events import WarningEvent
 
+#: Bounds of the time between two reads for one object. Within them, it is as long as the object has been waiting.
+#: Most pods start within the lower bound, and then cause no request.
+MIN_READ_INTERVAL_SECONDS, MAX_READ_INTERVAL_SECONDS = 5.0, 30.0
 
-async def read_warning_events(kube: Kube, namespace: str, name: str, objects: Objects) -> tuple[WarningEvent, ...]:
-    """Return the current warnings for a StatefulSet that lacks pods, pods that are not running, and pending claims."""
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ObjectWarnings:
+    """The warnings of one object since `since`. The other times are monotonic seconds."""
+
+    since: datetime | None
+    first_seen_at: float
+    next_read_at: float
+    events: tuple[WarningEvent, ...] = ()
+
+
+async def read_warning_events(
+    kube: Kube,
+    namespace: str,
+    name: str,
+    objects: Objects,
+    previous: Mapping[str, ObjectWarnings],
+    *,
+    now: float,
+    refresh: bool,
+) -> dict[str, ObjectWarnings]:
+    """Return the warnings for a StatefulSet that lacks pods, pods that are not running, and pending claims, by UID.
+
+    Args:
+        previous: The last result, which is reused until a read is due.
+        now: Monotonic seconds.
+        refresh: Whether to read all warnings now.
+    """
     stateful_set = objects.stateful_sets.get(name)
     affected: list[KubeObject] = [stateful_set] if stateful_set and len(objects.pods) < stateful_set.replicas else []
     affected += [pod for pod in objects.pods.values() if not is_running(pod)]
@@ -20,13 +55,26 @@ async def read_warning_events(kube: Kube, namespace: str, name: str, objects: Ob
     affected += [claim for claim in objects.claims.values() if claim.phase == "Pending"]
     # A StatefulSet warning that predates the newest pod is obsolete, because pod creation has succeeded since.
     newest_pod_time = max((pod.created_at for pod in objects.pods.values()), default=None)
-    requests = []
-    for item in affected:
+
+    async def read(item: KubeObject) -> ObjectWarnings:
         # A pod warning is obsolete if the pod's readiness has changed since.
         since = newest_pod_time if item is stateful_set else item.condition("Ready").changed_at
-        requests.append(list_warnings(kube, namespace, item, since))
-    results = await asyncio.gather(*requests)
-    return tuple(item for events in results for item in events if not _is_ignorable(item, objects.claims))
+        known = previous.get(item.uid)
+        if known is None or known.since != since:
+            known = ObjectWarnings(since=since, first_seen_at=now, next_read_at=now + MIN_READ_INTERVAL_SECONDS)
+        if not refresh and now < known.next_read_at:
+            return known
+        interval = min(max(now - known.first_seen_at, MIN_READ_INTERVAL_SECONDS), MAX_READ_INTERVAL_SECONDS)
+        events = tuple(await list_warnings(kube, namespace, item, since))
+        return replace(known, next_read_at=now + interval, events=events)
+
+    results = await asyncio.gather(*map(read, affected))
+    return {item.uid: warnings for item, warnings in zip(affected, results, strict=True)}
+
+
+def current_warnings(warnings: Mapping[str, ObjectWarnings], claims: ObjectsByName) -> tuple[WarningEvent, ...]:
+    """Return the events that still apply."""
+    return tuple(event for entry in warnings.values() for event in entry.events if not _is_ignorable(event, claims))
 
 
 def _is_ignorable(event: WarningEvent, claims: ObjectsByName) -> bool:

@@ -1,15 +1,16 @@
 """Reads the Kubernetes objects of an EtcdCluster into `ObservedObjects`.
 
-Reads go to the API server, so that no step is planned from a stale watch cache. Objects are selected by label. An
-object whose absence would count as evidence is also looked up by name, in case someone removed its label.
+Objects are selected by label, from the watch cache or from the API server. A live read also looks up by name each
+object whose absence would count as evidence, in case someone removed its label. The cache does not have such objects.
 """
 
 import asyncio
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from datetime import datetime
 
 from etcd_operator.api.cluster.spec import EtcdCluster
+from etcd_operator.clients.kube.cache import WatchCache, is_watched
 from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.errors import KubeError, NotFound
 from etcd_operator.clients.kube.resources import (
@@ -25,7 +26,8 @@ from etcd_operator.clients.kube.resources import (
     SERVICES,
     STATEFULSETS,
 )
-from etcd_operator.controllers.cluster.observe.events import read_warning_events
+from etcd_operator.controllers.cluster.observe.events import ObjectWarnings, current_warnings, read_warning_events
+from etcd_operator.controllers.cluster.observe.namespace_index import NamespaceIndex
 from etcd_operator.controllers.cluster.observe.nodes import PlacementObserver
 from etcd_operator.controllers.cluster.resources.secrets import Side, requested_tls
 from etcd_operator.controllers.cluster.state.ca import has_expired, is_successor, parse_stored_ca
@@ -39,6 +41,18 @@ from etcd_operator.core.kube.views import Claim, KubeObject, Pod, Secret, Worklo
 from etcd_operator.core.kube.warning_events import WarningEvent
 from etcd_operator.runtime.clock import Clock
 
+_Reader = Kube | WatchCache | NamespaceIndex
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class PreviousRead:
+    """What a read of one cluster's objects needs from the one before. The parsed objects are too large to keep."""
+
+    known_cas: Mapping[str, Secret] = field(default_factory=dict)
+    warnings: Mapping[str, ObjectWarnings] = field(default_factory=dict)
+    #: Whether the cluster had neither a ConfigMap nor a StatefulSet.
+    was_uninitialized: bool = False
+
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ObservedObjects:
@@ -48,45 +62,73 @@ class ObservedObjects:
     cluster: EtcdCluster
     names: Names
     objects: Objects
-    warning_events: tuple[WarningEvent, ...]
+    warnings: Mapping[str, ObjectWarnings]
     known_cas: Mapping[str, Secret]
     provided_cas: Mapping[Side, Secret]
     certificate_requests: ObservedRequests
     nodes: tuple[Node, ...] | None
 
-    def with_raw(self, raw: Manifest) -> "ObservedObjects":
-        """Return a copy with the EtcdCluster that a status update returned."""
-        return replace(self, raw=raw, cluster=EtcdCluster.model_validate(raw))
+    @property
+    def warning_events(self) -> tuple[WarningEvent, ...]:
+        return current_warnings(self.warnings, self.objects.claims)
+
+    @property
+    def has_unwatched_objects(self) -> bool:
+        """Whether the cluster depends on an object that the watch cache does not have."""
+        objects = (*self.objects.all(), *self.objects.foreign)
+        return not all(is_watched(CLUSTER_KINDS[live.kind], live.raw) for live in objects)
+
+    def for_next_read(self) -> PreviousRead:
+        was_uninitialized = not _is_initialized(self.names, self.objects)
+        return PreviousRead(known_cas=self.known_cas, warnings=self.warnings, was_uninitialized=was_uninitialized)
 
 
 class ObjectObserver:
     """Reads the objects of all clusters. `domain` is the DNS domain of the Kubernetes cluster."""
 
-    def __init__(self, kube: Kube, placements: PlacementObserver, *, domain: str, clock: Clock) -> None:
+    def __init__(
+        self, kube: Kube, cache: WatchCache, placements: PlacementObserver, *, domain: str, clock: Clock
+    ) -> None:
         self._kube = kube
+        self._cache = cache
         self._clock = clock
         self._placements = placements
         self._domain = domain
 
-    async def read_objects(self, raw: Manifest, previous: ObservedObjects | None) -> ObservedObjects:
-        """Parse the EtcdCluster and read its objects."""
+    async def read_objects(self, raw: Manifest, previous: PreviousRead, *, refresh: bool) -> ObservedObjects:
+        """Parse the EtcdCluster and read its objects: from the API server if `refresh`, otherwise from the cache."""
         cluster = EtcdCluster.model_validate(raw)
         namespace, name = cluster.metadata.namespace, cluster.metadata.name
         names = Names(name=name, namespace=namespace, domain=self._domain)
-        objects = await self._list_objects(namespace, name)
-        objects = await self._with_unlabeled(cluster, names, objects)
-        objects = await self._with_own_pods(raw, names, objects)
+        reader = await self._live_reader(cluster, names, previous) if refresh else self._cache
+        objects = await self._list_objects(reader, namespace, name)
+        objects = await self._with_unlabeled(reader, cluster, names, objects)
+        objects = await self._with_own_pods(reader, raw, names, objects)
+        warnings = await read_warning_events(
+            self._kube, namespace, name, objects, previous.warnings, now=self._clock.monotonic(), refresh=refresh
+        )
         return ObservedObjects(
             raw=raw,
             cluster=cluster,
             names=names,
             objects=objects,
-            warning_events=await read_warning_events(self._kube, namespace, name, objects),
-            known_cas=_known_cas(raw, names, objects, previous, self._clock.now()),
+            warnings=warnings,
+            known_cas=_known_cas(names, objects, previous.known_cas, self._clock.now()),
             provided_cas=await self._read_provided_cas(cluster),
             certificate_requests=await self._list_certificate_requests(names, objects),
             nodes=await self._placements.list_nodes() if needs_nodes(cluster.spec, names, objects.services) else (),
         )
+
+    async def has_member_claims(self, live: ObservedObjects) -> bool:
+        """Ask the API server whether any claim has the name that a new StatefulSet would use for a member."""
+        names = live.names
+        claims = map(names.claim, names.members(live.cluster.spec.members))
+        return any(await asyncio.gather(*(self._kube.get(PVCS, names.namespace, claim) for claim in claims)))
+
+    async def _live_reader(self, cluster: EtcdCluster, names: Names, previous: PreviousRead) -> _Reader:
+        """Choose the cheaper way to read. Before its first write, a cluster looks up about 30 names."""
+        is_new = cluster.status.bootstrap is None and previous.was_uninitialized
+        return await NamespaceIndex.read(self._kube, names.namespace) if is_new else self._kube
 
     async def _read_provided_cas(self, cluster: EtcdCluster) -> dict[Side, Secret]:
         """Read the Secrets that contain user-provided CAs."""
@@ -115,9 +157,9 @@ class ObjectObserver:
             return ObservedRequests(list_error=f"Cannot list CertificateRequests: {cause}")
         return ObservedRequests(by_name=KubeObject.by_name(listed))
 
-    async def _list_objects(self, namespace: str, name: str) -> Objects:
+    async def _list_objects(self, reader: _Reader, namespace: str, name: str) -> Objects:
         requests = (
-            self._kube.list(resource, namespace, labels={CLUSTER_LABEL: name}) for resource in CLUSTER_KINDS.values()
+            reader.list(resource, namespace, labels={CLUSTER_LABEL: name}) for resource in CLUSTER_KINDS.values()
         )
         lists = dict(zip(CLUSTER_KINDS, await asyncio.gather(*requests), strict=True))
         return Objects(
@@ -132,27 +174,27 @@ class ObjectObserver:
             claims=Claim.by_name(lists[PVCS.kind]),
         )
 
-    async def _with_own_pods(self, raw: Manifest, names: Names, objects: Objects) -> Objects:
+    async def _with_own_pods(self, reader: _Reader, raw: Manifest, names: Names, objects: Objects) -> Objects:
         """Separate this cluster's member pods from all other pods.
 
         The lists are read concurrently. While a StatefulSet is recreated, the pod list can be older and still name
-        the previous owner. If any pod appears not to belong to the cluster, the pods are therefore listed again.
+        the previous owner. If a member's pod appears not to belong to the cluster, the pods are therefore listed again.
         """
         uid, stateful_set, pods = raw["metadata"]["uid"], objects.stateful_sets.get(names.name), objects.pods
         member_pods = _own_pods(names, pods, stateful_set, uid)
-        if len(member_pods) < len(pods):
-            listed = await self._kube.list(PODS, names.namespace, labels={CLUSTER_LABEL: names.name})
+        if any(name not in member_pods and names.ordinal(name) is not None for name in pods):
+            listed = await reader.list(PODS, names.namespace, labels={CLUSTER_LABEL: names.name})
             pods = {**pods, **Pod.by_name(listed)}
             member_pods = _own_pods(names, pods, stateful_set, uid)
         others = {name: pod for name, pod in pods.items() if name not in member_pods}
         return replace(objects, pods=member_pods, other_pods=others)
 
-    async def _with_unlabeled(self, cluster: EtcdCluster, names: Names, objects: Objects) -> Objects:
+    async def _with_unlabeled(self, reader: _Reader, cluster: EtcdCluster, names: Names, objects: Objects) -> Objects:
         """Look up by name what the label selector did not return, and separate our objects from foreign ones."""
         listed = {(manifest.kind, manifest.name) for manifest in objects.all()}
         missing = [key for key in _names_in_use(cluster, names, objects) if key not in listed]
         manifests = await asyncio.gather(
-            *(self._kube.get(CLUSTER_KINDS[kind], names.namespace, name) for kind, name in missing)
+            *(reader.get(CLUSTER_KINDS[kind], names.namespace, name) for kind, name in missing)
         )
         labeled_claims = [claim for claim in objects.claims.values() if member_ordinal(claim, names) is not None]
         pods = dict(objects.pods)
@@ -210,14 +252,11 @@ def _own_pods(names: Names, pods: Mapping[str, Pod], stateful_set: Workload | No
     return member_pods
 
 
-def _known_cas(
-    raw: Manifest, names: Names, objects: Objects, previous: ObservedObjects | None, now: datetime
-) -> dict[str, Secret]:
+def _known_cas(names: Names, objects: Objects, known: Mapping[str, Secret], now: datetime) -> dict[str, Secret]:
     """Return the cluster's CA Secrets as first observed, updated only by CA rotations.
 
     The operator uses them to revert external changes. An expired CA can be replaced by any other.
     """
-    known = previous.known_cas if previous and previous.raw["metadata"]["uid"] == raw["metadata"]["uid"] else {}
     known = {name: ca_secret for name, ca_secret in known.items() if not has_expired(ca_secret.data["tls.crt"], now)}
     sides: dict[Side, str] = {"peer": names.peer_ca, "client": names.client_ca}
     valid = {

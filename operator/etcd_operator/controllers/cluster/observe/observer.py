@@ -12,7 +12,7 @@ from etcd_operator.clients.kube.domain import cluster_domain
 from etcd_operator.controllers.cluster.observe import bindings
 from etcd_operator.controllers.cluster.observe.members import MemberObserver
 from etcd_operator.controllers.cluster.observe.nodes import PlacementObserver
-from etcd_operator.controllers.cluster.observe.objects import ObjectObserver, ObservedObjects
+from etcd_operator.controllers.cluster.observe.objects import ObjectObserver, ObservedObjects, PreviousRead
 from etcd_operator.controllers.cluster.observe.restore import RestoreObserver, has_active_restore
 from etcd_operator.controllers.cluster.resources.proxy import Login
 from etcd_operator.controllers.cluster.state.ca import Phase, parse_stored_ca
@@ -41,15 +41,21 @@ class Observer:
         # Only an operator that watches all namespaces may read cluster-scoped objects.
         self._placements = PlacementObserver(context.kube, allowed=not self._watch_namespaces, clock=context.clock)
         domain = context.settings.cluster_domain or cluster_domain()
-        self._objects = ObjectObserver(context.kube, self._placements, domain=domain, clock=context.clock)
+        self._objects = ObjectObserver(
+            context.kube, context.cache, self._placements, domain=domain, clock=context.clock
+        )
         self._members = MemberObserver(context)
         self._restores = RestoreObserver(context.kube, context.etcd)
         #: By cluster, when the etcd URLs of its bindings were last read, and the result.
         self._server_urls: dict[tuple[str, str], tuple[float, frozenset[str] | None]] = {}
 
-    async def read_objects(self, raw: Manifest, previous: ObservedObjects | None) -> ObservedObjects:
-        """Parse the EtcdCluster and read its objects."""
-        return await self._objects.read_objects(raw, previous)
+    async def read_objects(self, raw: Manifest, previous: PreviousRead, *, refresh: bool = True) -> ObservedObjects:
+        """Parse the EtcdCluster and read its objects: from the API server if `refresh`, otherwise from the cache."""
+        return await self._objects.read_objects(raw, previous, refresh=refresh)
+
+    async def has_member_claims(self, live: ObservedObjects) -> bool:
+        """Ask the API server whether any claim has the name that a new StatefulSet would use for a member."""
+        return await self._objects.has_member_claims(live)
 
     def forget(self, namespace: str, name: str) -> None:
         """Drop what is cached for a deleted EtcdCluster."""
@@ -65,17 +71,23 @@ class Observer:
         return await self._members.probe(endpoints)
 
     async def observe(
-        self, live: ObservedObjects, answers: Mapping[str, MemberProbe] | None = None, *, refresh: bool = True
+        self,
+        live: ObservedObjects,
+        answers: Mapping[str, MemberProbe] | None = None,
+        *,
+        refresh: bool = True,
+        is_creating: bool = False,
     ) -> Observation:
         """Combine the objects with the members' responses.
 
         Args:
             answers: Recent responses to reuse. None queries the members.
-            refresh: Whether further Kubernetes reads skip their caches. Set it if the objects were just read.
+            refresh: Whether further Kubernetes reads skip their caches. Set it if the objects were just read live.
+            is_creating: Whether the cluster is new and has had no problem yet.
         """
         now = self._clock.now()
         placements, responses, handshakes, outdated_bindings, nodes, server_urls = await asyncio.gather(
-            self._read_placements(live, refresh=refresh),
+            self._read_placements(live, refresh=refresh, is_creating=is_creating),
             self._query_members(live, answers),
             self._members.probe_tls(live, now),
             self._find_outdated_bindings(live),
@@ -120,13 +132,16 @@ class Observer:
             return replace(observed, hashes=None, hash_denial=error)
         return replace(observed, hashes=hashes, restored_keys=restored_keys)
 
-    async def _read_placements(self, live: ObservedObjects, *, refresh: bool) -> Mapping[str, Placement]:
+    async def _read_placements(
+        self, live: ObservedObjects, *, refresh: bool, is_creating: bool
+    ) -> Mapping[str, Placement]:
         """Read the placements of unhealthy members.
 
-        During bootstrap this is needed only if a pod is unschedulable, because its volume may be on a lost node.
+        For a new cluster this is needed only if a pod is unschedulable, because its volume may be on a lost node.
         """
         pods = live.objects.pods.items()
-        if live.cluster.status.bootstrap is None and not any(diagnose_scheduling(name, pod) for name, pod in pods):
+        is_new = is_creating or live.cluster.status.bootstrap is None
+        if is_new and not any(diagnose_scheduling(name, pod) for name, pod in pods):
             return {}
         return await self._placements.observe(live.names, live.objects, refresh=refresh)
 

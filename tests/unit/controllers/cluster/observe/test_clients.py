@@ -8,10 +8,11 @@ import pytest
 
 from etcd_operator.api.base import API_VERSION
 from etcd_operator.api.cluster.spec import EtcdCluster
+from etcd_operator.clients.kube.cache import Entry, WatchCache
 from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.errors import Forbidden, KubeError, Unavailable
 from etcd_operator.clients.kube.events import EventRecorder
-from etcd_operator.clients.kube.resources import Resource
+from etcd_operator.clients.kube.resources import SECRETS, Resource
 from etcd_operator.controllers.cluster.controller.finalizer import CLEANUP_TIMEOUT_SECONDS, ClusterFinalizer
 from etcd_operator.controllers.cluster.observe.clients import CLIENT_CACHE_TTL_SECONDS, ClientObserver
 from etcd_operator.controllers.cluster.state.observation import DeliveryRejection, NamespacedName, ObservedClientSecrets
@@ -85,7 +86,13 @@ def cluster(*namespaces: str, has_finalizer: bool = False, clients: bool = True)
 
 
 def observer(stub: Stub, *watched: str) -> ClientObserver:
-    return ClientObserver(cast(Kube, stub), namespaces=watched, clock=stub.clock)
+    cache = WatchCache(cast(Kube, stub))
+    cache.expect(SECRETS, None)
+    cache.set_watching(SECRETS, None, True)
+    for (kind, _, _), item in stub.objects.items():
+        if kind == SECRETS.kind and isinstance(item, dict):
+            cache.put(SECRETS, Entry.of(SECRETS, item))
+    return ClientObserver(cast(Kube, stub), cache, namespaces=watched, clock=stub.clock)
 
 
 def observe_clients(

@@ -6,11 +6,32 @@ from typing import Any, cast
 import pytest
 
 from etcd_operator.clients.kube.client import Kube
-from etcd_operator.controllers.cluster.observe.events import read_warning_events
+from etcd_operator.controllers.cluster.observe.events import ObjectWarnings, current_warnings, read_warning_events
 from etcd_operator.controllers.cluster.state.observation import Objects
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.kube.views import Pod
+from etcd_operator.core.kube.warning_events import WarningEvent
 from support.builders import EARLIER, edited, observation, pod, without
+
+
+def read(api: Any, objects: Objects) -> tuple[WarningEvent, ...]:
+    warnings = asyncio.run(read_warning_events(cast(Kube, api), "ns", "a", objects, {}, now=0.0, refresh=True))
+    return current_warnings(warnings, objects.claims)
+
+
+async def test_waiting_pod_causes_few_requests() -> None:
+    objects = Objects(pods={"a-1": Pod(pod("a-1", state={"waiting": {}}))})
+    read_at: list[int] = []
+
+    class Events:
+        async def list(self, *_: Any, **__: Any) -> list[Manifest]:
+            read_at.append(now)
+            return []
+
+    warnings: dict[str, ObjectWarnings] = {}
+    for now in range(101):
+        warnings = await read_warning_events(cast(Kube, Events()), "ns", "a", objects, warnings, now=now, refresh=False)
+    assert read_at == [5, 10, 20, 40, 70, 100]
 
 
 def test_event_before_last_readiness_change_is_ignored() -> None:
@@ -24,9 +45,7 @@ def test_event_before_last_readiness_change_is_ignored() -> None:
         async def list(self, *_: Any, **__: Any) -> list[Manifest]:
             return [{"metadata": {}, **event} for event in (before, after)]
 
-    warnings = asyncio.run(
-        read_warning_events(cast(Kube, Events()), "ns", "a", Objects(pods={"a-1": Pod(waiting_pod)}))
-    )
+    warnings = read(Events(), Objects(pods={"a-1": Pod(waiting_pod)}))
     assert [warning.reason for warning in warnings] == ["FailedMount"]
 
 
@@ -44,7 +63,7 @@ def test_claim_deletion_event_counts_only_while_claim_is_terminating(going: bool
         observed = edited(
             observed, "claims", "data-a-0", lambda claim: claim["metadata"].update(deletionTimestamp=EARLIER)
         )
-    warnings = asyncio.run(read_warning_events(cast(Kube, Events()), "ns", "a", observed.objects))
+    warnings = read(Events(), observed.objects)
     assert [warning.message for warning in warnings] == ([message] if going else [])
 
 
@@ -59,7 +78,5 @@ def test_secret_cache_sync_event_is_ignored() -> None:
                 {"metadata": {}, "reason": "FailedMount", "message": text, "lastTimestamp": at} for text, at in reported
             ]
 
-    reported = asyncio.run(
-        read_warning_events(cast(Kube, Events()), "ns", "a", Objects(pods={"a-1": Pod(waiting_pod)}))
-    )
+    reported = read(Events(), Objects(pods={"a-1": Pod(waiting_pod)}))
     assert [warning.message for warning in reported] == ['secret "a-server" not found']

@@ -8,7 +8,7 @@ import pytest
 from etcd_operator.clients.kube.errors import Unavailable
 from etcd_operator.clients.kube.resources import ETCDCLUSTERS, Resource
 from etcd_operator.controllers.cluster.controller.reconciler import ClusterMemory, EtcdClusterController
-from etcd_operator.controllers.cluster.observe.objects import ObservedObjects
+from etcd_operator.controllers.cluster.observe.objects import ObservedObjects, PreviousRead
 from etcd_operator.controllers.cluster.observe.observer import Observer
 from etcd_operator.controllers.cluster.state.observation import Observation
 from etcd_operator.core.kube.names import Manifest
@@ -22,7 +22,7 @@ def observer_with(kube: Any) -> Observer:
 
 
 async def read_objects(observer: Observer, kube: Any) -> ObservedObjects:
-    return await observer.read_objects(await kube.get(ETCDCLUSTERS, "ns", "a"), None)
+    return await observer.read_objects(await kube.get(ETCDCLUSTERS, "ns", "a"), PreviousRead())
 
 
 class RacingApi:

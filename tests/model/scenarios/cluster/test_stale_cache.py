@@ -1,0 +1,150 @@
+"""A watch cache that lags or misses events delays the operator, but causes no wrong write and no wrong status."""
+
+from collections.abc import Iterator
+
+import pytest
+
+from etcd_operator.api.cluster.spec import EtcdClusterSpec
+from model.scenarios.builders import condition
+from model.simulator.watches import WATCHED_KINDS
+from model.simulator.world import CLAIM, World
+
+
+@pytest.fixture
+def world() -> Iterator[World]:
+    created = World()
+    created.apply(EtcdClusterSpec(members=3))
+    yield created
+    created.close()
+
+
+def run(world: World, rounds: int) -> list[str]:
+    """Alternate between the operator and Kubernetes, and return the attempted writes."""
+    writes = []
+    for _ in range(rounds):
+        writes += world.reconcile()
+        world.tick()
+    return writes
+
+
+def run_until_exists(world: World, kind: str, name: str) -> None:
+    for _ in range(20):
+        world.reconcile()
+        if world.store.get(kind, name) is not None:
+            return
+        world.tick()
+    raise AssertionError(f"{kind} {name} was not created")
+
+
+def test_creation_reads_the_objects_only_twice(world: World) -> None:
+    reads = 0
+    for _ in range(25):
+        run(world, 1)
+        reads += world.operator.kube.reads
+    assert condition(world, "Ready")["status"] == "True"
+    assert reads == 10 + 3 + 10  # Before the first write, the members' claims, and before the bootstrap is recorded.
+
+
+def test_restarted_operator_observes_a_healthy_cluster_without_requests(world: World) -> None:
+    world.settle()
+    world.operator.restart()
+    assert (world.reconcile(), world.operator.kube.reads) == ([], 0)
+
+
+def test_paused_cluster_is_not_changed_while_the_pause_is_not_cached(world: World) -> None:
+    world.settle()
+    world.operator.watches.lagging = {"EtcdCluster"}
+    world.apply(EtcdClusterSpec(members=3, paused=True))
+    world.delete("StatefulSet", "a", "Orphan")
+    assert set(run(world, 5)) == {"apply status"}
+
+
+def test_withdrawn_scale_down_removes_no_member(world: World) -> None:
+    world.settle()
+    members = set(world.membership.members)
+    world.apply(EtcdClusterSpec(members=1))
+    world.operator.watches.record_changes()
+    world.operator.watches.deliver()
+    world.operator.watches.lagging = {"EtcdCluster"}
+    world.apply(EtcdClusterSpec(members=3))
+    run(world, 5)
+    assert set(world.membership.members) == members
+
+
+def test_replaced_pod_is_not_reported_as_unhealthy_from_its_cached_predecessor(world: World) -> None:
+    world.settle()
+    world.delete("Pod", "a-1")
+    world.tick()
+    world.operator.watches.record_changes()
+    world.operator.watches.deliver()
+    world.operator.watches.lagging = {"Pod"}
+    for _ in range(5):
+        world.tick()
+    run(world, 3)
+    assert world.cluster is not None
+    assert world.cluster["status"]["readyMembers"] == 3
+    assert not [event for event in world.operator.events if event.startswith("Warning")]
+
+
+def test_missed_deletion_is_repaired_after_the_next_list(world: World) -> None:
+    world.settle()
+    world.delete("Service", "a-peers")
+    world.operator.watches.lose_events("Service")
+    assert run(world, 2) == []
+    world.settle()
+    assert world.store.get("Service", "a-peers") is not None
+
+
+def test_failed_watch_is_bypassed(world: World) -> None:
+    world.settle()
+    world.operator.watches.fail("Service")
+    world.delete("Service", "a-peers")
+    assert "apply Service" in run(world, 2)
+
+
+def test_old_events_do_not_undo_own_writes(world: World) -> None:
+    watches = world.operator.watches
+    run_until_exists(world, "ConfigMap", "a-config")
+    watches.lagging = {"EtcdCluster", "ConfigMap", "Secret", "Service", "StatefulSet"}
+    run(world, 25)
+    assert condition(world, "Ready")["status"] == "True"
+    for _ in range(3):
+        for kind in watches.lagging:
+            watches.deliver_oldest(kind, 1)
+        assert (world.reconcile(), world.operator.kube.reads) == ([], 0)
+
+
+def test_bootstrap_record_with_a_lost_response_is_kept(world: World) -> None:
+    run_until_exists(world, "StatefulSet", "a")
+    world.operator.watches.lagging = {"EtcdCluster"}
+    recorded = None
+    for _ in range(25):
+        world.tick()
+        world.reconcile(None if recorded else {1: "fail after"})
+        assert world.cluster is not None
+        bootstrap = world.cluster["status"].get("bootstrap")
+        assert recorded in (None, bootstrap)
+        recorded = bootstrap
+    assert recorded is not None
+
+
+@pytest.mark.parametrize(("kind", "name"), [(CLAIM, "data-a-1"), ("Service", "a-peers"), ("Secret", "a-peer-ca")])
+def test_unwatched_object_that_takes_a_name_during_creation_is_not_used(world: World, kind: str, name: str) -> None:
+    run_until_exists(world, "ConfigMap", "a-config")
+    world.store.add_foreign(kind, name)
+    run(world, 10)
+    assert world.has_condition_reason("NameConflict")
+    assert world.store.get("StatefulSet", "a") is None
+
+
+@pytest.mark.sampled(every=7)
+@pytest.mark.parametrize("kind", WATCHED_KINDS)
+def test_invariants_hold_while_one_watch_is_frozen(world: World, kind: str) -> None:
+    world.reconcile()
+    world.operator.watches.lagging = {kind}
+    run(world, 25)
+    world.lose_claim("a-1")
+    run(world, 25)
+    world.apply(EtcdClusterSpec(members=5))
+    run(world, 25)
+    world.settle()
