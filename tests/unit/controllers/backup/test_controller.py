@@ -12,6 +12,7 @@ from etcd_operator.core.kube.names import BACKUP_ID, OWNS_STORED_BACKUP, STORED_
 from etcd_operator.runtime.controller import Key, Result
 from support.backups import SAVE_RESULT, cluster, raw_backup, save_container_status
 from support.fakes.api import Api
+from support.fakes.cache import sync_cache
 from support.fakes.context import make_context
 from support.helpers import agent_error, agent_result
 
@@ -103,7 +104,7 @@ def test_finished_backup_stays_ready_after_spec_change() -> None:
     assert (world.status["observedGeneration"], world.status["revision"]) == (2, SAVE_RESULT["revision"])
 
 
-def test_finished_backup_needs_one_read_and_no_writes() -> None:
+def test_finished_backup_needs_no_requests() -> None:
     world = World()
     world.create_cluster()
     world.settle()
@@ -111,9 +112,10 @@ def test_finished_backup_needs_one_read_and_no_writes() -> None:
     world.settle()
     assert world.status["phase"] == "Completed"
     world.restart()
+    sync_cache(world.controller._cache, world)
     world.reads, world.writes = 0, []
     assert world.reconcile() == Result()
-    assert (world.reads, world.writes) == (1, [])
+    assert (world.reads, world.writes) == (0, [])
 
 
 def test_operator_restart_does_not_duplicate_job() -> None:

@@ -17,6 +17,7 @@ from etcd_operator.core.kube.names import Manifest
 from etcd_operator.runtime.clock import Clock
 from etcd_operator.runtime.controller import Key, Result
 from support.fakes.api import Api
+from support.fakes.cache import sync_cache
 from support.fakes.context import make_context
 from support.restores import NEW_CLUSTER, REQUEST_ID, manifest
 
@@ -138,15 +139,16 @@ def test_restore_passes_through_all_states(world: World) -> None:
     ]
 
 
-def test_finished_restore_needs_one_read_and_never_changes(world: World) -> None:
+def test_finished_restore_needs_no_requests_and_never_changes(world: World) -> None:
     world.run_until_requested()
     world.progress("Completed")
     world.settle()
     world.progress("Staging", of="u-later")
+    sync_cache(world.controller._cache, world)
     reads, status = world.reads, world.status()
     world.writes.clear()
     world.settle()
-    assert (world.reads - reads, world.writes, world.status()) == (1, [], status)
+    assert (world.reads - reads, world.writes, world.status()) == (0, [], status)
     assert not list(world.controller.dependents(Key("EtcdCluster", "ns", "a")))
 
 

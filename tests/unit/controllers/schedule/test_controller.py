@@ -12,6 +12,7 @@ from etcd_operator.runtime.clock import Clock
 from etcd_operator.runtime.controller import Key, Result
 from etcd_operator.runtime.metrics import Metrics
 from support.fakes.api import Api
+from support.fakes.cache import sync_cache
 from support.fakes.context import make_context
 from support.restores import manifest as restore
 from support.schedules import NOW, SCHEDULE_CREATED_AT, manifest, schedule_observation
@@ -95,14 +96,32 @@ def test_backup_is_created_on_schedule(world: World) -> None:
     assert world.too_old_gauge() == 0
 
 
-def test_steady_state_needs_two_reads_and_no_writes(world: World) -> None:
+def test_steady_state_needs_no_requests(world: World) -> None:
     world.reconcile(NOW)
     world.finish()
     world.reconcile()
     world.writes.clear()
+    sync_cache(world.controller._cache, world)
     reads = world.reads
-    world.reconcile(NOW + timedelta(minutes=10))
-    assert (world.writes, world.reads - reads) == ([], 2)
+    assert world.reconcile(NOW + timedelta(minutes=10)).requeue_after is not None
+    assert (world.writes, world.reads - reads) == ([], 0)
+
+
+@pytest.mark.parametrize("change", ["retention is raised", "newer backup is damaged", "restore starts"])
+def test_backup_that_is_expired_only_in_the_cache_is_kept(world: World, change: str) -> None:
+    world.change("EtcdBackupSchedule", "a", {"spec": {"retention": {"keepLast": 1}}})
+    for number in range(2):
+        world.reconcile(NOW + number * HALF_AN_HOUR)
+        world.finish()
+    sync_cache(world.controller._cache, world)
+    if change == "retention is raised":
+        world.change("EtcdBackupSchedule", "a", {"spec": {"retention": {"keepLast": 2}}})
+    elif change == "newer backup is damaged":
+        world.change("EtcdBackup", "a-20261121-0930", {"status": {"phase": "Failed"}})
+    else:
+        world.put(restore(status={"phase": "Staging", "backup": "a-20261121-0900"}))
+    world.reconcile()
+    assert (world.backups(), world.terminating_backups()) == (["1121-0900", "1121-0930"], [])
 
 
 def test_crash_before_status_write_does_not_duplicate_backup(world: World, monkeypatch: Any) -> None:
