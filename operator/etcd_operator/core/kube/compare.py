@@ -73,6 +73,8 @@ def _differing_paths(live: Any, desired: Any, key: str, path: str) -> Iterator[s
 
 
 def _contains(live: Any, desired: Any, *, key: str) -> bool:
+    if live == desired:  # Most subtrees are equal, and this comparison is much faster than the recursion.
+        return True
     if isinstance(desired, dict):
         if not isinstance(live, dict):
             return live is None and not any(desired.values())
@@ -88,8 +90,6 @@ def _contains(live: Any, desired: Any, *, key: str) -> bool:
         return _contains_list(live, desired, key=key)
     if live is None:  # The API server omits zero values.
         return not desired
-    if live == desired:
-        return True
     return key in QUANTITY_PARENTS and _same_quantity(live, desired)
 
 

@@ -9,6 +9,7 @@ from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
+from functools import cached_property
 from typing import Self
 
 from etcd_operator.core.kube.names import Manifest
@@ -196,9 +197,9 @@ class Claim(KubeObject):
 class Secret(KubeObject):
     """A Secret."""
 
-    @property
+    @cached_property
     def data(self) -> dict[str, bytes]:
-        """The decoded data. A value that is not valid base64 is omitted, so that it is reissued."""
+        """The decoded data, which must not be modified. A value that is not valid base64 is omitted and so reissued."""
         data = {}
         for key, value in (self.raw.get("data") or {}).items():
             with suppress(ValueError):

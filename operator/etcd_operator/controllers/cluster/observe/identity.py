@@ -29,6 +29,7 @@ class IdentityCache:
     """Caches one TLS identity per CA and trust bundle. Each is issued on demand and renewed at half its lifetime."""
 
     def __init__(self) -> None:
+        #: In the order of issuance.
         self._cache: dict[tuple[bytes, bytes, str], tuple[datetime, TLSIdentity]] = {}
 
     def identity(self, names: Names, objects: Objects, now: datetime) -> TLSIdentity | None:
@@ -52,8 +53,8 @@ class IdentityCache:
             not_before, lifetime = now - IDENTITY_LIFETIME / 2, 1.5 * IDENTITY_LIFETIME
             leaf = issue(ca, common_name=common_name, now=not_before, lifetime=lifetime, server=False, client=True)
             identity = TLSIdentity(ca=trust_bundle, cert=leaf.cert_pem, key=leaf.key_pem)
-            self._cache = {
-                cache_key: entry for cache_key, entry in self._cache.items() if now - entry[0] < IDENTITY_LIFETIME
-            }
+            self._cache.pop(key, None)
             self._cache[key] = (now, identity)
+            while now - self._cache[oldest := next(iter(self._cache))][0] >= IDENTITY_LIFETIME:
+                del self._cache[oldest]
         return identity

@@ -4,7 +4,7 @@ from datetime import datetime
 from functools import lru_cache
 
 from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
-from etcd_operator.controllers.cluster.resources.secrets import Side, ca_common_name, ca_secret_name, member_leaf
+from etcd_operator.controllers.cluster.resources.secrets import Side, ca_common_name, ca_secret_name
 from etcd_operator.controllers.cluster.state.ca import StoredCA, has_expired, parse_stored_ca
 from etcd_operator.controllers.cluster.state.observation import Observation
 from etcd_operator.core.pki.inspection import PKIError, inspect, key_matches, signed_by, split_bundle
@@ -65,7 +65,8 @@ def trusted_bundle(observed: Observation, desired: DesiredCluster, side: Side) -
     """Return the unexpired CAs in the Secret that the members mount for this side, or b"" if there are none."""
     if not desired.bootstrapped:
         return b""
-    data = observed.objects.secret_data(member_leaf(desired, side).secret)
+    names = desired.names
+    data = observed.objects.secret_data(names.peer_certificate if side == "peer" else names.server_certificate)
     trusted = data.get("ca.crt", b"")
     if not trusted or key_pair_problem(data.get("tls.crt", b""), data.get("tls.key", b""), trusted):
         return b""
