@@ -18,8 +18,9 @@ from etcd_operator.controllers.cluster.controller.polling import (
 from etcd_operator.core.etcd.model import Endpoint, MemberProbe, MemberReport
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.runtime.controller import Key, Priority
-from model.scenarios.builders import condition, spec
+from model.scenarios.builders import MEMORY, condition, spec
 from model.simulator.etcd import Etcd, Process
+from model.simulator.kubernetes import NODE_NAMES
 from model.simulator.world import World
 
 FLEET_SIZE = 1000
@@ -130,8 +131,8 @@ def test_database_problem_is_reported_within_one_check(
 ) -> None:
     scheduler.join_fleet()
     change_reports(monkeypatch, "a-", changes)
-    scheduler.run(CHECK_SECONDS, until=lambda: scheduler.status["phase"] != "Ready")
-    assert message in scheduler.status["message"]
+    scheduler.run(CHECK_SECONDS, until=lambda: message in str(scheduler.status["conditions"]))
+    assert message in str(scheduler.status["conditions"])
 
 
 @pytest.mark.parametrize("member", ["a-0", "a-2"])
@@ -191,10 +192,13 @@ def test_cluster_without_pods_backs_off_although_it_retries(scheduler: Scheduler
 
 def test_unschedulable_cluster_backs_off_and_wakes_on_an_event(scheduler: Scheduler) -> None:
     world = scheduler.world
-    world.kubernetes.nodes.unschedulable.update({"a-0", "a-1", "a-2"})
-    world.apply(spec())
+    for node in NODE_NAMES:
+        world.kubernetes.fail_node(node)
+    world.apply(spec(storage=MEMORY))
     scheduler.run(300)
+    assert scheduler.status["members"][0]["reason"] == "Unschedulable"
     scheduler.run(600)
     assert scheduler.evaluations <= 7
-    world.kubernetes.nodes.unschedulable.clear()
+    for node in NODE_NAMES:
+        world.kubernetes.recover_node(node)
     assert scheduler.run(60, until=lambda: scheduler.status["phase"] == "Ready") < 20
