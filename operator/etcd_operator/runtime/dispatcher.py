@@ -64,14 +64,16 @@ class Dispatcher:
             for dependent in controller.dependents(key):
                 self.queue.add(dependent, resync=resync)
 
-    def add_all(self, kind: str, namespace: str | None, listed: Sequence[Key]) -> None:
+    def add_all(self, kind: str, namespace: str | None, listed: Sequence[Key], *, is_periodic: bool = False) -> None:
         """Queue the listed keys, and known keys of that kind and namespace (None for all) that are no longer listed.
 
-        The latter covers deletions that the watches missed.
+        The latter covers deletions that the watches missed. A periodic resync skips the listed keys that their
+        controllers poll anyway. Those polls are spread over time, while a resync would reconcile all keys at once.
         """
         known = {key for key in self._known if key.kind == kind and namespace in (None, key.namespace)}
         deleted_keys = known.difference(listed)
-        for key in (*listed, *deleted_keys):
+        due_keys = [key for key in listed if not (is_periodic and self.queue.is_polling(key))]
+        for key in (*due_keys, *deleted_keys):
             self.add(key, resync=True)
             if key in deleted_keys:
                 self._known.discard(key)

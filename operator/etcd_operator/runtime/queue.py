@@ -170,6 +170,11 @@ class WorkQueue:
         for lanes in self._lanes.values():
             lanes.clear()
 
+    def is_polling(self, key: Key) -> bool:
+        """Whether the key waits for a background poll that its controller has scheduled."""
+        entry = self._entries.get(key)
+        return entry is not None and entry.timer is not None and entry.priority is Priority.BACKGROUND
+
     def depth(self) -> Counter[str]:
         """Return the number of keys of each kind that are waiting for a worker."""
         return Counter(key.kind for key, entry in self._entries.items() if entry.queued_at is not None)

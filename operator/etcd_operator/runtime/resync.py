@@ -52,13 +52,16 @@ class Resync:
     async def run(self) -> None:
         """Run until canceled. A failed list is retried and does not block the other lists."""
         scopes = [(kind, namespace) for kind in self._dispatcher.kinds for namespace in self._namespaces]
+        is_periodic = False
         while True:
             await self._cache.wait_for_lists(LIST_WAIT_SECONDS)
+            is_periodic = is_periodic and not self._requested.is_set()
             self._requested.clear()
-            failed = await self._list_and_enqueue(scopes)
+            failed = await self._list_and_enqueue(scopes, is_periodic=is_periodic)
             _log_failures(failed)
             # Jitter keeps operators that share an API server from resyncing at the same time.
             await self._retry_until(monotonic() + self._interval * random.uniform(0.9, 1.1), list(failed))
+            is_periodic = not self._requested.is_set()
             deadline = monotonic() + MAX_DEBOUNCE_SECONDS
             while self._requested.is_set() and monotonic() < deadline:
                 self._requested.clear()
@@ -70,7 +73,7 @@ class Resync:
         while not self._requested.is_set() and (remaining := deadline - monotonic()) > 0:
             await self._wait_for_request(min(remaining, retry * random.uniform(0.5, 1.0)) if failed else remaining)
             if failed and not self._requested.is_set():
-                failed = list(await self._list_and_enqueue(failed))
+                failed = list(await self._list_and_enqueue(failed, is_periodic=False))
                 retry = min(2 * retry, RETRY_BACKOFF_SECONDS[1])
 
     async def _wait_for_request(self, seconds: float) -> None:
@@ -78,7 +81,7 @@ class Resync:
             async with asyncio.timeout(seconds):
                 await self._requested.wait()
 
-    async def _list_and_enqueue(self, scopes: Sequence[ListScope]) -> dict[ListScope, KubeError]:
+    async def _list_and_enqueue(self, scopes: Sequence[ListScope], *, is_periodic: bool) -> dict[ListScope, KubeError]:
         """List each scope in turn and queue its objects. Return the errors by scope."""
         failed = {}
         for kind, namespace in scopes:
@@ -87,7 +90,7 @@ class Resync:
             except KubeError as error:
                 failed[kind, namespace] = error
                 continue
-            self._dispatcher.add_all(kind, namespace, [Key(kind, *name) for name in names])
+            self._dispatcher.add_all(kind, namespace, [Key(kind, *name) for name in names], is_periodic=is_periodic)
             log.debug("resync.completed", kind=kind, namespace=namespace or "all", objects=len(names))
         return failed
 

@@ -70,7 +70,7 @@ class Settings(BaseSettings):
     kube_api_burst: int = Field(default=200, ge=1, le=100_000)
     #: Time after which a reconcile is canceled and counts as failed.
     reconcile_timeout_seconds: float = Field(default=60, ge=5, le=3600)
-    #: Interval between full resyncs, which catch changes that the watches missed.
+    #: Interval between resyncs of the objects that the operator does not poll.
     resync_seconds: float = Field(default=600, ge=10, le=86400)
     #: When clusters restart after an operator upgrade that changes their pods: `Automatic`, or `Manual` to wait for
     #: the approval of each cluster.

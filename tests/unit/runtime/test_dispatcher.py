@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable, Iterable
 import structlog
 
 from etcd_operator.clients.kube.errors import Conflict
-from etcd_operator.runtime.controller import Key, Result
+from etcd_operator.runtime.controller import Key, Priority, Result
 from etcd_operator.runtime.dispatcher import Dispatcher
 
 A = Key("EtcdCluster", "ns", "a")
@@ -144,6 +144,21 @@ async def test_deleted_object_is_forgotten_after_resync() -> None:
         await asyncio.sleep(0.01)
     assert len(reconciled) <= 3
     assert not dispatcher._known
+
+
+async def test_periodic_resync_skips_keys_that_are_polled() -> None:
+    reconciled: list[str] = []
+
+    async def do(key: Key, changed: bool) -> Result:
+        reconciled.append(key.name)
+        return Result(requeue_after=600, priority=Priority.BACKGROUND if key == A else Priority.NORMAL)
+
+    dispatcher, _ = reconciler(do)
+    for is_periodic, expected in ((False, ["a", "b"]), (True, ["b"]), (False, ["a", "b"])):
+        reconciled.clear()
+        dispatcher.add_all("EtcdCluster", None, [A, B], is_periodic=is_periodic)
+        await until(lambda: not dispatcher.queue.depth() and not dispatcher.queue.running_longer_than(-1))
+        assert sorted(reconciled) == expected
 
 
 async def test_event_does_not_wait_for_resync() -> None:

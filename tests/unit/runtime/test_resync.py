@@ -41,7 +41,8 @@ class Queue:
     def __init__(self) -> None:
         self.added: asyncio.Queue[Key] = asyncio.Queue()
 
-    def add_all(self, kind: str, namespace: str | None, listed: Sequence[Key]) -> None:
+    def add_all(self, kind: str, namespace: str | None, listed: Sequence[Key], *, is_periodic: bool) -> None:
+        assert not is_periodic, "after a list or a failure, every key may have changed"
         for key in listed:
             self.added.put_nowait(key)
 
