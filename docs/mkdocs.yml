@@ -136,6 +136,7 @@ nav:
       - reference/etcd-behavior.md
       - Decision records:
           - decisions/reconciliation.md
+          - decisions/watch-cache.md
           - decisions/sharding.md
           - decisions/member-pods.md
           - decisions/bootstrap.md

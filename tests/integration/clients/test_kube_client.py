@@ -5,11 +5,12 @@ from typing import Any
 import pytest
 
 from etcd_operator.clients.kube import client as client_module
-from etcd_operator.clients.kube.client import Kube
+from etcd_operator.clients.kube.client import ABSENT_VERSION, Kube
 from etcd_operator.clients.kube.errors import Conflict, Forbidden, Invalid, NotFound
 from etcd_operator.clients.kube.events import EventRecorder
 from etcd_operator.clients.kube.resources import CONFIGMAPS, ETCDCLUSTERS, EVENTS, PODS, SECRETS, STATEFULSETS
 from etcd_operator.controllers.cluster.resources.stateful_set import stateful_set
+from etcd_operator.core.kube.conditions import status_manifest
 from integration.api_server import ApiServer
 from integration.support import MakeUser, open_kube
 from support.builders import make_desired
@@ -39,6 +40,24 @@ async def test_apply_creates_updates_and_prunes_idempotently(kube: Kube, namespa
     assert same["metadata"]["resourceVersion"] == created["metadata"]["resourceVersion"]
     changed = await kube.apply(config_map(namespace, one="one"))
     assert changed["data"] == {"one": "one"}
+
+
+async def test_apply_with_the_absent_version_only_creates(kube: Kube, namespace: str) -> None:
+    manifest = config_map(namespace, one="1")
+    manifest["metadata"]["resourceVersion"] = ABSENT_VERSION
+    await kube.apply(manifest)
+    with pytest.raises(Conflict):
+        await kube.apply(manifest)
+    assert (await kube.apply(config_map(namespace, two="2")))["data"] == {"two": "2"}
+
+
+async def test_status_of_a_changed_object_is_rejected_with_its_old_version(kube: Kube, namespace: str) -> None:
+    created = await kube.apply(cluster(namespace))
+    manifest = status_manifest(created, {"message": "New."})
+    manifest["metadata"]["resourceVersion"] = created["metadata"]["resourceVersion"]
+    await kube.apply_status(manifest)
+    with pytest.raises(Conflict):
+        await kube.apply_status({**manifest, "status": {"message": "Old."}})
 
 
 async def test_apply_keeps_foreign_fields_and_restores_owned_fields(kube: Kube, namespace: str) -> None:

@@ -227,7 +227,7 @@ class Operator:
     def restart(self) -> None:
         """Start a new process with no in-memory state."""
         self.kube = StoreKube(self._store, self._meanwhile)
-        self.watches = Watches(self._store, self.kube.cache, self._key.namespace)
+        self.watches = Watches(self._store, self.kube.cache)
         self.context = make_context(
             self.kube,
             cache=self.kube.cache,

@@ -69,6 +69,7 @@ class Store:
     def create(self, manifest: Manifest) -> Manifest:
         stored = copy.deepcopy(manifest)
         if stored["kind"] == "Secret":
+            stored["metadata"].setdefault("namespace", "ns")
             _validate_secret(stored, stored)
         self._uids += 1
         stored["metadata"] |= {

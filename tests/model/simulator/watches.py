@@ -4,7 +4,7 @@ from collections import deque
 from collections.abc import Callable
 from functools import partial
 
-from etcd_operator.clients.kube.cache import Entry, WatchCache, is_watched, version_of
+from etcd_operator.clients.kube.cache import Entry, Location, WatchCache, is_watched, version_of
 from etcd_operator.clients.kube.resources import CLUSTER_KINDS, ETCDCLUSTERS, Resource
 from etcd_operator.core.kube.names import Manifest
 from model.simulator.store import Store
@@ -15,16 +15,15 @@ WATCHED_KINDS = {ETCDCLUSTERS.kind: ETCDCLUSTERS, **CLUSTER_KINDS}
 class Watches:
     """One watch for each kind. Each delivers its events in order, independently of the others."""
 
-    def __init__(self, store: Store, cache: WatchCache, namespace: str) -> None:
+    def __init__(self, store: Store, cache: WatchCache) -> None:
         self._store = store
         self._cache = cache
-        self._namespace = namespace
         #: The kinds whose events are held back. The cache does not know that.
         self.lagging: set[str] = set()
         self._broken: set[str] = set()
         self._pending: dict[str, deque[Callable[[], None]]] = {}
-        #: The last version that has an event, by kind and name.
-        self._versions: dict[str, dict[str, int]] = {}
+        #: The last version that has an event, by kind and location.
+        self._versions: dict[str, dict[Location, int]] = {}
         for kind, resource in WATCHED_KINDS.items():
             cache.expect(resource, None)
             self.relist(kind)
@@ -33,13 +32,12 @@ class Watches:
         """Queue an event for each object that changed since the last call."""
         for kind, resource in WATCHED_KINDS.items():
             objects, versions = self._watched_objects(resource), self._versions[kind]
-            for name in sorted(versions.keys() - objects.keys()):
-                deletion = partial(self._cache.delete, resource, (self._namespace, name), self._store.version)
-                self._pending[kind].append(deletion)
-            for name, raw in objects.items():
-                if version_of(raw) != versions.get(name):
+            for location in sorted(versions.keys() - objects.keys()):
+                self._pending[kind].append(partial(self._cache.delete, resource, location, self._store.version))
+            for location, raw in objects.items():
+                if version_of(raw) != versions.get(location):
                     self._pending[kind].append(partial(self._cache.put, resource, Entry.of(resource, raw)))
-            self._versions[kind] = {name: version_of(raw) for name, raw in objects.items()}
+            self._versions[kind] = {location: version_of(raw) for location, raw in objects.items()}
 
     def deliver(self) -> bool:
         """Deliver the events of the kinds that do not lag, and return whether there were any."""
@@ -79,8 +77,9 @@ class Watches:
         self._cache.add_page(resource, None, [Entry.of(resource, raw) for raw in objects.values()])
         self._cache.end_list(resource, None, self._store.version)
         self._cache.set_watching(resource, None, True)
-        self._versions[kind] = {name: version_of(raw) for name, raw in objects.items()}
+        self._versions[kind] = {location: version_of(raw) for location, raw in objects.items()}
         self._pending[kind] = deque([lambda: None])  # A list causes a resync.
 
-    def _watched_objects(self, resource: Resource) -> dict[str, Manifest]:
-        return {raw["metadata"]["name"]: raw for raw in self._store.all(resource.kind) if is_watched(resource, raw)}
+    def _watched_objects(self, resource: Resource) -> dict[Location, Manifest]:
+        watched = (raw for raw in self._store.all(resource.kind) if is_watched(resource, raw))
+        return {(raw["metadata"]["namespace"], raw["metadata"]["name"]): raw for raw in watched}

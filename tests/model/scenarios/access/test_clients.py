@@ -6,6 +6,7 @@ from typing import cast
 import pytest
 
 from etcd_operator.api.cluster.spec import EtcdClusterSpec
+from etcd_operator.controllers.cluster.observe.clients import CLIENT_CACHE_TTL_SECONDS
 from etcd_operator.core.kube.names import ACCEPTS_CLIENTS, CLIENT_COPIES_FINALIZER
 from model.simulator.operator import Fault
 from model.simulator.world import World
@@ -33,6 +34,7 @@ def world() -> Iterator[World]:
 def set_opt_in(world: World, *, agrees: bool = True) -> None:
     value = "ns" if agrees else None
     world.store.patch("Namespace", "shop", {"metadata": {"labels": {ACCEPTS_CLIENTS: value}}})
+    world.tick(CLIENT_CACHE_TTL_SECONDS)  # No watch reports the label.
 
 
 def has_client_finalizer(world: World) -> bool:

@@ -201,12 +201,12 @@ async def _apply(executor: Executor, manifest: Manifest, *, absent: bool) -> Man
     identity = (manifest["kind"], metadata["name"])
     observed = next((live for live in executor.objects.all() if (live.kind, live.name) == identity), None)
     is_secret = manifest["kind"] == SECRETS.kind
+    typed = with_secret_type(manifest, observed.raw if observed else None) if is_secret else manifest
     if executor.is_cached:
-        manifest = with_secret_type(manifest, observed.raw) if is_secret and observed else manifest
-        return await kube.apply(_if_unchanged(manifest, observed))
+        return await kube.apply(_if_unchanged(typed, observed))
     if absent and observed is None:
         with suppress(Conflict):
-            return await kube.apply(_if_unchanged(manifest, None))
+            return await kube.apply(_if_unchanged(typed, None))
     if not absent and not is_secret:
         return await kube.apply(manifest)
     existing = await kube.get(resource_of(manifest), metadata["namespace"], metadata["name"])
