@@ -54,7 +54,7 @@ class Fleet:
             world.operator.restart()
         context = self._current.operator.context
         clients = {name: self._forward(name) for name in ("kube", "cache", "etcd", "events", "prober", "clock")}
-        clients["kube"].list = self._list
+        clients["cache"].list = self._list
         settings = context.settings.model_copy(update=self.settings)
         controller = EtcdClusterController(replace(context, settings=settings, **clients))
         for world in self.worlds.values():
@@ -79,7 +79,7 @@ class Fleet:
 
     async def _list(self, resource: Resource, namespace: str | None, **options: Any) -> list[Manifest]:
         if resource.kind != "EtcdCluster":
-            return await self._current.operator.kube.list(resource, namespace, **options)
+            return await self._current.operator.kube.cache.list(resource, namespace, **options)
         self.lists += 1
         if self.list_error:
             raise self.list_error

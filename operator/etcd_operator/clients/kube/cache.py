@@ -154,14 +154,22 @@ class WatchCache:
                 return [entry.parse() for entry in entries]
         return await self._kube.list(resource, namespace, labels=labels)
 
-    async def list_bindings(self, namespace: str | None, cluster: Location) -> Sequence[Manifest]:
-        """List the ApiServerBindings in one namespace, or in all, that reference an EtcdCluster."""
+    async def list_bindings(
+        self, namespace: str | None, cluster: Location, *, same_target_as: Manifest | None = None, refresh: bool
+    ) -> Sequence[Manifest]:
+        """List the ApiServerBindings in one namespace, or in all, that reference an EtcdCluster.
+
+        Args:
+            same_target_as: A binding. The result then includes those that may configure the same API servers.
+            refresh: Whether to ask the API server, which returns all bindings of the namespace.
+        """
+        terms = {_cluster_term(cluster), *(_target_terms(same_target_as) if same_target_as else ())}
         scope = self._synced_scope(APISERVERBINDINGS, namespace)
-        if scope is None:
+        if refresh or scope is None:
             bindings = await self._kube.list(APISERVERBINDINGS, namespace)
-            return [raw for raw in bindings if cluster_of_binding(raw) == cluster]
-        entries = scope.find(namespace, _cluster_term(cluster))
-        manifests = [await self.get(APISERVERBINDINGS, *entry.location) for entry in entries]
+            return [raw for raw in bindings if terms.intersection(_index_terms(APISERVERBINDINGS, raw))]
+        locations = {entry.location for term in terms for entry in scope.find(namespace, term)}
+        manifests = [await self.get(APISERVERBINDINGS, *location) for location in sorted(locations)]
         return [raw for raw in manifests if raw is not None]
 
     async def names(self, resource: Resource, namespace: str | None) -> Sequence[Location]:
@@ -347,13 +355,22 @@ def _index_terms(resource: Resource, raw: Manifest) -> tuple[str, ...]:
         _label_term({key: labels[key] for key in keys}) for keys in INDEXED_LABELS if all(key in labels for key in keys)
     ]
     if resource == APISERVERBINDINGS:
-        terms.append(_cluster_term(cluster_of_binding(raw)))
+        terms += [_cluster_term(cluster_of_binding(raw)), *_target_terms(raw)]
     return tuple(terms)
 
 
 def _label_term(labels: Mapping[str, str]) -> str:
     keys = tuple(sorted(labels))
     return f"{INDEXED_LABELS.index(keys)}:{'/'.join(labels[key] for key in keys)}"
+
+
+def _target_terms(binding: Manifest) -> list[str]:
+    """All kubeadm targets share one term, because two kubeconfigs can point to one cluster."""
+    target = (binding.get("spec") or {}).get("target") or {}
+    if "kubeadm" in target:
+        return ["kubeadm"]
+    kinds = [kind for kind in ("deployment", "statefulSet") if kind in target]
+    return [f"{kind}:{binding['metadata']['namespace']}/{target[kind].get('name')}" for kind in kinds]
 
 
 def _cluster_term(cluster: Location) -> str:

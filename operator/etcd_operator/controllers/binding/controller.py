@@ -9,7 +9,7 @@ import structlog
 from etcd_operator.clients.kube.domain import cluster_domain
 from etcd_operator.clients.kube.errors import Forbidden, Invalid, NotFound
 from etcd_operator.clients.kube.metadata import ensure_finalizer
-from etcd_operator.controllers.binding.execute import FINALIZER, Executor, SecretConflictError
+from etcd_operator.controllers.binding.execute import FINALIZER, Executor, SecretConflictError, is_secret_copy_current
 from etcd_operator.controllers.binding.observe.control_plane import ControlPlanes
 from etcd_operator.controllers.binding.observe.destinations import Destinations
 from etcd_operator.controllers.binding.observe.observer import Observer
@@ -63,8 +63,8 @@ _CONTINUE = Wait(message="", seconds=0.0)
 class BindingMemory(Memory):
     """The in-memory state of one binding. Times are monotonic seconds."""
 
-    #: Whether the last reconcile had nothing to do.
-    steady: bool = False
+    #: Whether the last reconcile wrote something, or needed more than the watch cache to find its outcome.
+    needs_live_read: bool = False
     #: Recent drift corrections as (time, actor), by node. The node is "" for a workload.
     corrections: dict[str, deque[tuple[float, str]]] = field(default_factory=dict)
     #: Digest of the last configuration applied to the workload. Replacing a workload drops its annotations.
@@ -92,6 +92,7 @@ class ApiServerBindingController(BaseController[BindingMemory]):
         domain = context.settings.cluster_domain or cluster_domain()
         self._observer = Observer(
             kube=context.kube,
+            cache=context.cache,
             etcd=context.etcd,
             namespaces=context.settings.watch_namespaces,
             planes=self._control_planes,
@@ -100,31 +101,39 @@ class ApiServerBindingController(BaseController[BindingMemory]):
         )
         self._executor = Executor(context.kube, self._control_planes, context.settings.agent_pull_secrets)
 
-    async def sync(self, memory: BindingMemory, raw: Manifest) -> Result:
-        return await self._bind(memory, await self._observer.observe(raw, self._clock.now()))
+    async def sync_cached(self, memory: BindingMemory, raw: Manifest) -> Result | None:
+        """Finish without further reads if the binding is steady or blocked, and its status already says so."""
+        if memory.needs_live_read:
+            return None
+        observed = await self._observer.observe(raw, self._clock.now(), refresh=False)
+        desired = client_config.desired_client_config(observed)
+        problem = rules.find_problem(observed, desired)
+        if problem is None and (desired is None or not _has_nothing_to_write(observed, desired)):
+            return None
+        if has_changed(build_status(observed, desired, problem), observed):
+            return None
+        if problem is None and observed.workload is not None:
+            memory.last_location = _data_location(observed), self._clock.monotonic()
+        return await self._report(memory, observed, desired, problem)
 
-    async def poll(self, memory: BindingMemory) -> Result:
-        return await self._read_and_run(memory.key, self._sync_unchanged)
+    async def sync(self, memory: BindingMemory, raw: Manifest) -> Result:
+        observed = await self._observer.observe(raw, self._clock.now())
+        desired = client_config.desired_client_config(observed)
+        outcome: Outcome = rules.find_problem(observed, desired)
+        memory.needs_live_read = outcome is None
+        if outcome is None and desired is not None:
+            outcome = await self._configure(memory, observed, desired)
+            memory.needs_live_read = outcome is not None
+        return await self._report(memory, observed, desired, outcome)
 
     async def release(self, memory: BindingMemory) -> None:
         await self._control_planes.forget(memory.key.namespace, memory.key.name)
 
-    async def _sync_unchanged(self, memory: BindingMemory, raw: Manifest) -> Result:
-        """In steady state, read other bindings only if a partial read shows pending work."""
-        if memory.steady:
-            observed = await self._observer.observe(raw, self._clock.now(), partial=True)
-            if is_steady(observed):
-                return await self._bind(memory, observed)
-        return await self.sync(memory, raw)
-
-    async def _bind(self, memory: BindingMemory, observed: Observation) -> Result:
+    async def _report(
+        self, memory: BindingMemory, observed: Observation, desired: EtcdClientConfig | None, outcome: Outcome
+    ) -> Result:
         reference = observed.binding.spec.cluster_ref
         self._set_dependencies(memory, Key("EtcdCluster", reference.namespace or memory.key.namespace, reference.name))
-        memory.steady = False
-        desired = client_config.desired_client_config(observed)
-        outcome: Outcome = rules.find_problem(observed, desired)
-        if outcome is None and desired is not None:
-            outcome = await self._configure(memory, observed, desired)
         if isinstance(outcome, Wait):
             status = build_status(observed, desired, None, pending=outcome is _CONTINUE, note=outcome.message)
         else:
@@ -132,7 +141,6 @@ class ApiServerBindingController(BaseController[BindingMemory]):
         before = observed.binding.status.conditions
         events = transition_events(before, status.conditions, "Bound", warning=status.phase == "Degraded")
         await self._write_status(memory.key, observed.raw, status, events, is_due=has_changed(status, observed))
-        memory.steady = outcome is None
         return self._next_poll(memory, observed, outcome, is_rolling_out=status.phase == "RollingOut")
 
     async def _configure(self, memory: BindingMemory, observed: Observation, desired: EtcdClientConfig) -> Outcome:
@@ -337,6 +345,13 @@ class ApiServerBindingController(BaseController[BindingMemory]):
             return self._retry_blocked(memory, ROLLOUT_POLL_SECONDS)
         interval = max(STEADY_POLL_SECONDS, STEADY_POLL_SECONDS_PER_BINDING * len(self._memories))
         return Result(requeue_after=interval * random.uniform(0.8, 1.0), priority=Priority.BACKGROUND)
+
+
+def _has_nothing_to_write(observed: Observation, desired: EtcdClientConfig) -> bool:
+    has_finalizer = FINALIZER in observed.binding.metadata.finalizers
+    if has_finalizer != (observed.binding.spec.deletion_policy == "Revert"):
+        return False
+    return is_steady(observed) and (observed.control_plane is not None or is_secret_copy_current(observed, desired))
 
 
 def _data_location(observed: Observation) -> tuple[str | None, ...]:

@@ -28,6 +28,14 @@ class SecretConflictError(Exception):
     """The name of the Secret copy is taken by an unowned Secret or by a copy from another EtcdCluster."""
 
 
+def is_secret_copy_current(observed: Observation, desired: EtcdClientConfig) -> bool:
+    """Return whether the binding needs no copy of the client Secret, or has an exact one."""
+    if not is_cross_namespace(observed) or desired.secret is None:
+        return True
+    live = observed.secret_copy.raw if observed.secret_copy else None
+    return is_satisfied(_secret_copy(observed, desired.secret), live)
+
+
 class Executor:
     """Performs a binding's writes in the operator's own cluster and in a target kubeadm cluster."""
 
@@ -45,7 +53,7 @@ class Executor:
         Raises:
             SecretConflictError: A different Secret has the name of the copy.
         """
-        if not is_cross_namespace(observed) or desired.secret is None:
+        if desired.secret is None or is_secret_copy_current(observed, desired):
             return False
         manifest = _secret_copy(observed, desired.secret)
         desired_annotations = manifest["metadata"]["annotations"]
@@ -62,8 +70,6 @@ class Executor:
                 " still use. Recreate the binding with a different name, or delete the Secret when no pod mounts it."
             )
         live = observed.secret_copy.raw if observed.secret_copy else None
-        if is_satisfied(manifest, live):
-            return False
         await self._kube.apply(with_secret_type(manifest, live))
         return True
 

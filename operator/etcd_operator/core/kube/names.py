@@ -1,7 +1,7 @@
 """The single definition of the object names, labels and annotations that several modules share."""
 
 import hashlib
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -162,8 +162,14 @@ def allows_bindings_from(cluster: Manifest, namespace: str) -> bool:
 
     A binding that is not allowed must have no effect on other objects, whatever its status says.
     """
+    return namespace in binding_namespaces(cluster)
+
+
+def binding_namespaces(cluster: Manifest, watched: Sequence[str] = ()) -> list[str]:
+    """Return the namespaces whose ApiServerBindings may use a raw EtcdCluster. `watched` limits them if not empty."""
     listed = ((cluster.get("spec") or {}).get("access") or {}).get("bindingNamespaces") or ()
-    return namespace == cluster["metadata"]["namespace"] or namespace in listed
+    allowed = {cluster["metadata"]["namespace"], *listed}
+    return sorted(allowed.intersection(watched) if watched else allowed)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

@@ -112,7 +112,7 @@ def test_finished_backup_needs_no_requests() -> None:
     world.settle()
     assert world.status["phase"] == "Completed"
     world.restart()
-    sync_cache(world.controller._cache, world)
+    sync_cache(world.controller._cache, world.objects.values())
     world.reads, world.writes = 0, []
     assert world.reconcile() == Result()
     assert (world.reads, world.writes) == (0, [])

@@ -18,8 +18,9 @@ from etcd_operator.controllers.binding.controller import ApiServerBindingControl
 from etcd_operator.controllers.binding.execute import FINALIZER
 from etcd_operator.controllers.binding.observe.observer import Observer
 from etcd_operator.controllers.binding.state import client_config
-from etcd_operator.core.kube.names import Manifest
+from etcd_operator.core.kube.names import Manifest, object_labels
 from etcd_operator.runtime.controller import Key, Result
+from support.fakes.cache import sync_cache
 from support.fakes.context import make_context
 from support.merge_patch import merged
 
@@ -43,6 +44,8 @@ class FakeKube:
         self.objects: dict[tuple[str, str | None, str], Manifest] = {}
         self.writes: list[str] = []
         self.events: list[str] = []
+        #: Whether the watch cache misses all changes after the first reconcile of a controller.
+        self.is_watch_frozen = False
         #: Kinds that were listed.
         self.listed: list[str] = []
         self._version = 0
@@ -113,7 +116,8 @@ def deployment(*arguments: str) -> Manifest:
 
 
 def secret(data: dict[str, bytes]) -> Manifest:
-    return {"data": {key: base64.b64encode(value).decode() for key, value in data.items()}}
+    encoded = {key: base64.b64encode(value).decode() for key, value in data.items()}
+    return {"metadata": {"labels": object_labels("a")}, "data": encoded}
 
 
 @pytest.fixture
@@ -146,6 +150,8 @@ def reconcile(kube: FakeKube, monkeypatch: pytest.MonkeyPatch, request: pytest.F
             results = []
             for _ in range(times):
                 between()
+                if not (kube.is_watch_frozen and results):
+                    sync_cache(controller._cache, kube.objects.values())
                 results.append(await controller.reconcile(key, changed=request.param))
             return results
 
@@ -196,10 +202,22 @@ def test_host_network_workload_is_refused_without_endpointslice_permission(
     assert bound_reason(kube) == "Bound"
 
 
-@pytest.mark.parametrize("reconcile", [False], indirect=True)
 def test_steady_state_lists_only_pods(kube: FakeKube, reconcile: ReconcileRunner) -> None:
     reconcile(8, between=kube.listed.clear)
     assert kube.listed == ["Pod"]
+
+
+def test_prefix_claim_that_the_cache_missed_blocks_the_patch(kube: FakeKube, reconcile: ReconcileRunner) -> None:
+    reconciles = iter(range(8))
+
+    def claim_prefix() -> None:
+        if next(reconciles) == 1:
+            older = {"metadata": {"uid": "a"}, "status": {"arguments": ["--etcd-prefix=/registry"]}}
+            kube.put("ApiServerBinding", "older", {**binding(target={"manual": {}}), **older})
+
+    kube.is_watch_frozen = True
+    reconcile(8, between=claim_prefix)
+    assert (bound_reason(kube), arguments(kube)) == ("PrefixConflict", ["--v=2"])
 
 
 def test_repeated_overwrites_pause_drift_correction(kube: FakeKube, reconcile: ReconcileRunner) -> None:

@@ -144,7 +144,7 @@ def test_finished_restore_needs_no_requests_and_never_changes(world: World) -> N
     world.progress("Completed")
     world.settle()
     world.progress("Staging", of="u-later")
-    sync_cache(world.controller._cache, world)
+    sync_cache(world.controller._cache, world.objects.values())
     reads, status = world.reads, world.status()
     world.writes.clear()
     world.settle()

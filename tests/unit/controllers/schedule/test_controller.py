@@ -101,7 +101,7 @@ def test_steady_state_needs_no_requests(world: World) -> None:
     world.finish()
     world.reconcile()
     world.writes.clear()
-    sync_cache(world.controller._cache, world)
+    sync_cache(world.controller._cache, world.objects.values())
     reads = world.reads
     assert world.reconcile(NOW + timedelta(minutes=10)).requeue_after is not None
     assert (world.writes, world.reads - reads) == ([], 0)
@@ -113,7 +113,7 @@ def test_backup_that_is_expired_only_in_the_cache_is_kept(world: World, change: 
     for number in range(2):
         world.reconcile(NOW + number * HALF_AN_HOUR)
         world.finish()
-    sync_cache(world.controller._cache, world)
+    sync_cache(world.controller._cache, world.objects.values())
     if change == "retention is raised":
         world.change("EtcdBackupSchedule", "a", {"spec": {"retention": {"keepLast": 2}}})
     elif change == "newer backup is damaged":

@@ -12,10 +12,10 @@ from etcd_operator.clients.etcd import keyspace
 from etcd_operator.clients.etcd.client import EtcdClient
 from etcd_operator.clients.etcd.keyspace import StorageConfig
 from etcd_operator.clients.kube.agent_image import AgentImage
+from etcd_operator.clients.kube.cache import Reader, WatchCache
 from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.errors import Forbidden, NotFound
 from etcd_operator.clients.kube.resources import (
-    APISERVERBINDINGS,
     CONFIGMAPS,
     DEPLOYMENTS,
     ENDPOINTSLICES,
@@ -35,7 +35,7 @@ from etcd_operator.core.apiserver.arguments import split_servers
 from etcd_operator.core.apiserver.files import FileSource, file_source
 from etcd_operator.core.apiserver.task import tls_identity
 from etcd_operator.core.etcd.model import Comparison, TLSIdentity
-from etcd_operator.core.kube.names import Manifest, Names, allows_bindings_from
+from etcd_operator.core.kube.names import Manifest, Names, allows_bindings_from, binding_namespaces
 from etcd_operator.core.kube.views import Pod, Secret, Workload
 from etcd_operator.core.problem import Problem
 
@@ -53,6 +53,7 @@ class Observer:
         self,
         *,
         kube: Kube,
+        cache: WatchCache,
         etcd: EtcdClient,
         namespaces: Sequence[str],
         planes: ControlPlanes,
@@ -61,17 +62,20 @@ class Observer:
     ) -> None:
         """`namespaces` lists the watched namespaces. Empty means all."""
         self._kube = kube
+        self._cache = cache
         self._planes = planes
         self._images = images
         self._etcd = etcd
         self._destinations = destinations
-        self._namespaces: tuple[str | None, ...] = tuple(namespaces) or (None,)
+        self._namespaces = tuple(namespaces)
 
-    async def observe(self, raw: Manifest, now: datetime, *, partial: bool = False) -> Observation:
+    async def observe(self, raw: Manifest, now: datetime, *, refresh: bool = True) -> Observation:
         """Parse the binding and read the objects that it references.
 
-        `partial` skips other bindings and the host cluster's API server addresses, which matter only before a change.
+        Without `refresh`, the EtcdCluster, the Secrets and other bindings come from the watch cache. The host cluster's
+        API server addresses are then skipped, because they matter only before a change.
         """
+        reader = self._kube if refresh else self._cache
         binding = ApiServerBinding.model_validate(raw)
         namespace = binding.metadata.namespace
         workload, pods = await self._read_workload(binding)
@@ -80,23 +84,23 @@ class Observer:
             base = await self._with_control_plane(base)
         if binding.metadata.deletion_timestamp:
             return base  # Finalization needs nothing else.
-        cluster = await self._read_allowed_cluster(base.binding_summary)
+        cluster = await self._read_allowed_cluster(reader, base.binding_summary)
         if cluster is None:
             return base
         reference = binding.spec.cluster_ref
         cluster_namespace = reference.namespace or namespace
         names = Names(name=reference.name, namespace=cluster_namespace, domain="")
-        access = await self._kube.get(SECRETS, cluster_namespace, names.client_access)
+        access = await reader.get(SECRETS, cluster_namespace, names.client_access)
         secret_copy = None
         if client_config.is_cross_namespace(base):
-            secret_copy = await self._kube.get(SECRETS, namespace, client_config.secret_name(base))
+            secret_copy = await reader.get(SECRETS, namespace, client_config.secret_name(base))
         return replace(
             base,
             cluster=EtcdCluster.model_validate(cluster),
             client_secret_data=Secret(access).data if access else {},
             secret_copy=Secret.optional(secret_copy),
-            other_bindings=() if partial else await self._list_competing_bindings(base, cluster),
-            host_addresses=frozenset() if partial else await self._host_addresses(),
+            other_bindings=await self._list_competing_bindings(base, cluster, refresh=refresh),
+            host_addresses=await self._host_addresses() if refresh else frozenset(),
         )
 
     async def probe_endpoints(self, observed: Observation, desired: EtcdClientConfig) -> dict[str, str]:
@@ -158,28 +162,31 @@ class Observer:
         pods = tuple(node.api_server for node in control_plane.nodes if node.api_server)
         return replace(base, control_plane=control_plane, pods=pods, agent_image=image)
 
-    async def _read_allowed_cluster(self, binding: BindingSummary) -> Manifest | None:
+    async def _read_allowed_cluster(self, reader: Reader, binding: BindingSummary) -> Manifest | None:
         """Return the binding's EtcdCluster, or None if it is missing, is unreadable or does not allow the binding.
 
         The result is the same in all three cases, so that nothing in the binding's status or events can reveal
         whether a cluster exists in another namespace.
         """
         try:
-            cluster = await self._kube.get(ETCDCLUSTERS, *binding.cluster)
+            cluster = await reader.get(ETCDCLUSTERS, *binding.cluster)
         except Forbidden:
             return None
         return cluster if cluster and allows_bindings_from(cluster, binding.namespace) else None
 
-    async def _list_competing_bindings(self, observed: Observation, cluster: Manifest) -> tuple[BindingSummary, ...]:
+    async def _list_competing_bindings(
+        self, observed: Observation, cluster: Manifest, *, refresh: bool
+    ) -> tuple[BindingSummary, ...]:
         """List the other bindings that use the same EtcdCluster or API servers, except those that are not allowed."""
         binding = observed.binding_summary
+        reader = self._kube if refresh else self._cache
         competing = []
-        for other in await self._list_related_bindings(binding):
+        for other in await self._list_related_bindings(observed, cluster, refresh=refresh):
             if other.cluster == binding.cluster:
                 is_competing = allows_bindings_from(cluster, other.namespace)
             elif other.workload == binding.workload or any(other.identity in node.owners for node in observed.nodes):
                 is_local = other.cluster[0] == other.namespace
-                is_competing = is_local or await self._read_allowed_cluster(other) is not None
+                is_competing = is_local or await self._read_allowed_cluster(reader, other) is not None
             else:
                 is_competing = False
             if is_competing:
@@ -196,19 +203,26 @@ class Observer:
         pods = await self._kube.list(PODS, namespace, selector=_selector(workload["spec"]["selector"]))
         return Workload(workload), tuple(pod for pod in map(Pod, pods) if not pod.is_finished)
 
-    async def _list_related_bindings(self, binding: BindingSummary) -> tuple[BindingSummary, ...]:
-        """List the other bindings in all watched namespaces that reference the same EtcdCluster or workload.
+    async def _list_related_bindings(
+        self, observed: Observation, cluster: Manifest, *, refresh: bool
+    ) -> list[BindingSummary]:
+        """List the other bindings that reference the same EtcdCluster or workload.
 
-        For a kubeadm target, include all other kubeadm bindings, because two kubeconfigs can point to one cluster.
+        They are in the namespaces that the cluster allows, which include this binding's. For a kubeadm target, include
+        the kubeadm bindings of all namespaces, because two kubeconfigs can point to one cluster.
         """
-        by_namespace = await asyncio.gather(*(self._kube.list(APISERVERBINDINGS, item) for item in self._namespaces))
-        summaries = (BindingSummary.from_manifest(raw) for manifests in by_namespace for raw in manifests)
-        return tuple(
-            item
-            for item in summaries
-            if (item.namespace, item.name) != (binding.namespace, binding.name)
-            and (item.cluster == binding.cluster or _may_share_target(item, binding))
+        binding = observed.binding_summary
+        namespaces: Sequence[str | None] = binding_namespaces(cluster, self._namespaces)
+        if "kubeadm" in binding.target:
+            namespaces = self._namespaces or (None,)
+        by_namespace = await asyncio.gather(
+            *(
+                self._cache.list_bindings(namespace, binding.cluster, same_target_as=observed.raw, refresh=refresh)
+                for namespace in namespaces
+            )
         )
+        summaries = (BindingSummary.from_manifest(raw) for manifests in by_namespace for raw in manifests)
+        return [item for item in summaries if (item.namespace, item.name) != (binding.namespace, binding.name)]
 
     async def _host_addresses(self) -> frozenset[str] | None:
         """Return the host cluster's API server addresses, or None if the operator cannot read them."""
@@ -222,12 +236,6 @@ class Observer:
             for endpoint in endpoint_slice.get("endpoints") or ()
             for address in endpoint.get("addresses") or ()
         )
-
-
-def _may_share_target(one: BindingSummary, other: BindingSummary) -> bool:
-    """Return whether two bindings may target the same API servers."""
-    both_kubeadm = "kubeadm" in one.target and "kubeadm" in other.target
-    return both_kubeadm or (one.workload is not None and one.workload == other.workload)
 
 
 class _UnreadableFileError(Exception):

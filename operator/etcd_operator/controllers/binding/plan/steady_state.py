@@ -1,7 +1,4 @@
-"""Detects steady state, in which a reconcile does not need to read other bindings.
-
-This is safe because no other binding can take a prefix that is in use or a workload that is already configured.
-"""
+"""Detects steady state, in which a binding can be reconciled from the watch cache."""
 
 from etcd_operator.controllers.binding.plan import kubeadm, rules
 from etcd_operator.controllers.binding.plan.kubeadm_config import kubeadm_config_patch

@@ -1,8 +1,8 @@
 """Collects the rollout state of all EtcdClusters for `state.fleet`.
 
 Only the leader writes statuses, so its own reconciles keep the entries current. A new process lists the EtcdClusters
-once, when the first of them waits for its turn, to find those that it has not reconciled yet. It sends no request while
-no cluster waits.
+once, when the first of them waits for its turn, to find those that it has not reconciled yet. The list comes from the
+watch cache.
 """
 
 from dataclasses import replace
@@ -41,7 +41,7 @@ class Fleet:
     """
 
     def __init__(self, context: Context) -> None:
-        self._kube = context.kube
+        self._cache = context.cache
         self._clock = context.clock
         self._settings = context.settings
         #: The entries from this process's reconciles.
@@ -123,7 +123,7 @@ class Fleet:
         clusters: list[KubeObject] = []
         for namespace in self._settings.watch_namespaces or (None,):
             try:
-                clusters += map(KubeObject, await self._kube.list(OWN_KINDS["EtcdCluster"], namespace))
+                clusters += map(KubeObject, await self._cache.list(OWN_KINDS["EtcdCluster"], namespace))
             except Forbidden:
                 # The Role in a watched namespace is deleted with the namespace.
                 if namespace is None:

@@ -5,10 +5,9 @@ from collections.abc import Mapping, Sequence
 
 import structlog
 
-from etcd_operator.clients.kube.client import Kube
+from etcd_operator.clients.kube.cache import WatchCache
 from etcd_operator.clients.kube.errors import Forbidden, KubeError
-from etcd_operator.clients.kube.resources import APISERVERBINDINGS
-from etcd_operator.core.kube.names import Manifest, allows_bindings_from, cluster_of_binding
+from etcd_operator.core.kube.names import Manifest, binding_namespaces
 from etcd_operator.core.kube.views import KubeObject
 from etcd_operator.core.pki.inspection import ca_bundle_digest, certificate_digest
 
@@ -16,7 +15,13 @@ log = structlog.get_logger(__name__)
 
 
 async def find_outdated_bindings(
-    kube: Kube, watch_namespaces: Sequence[str], cluster: Manifest, *, trusted: bytes, access: Mapping[str, bytes]
+    cache: WatchCache,
+    watch_namespaces: Sequence[str],
+    cluster: Manifest,
+    *,
+    trusted: bytes,
+    access: Mapping[str, bytes],
+    refresh: bool,
 ) -> tuple[str, ...]:
     """Return, as "namespace/name", the cluster's configured bindings that do not yet trust the CA bundle.
 
@@ -28,30 +33,27 @@ async def find_outdated_bindings(
         trusted: The CA bundle, as PEM.
         access: The data of the client Secret. A kubeadm binding is also outdated until all its nodes have this
             certificate, because an older one stops working with the new CA.
+        refresh: Whether to read from the API server instead of the cache.
     """
     digests = (ca_bundle_digest(trusted), certificate_digest(access))
     outdated: list[str] = []
-    for namespace in tuple(watch_namespaces) or (None,):
+    for namespace in binding_namespaces(cluster, watch_namespaces):
         try:
-            items = await kube.list(APISERVERBINDINGS, namespace)
+            bindings = await _list_bindings(cache, namespace, cluster, refresh=refresh)
         except Forbidden:
             continue
-        outdated += [
-            f"{binding.namespace}/{binding.name}"
-            for binding in _allowed_bindings(cluster, items)
-            if _is_outdated(binding, *digests)
-        ]
+        outdated += [f"{namespace}/{binding.name}" for binding in bindings if _is_outdated(binding, *digests)]
     return tuple(sorted(outdated))
 
 
 async def list_etcd_server_urls(
-    kube: Kube, watch_namespaces: Sequence[str], cluster: Manifest
+    cache: WatchCache, watch_namespaces: Sequence[str], cluster: Manifest, *, refresh: bool
 ) -> frozenset[str] | None:
     """Return the etcd URLs in the desired or running arguments of the cluster's API servers, or None if unknown."""
     urls: set[str] = set()
     try:
-        for namespace in tuple(watch_namespaces) or (None,):
-            for binding in _allowed_bindings(cluster, await kube.list(APISERVERBINDINGS, namespace)):
+        for namespace in binding_namespaces(cluster, watch_namespaces):
+            for binding in await _list_bindings(cache, namespace, cluster, refresh=refresh):
                 urls |= _server_urls(binding.status)
     except KubeError as error:
         log.info("bindings.list_failed", error=str(error))
@@ -59,14 +61,9 @@ async def list_etcd_server_urls(
     return frozenset(urls)
 
 
-def _allowed_bindings(cluster: Manifest, bindings: Sequence[Manifest]) -> list[KubeObject]:
-    """Return the bindings that refer to the cluster from a namespace that it allows."""
-    name = (cluster["metadata"]["namespace"], cluster["metadata"]["name"])
-    return [
-        binding
-        for binding in map(KubeObject, bindings)
-        if cluster_of_binding(binding.raw) == name and allows_bindings_from(cluster, binding.namespace)
-    ]
+async def _list_bindings(cache: WatchCache, namespace: str, cluster: Manifest, *, refresh: bool) -> list[KubeObject]:
+    location = (cluster["metadata"]["namespace"], cluster["metadata"]["name"])
+    return [KubeObject(raw) for raw in await cache.list_bindings(namespace, location, refresh=refresh)]
 
 
 def _server_urls(status: Manifest) -> set[str]:

@@ -23,15 +23,13 @@ from etcd_operator.core.etcd.model import Endpoint, MemberProbe
 from etcd_operator.core.kube.names import OLD_DATA, Manifest
 from etcd_operator.runtime.controller import Context
 
-#: How often an idle cluster checks whether bindings still list a removed member.
-BINDING_CACHE_TTL_SECONDS = 30.0
-
 
 class Observer:
     """Observes all EtcdClusters that this operator watches."""
 
     def __init__(self, context: Context) -> None:
         self._kube = context.kube
+        self._cache = context.cache
         self._clock = context.clock
         self._new_id = context.new_id
         self._images = context.agent_image
@@ -46,8 +44,6 @@ class Observer:
         )
         self._members = MemberObserver(context)
         self._restores = RestoreObserver(context.kube, context.etcd)
-        #: By cluster, when the etcd URLs of its bindings were last read, and the result.
-        self._server_urls: dict[tuple[str, str], tuple[float, frozenset[str] | None]] = {}
 
     async def read_objects(self, raw: Manifest, previous: PreviousRead, *, refresh: bool = True) -> ObservedObjects:
         """Parse the EtcdCluster and read its objects: from the API server if `refresh`, otherwise from the cache."""
@@ -60,7 +56,6 @@ class Observer:
     def forget(self, namespace: str, name: str) -> None:
         """Drop what is cached for a deleted EtcdCluster."""
         self._members.forget(namespace, name)
-        self._server_urls.pop((namespace, name), None)
 
     def endpoints(self, live: ObservedObjects) -> dict[str, Endpoint]:
         """Return the client endpoints of the running members, by name."""
@@ -90,7 +85,7 @@ class Observer:
             self._read_placements(live, refresh=refresh, is_creating=is_creating),
             self._query_members(live, answers),
             self._members.probe_tls(live, now),
-            self._find_outdated_bindings(live),
+            self._find_outdated_bindings(live, refresh=refresh),
             self._read_nodes(live),
             self._read_server_urls(live, refresh=refresh),
         )
@@ -150,13 +145,13 @@ class Observer:
     ) -> Mapping[str, MemberProbe]:
         return await self._members.query(live) if answers is None else answers
 
-    async def _find_outdated_bindings(self, live: ObservedObjects) -> tuple[str, ...]:
+    async def _find_outdated_bindings(self, live: ObservedObjects, *, refresh: bool) -> tuple[str, ...]:
         ca = parse_stored_ca("client", live.objects.secret_data(live.names.client_ca))
         if ca is None or ca.phase not in (Phase.TRUST, Phase.REISSUE):
             return ()
         access = live.objects.secret_data(live.names.client_access)
         return await bindings.find_outdated_bindings(
-            self._kube, self._watch_namespaces, live.raw, trusted=ca.trust_bundle, access=access
+            self._cache, self._watch_namespaces, live.raw, trusted=ca.trust_bundle, access=access, refresh=refresh
         )
 
     async def _read_nodes(self, live: ObservedObjects) -> tuple[Node, ...] | None:
@@ -169,12 +164,7 @@ class Observer:
         members = {member for service in objects.services if (member := live.names.member_of_service(service))}
         if not members or (access.member_exposure == "NodePort" and members <= objects.pods.keys()):
             return None
-        key = (live.names.namespace, live.names.name)
-        read_at, urls = self._server_urls.get(key, (float("-inf"), None))
-        if refresh or self._clock.monotonic() - read_at >= BINDING_CACHE_TTL_SECONDS:
-            urls = await bindings.list_etcd_server_urls(self._kube, self._watch_namespaces, live.raw)
-            self._server_urls[key] = (self._clock.monotonic(), urls)
-        return urls
+        return await bindings.list_etcd_server_urls(self._cache, self._watch_namespaces, live.raw, refresh=refresh)
 
 
 def _needs_agent(live: ObservedObjects) -> bool:

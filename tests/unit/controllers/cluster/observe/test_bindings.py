@@ -6,6 +6,7 @@ from typing import Any, cast
 
 import pytest
 
+from etcd_operator.clients.kube.cache import WatchCache
 from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.errors import Forbidden, KubeError, Unavailable
 from etcd_operator.clients.kube.resources import APISERVERBINDINGS, Resource
@@ -15,6 +16,10 @@ from etcd_operator.core.pki.inspection import ca_bundle_digest, certificate_dige
 
 CLUSTER = {"metadata": {"name": "a", "namespace": "ns"}, "spec": {"access": {"bindingNamespaces": ["other"]}}}
 NEW, NEWEST = ca_bundle_digest(b"new"), certificate_digest({"tls.crt": b"newest"})
+
+
+def without_watch(list_objects: object) -> WatchCache:
+    return WatchCache(cast(Kube, SimpleNamespace(list=list_objects)))
 
 
 def binding(name: str = "b", namespace: str = "ns", *, reference: Manifest | None = None, **status: Any) -> Manifest:
@@ -62,12 +67,14 @@ def binding(name: str = "b", namespace: str = "ns", *, reference: Manifest | Non
 )
 def test_configured_bindings_without_new_ca_are_reported(found: Manifest, expected: tuple[str, ...]) -> None:
     async def listed(resource: Resource, namespace: str | None) -> list[Manifest]:
-        assert (resource, namespace) == (APISERVERBINDINGS, None)
-        return [found]
+        assert resource == APISERVERBINDINGS
+        return [found] if found["metadata"]["namespace"] == namespace else []
 
-    kube = cast(Kube, SimpleNamespace(list=listed))
+    cache = without_watch(listed)
     assert (
-        asyncio.run(find_outdated_bindings(kube, (), CLUSTER, trusted=b"new", access={"tls.crt": b"newest"}))
+        asyncio.run(
+            find_outdated_bindings(cache, (), CLUSTER, trusted=b"new", access={"tls.crt": b"newest"}, refresh=True)
+        )
         == expected
     )
 
@@ -76,9 +83,12 @@ def test_forbidden_namespace_does_not_block_rotation() -> None:
     async def refused(resource: Resource, namespace: str | None) -> list[Manifest]:
         raise Forbidden(status=403, reason="Forbidden", message="no", details={}, request="list")
 
-    kube = cast(Kube, SimpleNamespace(list=refused))
+    cache = without_watch(refused)
     assert (
-        asyncio.run(find_outdated_bindings(kube, ("ns",), CLUSTER, trusted=b"new", access={"tls.crt": b"newest"})) == ()
+        asyncio.run(
+            find_outdated_bindings(cache, ("ns",), CLUSTER, trusted=b"new", access={"tls.crt": b"newest"}, refresh=True)
+        )
+        == ()
     )
 
 
@@ -86,18 +96,16 @@ def test_servers_are_collected_from_allowed_bindings_of_the_cluster() -> None:
     running = [{"name": "p", "etcdServers": "https://192.0.2.1:30001"}, {"name": "q"}]
     arguments = ["--etcd-cafile=/x", "--etcd-servers=https://192.0.2.1:30000,https://[2001:db8::1]:30002"]
     forged = ["--etcd-servers=https://192.0.2.1:30003"]
-    ignored = [
-        binding(namespace="stranger", reference={"name": "a", "namespace": "ns"}, arguments=forged),
-        binding(namespace="other", arguments=forged),
-    ]
+    ignored = [binding(namespace="other", arguments=forged)]
     bindings = {"ns": [binding(arguments=arguments, instances=running), binding("new")], "other": ignored}
+    bindings["stranger"] = [binding(namespace="stranger", reference={"name": "a", "namespace": "ns"}, arguments=forged)]
 
     async def list_bindings(resource: Resource, namespace: str | None) -> list[Manifest]:
         assert resource == APISERVERBINDINGS
         return bindings[str(namespace)]
 
-    kube = cast(Kube, SimpleNamespace(list=list_bindings))
-    assert asyncio.run(list_etcd_server_urls(kube, ("ns", "other"), CLUSTER)) == frozenset(
+    cache = without_watch(list_bindings)
+    assert asyncio.run(list_etcd_server_urls(cache, (*bindings,), CLUSTER, refresh=True)) == frozenset(
         {
             "https://192.0.2.1:30000",
             "https://192.0.2.1:30001",
@@ -113,6 +121,4 @@ def test_unreadable_namespace_makes_server_list_unknown(kind: type[KubeError]) -
             return [binding(arguments=["--etcd-servers=https://192.0.2.1:30000"])]
         raise kind(status=0, reason="x", message="no", details={}, request="list")
 
-    assert (
-        asyncio.run(list_etcd_server_urls(cast(Kube, SimpleNamespace(list=refused)), ("ns", "other"), CLUSTER)) is None
-    )
+    assert asyncio.run(list_etcd_server_urls(without_watch(refused), ("ns", "other"), CLUSTER, refresh=True)) is None

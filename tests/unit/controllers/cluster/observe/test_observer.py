@@ -145,7 +145,7 @@ def test_bindings_are_read_only_for_obsolete_member_services(
     kube = NodePortApi(*members, access=access)
     listed = frozenset({"https://192.0.2.1:30000"}) if reads else None
     assert [item.bound_etcd_urls for item in asyncio.run(observe_repeatedly(kube, False, False, True))] == [listed] * 3
-    assert kube.asked.count("ApiServerBinding") == (2 if reads else 0), "the read is required only before an action"
+    assert kube.asked.count("ApiServerBinding") == (3 if reads else 0)
 
 
 def test_unreadable_nodes_are_retried_in_steady_state() -> None:
