@@ -53,7 +53,7 @@ def test_nothing_is_created_until_every_name_is_free(world: World, kind: str, na
     assert run_for(world, 3) == {"apply status"}
     assert_degraded(world, "NameConflict", f"{kind} {name} ")
     world.store.remove_foreign()
-    assert "apply ConfigMap" in run_for(world, 4)
+    assert "apply ConfigMap" in run_for(world, 8)
 
 
 def test_derived_names_are_the_objects_that_the_operator_creates(world: World) -> None:

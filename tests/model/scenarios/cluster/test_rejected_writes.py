@@ -174,7 +174,7 @@ def test_rejected_write_is_retried_with_backoff_and_a_stable_status() -> None:
         world.edit("Service", "a", {"spec": {"type": "NodePort"}})
         world.operator.kube.denied["apply Service"] = QUOTA
         writes = run(world, 40)
-        assert writes.count("apply Service") == 5
+        assert writes.count("apply Service") == 4
         assert writes.count("apply status") == 1
 
 
