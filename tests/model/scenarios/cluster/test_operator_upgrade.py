@@ -293,7 +293,7 @@ def test_cluster_that_is_not_reconciled_loses_its_place(start: Start, monkeypatc
     fleet.run_until(b=CURRENT)
 
 
-def test_abandoned_rollout_is_named_and_ends_with_its_cluster(start: Start, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_abandoned_rollout_is_reported_and_ends_with_its_cluster(start: Start, monkeypatch: pytest.MonkeyPatch) -> None:
     fleet = start(a=spec(1), b=spec(1))
     change_member_pod(monkeypatch)
     fleet.run_until(a=IN_PROGRESS)

@@ -110,7 +110,11 @@ def api(tmp_path: Path) -> Callable[..., Any]:
         if untrusted:
             named = Configuration(host=f"http://127.0.0.1:{port}")
             connection = Connection(
-                named, environ=None, origin="a test", rest=UntrustedServerClient(named), untrusted=True
+                named,
+                environ=None,
+                origin="a test",
+                rest=UntrustedServerClient(named, lambda address: True),
+                untrusted=True,
             )
         else:
             connection = await Connection.open({"KUBECONFIG": str(config)})
