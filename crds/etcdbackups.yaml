@@ -327,7 +327,7 @@ spec:
                         x-kubernetes-int-or-string: true
                         x-kubernetes-validations:
                           - message: must be a quantity such as 500m or 256Mi
-                            rule: isQuantity(string(self))
+                            rule: '!string(self).matches(''[eE][+-]?[0-9]{3}'') && isQuantity(string(self))'
                         anyOf:
                           - type: integer
                           - type: string
@@ -342,7 +342,7 @@ spec:
                         x-kubernetes-int-or-string: true
                         x-kubernetes-validations:
                           - message: must be a quantity such as 500m or 256Mi
-                            rule: isQuantity(string(self))
+                            rule: '!string(self).matches(''[eE][+-]?[0-9]{3}'') && isQuantity(string(self))'
                         anyOf:
                           - type: integer
                           - type: string
@@ -360,14 +360,18 @@ spec:
                         labels:
                           description: Additional pod labels. They cannot override labels that the operator sets.
                           type: object
+                          maxProperties: 64
                           additionalProperties:
                             type: string
+                            maxLength: 63
                         annotations:
                           description: Additional pod annotations. They cannot override annotations that the operator
                             sets.
                           type: object
+                          maxProperties: 64
                           additionalProperties:
                             type: string
+                            maxLength: 16384
                     userIDs:
                       description: |-
                         Who chooses runAsUser, runAsGroup and fsGroup, unless the template sets them. Operator uses fixed non-root IDs. Platform leaves them unset for an admission controller, such as OpenShift's security context constraints.
@@ -390,6 +394,8 @@ spec:
                                 image: registry.example.com/shipper:1.4
 
                         You cannot override the command, image, ports or probes of the operator's containers, or the pod's host name, restart policy or network settings.
+
+                        The whole template can have at most 32 KiB as JSON, 2000 values and 24 levels of nesting.
                       type: object
                       x-kubernetes-preserve-unknown-fields: true
             status:
@@ -432,6 +438,7 @@ spec:
                 message:
                   description: Human-readable details of the phase, including any action to take.
                   type: string
+                  maxLength: 4096
                 size:
                   description: Size of the snapshot, which is the space a restore needs. While Running, the amount
                     saved so far.
@@ -462,18 +469,23 @@ spec:
                 duration:
                   description: Duration of the backup, from the first byte to the end of verification.
                   type: string
+                  maxLength: 512
                 url:
                   description: URL of the stored backup, such as s3://bucket/prefix/name.1a2b3c4d.db.zst.
                   type: string
+                  maxLength: 4096
                 clusterID:
                   description: etcd's cluster ID in hexadecimal, as etcdctl prints it.
                   type: string
+                  maxLength: 512
                 etcdVersion:
                   description: etcd version that produced the snapshot.
                   type: string
+                  maxLength: 512
                 member:
                   description: Name of the member that the snapshot was taken from.
                   type: string
+                  maxLength: 512
                 keys:
                   description: Number of keys at status.revision.
                   type: integer
@@ -483,26 +495,31 @@ spec:
                 snapshotSHA256:
                   description: SHA-256 digest of the uncompressed snapshot.
                   type: string
+                  maxLength: 512
                 storedBytes:
                   description: Size of the stored object, in bytes.
                   type: integer
                 storedSHA256:
                   description: SHA-256 digest of the stored object.
                   type: string
+                  maxLength: 512
                 startedAt:
                   description: Time when the snapshot started.
                   type: string
                   format: date-time
+                  maxLength: 64
                 completedAt:
                   description: Time when the backup completed.
                   type: string
                   format: date-time
+                  maxLength: 64
                 conditions:
                   description: 'Conditions of the backup. Complete: it is stored and verified. Failed: it cannot
                     complete, and the message gives the cause and says what was retained. Ready: it is Complete,
                     and status.warning is not Corrupt. DeletionBlocked: present only while the stored backup cannot
                     be deleted.'
                   type: array
+                  maxItems: 16
                   x-kubernetes-list-map-keys:
                     - type
                   x-kubernetes-list-type: map
@@ -530,15 +547,16 @@ spec:
                       reason:
                         description: Machine-readable reason for the status, in CamelCase.
                         type: string
-                        maxLength: 1024
+                        maxLength: 512
                       message:
                         description: Human-readable description of the current state and of any action to take.
                         type: string
-                        maxLength: 32768
+                        maxLength: 4096
                       lastTransitionTime:
                         description: Time when the status of the condition last changed.
                         type: string
                         format: date-time
+                        maxLength: 64
                       observedGeneration:
                         description: The metadata.generation that this condition is based on.
                         type: integer

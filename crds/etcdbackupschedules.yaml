@@ -390,7 +390,7 @@ spec:
                         x-kubernetes-int-or-string: true
                         x-kubernetes-validations:
                           - message: must be a quantity such as 500m or 256Mi
-                            rule: isQuantity(string(self))
+                            rule: '!string(self).matches(''[eE][+-]?[0-9]{3}'') && isQuantity(string(self))'
                         anyOf:
                           - type: integer
                           - type: string
@@ -405,7 +405,7 @@ spec:
                         x-kubernetes-int-or-string: true
                         x-kubernetes-validations:
                           - message: must be a quantity such as 500m or 256Mi
-                            rule: isQuantity(string(self))
+                            rule: '!string(self).matches(''[eE][+-]?[0-9]{3}'') && isQuantity(string(self))'
                         anyOf:
                           - type: integer
                           - type: string
@@ -423,14 +423,18 @@ spec:
                         labels:
                           description: Additional pod labels. They cannot override labels that the operator sets.
                           type: object
+                          maxProperties: 64
                           additionalProperties:
                             type: string
+                            maxLength: 63
                         annotations:
                           description: Additional pod annotations. They cannot override annotations that the operator
                             sets.
                           type: object
+                          maxProperties: 64
                           additionalProperties:
                             type: string
+                            maxLength: 16384
                     userIDs:
                       description: |-
                         Who chooses runAsUser, runAsGroup and fsGroup, unless the template sets them. Operator uses fixed non-root IDs. Platform leaves them unset for an admission controller, such as OpenShift's security context constraints.
@@ -453,6 +457,8 @@ spec:
                                 image: registry.example.com/shipper:1.4
 
                         You cannot override the command, image, ports or probes of the operator's containers, or the pod's host name, restart policy or network settings.
+
+                        The whole template can have at most 32 KiB as JSON, 2000 values and 24 levels of nesting.
                       type: object
                       x-kubernetes-preserve-unknown-fields: true
             status:
@@ -496,14 +502,17 @@ spec:
                 message:
                   description: Human-readable details of the phase, including any action to take.
                   type: string
+                  maxLength: 4096
                 lastScheduleTime:
                   description: Scheduled time of the most recent backup.
                   type: string
                   format: date-time
+                  maxLength: 64
                 nextScheduleTime:
                   description: Scheduled time of the next backup.
                   type: string
                   format: date-time
+                  maxLength: 64
                 lastBackup:
                   description: Most recent backup that completed and passed verification.
                   type: object
@@ -514,10 +523,12 @@ spec:
                     name:
                       description: Name of the EtcdBackup.
                       type: string
+                      maxLength: 512
                     time:
                       description: Time when the backup was taken.
                       type: string
                       format: date-time
+                      maxLength: 64
                     size:
                       description: Uncompressed size of the snapshot.
                       maxLength: 32
@@ -528,11 +539,13 @@ spec:
                 sizeTrend:
                   description: Recent change in snapshot size, such as +12% in 7d.
                   type: string
+                  maxLength: 512
                 conditions:
                   description: 'Conditions of the schedule. UpToDate: the latest successful backup is within spec.maxBackupAge.
                     Degraded: a problem needs attention. Ready: the phase is Active or Suspended, even if no backup
                     exists yet.'
                   type: array
+                  maxItems: 16
                   x-kubernetes-list-map-keys:
                     - type
                   x-kubernetes-list-type: map
@@ -560,15 +573,16 @@ spec:
                       reason:
                         description: Machine-readable reason for the status, in CamelCase.
                         type: string
-                        maxLength: 1024
+                        maxLength: 512
                       message:
                         description: Human-readable description of the current state and of any action to take.
                         type: string
-                        maxLength: 32768
+                        maxLength: 4096
                       lastTransitionTime:
                         description: Time when the status of the condition last changed.
                         type: string
                         format: date-time
+                        maxLength: 64
                       observedGeneration:
                         description: The metadata.generation that this condition is based on.
                         type: integer

@@ -179,8 +179,8 @@ spec:
                       x-kubernetes-validations:
                         - message: 'must be a quantity of at least 128Mi, such as 8Gi: etcd preallocates two 64
                             MB write-ahead log files'
-                          rule: isQuantity(string(self)) && quantity(string(self)).compareTo(quantity('128Mi'))
-                            >= 0
+                          rule: '!string(self).matches(''[eE][+-]?[0-9]{3}'') && isQuantity(string(self)) && quantity(string(self)).compareTo(quantity(''128Mi''))
+                            >= 0'
                       default: 8Gi
                       anyOf:
                         - type: integer
@@ -238,7 +238,7 @@ spec:
                         x-kubernetes-int-or-string: true
                         x-kubernetes-validations:
                           - message: must be a quantity such as 500m or 256Mi
-                            rule: isQuantity(string(self))
+                            rule: '!string(self).matches(''[eE][+-]?[0-9]{3}'') && isQuantity(string(self))'
                         anyOf:
                           - type: integer
                           - type: string
@@ -253,7 +253,7 @@ spec:
                         x-kubernetes-int-or-string: true
                         x-kubernetes-validations:
                           - message: must be a quantity such as 500m or 256Mi
-                            rule: isQuantity(string(self))
+                            rule: '!string(self).matches(''[eE][+-]?[0-9]{3}'') && isQuantity(string(self))'
                         anyOf:
                           - type: integer
                           - type: string
@@ -275,8 +275,8 @@ spec:
                       x-kubernetes-int-or-string: true
                       x-kubernetes-validations:
                         - message: must be a quantity of at least 1Mi, such as 2Gi
-                          rule: isQuantity(string(self)) && quantity(string(self)).compareTo(quantity('1Mi')) >=
-                            0
+                          rule: '!string(self).matches(''[eE][+-]?[0-9]{3}'') && isQuantity(string(self)) && quantity(string(self)).compareTo(quantity(''1Mi''))
+                            >= 0'
                       default: 2Gi
                       anyOf:
                         - type: integer
@@ -354,7 +354,7 @@ spec:
                               max-request-bytes: 3145728
                               log-level: debug
 
-                        Keys that the operator manages are rejected, and the error explains what to use instead. Keys unknown to the etcd version are not applied, and the Progressing condition reports them. A value can have at most 2048 characters.
+                        Keys that the operator manages are rejected, and the error explains what to use instead. Keys unknown to the etcd version are not applied, and the Progressing condition reports them. A value can have at most 2048 characters, and all settings together at most 16 KiB as JSON.
                       type: object
                       maxProperties: 64
                       x-kubernetes-preserve-unknown-fields: true
@@ -362,6 +362,7 @@ spec:
                         advertise-client-urls:
                           description: 'Managed by the operator and cannot be set: addresses and ports are fixed,
                             see status.endpoints.'
+                          maxLength: 2048
                           x-kubernetes-int-or-string: true
                           x-kubernetes-validations:
                             - message: 'is managed by the operator: addresses and ports are fixed, see status.endpoints'
@@ -371,6 +372,7 @@ spec:
                             - type: string
                         auto-compaction-mode:
                           description: 'Managed by the operator and cannot be set: use spec.options.autoCompaction.'
+                          maxLength: 2048
                           x-kubernetes-int-or-string: true
                           x-kubernetes-validations:
                             - message: 'is managed by the operator: use spec.options.autoCompaction'
@@ -380,6 +382,7 @@ spec:
                             - type: string
                         auto-compaction-retention:
                           description: 'Managed by the operator and cannot be set: use spec.options.autoCompaction.'
+                          maxLength: 2048
                           x-kubernetes-int-or-string: true
                           x-kubernetes-validations:
                             - message: 'is managed by the operator: use spec.options.autoCompaction'
@@ -396,6 +399,7 @@ spec:
                               rule: 'false'
                         data-dir:
                           description: 'Managed by the operator and cannot be set: use spec.storage.'
+                          maxLength: 2048
                           x-kubernetes-int-or-string: true
                           x-kubernetes-validations:
                             - message: 'is managed by the operator: use spec.storage'
@@ -406,6 +410,7 @@ spec:
                         discovery:
                           description: 'Managed by the operator and cannot be set: members discover each other through
                             a headless Service.'
+                          maxLength: 2048
                           x-kubernetes-int-or-string: true
                           x-kubernetes-validations:
                             - message: 'is managed by the operator: members discover each other through a headless
@@ -426,6 +431,7 @@ spec:
                         discovery-proxy:
                           description: 'Managed by the operator and cannot be set: members discover each other through
                             a headless Service.'
+                          maxLength: 2048
                           x-kubernetes-int-or-string: true
                           x-kubernetes-validations:
                             - message: 'is managed by the operator: members discover each other through a headless
@@ -437,6 +443,7 @@ spec:
                         discovery-srv:
                           description: 'Managed by the operator and cannot be set: members discover each other through
                             a headless Service.'
+                          maxLength: 2048
                           x-kubernetes-int-or-string: true
                           x-kubernetes-validations:
                             - message: 'is managed by the operator: members discover each other through a headless
@@ -448,6 +455,7 @@ spec:
                         discovery-srv-name:
                           description: 'Managed by the operator and cannot be set: members discover each other through
                             a headless Service.'
+                          maxLength: 2048
                           x-kubernetes-int-or-string: true
                           x-kubernetes-validations:
                             - message: 'is managed by the operator: members discover each other through a headless
@@ -458,6 +466,7 @@ spec:
                             - type: string
                         election-timeout:
                           description: 'Managed by the operator and cannot be set: use spec.options.electionTimeout.'
+                          maxLength: 2048
                           x-kubernetes-int-or-string: true
                           x-kubernetes-validations:
                             - message: 'is managed by the operator: use spec.options.electionTimeout'
@@ -487,6 +496,7 @@ spec:
                               rule: 'false'
                         heartbeat-interval:
                           description: 'Managed by the operator and cannot be set: use spec.options.heartbeatInterval.'
+                          maxLength: 2048
                           x-kubernetes-int-or-string: true
                           x-kubernetes-validations:
                             - message: 'is managed by the operator: use spec.options.heartbeatInterval'
@@ -497,6 +507,7 @@ spec:
                         initial-advertise-peer-urls:
                           description: 'Managed by the operator and cannot be set: addresses and ports are fixed,
                             see status.endpoints.'
+                          maxLength: 2048
                           x-kubernetes-int-or-string: true
                           x-kubernetes-validations:
                             - message: 'is managed by the operator: addresses and ports are fixed, see status.endpoints'
@@ -506,6 +517,7 @@ spec:
                             - type: string
                         initial-cluster:
                           description: 'Managed by the operator and cannot be set: use spec.members.'
+                          maxLength: 2048
                           x-kubernetes-int-or-string: true
                           x-kubernetes-validations:
                             - message: 'is managed by the operator: use spec.members'
@@ -515,6 +527,7 @@ spec:
                             - type: string
                         initial-cluster-state:
                           description: 'Managed by the operator and cannot be set: use spec.members.'
+                          maxLength: 2048
                           x-kubernetes-int-or-string: true
                           x-kubernetes-validations:
                             - message: 'is managed by the operator: use spec.members'
@@ -524,6 +537,7 @@ spec:
                             - type: string
                         initial-cluster-token:
                           description: 'Managed by the operator and cannot be set: use spec.members.'
+                          maxLength: 2048
                           x-kubernetes-int-or-string: true
                           x-kubernetes-validations:
                             - message: 'is managed by the operator: use spec.members'
@@ -533,6 +547,7 @@ spec:
                             - type: string
                         listen-client-http-urls:
                           description: 'Managed by the operator and cannot be set: use spec.options.httpOnClientPort.'
+                          maxLength: 2048
                           x-kubernetes-int-or-string: true
                           x-kubernetes-validations:
                             - message: 'is managed by the operator: use spec.options.httpOnClientPort'
@@ -543,6 +558,7 @@ spec:
                         listen-client-urls:
                           description: 'Managed by the operator and cannot be set: addresses and ports are fixed,
                             see status.endpoints.'
+                          maxLength: 2048
                           x-kubernetes-int-or-string: true
                           x-kubernetes-validations:
                             - message: 'is managed by the operator: addresses and ports are fixed, see status.endpoints'
@@ -553,6 +569,7 @@ spec:
                         listen-metrics-urls:
                           description: 'Managed by the operator and cannot be set: addresses and ports are fixed,
                             see status.endpoints.'
+                          maxLength: 2048
                           x-kubernetes-int-or-string: true
                           x-kubernetes-validations:
                             - message: 'is managed by the operator: addresses and ports are fixed, see status.endpoints'
@@ -563,6 +580,7 @@ spec:
                         listen-peer-urls:
                           description: 'Managed by the operator and cannot be set: addresses and ports are fixed,
                             see status.endpoints.'
+                          maxLength: 2048
                           x-kubernetes-int-or-string: true
                           x-kubernetes-validations:
                             - message: 'is managed by the operator: addresses and ports are fixed, see status.endpoints'
@@ -573,6 +591,7 @@ spec:
                         log-format:
                           description: 'Managed by the operator and cannot be set: failure diagnosis depends on
                             the log format, so only log-level can be changed.'
+                          maxLength: 2048
                           x-kubernetes-int-or-string: true
                           x-kubernetes-validations:
                             - message: 'is managed by the operator: failure diagnosis depends on the log format,
@@ -585,16 +604,22 @@ spec:
                           description: 'Managed by the operator and cannot be set: failure diagnosis depends on
                             the log format, so only log-level can be changed.'
                           type: array
+                          maxItems: 8
                           x-kubernetes-list-type: atomic
                           x-kubernetes-validations:
                             - message: 'is managed by the operator: failure diagnosis depends on the log format,
                                 so only log-level can be changed'
                               rule: 'false'
                           items:
-                            type: string
+                            maxLength: 2048
+                            x-kubernetes-int-or-string: true
+                            anyOf:
+                              - type: integer
+                              - type: string
                         log-rotation-config-json:
                           description: 'Managed by the operator and cannot be set: failure diagnosis depends on
                             the log format, so only log-level can be changed.'
+                          maxLength: 2048
                           x-kubernetes-int-or-string: true
                           x-kubernetes-validations:
                             - message: 'is managed by the operator: failure diagnosis depends on the log format,
@@ -606,6 +631,7 @@ spec:
                         logger:
                           description: 'Managed by the operator and cannot be set: failure diagnosis depends on
                             the log format, so only log-level can be changed.'
+                          maxLength: 2048
                           x-kubernetes-int-or-string: true
                           x-kubernetes-validations:
                             - message: 'is managed by the operator: failure diagnosis depends on the log format,
@@ -617,6 +643,7 @@ spec:
                         max-learners:
                           description: 'Managed by the operator and cannot be set: different values would make the
                             members diverge permanently.'
+                          maxLength: 2048
                           x-kubernetes-int-or-string: true
                           x-kubernetes-validations:
                             - message: 'is managed by the operator: different values would make the members diverge
@@ -627,6 +654,7 @@ spec:
                             - type: string
                         name:
                           description: 'Managed by the operator and cannot be set: members are named after the EtcdCluster.'
+                          maxLength: 2048
                           x-kubernetes-int-or-string: true
                           x-kubernetes-validations:
                             - message: 'is managed by the operator: members are named after the EtcdCluster'
@@ -643,6 +671,7 @@ spec:
                               rule: 'false'
                         quota-backend-bytes:
                           description: 'Managed by the operator and cannot be set: use spec.options.quotaBackendBytes.'
+                          maxLength: 2048
                           x-kubernetes-int-or-string: true
                           x-kubernetes-validations:
                             - message: 'is managed by the operator: use spec.options.quotaBackendBytes'
@@ -652,6 +681,7 @@ spec:
                             - type: string
                         self-signed-cert-validity:
                           description: 'Managed by the operator and cannot be set: use spec.tls.'
+                          maxLength: 2048
                           x-kubernetes-int-or-string: true
                           x-kubernetes-validations:
                             - message: 'is managed by the operator: use spec.tls'
@@ -661,6 +691,7 @@ spec:
                             - type: string
                         snapshot-count:
                           description: 'Managed by the operator and cannot be set: use spec.options.snapshotCount.'
+                          maxLength: 2048
                           x-kubernetes-int-or-string: true
                           x-kubernetes-validations:
                             - message: 'is managed by the operator: use spec.options.snapshotCount'
@@ -686,6 +717,7 @@ spec:
                               rule: 'false'
                         wal-dir:
                           description: 'Managed by the operator and cannot be set: use spec.storage.'
+                          maxLength: 2048
                           x-kubernetes-int-or-string: true
                           x-kubernetes-validations:
                             - message: 'is managed by the operator: use spec.storage'
@@ -1072,7 +1104,7 @@ spec:
                             x-kubernetes-int-or-string: true
                             x-kubernetes-validations:
                               - message: must be a quantity such as 500m or 256Mi
-                                rule: isQuantity(string(self))
+                                rule: '!string(self).matches(''[eE][+-]?[0-9]{3}'') && isQuantity(string(self))'
                             anyOf:
                               - type: integer
                               - type: string
@@ -1087,7 +1119,7 @@ spec:
                             x-kubernetes-int-or-string: true
                             x-kubernetes-validations:
                               - message: must be a quantity such as 500m or 256Mi
-                                rule: isQuantity(string(self))
+                                rule: '!string(self).matches(''[eE][+-]?[0-9]{3}'') && isQuantity(string(self))'
                             anyOf:
                               - type: integer
                               - type: string
@@ -1104,14 +1136,18 @@ spec:
                               description: Additional pod labels. They cannot override labels that the operator
                                 sets.
                               type: object
+                              maxProperties: 64
                               additionalProperties:
                                 type: string
+                                maxLength: 63
                             annotations:
                               description: Additional pod annotations. They cannot override annotations that the
                                 operator sets.
                               type: object
+                              maxProperties: 64
                               additionalProperties:
                                 type: string
+                                maxLength: 16384
                         userIDs:
                           description: |-
                             Who chooses runAsUser, runAsGroup and fsGroup, unless the template sets them. Operator uses fixed non-root IDs. Platform leaves them unset for an admission controller, such as OpenShift's security context constraints.
@@ -1134,6 +1170,8 @@ spec:
                                     image: registry.example.com/shipper:1.4
 
                             You cannot override the command, image, ports or probes of the operator's containers, or the pod's host name, restart policy or network settings.
+
+                            The whole template can have at most 32 KiB as JSON, 2000 values and 24 levels of nesting.
                           type: object
                           x-kubernetes-preserve-unknown-fields: true
                     service:
@@ -1171,8 +1209,10 @@ spec:
                         annotations:
                           description: Annotations to add to the Service, for example to configure a load balancer.
                           type: object
+                          maxProperties: 64
                           additionalProperties:
                             type: string
+                            maxLength: 4096
                         nodePort:
                           description: Node port for gRPC. If omitted, Kubernetes allocates one.
                           type: integer
@@ -1779,14 +1819,18 @@ spec:
                         labels:
                           description: Additional pod labels. They cannot override labels that the operator sets.
                           type: object
+                          maxProperties: 64
                           additionalProperties:
                             type: string
+                            maxLength: 63
                         annotations:
                           description: Additional pod annotations. They cannot override annotations that the operator
                             sets.
                           type: object
+                          maxProperties: 64
                           additionalProperties:
                             type: string
+                            maxLength: 16384
                     userIDs:
                       description: |-
                         Who chooses runAsUser, runAsGroup and fsGroup, unless the template sets them. Operator uses fixed non-root IDs. Platform leaves them unset for an admission controller, such as OpenShift's security context constraints.
@@ -1809,6 +1853,8 @@ spec:
                                 image: registry.example.com/shipper:1.4
 
                         You cannot override the command, image, ports or probes of the operator's containers, or the pod's host name, restart policy or network settings.
+
+                        The whole template can have at most 32 KiB as JSON, 2000 values and 24 levels of nesting.
                       type: object
                       x-kubernetes-preserve-unknown-fields: true
                 helpers:
@@ -1835,7 +1881,7 @@ spec:
                             x-kubernetes-int-or-string: true
                             x-kubernetes-validations:
                               - message: must be a quantity such as 500m or 256Mi
-                                rule: isQuantity(string(self))
+                                rule: '!string(self).matches(''[eE][+-]?[0-9]{3}'') && isQuantity(string(self))'
                             anyOf:
                               - type: integer
                               - type: string
@@ -1850,7 +1896,7 @@ spec:
                             x-kubernetes-int-or-string: true
                             x-kubernetes-validations:
                               - message: must be a quantity such as 500m or 256Mi
-                                rule: isQuantity(string(self))
+                                rule: '!string(self).matches(''[eE][+-]?[0-9]{3}'') && isQuantity(string(self))'
                             anyOf:
                               - type: integer
                               - type: string
@@ -1867,14 +1913,18 @@ spec:
                               description: Additional pod labels. They cannot override labels that the operator
                                 sets.
                               type: object
+                              maxProperties: 64
                               additionalProperties:
                                 type: string
+                                maxLength: 63
                             annotations:
                               description: Additional pod annotations. They cannot override annotations that the
                                 operator sets.
                               type: object
+                              maxProperties: 64
                               additionalProperties:
                                 type: string
+                                maxLength: 16384
                         userIDs:
                           description: |-
                             Who chooses runAsUser, runAsGroup and fsGroup, unless the template sets them. Operator uses fixed non-root IDs. Platform leaves them unset for an admission controller, such as OpenShift's security context constraints.
@@ -1897,6 +1947,8 @@ spec:
                                     image: registry.example.com/shipper:1.4
 
                             You cannot override the command, image, ports or probes of the operator's containers, or the pod's host name, restart policy or network settings.
+
+                            The whole template can have at most 32 KiB as JSON, 2000 values and 24 levels of nesting.
                           type: object
                           x-kubernetes-preserve-unknown-fields: true
                 objectMetadata:
@@ -2461,6 +2513,7 @@ spec:
                 selector:
                   description: Label selector of the members' pods, for the scale subresource.
                   type: string
+                  maxLength: 512
                 phase:
                   description: |-
                     State of the cluster in one word. The Available condition reports whether clients can write.
@@ -2483,18 +2536,23 @@ spec:
                 message:
                   description: Explanation of the phase.
                   type: string
+                  maxLength: 4096
                 clusterID:
                   description: etcd's cluster ID in hexadecimal, as etcdctl prints it.
                   type: string
+                  maxLength: 512
                 version:
                   description: Lowest etcd version that any member runs.
                   type: string
+                  maxLength: 512
                 leader:
                   description: Name of the leader.
                   type: string
+                  maxLength: 512
                 quorum:
                   description: Number of healthy voters out of all voters, such as 3/3.
                   type: string
+                  maxLength: 512
                 toleratedFailures:
                   description: Number of additional members that can fail without loss of quorum.
                   type: integer
@@ -2505,22 +2563,28 @@ spec:
                     client:
                       description: Stable address for clients. It routes only to ready members.
                       type: string
+                      maxLength: 512
                     members:
                       description: The client address of each member.
                       type: array
+                      maxItems: 64
                       x-kubernetes-list-type: atomic
                       items:
                         type: string
+                        maxLength: 512
                     external:
                       description: 'Addresses outside the Kubernetes cluster: up to three nodes, or a load balancer.
                         See spec.proxy.service.'
                       type: array
+                      maxItems: 64
                       x-kubernetes-list-type: atomic
                       items:
                         type: string
+                        maxLength: 512
                 members:
                   description: Status of each member, including pods that are not in etcd's member list.
                   type: array
+                  maxItems: 64
                   x-kubernetes-list-map-keys:
                     - name
                   x-kubernetes-list-type: map
@@ -2533,9 +2597,11 @@ spec:
                       name:
                         description: Name of the member and of its pod.
                         type: string
+                        maxLength: 512
                       id:
                         description: etcd's member ID in hexadecimal, as etcdctl prints it.
                         type: string
+                        maxLength: 512
                       role:
                         description: 'Role of the member: Voter, or Learner while it catches up and cannot vote.'
                         type: string
@@ -2551,6 +2617,7 @@ spec:
                       version:
                         description: The etcd version that the member runs.
                         type: string
+                        maxLength: 512
                       dbSize:
                         description: |-
                           Size of the database file, which counts toward spec.options.quotaBackendBytes.
@@ -2571,15 +2638,19 @@ spec:
                       node:
                         description: The node that the member runs on.
                         type: string
+                        maxLength: 512
                       reason:
                         description: Why the member is not healthy, as a CamelCase code.
                         type: string
+                        maxLength: 512
                       message:
                         description: Explanation of the reason.
                         type: string
+                        maxLength: 4096
                       external:
                         description: Client address of the member outside the Kubernetes cluster. See spec.access.memberExposure.
                         type: string
+                        maxLength: 512
                       unhealthySince:
                         description: |-
                           Time since which the member has been continuously unhealthy. spec.healing.replaceAfter is measured from it.
@@ -2587,15 +2658,18 @@ spec:
                           Periods without an observed quorum do not count. Omitted if replacing the member would not help.
                         type: string
                         format: date-time
+                        maxLength: 64
                       lastUnhealthyTime:
                         description: Last time the member was recorded as unhealthy. Updated in steps of one tenth
                           of spec.healing.replaceAfter.
                         type: string
                         format: date-time
+                        maxLength: 64
                 certificates:
                   description: Validity of the CAs and certificates in the cluster's Secrets. Omitted if TLS is
                     disabled.
                   type: array
+                  maxItems: 64
                   x-kubernetes-list-map-keys:
                     - name
                   x-kubernetes-list-type: map
@@ -2612,6 +2686,7 @@ spec:
                       name:
                         description: Name of the Secret that contains the certificate.
                         type: string
+                        maxLength: 512
                       type:
                         description: CA for the CA that currently signs, or Leaf for a peer, server or client certificate.
                         type: string
@@ -2622,15 +2697,18 @@ spec:
                         description: Time when the certificate becomes valid.
                         type: string
                         format: date-time
+                        maxLength: 64
                       notAfter:
                         description: Time when the certificate expires.
                         type: string
                         format: date-time
+                        maxLength: 64
                       renewalTime:
                         description: Time when the certificate is due for renewal. The operator does not renew a
                           CA that you provide.
                         type: string
                         format: date-time
+                        maxLength: 64
                 clientCARotation:
                   description: The client CA rotation that is in progress, if any. The Progressing condition reports
                     what it waits for.
@@ -2644,22 +2722,27 @@ spec:
 
                         Set the annotation externaletcd.io/force-ca-rotation to this value to stop waiting for bound API servers. Those that have not loaded the new CA lose access to etcd.
                       type: string
+                      maxLength: 512
                     outdatedBindings:
                       description: ApiServerBindings whose API servers have not loaded the new CA or certificate,
                         as namespace/name. At most 10 are listed.
                       type: array
+                      maxItems: 10
                       x-kubernetes-list-type: atomic
                       items:
                         type: string
+                        maxLength: 512
                     forced:
                       description: Whether the rotation continues without those API servers.
                       type: boolean
                 pendingChanges:
                   description: Spec changes that are not applied yet, each with the reason.
                   type: array
+                  maxItems: 64
                   x-kubernetes-list-type: atomic
                   items:
                     type: string
+                    maxLength: 4096
                 operatorRollout:
                   description: The unfinished rollout after an operator upgrade, if any. The UpToDate condition
                     reports its state.
@@ -2673,18 +2756,22 @@ spec:
 
                         Set the annotation externaletcd.io/approve-rollout to this value to start now, or externaletcd.io/skip-rollout to keep the previous templates.
                       type: string
+                      maxLength: 512
                     changes:
                       description: 'What changes: paths in the members'' pod template (pod) and etcd configuration
                         (config), and the proxy.'
                       type: array
+                      maxItems: 64
                       x-kubernetes-list-type: atomic
                       items:
                         type: string
+                        maxLength: 512
                     startedAt:
                       description: Time when the rollout started. While it is set, the cluster counts toward the
                         limit of concurrent rollouts.
                       type: string
                       format: date-time
+                      maxLength: 64
                 bootstrap:
                   description: Record of the completed bootstrap. It prevents the cluster from being bootstrapped
                     again.
@@ -2696,13 +2783,16 @@ spec:
                     clusterID:
                       description: etcd's cluster ID in hexadecimal.
                       type: string
+                      maxLength: 512
                     id:
                       description: Bootstrap ID, which is the name of the initial data directory on the volumes.
                       type: string
+                      maxLength: 512
                     recordedAt:
                       description: Time when the bootstrap was recorded, after a quorum responded.
                       type: string
                       format: date-time
+                      maxLength: 64
                 quorumLost:
                   description: Details of the ongoing loss of quorum. Omitted while the cluster has a quorum.
                   type: object
@@ -2713,16 +2803,20 @@ spec:
                       description: Time when the loss was first observed. It also identifies the loss.
                       type: string
                       format: date-time
+                      maxLength: 64
                     members:
                       description: Members that were down when the loss was first observed.
                       type: array
+                      maxItems: 64
                       x-kubernetes-list-type: atomic
                       items:
                         type: string
+                        maxLength: 512
                     ignoredForceFrom:
                       description: Value that spec.recovery.forceFrom already had when the loss was recorded. It
                         does not trigger a recovery.
                       type: string
+                      maxLength: 512
                 recovery:
                   description: Status of the most recent quorum recovery, if any.
                   type: object
@@ -2735,11 +2829,13 @@ spec:
                       description: Member that the cluster is recovered from. If several survived, the one with
                         the most recent log.
                       type: string
+                      maxLength: 512
                     quorumLostAt:
                       description: The status.quorumLost.since value of the loss. spec.recovery.forceFrom does not
                         apply to this loss again.
                       type: string
                       format: date-time
+                      maxLength: 64
                     phase:
                       description: |-
                         Phase of the recovery.
@@ -2768,6 +2864,7 @@ spec:
                     id:
                       description: ID of the restore request, or "bootstrap" for spec.bootstrap.from.
                       type: string
+                      maxLength: 512
                     phase:
                       description: |-
                         Phase of the restore. It can be canceled until the members switch to the restored data.
@@ -2788,22 +2885,27 @@ spec:
 
                         RestoreFailed is used if there is no more specific reason.
                       type: string
+                      maxLength: 512
                     backup:
                       description: Name of the stored backup that could not be restored. Set only in the Failed
                         phase.
                       type: string
+                      maxLength: 512
                     message:
                       description: Human-readable description of the current step, anything that blocks it, and
                         any action to take.
                       type: string
+                      maxLength: 4096
                     error:
                       description: Problem that prevents staging of the backup, if any. The operator retries unless
                         the phase is Failed.
                       type: string
+                      maxLength: 4096
                     clusterID:
                       description: etcd cluster ID of the restored cluster. Set after the members switch to the
                         restored data.
                       type: string
+                      maxLength: 512
                     revision:
                       description: Starting revision of the restored data. It is higher than any revision that clients
                         of this cluster have seen.
@@ -2812,21 +2914,25 @@ spec:
                       description: Time when the restore entered the current state.
                       type: string
                       format: date-time
+                      maxLength: 64
                 restoreHistory:
                   description: |-
                     Finished restore requests (ID, ID/rollback, ID/abandoned) and former etcd cluster IDs (ID/replaced).
 
                     The list is also stored on the members' PersistentVolumeClaims. A recreated EtcdRestore that is listed is skipped.
                   type: array
+                  maxItems: 4096
                   x-kubernetes-list-type: atomic
                   items:
                     type: string
+                    maxLength: 512
                 conditions:
                   description: |-
                     Conditions of the cluster.
 
                     Ready: the cluster is healthy, the spec is applied, and the client Secret and Service can be used. Ready is Unknown while Available is Unknown. A paused cluster is not Ready, even if it is healthy. Available: clients can read and write. Progressing: a change is in progress. Degraded: a problem needs attention. UpToDate: the members and proxies use the templates of the running operator version. It does not affect Ready. SpecWarning: a setting has no effect or does not fit another one. It is omitted if there is no warning.
                   type: array
+                  maxItems: 16
                   x-kubernetes-list-map-keys:
                     - type
                   x-kubernetes-list-type: map
@@ -2854,15 +2960,16 @@ spec:
                       reason:
                         description: Machine-readable reason for the status, in CamelCase.
                         type: string
-                        maxLength: 1024
+                        maxLength: 512
                       message:
                         description: Human-readable description of the current state and of any action to take.
                         type: string
-                        maxLength: 32768
+                        maxLength: 4096
                       lastTransitionTime:
                         description: Time when the status of the condition last changed.
                         type: string
                         format: date-time
+                        maxLength: 64
                       observedGeneration:
                         description: The metadata.generation that this condition is based on.
                         type: integer
@@ -2877,7 +2984,8 @@ spec:
                 == oldSelf.spec.storage.storageClassName)'
             - fieldPath: .spec.storage.size
               message: cannot shrink after bootstrap. To use smaller volumes, restore a backup into a new EtcdCluster
-              rule: '!(isQuantity(string(self.spec.storage.size)) && isQuantity(string(oldSelf.spec.storage.size)))
+              rule: '!(!string(self.spec.storage.size).matches(''[eE][+-]?[0-9]{3}'') && isQuantity(string(self.spec.storage.size))
+                && !string(oldSelf.spec.storage.size).matches(''[eE][+-]?[0-9]{3}'') && isQuantity(string(oldSelf.spec.storage.size)))
                 || !has(oldSelf.status) || !has(oldSelf.status.bootstrap) || self.spec.storage.medium != ''Disk''
                 || quantity(string(self.spec.storage.size)).compareTo(quantity(string(oldSelf.spec.storage.size)))
                 >= 0'

@@ -114,7 +114,7 @@ spec:
                       description: |-
                         Spec of the new EtcdCluster. If the spec is rejected, you can correct it here. Later, edit the EtcdCluster.
 
-                        The etcd minor version must be the same as that of the backup, or one higher.
+                        The etcd minor version must be the same as that of the backup, or one higher. The spec can have at most 128 KiB as JSON.
                       type: object
                       x-kubernetes-preserve-unknown-fields: true
                       properties:
@@ -421,12 +421,15 @@ spec:
                 message:
                   description: Human-readable details of the phase, including any action to take.
                   type: string
+                  maxLength: 4096
                 cluster:
                   description: Name of the EtcdCluster.
                   type: string
+                  maxLength: 512
                 backup:
                   description: Name of the backup.
                   type: string
+                  maxLength: 512
                 source:
                   description: The selected backup. Newer backups do not change the selection.
                   type: object
@@ -635,6 +638,7 @@ spec:
                       description: Time when the backup was taken, if known.
                       type: string
                       format: date-time
+                      maxLength: 64
                     revision:
                       description: etcd revision of the backup, if known.
                       type: integer
@@ -644,15 +648,18 @@ spec:
                     sha256:
                       description: SHA-256 digest of the snapshot, if known.
                       type: string
+                      maxLength: 512
                     etcdVersion:
                       description: etcd version that produced the snapshot, if known.
                       type: string
+                      maxLength: 512
                     snapshotBytes:
                       description: Uncompressed size of the snapshot in bytes, if known.
                       type: integer
                 safetySnapshot:
                   description: Name of the EtcdBackup of the pre-restore data. It is retained until you delete it.
                   type: string
+                  maxLength: 512
                 size:
                   description: Uncompressed size of the snapshot.
                   maxLength: 32
@@ -664,12 +671,14 @@ spec:
                   description: Time when the cluster started to serve the restored data.
                   type: string
                   format: date-time
+                  maxLength: 64
                 conditions:
                   description: |-
                     Conditions of the restore. Restored: this object restored the backup. Degraded: a problem needs attention.
 
                     Ready: the restore has completed or, if spec.rollback is true, has been rolled back. A Skipped restore is Ready only if the restore history of the EtcdCluster records that outcome.
                   type: array
+                  maxItems: 16
                   x-kubernetes-list-map-keys:
                     - type
                   x-kubernetes-list-type: map
@@ -697,15 +706,16 @@ spec:
                       reason:
                         description: Machine-readable reason for the status, in CamelCase.
                         type: string
-                        maxLength: 1024
+                        maxLength: 512
                       message:
                         description: Human-readable description of the current state and of any action to take.
                         type: string
-                        maxLength: 32768
+                        maxLength: 4096
                       lastTransitionTime:
                         description: Time when the status of the condition last changed.
                         type: string
                         format: date-time
+                        maxLength: 64
                       observedGeneration:
                         description: The metadata.generation that this condition is based on.
                         type: integer

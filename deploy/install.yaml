@@ -148,14 +148,18 @@ spec:
                         properties:
                           annotations:
                             additionalProperties:
+                              maxLength: 16384
                               type: string
                             description: Additional pod annotations. They cannot override annotations that the operator
                               sets.
+                            maxProperties: 64
                             type: object
                           labels:
                             additionalProperties:
+                              maxLength: 63
                               type: string
                             description: Additional pod labels. They cannot override labels that the operator sets.
+                            maxProperties: 64
                             type: object
                         type: object
                       spec:
@@ -166,7 +170,8 @@ spec:
                           \      priorityClassName: system-cluster-critical\n      containers:\n      - name: log-shipper\n\
                           \        image: registry.example.com/shipper:1.4\n\nYou cannot override the command, image,\
                           \ ports or probes of the operator's containers, or the pod's host name, restart policy\
-                          \ or network settings."
+                          \ or network settings.\n\nThe whole template can have at most 32 KiB as JSON, 2000 values\
+                          \ and 24 levels of nesting."
                         type: object
                         x-kubernetes-preserve-unknown-fields: true
                       userIDs:
@@ -198,7 +203,7 @@ spec:
                           x-kubernetes-int-or-string: true
                           x-kubernetes-validations:
                           - message: must be a quantity such as 500m or 256Mi
-                            rule: isQuantity(string(self))
+                            rule: '!string(self).matches(''[eE][+-]?[0-9]{3}'') && isQuantity(string(self))'
                         description: Maximum resources that the container can use. For etcd, allow memory of at
                           least three times the database size, and avoid a CPU limit, because throttling can cause
                           leader elections.
@@ -213,7 +218,7 @@ spec:
                           x-kubernetes-int-or-string: true
                           x-kubernetes-validations:
                           - message: must be a quantity such as 500m or 256Mi
-                            rule: isQuantity(string(self))
+                            rule: '!string(self).matches(''[eE][+-]?[0-9]{3}'') && isQuantity(string(self))'
                         description: Resources that the scheduler reserves for the container. If only limits are
                           set, requests default to them.
                         maxProperties: 8
@@ -337,6 +342,7 @@ spec:
                   manual:
                     description: An API server that you configure yourself, such as a systemd unit. Use the flags
                       in status.arguments.
+                    maxProperties: 0
                     type: object
                     x-kubernetes-preserve-unknown-fields: true
                   statefulSet:
@@ -381,19 +387,24 @@ spec:
               arguments:
                 description: Flags that configure kube-apiserver to use the EtcdCluster.
                 items:
+                  maxLength: 4096
                   type: string
+                maxItems: 16
                 type: array
                 x-kubernetes-list-type: atomic
               caBundleDigest:
                 description: Digest of the trusted CA bundle, recorded the last time that all instances were bound.
+                maxLength: 512
                 type: string
               certificateDigest:
                 description: Digest of the client certificate, recorded the last time that all control plane nodes
                   were up to date.
+                maxLength: 512
                 type: string
               clusterUID:
                 description: UID of the target cluster's kube-system namespace, recorded on first use. No other
                   cluster can be bound.
+                maxLength: 512
                 type: string
               conditions:
                 description: 'Conditions of the binding. Ready: the phase is Bound or Manual. Bound: all instances
@@ -404,17 +415,18 @@ spec:
                     lastTransitionTime:
                       description: Time when the status of the condition last changed.
                       format: date-time
+                      maxLength: 64
                       type: string
                     message:
                       description: Human-readable description of the current state and of any action to take.
-                      maxLength: 32768
+                      maxLength: 4096
                       type: string
                     observedGeneration:
                       description: The metadata.generation that this condition is based on.
                       type: integer
                     reason:
                       description: Machine-readable reason for the status, in CamelCase.
-                      maxLength: 1024
+                      maxLength: 512
                       type: string
                     status:
                       description: 'Status of the condition: True, False, or Unknown if it could not be observed.'
@@ -434,6 +446,7 @@ spec:
                   - message
                   - lastTransitionTime
                   type: object
+                maxItems: 16
                 type: array
                 x-kubernetes-list-map-keys:
                 - type
@@ -448,12 +461,15 @@ spec:
                       type: boolean
                     etcdServers:
                       description: Value of --etcd-servers that the instance runs with.
+                      maxLength: 4096
                       type: string
                     name:
                       description: Name of the pod.
+                      maxLength: 512
                       type: string
                     node:
                       description: Name of the node that runs the pod.
+                      maxLength: 512
                       type: string
                     ready:
                       description: Whether the pod is ready.
@@ -461,18 +477,21 @@ spec:
                     since:
                       description: Time since which the instance has used this value of --etcd-servers.
                       format: date-time
+                      maxLength: 64
                       type: string
                   required:
                   - name
                   - ready
                   - bound
                   type: object
+                maxItems: 128
                 type: array
                 x-kubernetes-list-map-keys:
                 - name
                 x-kubernetes-list-type: map
               message:
                 description: Explanation of the phase.
+                maxLength: 4096
                 type: string
               observedGeneration:
                 description: The metadata.generation that this status is based on.
@@ -491,10 +510,12 @@ spec:
               readyInstances:
                 description: Number of instances that are ready and use the EtcdCluster, out of the total, such
                   as 2/2.
+                maxLength: 512
                 type: string
               secretName:
                 description: Name of the Secret in the binding's namespace that contains ca.crt, tls.crt and tls.key
                   for the API server.
+                maxLength: 512
                 type: string
               shard:
                 description: The operator shard that manages this object. Omitted for the default shard.
@@ -519,6 +540,7 @@ spec:
                 type: object
               target:
                 description: Short name of the target, such as deployment/kube-apiserver.
+                maxLength: 512
                 type: string
             type: object
         required:
@@ -641,14 +663,18 @@ spec:
                     properties:
                       annotations:
                         additionalProperties:
+                          maxLength: 16384
                           type: string
                         description: Additional pod annotations. They cannot override annotations that the operator
                           sets.
+                        maxProperties: 64
                         type: object
                       labels:
                         additionalProperties:
+                          maxLength: 63
                           type: string
                         description: Additional pod labels. They cannot override labels that the operator sets.
+                        maxProperties: 64
                         type: object
                     type: object
                   spec:
@@ -658,7 +684,8 @@ spec:
                       \      tolerations: [{key: dedicated, value: etcd, effect: NoSchedule}]\n      priorityClassName:\
                       \ system-cluster-critical\n      containers:\n      - name: log-shipper\n        image: registry.example.com/shipper:1.4\n\
                       \nYou cannot override the command, image, ports or probes of the operator's containers, or\
-                      \ the pod's host name, restart policy or network settings."
+                      \ the pod's host name, restart policy or network settings.\n\nThe whole template can have\
+                      \ at most 32 KiB as JSON, 2000 values and 24 levels of nesting."
                     type: object
                     x-kubernetes-preserve-unknown-fields: true
                   userIDs:
@@ -688,7 +715,7 @@ spec:
                       x-kubernetes-int-or-string: true
                       x-kubernetes-validations:
                       - message: must be a quantity such as 500m or 256Mi
-                        rule: isQuantity(string(self))
+                        rule: '!string(self).matches(''[eE][+-]?[0-9]{3}'') && isQuantity(string(self))'
                     description: Maximum resources that the container can use. For etcd, allow memory of at least
                       three times the database size, and avoid a CPU limit, because throttling can cause leader
                       elections.
@@ -703,7 +730,7 @@ spec:
                       x-kubernetes-int-or-string: true
                       x-kubernetes-validations:
                       - message: must be a quantity such as 500m or 256Mi
-                        rule: isQuantity(string(self))
+                        rule: '!string(self).matches(''[eE][+-]?[0-9]{3}'') && isQuantity(string(self))'
                     description: Resources that the scheduler reserves for the container. If only limits are set,
                       requests default to them.
                     maxProperties: 8
@@ -928,10 +955,12 @@ spec:
             properties:
               clusterID:
                 description: etcd's cluster ID in hexadecimal, as etcdctl prints it.
+                maxLength: 512
                 type: string
               completedAt:
                 description: Time when the backup completed.
                 format: date-time
+                maxLength: 64
                 type: string
               conditions:
                 description: 'Conditions of the backup. Complete: it is stored and verified. Failed: it cannot complete,
@@ -943,17 +972,18 @@ spec:
                     lastTransitionTime:
                       description: Time when the status of the condition last changed.
                       format: date-time
+                      maxLength: 64
                       type: string
                     message:
                       description: Human-readable description of the current state and of any action to take.
-                      maxLength: 32768
+                      maxLength: 4096
                       type: string
                     observedGeneration:
                       description: The metadata.generation that this condition is based on.
                       type: integer
                     reason:
                       description: Machine-readable reason for the status, in CamelCase.
-                      maxLength: 1024
+                      maxLength: 512
                       type: string
                     status:
                       description: 'Status of the condition: True, False, or Unknown if it could not be observed.'
@@ -973,24 +1003,29 @@ spec:
                   - message
                   - lastTransitionTime
                   type: object
+                maxItems: 16
                 type: array
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
               duration:
                 description: Duration of the backup, from the first byte to the end of verification.
+                maxLength: 512
                 type: string
               etcdVersion:
                 description: etcd version that produced the snapshot.
+                maxLength: 512
                 type: string
               keys:
                 description: Number of keys at status.revision.
                 type: integer
               member:
                 description: Name of the member that the snapshot was taken from.
+                maxLength: 512
                 type: string
               message:
                 description: Human-readable details of the phase, including any action to take.
+                maxLength: 4096
                 type: string
               observedGeneration:
                 description: The metadata.generation that this status is based on.
@@ -1042,19 +1077,23 @@ spec:
                 type: integer
               snapshotSHA256:
                 description: SHA-256 digest of the uncompressed snapshot.
+                maxLength: 512
                 type: string
               startedAt:
                 description: Time when the snapshot started.
                 format: date-time
+                maxLength: 64
                 type: string
               storedBytes:
                 description: Size of the stored object, in bytes.
                 type: integer
               storedSHA256:
                 description: SHA-256 digest of the stored object.
+                maxLength: 512
                 type: string
               url:
                 description: URL of the stored backup, such as s3://bucket/prefix/name.1a2b3c4d.db.zst.
+                maxLength: 4096
                 type: string
               verified:
                 description: Verification that the backup passed. See spec.verify.
@@ -1204,14 +1243,18 @@ spec:
                     properties:
                       annotations:
                         additionalProperties:
+                          maxLength: 16384
                           type: string
                         description: Additional pod annotations. They cannot override annotations that the operator
                           sets.
+                        maxProperties: 64
                         type: object
                       labels:
                         additionalProperties:
+                          maxLength: 63
                           type: string
                         description: Additional pod labels. They cannot override labels that the operator sets.
+                        maxProperties: 64
                         type: object
                     type: object
                   spec:
@@ -1221,7 +1264,8 @@ spec:
                       \      tolerations: [{key: dedicated, value: etcd, effect: NoSchedule}]\n      priorityClassName:\
                       \ system-cluster-critical\n      containers:\n      - name: log-shipper\n        image: registry.example.com/shipper:1.4\n\
                       \nYou cannot override the command, image, ports or probes of the operator's containers, or\
-                      \ the pod's host name, restart policy or network settings."
+                      \ the pod's host name, restart policy or network settings.\n\nThe whole template can have\
+                      \ at most 32 KiB as JSON, 2000 values and 24 levels of nesting."
                     type: object
                     x-kubernetes-preserve-unknown-fields: true
                   userIDs:
@@ -1251,7 +1295,7 @@ spec:
                       x-kubernetes-int-or-string: true
                       x-kubernetes-validations:
                       - message: must be a quantity such as 500m or 256Mi
-                        rule: isQuantity(string(self))
+                        rule: '!string(self).matches(''[eE][+-]?[0-9]{3}'') && isQuantity(string(self))'
                     description: Maximum resources that the container can use. For etcd, allow memory of at least
                       three times the database size, and avoid a CPU limit, because throttling can cause leader
                       elections.
@@ -1266,7 +1310,7 @@ spec:
                       x-kubernetes-int-or-string: true
                       x-kubernetes-validations:
                       - message: must be a quantity such as 500m or 256Mi
-                        rule: isQuantity(string(self))
+                        rule: '!string(self).matches(''[eE][+-]?[0-9]{3}'') && isQuantity(string(self))'
                     description: Resources that the scheduler reserves for the container. If only limits are set,
                       requests default to them.
                     maxProperties: 8
@@ -1548,17 +1592,18 @@ spec:
                     lastTransitionTime:
                       description: Time when the status of the condition last changed.
                       format: date-time
+                      maxLength: 64
                       type: string
                     message:
                       description: Human-readable description of the current state and of any action to take.
-                      maxLength: 32768
+                      maxLength: 4096
                       type: string
                     observedGeneration:
                       description: The metadata.generation that this condition is based on.
                       type: integer
                     reason:
                       description: Machine-readable reason for the status, in CamelCase.
-                      maxLength: 1024
+                      maxLength: 512
                       type: string
                     status:
                       description: 'Status of the condition: True, False, or Unknown if it could not be observed.'
@@ -1578,6 +1623,7 @@ spec:
                   - message
                   - lastTransitionTime
                   type: object
+                maxItems: 16
                 type: array
                 x-kubernetes-list-map-keys:
                 - type
@@ -1587,6 +1633,7 @@ spec:
                 properties:
                   name:
                     description: Name of the EtcdBackup.
+                    maxLength: 512
                     type: string
                   size:
                     anyOf:
@@ -1598,6 +1645,7 @@ spec:
                   time:
                     description: Time when the backup was taken.
                     format: date-time
+                    maxLength: 64
                     type: string
                 required:
                 - name
@@ -1606,13 +1654,16 @@ spec:
               lastScheduleTime:
                 description: Scheduled time of the most recent backup.
                 format: date-time
+                maxLength: 64
                 type: string
               message:
                 description: Human-readable details of the phase, including any action to take.
+                maxLength: 4096
                 type: string
               nextScheduleTime:
                 description: Scheduled time of the next backup.
                 format: date-time
+                maxLength: 64
                 type: string
               observedGeneration:
                 description: The metadata.generation that this status is based on.
@@ -1650,6 +1701,7 @@ spec:
                 type: object
               sizeTrend:
                 description: Recent change in snapshot size, such as +12% in 7d.
+                maxLength: 512
                 type: string
             type: object
         required:
@@ -2648,14 +2700,18 @@ spec:
                         properties:
                           annotations:
                             additionalProperties:
+                              maxLength: 16384
                               type: string
                             description: Additional pod annotations. They cannot override annotations that the operator
                               sets.
+                            maxProperties: 64
                             type: object
                           labels:
                             additionalProperties:
+                              maxLength: 63
                               type: string
                             description: Additional pod labels. They cannot override labels that the operator sets.
+                            maxProperties: 64
                             type: object
                         type: object
                       spec:
@@ -2666,7 +2722,8 @@ spec:
                           \      priorityClassName: system-cluster-critical\n      containers:\n      - name: log-shipper\n\
                           \        image: registry.example.com/shipper:1.4\n\nYou cannot override the command, image,\
                           \ ports or probes of the operator's containers, or the pod's host name, restart policy\
-                          \ or network settings."
+                          \ or network settings.\n\nThe whole template can have at most 32 KiB as JSON, 2000 values\
+                          \ and 24 levels of nesting."
                         type: object
                         x-kubernetes-preserve-unknown-fields: true
                       userIDs:
@@ -2698,7 +2755,7 @@ spec:
                           x-kubernetes-int-or-string: true
                           x-kubernetes-validations:
                           - message: must be a quantity such as 500m or 256Mi
-                            rule: isQuantity(string(self))
+                            rule: '!string(self).matches(''[eE][+-]?[0-9]{3}'') && isQuantity(string(self))'
                         description: Maximum resources that the container can use. For etcd, allow memory of at
                           least three times the database size, and avoid a CPU limit, because throttling can cause
                           leader elections.
@@ -2713,7 +2770,7 @@ spec:
                           x-kubernetes-int-or-string: true
                           x-kubernetes-validations:
                           - message: must be a quantity such as 500m or 256Mi
-                            rule: isQuantity(string(self))
+                            rule: '!string(self).matches(''[eE][+-]?[0-9]{3}'') && isQuantity(string(self))'
                         description: Resources that the scheduler reserves for the container. If only limits are
                           set, requests default to them.
                         maxProperties: 8
@@ -2998,7 +3055,7 @@ spec:
                       \n    extra:\n      max-request-bytes: 3145728\n      log-level: debug\n\nKeys that the operator\
                       \ manages are rejected, and the error explains what to use instead. Keys unknown to the etcd\
                       \ version are not applied, and the Progressing condition reports them. A value can have at\
-                      \ most 2048 characters."
+                      \ most 2048 characters, and all settings together at most 16 KiB as JSON."
                     maxProperties: 64
                     properties:
                       advertise-client-urls:
@@ -3007,6 +3064,7 @@ spec:
                         - type: string
                         description: 'Managed by the operator and cannot be set: addresses and ports are fixed,
                           see status.endpoints.'
+                        maxLength: 2048
                         x-kubernetes-int-or-string: true
                         x-kubernetes-validations:
                         - message: 'is managed by the operator: addresses and ports are fixed, see status.endpoints'
@@ -3016,6 +3074,7 @@ spec:
                         - type: integer
                         - type: string
                         description: 'Managed by the operator and cannot be set: use spec.options.autoCompaction.'
+                        maxLength: 2048
                         x-kubernetes-int-or-string: true
                         x-kubernetes-validations:
                         - message: 'is managed by the operator: use spec.options.autoCompaction'
@@ -3025,6 +3084,7 @@ spec:
                         - type: integer
                         - type: string
                         description: 'Managed by the operator and cannot be set: use spec.options.autoCompaction.'
+                        maxLength: 2048
                         x-kubernetes-int-or-string: true
                         x-kubernetes-validations:
                         - message: 'is managed by the operator: use spec.options.autoCompaction'
@@ -3041,6 +3101,7 @@ spec:
                         - type: integer
                         - type: string
                         description: 'Managed by the operator and cannot be set: use spec.storage.'
+                        maxLength: 2048
                         x-kubernetes-int-or-string: true
                         x-kubernetes-validations:
                         - message: 'is managed by the operator: use spec.storage'
@@ -3051,6 +3112,7 @@ spec:
                         - type: string
                         description: 'Managed by the operator and cannot be set: members discover each other through
                           a headless Service.'
+                        maxLength: 2048
                         x-kubernetes-int-or-string: true
                         x-kubernetes-validations:
                         - message: 'is managed by the operator: members discover each other through a headless Service'
@@ -3069,6 +3131,7 @@ spec:
                         - type: string
                         description: 'Managed by the operator and cannot be set: members discover each other through
                           a headless Service.'
+                        maxLength: 2048
                         x-kubernetes-int-or-string: true
                         x-kubernetes-validations:
                         - message: 'is managed by the operator: members discover each other through a headless Service'
@@ -3079,6 +3142,7 @@ spec:
                         - type: string
                         description: 'Managed by the operator and cannot be set: members discover each other through
                           a headless Service.'
+                        maxLength: 2048
                         x-kubernetes-int-or-string: true
                         x-kubernetes-validations:
                         - message: 'is managed by the operator: members discover each other through a headless Service'
@@ -3089,6 +3153,7 @@ spec:
                         - type: string
                         description: 'Managed by the operator and cannot be set: members discover each other through
                           a headless Service.'
+                        maxLength: 2048
                         x-kubernetes-int-or-string: true
                         x-kubernetes-validations:
                         - message: 'is managed by the operator: members discover each other through a headless Service'
@@ -3098,6 +3163,7 @@ spec:
                         - type: integer
                         - type: string
                         description: 'Managed by the operator and cannot be set: use spec.options.electionTimeout.'
+                        maxLength: 2048
                         x-kubernetes-int-or-string: true
                         x-kubernetes-validations:
                         - message: 'is managed by the operator: use spec.options.electionTimeout'
@@ -3127,6 +3193,7 @@ spec:
                         - type: integer
                         - type: string
                         description: 'Managed by the operator and cannot be set: use spec.options.heartbeatInterval.'
+                        maxLength: 2048
                         x-kubernetes-int-or-string: true
                         x-kubernetes-validations:
                         - message: 'is managed by the operator: use spec.options.heartbeatInterval'
@@ -3137,6 +3204,7 @@ spec:
                         - type: string
                         description: 'Managed by the operator and cannot be set: addresses and ports are fixed,
                           see status.endpoints.'
+                        maxLength: 2048
                         x-kubernetes-int-or-string: true
                         x-kubernetes-validations:
                         - message: 'is managed by the operator: addresses and ports are fixed, see status.endpoints'
@@ -3146,6 +3214,7 @@ spec:
                         - type: integer
                         - type: string
                         description: 'Managed by the operator and cannot be set: use spec.members.'
+                        maxLength: 2048
                         x-kubernetes-int-or-string: true
                         x-kubernetes-validations:
                         - message: 'is managed by the operator: use spec.members'
@@ -3155,6 +3224,7 @@ spec:
                         - type: integer
                         - type: string
                         description: 'Managed by the operator and cannot be set: use spec.members.'
+                        maxLength: 2048
                         x-kubernetes-int-or-string: true
                         x-kubernetes-validations:
                         - message: 'is managed by the operator: use spec.members'
@@ -3164,6 +3234,7 @@ spec:
                         - type: integer
                         - type: string
                         description: 'Managed by the operator and cannot be set: use spec.members.'
+                        maxLength: 2048
                         x-kubernetes-int-or-string: true
                         x-kubernetes-validations:
                         - message: 'is managed by the operator: use spec.members'
@@ -3173,6 +3244,7 @@ spec:
                         - type: integer
                         - type: string
                         description: 'Managed by the operator and cannot be set: use spec.options.httpOnClientPort.'
+                        maxLength: 2048
                         x-kubernetes-int-or-string: true
                         x-kubernetes-validations:
                         - message: 'is managed by the operator: use spec.options.httpOnClientPort'
@@ -3183,6 +3255,7 @@ spec:
                         - type: string
                         description: 'Managed by the operator and cannot be set: addresses and ports are fixed,
                           see status.endpoints.'
+                        maxLength: 2048
                         x-kubernetes-int-or-string: true
                         x-kubernetes-validations:
                         - message: 'is managed by the operator: addresses and ports are fixed, see status.endpoints'
@@ -3193,6 +3266,7 @@ spec:
                         - type: string
                         description: 'Managed by the operator and cannot be set: addresses and ports are fixed,
                           see status.endpoints.'
+                        maxLength: 2048
                         x-kubernetes-int-or-string: true
                         x-kubernetes-validations:
                         - message: 'is managed by the operator: addresses and ports are fixed, see status.endpoints'
@@ -3203,6 +3277,7 @@ spec:
                         - type: string
                         description: 'Managed by the operator and cannot be set: addresses and ports are fixed,
                           see status.endpoints.'
+                        maxLength: 2048
                         x-kubernetes-int-or-string: true
                         x-kubernetes-validations:
                         - message: 'is managed by the operator: addresses and ports are fixed, see status.endpoints'
@@ -3213,6 +3288,7 @@ spec:
                         - type: string
                         description: 'Managed by the operator and cannot be set: failure diagnosis depends on the
                           log format, so only log-level can be changed.'
+                        maxLength: 2048
                         x-kubernetes-int-or-string: true
                         x-kubernetes-validations:
                         - message: 'is managed by the operator: failure diagnosis depends on the log format, so
@@ -3222,7 +3298,12 @@ spec:
                         description: 'Managed by the operator and cannot be set: failure diagnosis depends on the
                           log format, so only log-level can be changed.'
                         items:
-                          type: string
+                          anyOf:
+                          - type: integer
+                          - type: string
+                          maxLength: 2048
+                          x-kubernetes-int-or-string: true
+                        maxItems: 8
                         type: array
                         x-kubernetes-list-type: atomic
                         x-kubernetes-validations:
@@ -3235,6 +3316,7 @@ spec:
                         - type: string
                         description: 'Managed by the operator and cannot be set: failure diagnosis depends on the
                           log format, so only log-level can be changed.'
+                        maxLength: 2048
                         x-kubernetes-int-or-string: true
                         x-kubernetes-validations:
                         - message: 'is managed by the operator: failure diagnosis depends on the log format, so
@@ -3246,6 +3328,7 @@ spec:
                         - type: string
                         description: 'Managed by the operator and cannot be set: failure diagnosis depends on the
                           log format, so only log-level can be changed.'
+                        maxLength: 2048
                         x-kubernetes-int-or-string: true
                         x-kubernetes-validations:
                         - message: 'is managed by the operator: failure diagnosis depends on the log format, so
@@ -3257,6 +3340,7 @@ spec:
                         - type: string
                         description: 'Managed by the operator and cannot be set: different values would make the
                           members diverge permanently.'
+                        maxLength: 2048
                         x-kubernetes-int-or-string: true
                         x-kubernetes-validations:
                         - message: 'is managed by the operator: different values would make the members diverge
@@ -3267,6 +3351,7 @@ spec:
                         - type: integer
                         - type: string
                         description: 'Managed by the operator and cannot be set: members are named after the EtcdCluster.'
+                        maxLength: 2048
                         x-kubernetes-int-or-string: true
                         x-kubernetes-validations:
                         - message: 'is managed by the operator: members are named after the EtcdCluster'
@@ -3283,6 +3368,7 @@ spec:
                         - type: integer
                         - type: string
                         description: 'Managed by the operator and cannot be set: use spec.options.quotaBackendBytes.'
+                        maxLength: 2048
                         x-kubernetes-int-or-string: true
                         x-kubernetes-validations:
                         - message: 'is managed by the operator: use spec.options.quotaBackendBytes'
@@ -3292,6 +3378,7 @@ spec:
                         - type: integer
                         - type: string
                         description: 'Managed by the operator and cannot be set: use spec.tls.'
+                        maxLength: 2048
                         x-kubernetes-int-or-string: true
                         x-kubernetes-validations:
                         - message: 'is managed by the operator: use spec.tls'
@@ -3301,6 +3388,7 @@ spec:
                         - type: integer
                         - type: string
                         description: 'Managed by the operator and cannot be set: use spec.options.snapshotCount.'
+                        maxLength: 2048
                         x-kubernetes-int-or-string: true
                         x-kubernetes-validations:
                         - message: 'is managed by the operator: use spec.options.snapshotCount'
@@ -3325,6 +3413,7 @@ spec:
                         - type: integer
                         - type: string
                         description: 'Managed by the operator and cannot be set: use spec.storage.'
+                        maxLength: 2048
                         x-kubernetes-int-or-string: true
                         x-kubernetes-validations:
                         - message: 'is managed by the operator: use spec.storage'
@@ -3363,7 +3452,8 @@ spec:
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: must be a quantity of at least 1Mi, such as 2Gi
-                      rule: isQuantity(string(self)) && quantity(string(self)).compareTo(quantity('1Mi')) >= 0
+                      rule: '!string(self).matches(''[eE][+-]?[0-9]{3}'') && isQuantity(string(self)) && quantity(string(self)).compareTo(quantity(''1Mi''))
+                        >= 0'
                   snapshotCount:
                     default: 10000
                     description: Number of writes after which etcd takes a snapshot and truncates its log. Higher
@@ -3399,14 +3489,18 @@ spec:
                     properties:
                       annotations:
                         additionalProperties:
+                          maxLength: 16384
                           type: string
                         description: Additional pod annotations. They cannot override annotations that the operator
                           sets.
+                        maxProperties: 64
                         type: object
                       labels:
                         additionalProperties:
+                          maxLength: 63
                           type: string
                         description: Additional pod labels. They cannot override labels that the operator sets.
+                        maxProperties: 64
                         type: object
                     type: object
                   spec:
@@ -3416,7 +3510,8 @@ spec:
                       \      tolerations: [{key: dedicated, value: etcd, effect: NoSchedule}]\n      priorityClassName:\
                       \ system-cluster-critical\n      containers:\n      - name: log-shipper\n        image: registry.example.com/shipper:1.4\n\
                       \nYou cannot override the command, image, ports or probes of the operator's containers, or\
-                      \ the pod's host name, restart policy or network settings."
+                      \ the pod's host name, restart policy or network settings.\n\nThe whole template can have\
+                      \ at most 32 KiB as JSON, 2000 values and 24 levels of nesting."
                     type: object
                     x-kubernetes-preserve-unknown-fields: true
                   userIDs:
@@ -3484,14 +3579,18 @@ spec:
                         properties:
                           annotations:
                             additionalProperties:
+                              maxLength: 16384
                               type: string
                             description: Additional pod annotations. They cannot override annotations that the operator
                               sets.
+                            maxProperties: 64
                             type: object
                           labels:
                             additionalProperties:
+                              maxLength: 63
                               type: string
                             description: Additional pod labels. They cannot override labels that the operator sets.
+                            maxProperties: 64
                             type: object
                         type: object
                       spec:
@@ -3502,7 +3601,8 @@ spec:
                           \      priorityClassName: system-cluster-critical\n      containers:\n      - name: log-shipper\n\
                           \        image: registry.example.com/shipper:1.4\n\nYou cannot override the command, image,\
                           \ ports or probes of the operator's containers, or the pod's host name, restart policy\
-                          \ or network settings."
+                          \ or network settings.\n\nThe whole template can have at most 32 KiB as JSON, 2000 values\
+                          \ and 24 levels of nesting."
                         type: object
                         x-kubernetes-preserve-unknown-fields: true
                       userIDs:
@@ -3547,7 +3647,7 @@ spec:
                           x-kubernetes-int-or-string: true
                           x-kubernetes-validations:
                           - message: must be a quantity such as 500m or 256Mi
-                            rule: isQuantity(string(self))
+                            rule: '!string(self).matches(''[eE][+-]?[0-9]{3}'') && isQuantity(string(self))'
                         description: Maximum resources that the container can use. For etcd, allow memory of at
                           least three times the database size, and avoid a CPU limit, because throttling can cause
                           leader elections.
@@ -3562,7 +3662,7 @@ spec:
                           x-kubernetes-int-or-string: true
                           x-kubernetes-validations:
                           - message: must be a quantity such as 500m or 256Mi
-                            rule: isQuantity(string(self))
+                            rule: '!string(self).matches(''[eE][+-]?[0-9]{3}'') && isQuantity(string(self))'
                         description: Resources that the scheduler reserves for the container. If only limits are
                           set, requests default to them.
                         maxProperties: 8
@@ -3576,8 +3676,10 @@ spec:
                     properties:
                       annotations:
                         additionalProperties:
+                          maxLength: 4096
                           type: string
                         description: Annotations to add to the Service, for example to configure a load balancer.
+                        maxProperties: 64
                         type: object
                       ipFamilyPolicy:
                         default: PreferDualStack
@@ -3738,7 +3840,7 @@ spec:
                       x-kubernetes-int-or-string: true
                       x-kubernetes-validations:
                       - message: must be a quantity such as 500m or 256Mi
-                        rule: isQuantity(string(self))
+                        rule: '!string(self).matches(''[eE][+-]?[0-9]{3}'') && isQuantity(string(self))'
                     description: Maximum resources that the container can use. For etcd, allow memory of at least
                       three times the database size, and avoid a CPU limit, because throttling can cause leader
                       elections.
@@ -3753,7 +3855,7 @@ spec:
                       x-kubernetes-int-or-string: true
                       x-kubernetes-validations:
                       - message: must be a quantity such as 500m or 256Mi
-                        rule: isQuantity(string(self))
+                        rule: '!string(self).matches(''[eE][+-]?[0-9]{3}'') && isQuantity(string(self))'
                     description: Resources that the scheduler reserves for the container. If only limits are set,
                       requests default to them.
                     maxProperties: 8
@@ -3814,7 +3916,8 @@ spec:
                     x-kubernetes-validations:
                     - message: 'must be a quantity of at least 128Mi, such as 8Gi: etcd preallocates two 64 MB write-ahead
                         log files'
-                      rule: isQuantity(string(self)) && quantity(string(self)).compareTo(quantity('128Mi')) >= 0
+                      rule: '!string(self).matches(''[eE][+-]?[0-9]{3}'') && isQuantity(string(self)) && quantity(string(self)).compareTo(quantity(''128Mi''))
+                        >= 0'
                   storageClassName:
                     description: 'StorageClass of the volumes. If omitted, the default StorageClass is used. Immutable
                       after bootstrap.
@@ -4143,13 +4246,16 @@ spec:
                 properties:
                   clusterID:
                     description: etcd's cluster ID in hexadecimal.
+                    maxLength: 512
                     type: string
                   id:
                     description: Bootstrap ID, which is the name of the initial data directory on the volumes.
+                    maxLength: 512
                     type: string
                   recordedAt:
                     description: Time when the bootstrap was recorded, after a quorum responded.
                     format: date-time
+                    maxLength: 64
                     type: string
                 required:
                 - clusterID
@@ -4162,19 +4268,23 @@ spec:
                   properties:
                     name:
                       description: Name of the Secret that contains the certificate.
+                      maxLength: 512
                       type: string
                     notAfter:
                       description: Time when the certificate expires.
                       format: date-time
+                      maxLength: 64
                       type: string
                     notBefore:
                       description: Time when the certificate becomes valid.
                       format: date-time
+                      maxLength: 64
                       type: string
                     renewalTime:
                       description: Time when the certificate is due for renewal. The operator does not renew a CA
                         that you provide.
                       format: date-time
+                      maxLength: 64
                       type: string
                     type:
                       description: CA for the CA that currently signs, or Leaf for a peer, server or client certificate.
@@ -4189,6 +4299,7 @@ spec:
                   - notAfter
                   - renewalTime
                   type: object
+                maxItems: 64
                 type: array
                 x-kubernetes-list-map-keys:
                 - name
@@ -4206,12 +4317,15 @@ spec:
 
                       Set the annotation externaletcd.io/force-ca-rotation to this value to stop waiting for bound
                       API servers. Those that have not loaded the new CA lose access to etcd.'
+                    maxLength: 512
                     type: string
                   outdatedBindings:
                     description: ApiServerBindings whose API servers have not loaded the new CA or certificate,
                       as namespace/name. At most 10 are listed.
                     items:
+                      maxLength: 512
                       type: string
+                    maxItems: 10
                     type: array
                     x-kubernetes-list-type: atomic
                 required:
@@ -4219,6 +4333,7 @@ spec:
                 type: object
               clusterID:
                 description: etcd's cluster ID in hexadecimal, as etcdctl prints it.
+                maxLength: 512
                 type: string
               conditions:
                 description: 'Conditions of the cluster.
@@ -4236,17 +4351,18 @@ spec:
                     lastTransitionTime:
                       description: Time when the status of the condition last changed.
                       format: date-time
+                      maxLength: 64
                       type: string
                     message:
                       description: Human-readable description of the current state and of any action to take.
-                      maxLength: 32768
+                      maxLength: 4096
                       type: string
                     observedGeneration:
                       description: The metadata.generation that this condition is based on.
                       type: integer
                     reason:
                       description: Machine-readable reason for the status, in CamelCase.
-                      maxLength: 1024
+                      maxLength: 512
                       type: string
                     status:
                       description: 'Status of the condition: True, False, or Unknown if it could not be observed.'
@@ -4266,6 +4382,7 @@ spec:
                   - message
                   - lastTransitionTime
                   type: object
+                maxItems: 16
                 type: array
                 x-kubernetes-list-map-keys:
                 - type
@@ -4275,23 +4392,29 @@ spec:
                 properties:
                   client:
                     description: Stable address for clients. It routes only to ready members.
+                    maxLength: 512
                     type: string
                   external:
                     description: 'Addresses outside the Kubernetes cluster: up to three nodes, or a load balancer.
                       See spec.proxy.service.'
                     items:
+                      maxLength: 512
                       type: string
+                    maxItems: 64
                     type: array
                     x-kubernetes-list-type: atomic
                   members:
                     description: The client address of each member.
                     items:
+                      maxLength: 512
                       type: string
+                    maxItems: 64
                     type: array
                     x-kubernetes-list-type: atomic
                 type: object
               leader:
                 description: Name of the leader.
+                maxLength: 512
                 type: string
               members:
                 description: Status of each member, including pods that are not in etcd's member list.
@@ -4318,32 +4441,39 @@ spec:
                       x-kubernetes-int-or-string: true
                     external:
                       description: Client address of the member outside the Kubernetes cluster. See spec.access.memberExposure.
+                      maxLength: 512
                       type: string
                     healthy:
                       description: Whether the member responds and participates in the cluster. Omitted if unknown.
                       type: boolean
                     id:
                       description: etcd's member ID in hexadecimal, as etcdctl prints it.
+                      maxLength: 512
                       type: string
                     lastUnhealthyTime:
                       description: Last time the member was recorded as unhealthy. Updated in steps of one tenth
                         of spec.healing.replaceAfter.
                       format: date-time
+                      maxLength: 64
                       type: string
                     leader:
                       description: Whether the member is the leader.
                       type: boolean
                     message:
                       description: Explanation of the reason.
+                      maxLength: 4096
                       type: string
                     name:
                       description: Name of the member and of its pod.
+                      maxLength: 512
                       type: string
                     node:
                       description: The node that the member runs on.
+                      maxLength: 512
                       type: string
                     reason:
                       description: Why the member is not healthy, as a CamelCase code.
+                      maxLength: 512
                       type: string
                     role:
                       description: 'Role of the member: Voter, or Learner while it catches up and cannot vote.'
@@ -4359,19 +4489,23 @@ spec:
                         Periods without an observed quorum do not count. Omitted if replacing the member would not
                         help.'
                       format: date-time
+                      maxLength: 64
                       type: string
                     version:
                       description: The etcd version that the member runs.
+                      maxLength: 512
                       type: string
                   required:
                   - name
                   type: object
+                maxItems: 64
                 type: array
                 x-kubernetes-list-map-keys:
                 - name
                 x-kubernetes-list-type: map
               message:
                 description: Explanation of the phase.
+                maxLength: 4096
                 type: string
               observedGeneration:
                 description: The metadata.generation that this status is based on.
@@ -4384,7 +4518,9 @@ spec:
                     description: 'What changes: paths in the members'' pod template (pod) and etcd configuration
                       (config), and the proxy.'
                     items:
+                      maxLength: 512
                       type: string
+                    maxItems: 64
                     type: array
                     x-kubernetes-list-type: atomic
                   revision:
@@ -4393,11 +4529,13 @@ spec:
 
                       Set the annotation externaletcd.io/approve-rollout to this value to start now, or externaletcd.io/skip-rollout
                       to keep the previous templates.'
+                    maxLength: 512
                     type: string
                   startedAt:
                     description: Time when the rollout started. While it is set, the cluster counts toward the limit
                       of concurrent rollouts.
                     format: date-time
+                    maxLength: 64
                     type: string
                 required:
                 - revision
@@ -4405,7 +4543,9 @@ spec:
               pendingChanges:
                 description: Spec changes that are not applied yet, each with the reason.
                 items:
+                  maxLength: 4096
                   type: string
+                maxItems: 64
                 type: array
                 x-kubernetes-list-type: atomic
               phase:
@@ -4435,6 +4575,7 @@ spec:
                 type: string
               quorum:
                 description: Number of healthy voters out of all voters, such as 3/3.
+                maxLength: 512
                 type: string
               quorumLost:
                 description: Details of the ongoing loss of quorum. Omitted while the cluster has a quorum.
@@ -4442,16 +4583,20 @@ spec:
                   ignoredForceFrom:
                     description: Value that spec.recovery.forceFrom already had when the loss was recorded. It does
                       not trigger a recovery.
+                    maxLength: 512
                     type: string
                   members:
                     description: Members that were down when the loss was first observed.
                     items:
+                      maxLength: 512
                       type: string
+                    maxItems: 64
                     type: array
                     x-kubernetes-list-type: atomic
                   since:
                     description: Time when the loss was first observed. It also identifies the loss.
                     format: date-time
+                    maxLength: 64
                     type: string
                 required:
                 - since
@@ -4465,6 +4610,7 @@ spec:
                   forceFrom:
                     description: Member that the cluster is recovered from. If several survived, the one with the
                       most recent log.
+                    maxLength: 512
                     type: string
                   phase:
                     description: 'Phase of the recovery.
@@ -4484,6 +4630,7 @@ spec:
                     description: The status.quorumLost.since value of the loss. spec.recovery.forceFrom does not
                       apply to this loss again.
                     format: date-time
+                    maxLength: 64
                     type: string
                   revision:
                     description: Revision of the source member, if known. Later writes that did not reach it are
@@ -4499,21 +4646,26 @@ spec:
                 properties:
                   backup:
                     description: Name of the stored backup that could not be restored. Set only in the Failed phase.
+                    maxLength: 512
                     type: string
                   clusterID:
                     description: etcd cluster ID of the restored cluster. Set after the members switch to the restored
                       data.
+                    maxLength: 512
                     type: string
                   error:
                     description: Problem that prevents staging of the backup, if any. The operator retries unless
                       the phase is Failed.
+                    maxLength: 4096
                     type: string
                   id:
                     description: ID of the restore request, or "bootstrap" for spec.bootstrap.from.
+                    maxLength: 512
                     type: string
                   message:
                     description: Human-readable description of the current step, anything that blocks it, and any
                       action to take.
+                    maxLength: 4096
                     type: string
                   phase:
                     description: 'Phase of the restore. It can be canceled until the members switch to the restored
@@ -4540,6 +4692,7 @@ spec:
 
 
                       RestoreFailed is used if there is no more specific reason.'
+                    maxLength: 512
                     type: string
                   revision:
                     description: Starting revision of the restored data. It is higher than any revision that clients
@@ -4548,6 +4701,7 @@ spec:
                   since:
                     description: Time when the restore entered the current state.
                     format: date-time
+                    maxLength: 64
                     type: string
                 required:
                 - id
@@ -4563,11 +4717,14 @@ spec:
                   The list is also stored on the members'' PersistentVolumeClaims. A recreated EtcdRestore that
                   is listed is skipped.'
                 items:
+                  maxLength: 512
                   type: string
+                maxItems: 4096
                 type: array
                 x-kubernetes-list-type: atomic
               selector:
                 description: Label selector of the members' pods, for the scale subresource.
+                maxLength: 512
                 type: string
               shard:
                 description: The operator shard that manages this object. Omitted for the default shard.
@@ -4595,6 +4752,7 @@ spec:
                 type: integer
               version:
                 description: Lowest etcd version that any member runs.
+                maxLength: 512
                 type: string
             type: object
         type: object
@@ -4609,7 +4767,8 @@ spec:
             == oldSelf.spec.storage.storageClassName)'
         - fieldPath: .spec.storage.size
           message: cannot shrink after bootstrap. To use smaller volumes, restore a backup into a new EtcdCluster
-          rule: '!(isQuantity(string(self.spec.storage.size)) && isQuantity(string(oldSelf.spec.storage.size)))
+          rule: '!(!string(self.spec.storage.size).matches(''[eE][+-]?[0-9]{3}'') && isQuantity(string(self.spec.storage.size))
+            && !string(oldSelf.spec.storage.size).matches(''[eE][+-]?[0-9]{3}'') && isQuantity(string(oldSelf.spec.storage.size)))
             || !has(oldSelf.status) || !has(oldSelf.status.bootstrap) || self.spec.storage.medium != ''Disk'' ||
             quantity(string(self.spec.storage.size)).compareTo(quantity(string(oldSelf.spec.storage.size))) >= 0'
         - fieldPath: .spec.members
@@ -5003,7 +5162,8 @@ spec:
                       Later, edit the EtcdCluster.
 
 
-                      The etcd minor version must be the same as that of the backup, or one higher.'
+                      The etcd minor version must be the same as that of the backup, or one higher. The spec can
+                      have at most 128 KiB as JSON.'
                     properties:
                       bootstrap:
                         description: 'Managed by the operator and cannot be set: use spec.from.'
@@ -5043,13 +5203,16 @@ spec:
             properties:
               backup:
                 description: Name of the backup.
+                maxLength: 512
                 type: string
               cluster:
                 description: Name of the EtcdCluster.
+                maxLength: 512
                 type: string
               completedAt:
                 description: Time when the cluster started to serve the restored data.
                 format: date-time
+                maxLength: 64
                 type: string
               conditions:
                 description: 'Conditions of the restore. Restored: this object restored the backup. Degraded: a
@@ -5064,17 +5227,18 @@ spec:
                     lastTransitionTime:
                       description: Time when the status of the condition last changed.
                       format: date-time
+                      maxLength: 64
                       type: string
                     message:
                       description: Human-readable description of the current state and of any action to take.
-                      maxLength: 32768
+                      maxLength: 4096
                       type: string
                     observedGeneration:
                       description: The metadata.generation that this condition is based on.
                       type: integer
                     reason:
                       description: Machine-readable reason for the status, in CamelCase.
-                      maxLength: 1024
+                      maxLength: 512
                       type: string
                     status:
                       description: 'Status of the condition: True, False, or Unknown if it could not be observed.'
@@ -5094,12 +5258,14 @@ spec:
                   - message
                   - lastTransitionTime
                   type: object
+                maxItems: 16
                 type: array
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
               message:
                 description: Human-readable details of the phase, including any action to take.
+                maxLength: 4096
                 type: string
               observedGeneration:
                 description: The metadata.generation that this status is based on.
@@ -5129,6 +5295,7 @@ spec:
                 type: string
               safetySnapshot:
                 description: Name of the EtcdBackup of the pre-restore data. It is retained until you delete it.
+                maxLength: 512
                 type: string
               shard:
                 description: The operator shard that manages this object. Omitted for the default shard.
@@ -5163,6 +5330,7 @@ spec:
                 properties:
                   etcdVersion:
                     description: etcd version that produced the snapshot, if known.
+                    maxLength: 512
                     type: string
                   keys:
                     description: Number of keys in the backup, if known.
@@ -5372,6 +5540,7 @@ spec:
                     type: integer
                   sha256:
                     description: SHA-256 digest of the snapshot, if known.
+                    maxLength: 512
                     type: string
                   snapshotBytes:
                     description: Uncompressed size of the snapshot in bytes, if known.
@@ -5379,6 +5548,7 @@ spec:
                   time:
                     description: Time when the backup was taken, if known.
                     format: date-time
+                    maxLength: 64
                     type: string
                 required:
                 - location

@@ -118,6 +118,7 @@ nav:
           - reference/apiserverbinding.md
           - reference/annotations.md
           - reference/ignored-settings.md
+          - reference/input-limits.md
       - Operator and tools:
           - reference/cli.md
           - reference/chart.md

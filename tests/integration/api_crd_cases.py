@@ -10,6 +10,12 @@ BAD_FIELDS: dict[str, tuple[dict[str, Any], str, str]] = {
         "must be a full version of etcd 3.5, 3.6 or 3.7",
     ),
     "version with leading v": ({"version": "v3.7.3"}, "spec.version", "without a leading v"),
+    "huge exponent": ({"storage": {"size": "1e999999999"}}, "spec.storage.size", "must be a quantity"),
+    "too many pod labels": (
+        {"podTemplate": {"metadata": {"labels": {f"l{number}": "" for number in range(65)}}}},
+        "spec.podTemplate.metadata.labels",
+        "must have at most 64",
+    ),
     "no patch": ({"version": "3.7"}, "spec.version", "must be a full version"),
     "no health endpoints": ({"version": "3.5.10"}, "spec.version", "must be at least 3.5.11"),
     "tag of another version": (

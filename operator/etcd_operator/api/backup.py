@@ -20,7 +20,8 @@ from etcd_operator.api.base import (
 )
 from etcd_operator.api.cel import immutable
 from etcd_operator.api.cluster.resources import ResourceRequirements
-from etcd_operator.api.pods import HelperSpec, PodTemplate
+from etcd_operator.api.limits import LongText, ShortText, Truncated
+from etcd_operator.api.pods import HelperSpec, PodTemplate, UserPodTemplate
 from etcd_operator.api.shards import ShardClaim
 from etcd_operator.api.store import BackupLocation, Store
 from etcd_operator.api.units import Quantity
@@ -54,7 +55,7 @@ class EtcdBackupSpec(ApiModel):
 
     If omitted, spec.helpers.resources of the EtcdCluster applies.
     """
-    pod_template: PodTemplate = Field(default_factory=PodTemplate)
+    pod_template: UserPodTemplate = Field(default_factory=PodTemplate)
     """Customizations for the pods that save and delete the backup.
 
     They take precedence over spec.helpers.podTemplate of the EtcdCluster, and have the same form.
@@ -77,7 +78,7 @@ class EtcdBackupStatus(ApiModel):
     """Phase of the backup. Only a Completed backup can be restored. It changes to Failed if a restore finds that the
     stored data is damaged. Failed is final.
     """
-    message: str | None = None
+    message: LongText | None = None
     """Human-readable details of the phase, including any action to take."""
     size: Quantity | None = None
     """Size of the snapshot, which is the space a restore needs. While Running, the amount saved so far."""
@@ -89,31 +90,31 @@ class EtcdBackupStatus(ApiModel):
     """Reason why a complete backup may be unreliable. Corrupt: etcd reported that the data differs between members.
     WithoutQuorum: the cluster had no quorum, so the latest writes may be missing.
     """
-    duration: str | None = None
+    duration: ShortText | None = None
     """Duration of the backup, from the first byte to the end of verification."""
-    url: str | None = None
+    url: LongText | None = None
     """URL of the stored backup, such as s3://bucket/prefix/name.1a2b3c4d.db.zst."""
-    cluster_id: Annotated[str | None, Field(alias="clusterID")] = None
+    cluster_id: Annotated[ShortText | None, Field(alias="clusterID")] = None
     """etcd's cluster ID in hexadecimal, as etcdctl prints it."""
-    etcd_version: str | None = None
+    etcd_version: ShortText | None = None
     """etcd version that produced the snapshot."""
-    member: str | None = None
+    member: ShortText | None = None
     """Name of the member that the snapshot was taken from."""
     keys: int | None = None
     """Number of keys at status.revision."""
     snapshot_bytes: int | None = None
     """Uncompressed size of the snapshot, in bytes."""
-    snapshot_sha256: str | None = Field(default=None, alias="snapshotSHA256")
+    snapshot_sha256: ShortText | None = Field(default=None, alias="snapshotSHA256")
     """SHA-256 digest of the uncompressed snapshot."""
     stored_bytes: int | None = None
     """Size of the stored object, in bytes."""
-    stored_sha256: str | None = Field(default=None, alias="storedSHA256")
+    stored_sha256: ShortText | None = Field(default=None, alias="storedSHA256")
     """SHA-256 digest of the stored object."""
     started_at: Time | None = None
     """Time when the snapshot started."""
     completed_at: Time | None = None
     """Time when the backup completed."""
-    conditions: Annotated[tuple[Condition, ...], Field(json_schema_extra=BY_TYPE)] = ()
+    conditions: Annotated[tuple[Condition, ...], Truncated(16), Field(json_schema_extra=BY_TYPE)] = ()
     """Conditions of the backup. Complete: it is stored and verified. Failed: it cannot complete, and the message gives
     the cause and says what was retained. Ready: it is Complete, and status.warning is not Corrupt.
     DeletionBlocked: present only while the stored backup cannot be deleted.

@@ -8,6 +8,8 @@ from pydantic import BaseModel, ConfigDict, Field, GetJsonSchemaHandler, PlainSe
 from pydantic.alias_generators import to_camel
 from pydantic_core import CoreSchema
 
+from etcd_operator.api.limits import LongText, ShortText, Truncated
+
 API_VERSION: Literal["externaletcd.io/v1alpha1"] = "externaletcd.io/v1alpha1"
 GROUP, VERSION = API_VERSION.split("/")
 
@@ -118,7 +120,9 @@ def _rfc3339(timestamp: datetime) -> str:
 
 
 #: A UTC timestamp, serialized in whole seconds.
-Time = Annotated[datetime, PlainSerializer(_rfc3339, return_type=str, when_used="json")]
+Time = Annotated[
+    datetime, PlainSerializer(_rfc3339, return_type=str, when_used="json"), Field(json_schema_extra={"maxLength": 64})
+]
 
 
 class ObjectMeta(ApiModel):
@@ -146,13 +150,13 @@ class LocalObjectReference(ApiModel):
 class Condition(ApiModel):
     """One aspect of the current state of the object."""
 
-    type: str = Field(max_length=316)
+    type: Annotated[str, Truncated(316)]
     """Type of the condition, such as Available."""
     status: Literal["True", "False", "Unknown"]
     """Status of the condition: True, False, or Unknown if it could not be observed."""
-    reason: str = Field(max_length=1024)
+    reason: ShortText
     """Machine-readable reason for the status, in CamelCase."""
-    message: str = Field(max_length=32768)
+    message: LongText
     """Human-readable description of the current state and of any action to take."""
     last_transition_time: Time
     """Time when the status of the condition last changed."""

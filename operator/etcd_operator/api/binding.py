@@ -2,7 +2,7 @@
 
 from typing import Annotated, ClassVar, Literal
 
-from pydantic import Field, WithJsonSchema
+from pydantic import ConfigDict, Field, WithJsonSchema
 
 from etcd_operator.api.base import (
     AGE_COLUMN,
@@ -21,6 +21,7 @@ from etcd_operator.api.base import (
     Time,
 )
 from etcd_operator.api.cel import exactly_one_of, immutable, is_duration
+from etcd_operator.api.limits import LongText, ShortText, Truncated
 from etcd_operator.api.pods import HelperSpec
 from etcd_operator.api.shards import ShardClaim
 from etcd_operator.api.units import Duration
@@ -94,6 +95,8 @@ class KubeadmTarget(ApiModel):
 class ManualTarget(ApiModel):
     """A kube-apiserver that you configure yourself."""
 
+    model_config = ConfigDict(json_schema_extra={"maxProperties": 0})
+
 
 class BindingTarget(ApiModel):
     """The kube-apiserver to configure. Exactly one field must be set."""
@@ -163,15 +166,15 @@ BindingPhase = Literal["Pending", "RollingOut", "Bound", "Manual", "Degraded"]
 class InstanceStatus(ApiModel):
     """One running kube-apiserver."""
 
-    name: str
+    name: ShortText
     """Name of the pod."""
-    node: str | None = None
+    node: ShortText | None = None
     """Name of the node that runs the pod."""
     ready: bool
     """Whether the pod is ready."""
     bound: bool
     """Whether the instance runs with the desired arguments."""
-    etcd_servers: str | None = None
+    etcd_servers: LongText | None = None
     """Value of --etcd-servers that the instance runs with."""
     since: Time | None = None
     """Time since which the instance has used this value of --etcd-servers."""
@@ -184,30 +187,30 @@ class ApiServerBindingStatus(ApiModel):
     """The metadata.generation that this status is based on."""
     shard: ShardClaim | None = None
     """The operator shard that manages this object. Omitted for the default shard."""
-    target: str | None = None
+    target: ShortText | None = None
     """Short name of the target, such as deployment/kube-apiserver."""
     phase: BindingPhase | None = None
     """Summary of the state. Pending: waiting for a check or a dependency. RollingOut: not all instances are updated and
     ready. Bound: all instances use the EtcdCluster. Manual: status.arguments is ready for you to apply. Degraded: a
     problem needs attention.
     """
-    message: str | None = None
+    message: LongText | None = None
     """Explanation of the phase."""
-    ready_instances: str | None = None
+    ready_instances: ShortText | None = None
     """Number of instances that are ready and use the EtcdCluster, out of the total, such as 2/2."""
-    secret_name: str | None = None
+    secret_name: ShortText | None = None
     """Name of the Secret in the binding's namespace that contains ca.crt, tls.crt and tls.key for the API server."""
-    ca_bundle_digest: str | None = None
+    ca_bundle_digest: ShortText | None = None
     """Digest of the trusted CA bundle, recorded the last time that all instances were bound."""
-    certificate_digest: str | None = None
+    certificate_digest: ShortText | None = None
     """Digest of the client certificate, recorded the last time that all control plane nodes were up to date."""
-    cluster_uid: Annotated[str | None, Field(alias="clusterUID")] = None
+    cluster_uid: Annotated[ShortText | None, Field(alias="clusterUID")] = None
     """UID of the target cluster's kube-system namespace, recorded on first use. No other cluster can be bound."""
-    arguments: Annotated[tuple[str, ...], Field(json_schema_extra=ATOMIC)] = ()
+    arguments: Annotated[tuple[LongText, ...], Truncated(16), Field(json_schema_extra=ATOMIC)] = ()
     """Flags that configure kube-apiserver to use the EtcdCluster."""
-    instances: Annotated[tuple[InstanceStatus, ...], Field(json_schema_extra=BY_NAME)] = ()
+    instances: Annotated[tuple[InstanceStatus, ...], Truncated(128), Field(json_schema_extra=BY_NAME)] = ()
     """Status of each kube-apiserver pod."""
-    conditions: Annotated[tuple[Condition, ...], Field(json_schema_extra=BY_TYPE)] = ()
+    conditions: Annotated[tuple[Condition, ...], Truncated(16), Field(json_schema_extra=BY_TYPE)] = ()
     """Conditions of the binding. Ready: the phase is Bound or Manual. Bound: all instances use the EtcdCluster, even if
     a problem blocks further updates. Degraded: a problem needs attention.
     """

@@ -14,8 +14,11 @@ def is_duration(expression: str) -> str:
 
 
 def is_quantity(expression: str) -> str:
-    """Return CEL that checks whether `expression` is a Kubernetes quantity."""
-    return f"isQuantity(string({expression}))"
+    """Return CEL that checks whether `expression` is a Kubernetes quantity.
+
+    An exponent can have two digits. The API server would compute every digit of a number such as 1e999999999.
+    """
+    return f"!string({expression}).matches('[eE][+-]?[0-9]{{3}}') && isQuantity(string({expression}))"
 
 
 def when_durations(*fields: str, rule: str, message: str) -> Rule:

@@ -2,11 +2,12 @@
 
 from typing import Annotated, Any, Literal
 
-from pydantic import Field, with_config
+from pydantic import BeforeValidator, Field, WithJsonSchema, with_config
 from typing_extensions import TypedDict
 
 from etcd_operator.api.base import ApiModel
 from etcd_operator.api.cluster.resources import ResourceRequirements
+from etcd_operator.api.limits import POD_TEMPLATE_LIMIT, TOO_LARGE, string_map_schema
 
 #: An optional registry, a path, an optional tag and an optional digest. The container runtime checks the details.
 IMAGE_PATTERN = (
@@ -18,9 +19,9 @@ IMAGE_PATTERN = (
 class PodTemplateMetadata(TypedDict, total=False):
     """Labels and annotations for the pods."""
 
-    labels: dict[str, str]
+    labels: Annotated[dict[str, str], WithJsonSchema(string_map_schema(max_value_length=63))]
     """Additional pod labels. They cannot override labels that the operator sets."""
-    annotations: dict[str, str]
+    annotations: Annotated[dict[str, str], WithJsonSchema(string_map_schema(max_value_length=16384))]
     """Additional pod annotations. They cannot override annotations that the operator sets."""
 
 
@@ -49,7 +50,23 @@ class PodTemplate(ApiModel):
 
     You cannot override the command, image, ports or probes of the operator's containers, or the pod's host name,
     restart policy or network settings.
+
+    The whole template can have at most 32 KiB as JSON, 2000 values and 24 levels of nesting.
     """
+
+    @property
+    def is_too_large(self) -> bool:
+        """Whether the user's template exceeded `POD_TEMPLATE_LIMIT`. Its content was not read."""
+        return TOO_LARGE in self.spec
+
+
+def _limit_template(value: Any) -> Any:
+    is_too_large = isinstance(value, dict) and POD_TEMPLATE_LIMIT.is_exceeded(value)
+    return {"spec": {TOO_LARGE: True}} if is_too_large else value
+
+
+#: A template as the user wrote it. One that the operator combines from several can be larger.
+UserPodTemplate = Annotated[PodTemplate, BeforeValidator(_limit_template)]
 
 
 class HelperSpec(ApiModel):
@@ -60,5 +77,5 @@ class HelperSpec(ApiModel):
 
     Restores, test restores and quorum recovery run etcd in a helper pod. They can need as much memory as a member.
     """
-    pod_template: PodTemplate = Field(default_factory=PodTemplate)
+    pod_template: UserPodTemplate = Field(default_factory=PodTemplate)
     """Customizations for the pods. A container named helper is merged into each of the operator's containers."""

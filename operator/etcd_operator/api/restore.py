@@ -3,7 +3,7 @@
 import hashlib
 from typing import Annotated, Any, ClassVar, Literal
 
-from pydantic import Field, WithJsonSchema
+from pydantic import BeforeValidator, Field, WithJsonSchema
 
 from etcd_operator.api.base import (
     AGE_COLUMN,
@@ -21,6 +21,7 @@ from etcd_operator.api.base import (
     Time,
 )
 from etcd_operator.api.cel import exactly_one_of, immutable
+from etcd_operator.api.limits import NEW_CLUSTER_SPEC_LIMIT, LongText, ShortText, Truncated
 from etcd_operator.api.shards import ShardClaim
 from etcd_operator.api.store import BackupLocation
 from etcd_operator.api.units import Quantity
@@ -57,10 +58,13 @@ class NewCluster(ApiModel):
 
     name: Annotated[str, _CLUSTER_NAME, _IMMUTABLE]
     """Name of the new EtcdCluster. Immutable."""
-    spec: Annotated[dict[str, Any], WithJsonSchema(_NEW_CLUSTER_SPEC_SCHEMA)] = Field(default_factory=dict)
+    spec: Annotated[
+        dict[str, Any], BeforeValidator(NEW_CLUSTER_SPEC_LIMIT.apply), WithJsonSchema(_NEW_CLUSTER_SPEC_SCHEMA)
+    ] = Field(default_factory=dict)
     """Spec of the new EtcdCluster. If the spec is rejected, you can correct it here. Later, edit the EtcdCluster.
 
-    The etcd minor version must be the same as that of the backup, or one higher.
+    The etcd minor version must be the same as that of the backup, or one higher. The spec can have at most 128 KiB as
+    JSON.
     """
 
 
@@ -121,9 +125,9 @@ class RestoreSource(ApiModel):
     """etcd revision of the backup, if known."""
     keys: int | None = None
     """Number of keys in the backup, if known."""
-    sha256: str | None = None
+    sha256: ShortText | None = None
     """SHA-256 digest of the snapshot, if known."""
-    etcd_version: str | None = None
+    etcd_version: ShortText | None = None
     """etcd version that produced the snapshot, if known."""
     snapshot_bytes: int | None = None
     """Uncompressed size of the snapshot in bytes, if known."""
@@ -160,21 +164,21 @@ class EtcdRestoreStatus(ApiModel):
     was recreated after the restore had finished, and the restore did not run again. Canceled: spec.rollback was set
     before the restore started. The restore starts if you unset it.
     """
-    message: str | None = None
+    message: LongText | None = None
     """Human-readable details of the phase, including any action to take."""
-    cluster: str | None = None
+    cluster: ShortText | None = None
     """Name of the EtcdCluster."""
-    backup: str | None = None
+    backup: ShortText | None = None
     """Name of the backup."""
     source: RestoreSource | None = None
     """The selected backup. Newer backups do not change the selection."""
-    safety_snapshot: str | None = None
+    safety_snapshot: ShortText | None = None
     """Name of the EtcdBackup of the pre-restore data. It is retained until you delete it."""
     size: Quantity | None = None
     """Uncompressed size of the snapshot."""
     completed_at: Time | None = None
     """Time when the cluster started to serve the restored data."""
-    conditions: Annotated[tuple[Condition, ...], Field(json_schema_extra=BY_TYPE)] = ()
+    conditions: Annotated[tuple[Condition, ...], Truncated(16), Field(json_schema_extra=BY_TYPE)] = ()
     """Conditions of the restore. Restored: this object restored the backup. Degraded: a problem needs attention.
 
     Ready: the restore has completed or, if spec.rollback is true, has been rolled back. A Skipped restore is Ready only

@@ -21,7 +21,8 @@ from etcd_operator.api.base import (
 )
 from etcd_operator.api.cel import immutable, min_duration
 from etcd_operator.api.cluster.resources import ResourceRequirements
-from etcd_operator.api.pods import PodTemplate
+from etcd_operator.api.limits import LongText, ShortText, Truncated
+from etcd_operator.api.pods import PodTemplate, UserPodTemplate
 from etcd_operator.api.shards import ShardClaim
 from etcd_operator.api.store import Store
 from etcd_operator.api.units import Duration, Quantity
@@ -120,7 +121,7 @@ class EtcdBackupScheduleSpec(ApiModel):
 
     If omitted, spec.helpers.resources of the EtcdCluster applies.
     """
-    pod_template: PodTemplate = Field(default_factory=PodTemplate)
+    pod_template: UserPodTemplate = Field(default_factory=PodTemplate)
     """Customizations for the pods of new backups.
 
     They take precedence over spec.helpers.podTemplate of the EtcdCluster, and have the same form.
@@ -130,7 +131,7 @@ class EtcdBackupScheduleSpec(ApiModel):
 class BackupSummary(ApiModel):
     """A successful backup."""
 
-    name: str
+    name: ShortText
     """Name of the EtcdBackup."""
     time: Time
     """Time when the backup was taken."""
@@ -149,7 +150,7 @@ class EtcdBackupScheduleStatus(ApiModel):
     """Phase of the schedule. Active: no problem is known. Degraded: the latest run has a problem, or a backup is
     overdue. Suspended: spec.suspend is true. Invalid: spec.schedule or spec.timeZone must be corrected.
     """
-    message: str | None = None
+    message: LongText | None = None
     """Human-readable details of the phase, including any action to take."""
     last_schedule_time: Time | None = None
     """Scheduled time of the most recent backup."""
@@ -157,9 +158,9 @@ class EtcdBackupScheduleStatus(ApiModel):
     """Scheduled time of the next backup."""
     last_backup: BackupSummary | None = None
     """Most recent backup that completed and passed verification."""
-    size_trend: str | None = None
+    size_trend: ShortText | None = None
     """Recent change in snapshot size, such as +12% in 7d."""
-    conditions: Annotated[tuple[Condition, ...], Field(json_schema_extra=BY_TYPE)] = ()
+    conditions: Annotated[tuple[Condition, ...], Truncated(16), Field(json_schema_extra=BY_TYPE)] = ()
     """Conditions of the schedule. UpToDate: the latest successful backup is within spec.maxBackupAge. Degraded: a
     problem needs attention. Ready: the phase is Active or Suspended, even if no backup exists yet.
     """

@@ -15,9 +15,10 @@ _BINARY_MULTIPLIERS: Final = {"Ki": 2**10, "Mi": 2**20, "Gi": 2**30, "Ti": 2**40
 _DECIMAL_EXPONENTS: Final = {"n": -9, "u": -6, "m": -3, "": 0, "k": 3, "M": 6, "G": 9, "T": 12, "P": 15, "E": 18}
 _QUANTITY: Final = re.compile(r"([+-]?(?:\d+(?:\.\d*)?|\.\d+))([KMGTPE]i|[eE][+-]?\d+|[numkMGTPE]?)")
 
-#: Quantities are capped as in Kubernetes. The exponent is bounded only to keep the arithmetic cheap.
+#: Quantities are capped as in Kubernetes. The exponent and the length are bounded to keep the arithmetic cheap.
 _MAX_QUANTITY_BYTES: Final = 2**63 - 1
 _MAX_EXPONENT: Final = 60
+_MAX_QUANTITY_CHARS: Final = 64
 
 #: JSON schema of a quantity. maxLength bounds the API server's cost estimate for CEL rules.
 QUANTITY_SCHEMA: Final[dict[str, Any]] = {**INT_OR_STRING, "maxLength": 32}
@@ -30,7 +31,8 @@ _MILLISECONDS: Final = {"h": 3_600_000, "m": 60_000, "s": 1000, "ms": 1}
 
 def parse_quantity(value: object) -> Decimal | None:
     """Return the amount of a Kubernetes quantity in base units, or None if the value is not a quantity."""
-    match = _QUANTITY.fullmatch(str(value))
+    text = str(value)
+    match = _QUANTITY.fullmatch(text) if len(text) <= _MAX_QUANTITY_CHARS else None
     if match is None:
         return None
     number, unit = Decimal(match[1]), match[2]

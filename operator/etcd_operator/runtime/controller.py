@@ -15,13 +15,13 @@ from typing import Generic, Protocol, TypeVar
 import structlog
 from pydantic import ValidationError
 
-from etcd_operator.api.base import ApiModel
+from etcd_operator.api.base import API_VERSION, ApiModel
 from etcd_operator.clients.etcd.client import EtcdClient
 from etcd_operator.clients.etcd.probe import Prober
 from etcd_operator.clients.kube.agent_image import AgentImage
 from etcd_operator.clients.kube.cache import WatchCache
 from etcd_operator.clients.kube.client import Kube
-from etcd_operator.clients.kube.errors import Conflict, NotFound
+from etcd_operator.clients.kube.errors import Conflict, NotFound, TooLarge
 from etcd_operator.clients.kube.events import EventRecorder
 from etcd_operator.clients.kube.resources import OWN_KINDS
 from etcd_operator.core.kube.annotations import annotation_warnings
@@ -201,6 +201,9 @@ class BaseController(ABC, Generic[MemoryT]):
         except Conflict as error:
             log.info("reconcile.conflict", error=str(error))
             return Result(requeue_after=CONFLICT_RETRY_SECONDS)
+        except TooLarge as error:
+            self._report_too_large(key, error)
+            raise
 
     async def _run_cached(
         self, key: Key, sync: Callable[[MemoryT, Manifest], Awaitable[Result | None]]
@@ -329,6 +332,18 @@ class BaseController(ABC, Generic[MemoryT]):
             if warning not in memory.annotation_warnings:
                 self._events.emit(raw, "Warning", "AnnotationIgnored", warning)
         memory.annotation_warnings = warnings
+
+    def _report_too_large(self, key: Key, error: TooLarge) -> None:
+        """Report an oversized object or list in an event, because the status cannot be computed without it."""
+        memory = self._memories.get(key)
+        uid = memory.uid if memory else error.details.get("uid")
+        metadata = {"namespace": key.namespace, "name": key.name, "uid": uid}
+        message = (
+            f"Cannot read the response to {error.request}: {error.message}. The operator does not reconcile this "
+            f"{self.kind}, and its status is out of date. Make the object smaller, or delete unused objects."
+        )
+        involved = {"apiVersion": API_VERSION, "kind": self.kind, "metadata": metadata}
+        self._events.emit(involved, "Warning", "InputTooLarge", message)
 
     def _report_unparsable(self, raw: Manifest, error: ValidationError) -> None:
         """Report a field of this or a related object in an event, because a status write could erase the field."""

@@ -10,11 +10,14 @@ from time import monotonic
 from typing import Any, Literal
 
 import structlog
+from structlog.typing import EventDict
 
 #: These loggers emit only warnings and errors unless the log level is debug.
 LIBRARY_LOGGERS = ("aiohttp", "asyncio", "grpc", "kopf", "kubernetes")
 #: Minimum interval between Kopf's retry messages. An API server outage produces hundreds of them.
 RETRY_LOG_INTERVAL_SECONDS = 10.0
+#: Fields can quote text from tenants.
+MAX_FIELD_CHARS = 4096
 
 
 def configure(*, format_: Literal["json", "console"], level: str) -> None:
@@ -24,6 +27,7 @@ def configure(*, format_: Literal["json", "console"], level: str) -> None:
         structlog.stdlib.add_log_level,
         structlog.stdlib.add_logger_name,
         structlog.processors.TimeStamper(fmt="iso", utc=True),
+        truncate_fields,
     ]
     structlog.configure(
         processors=[
@@ -56,6 +60,14 @@ def configure(*, format_: Literal["json", "console"], level: str) -> None:
     root.setLevel(level.upper())
     for library in LIBRARY_LOGGERS:
         logging.getLogger(library).setLevel("DEBUG" if level == "debug" else "WARNING")
+
+
+def truncate_fields(_logger: object, _method: str, fields: EventDict) -> EventDict:
+    """A structlog processor that shortens long strings."""
+    for key, value in fields.items():
+        if isinstance(value, str) and len(value) > MAX_FIELD_CHARS:
+            fields[key] = value[: MAX_FIELD_CHARS - 1] + "…"
+    return fields
 
 
 class _KopfFilter(logging.Filter):

@@ -10,21 +10,24 @@ after it. On a shared loop, restarting Kopf after an unrecoverable error would a
 
 import asyncio
 import contextlib
-import json
 import random
+import sys
 import threading
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from time import monotonic
-from typing import Any
+from typing import Any, cast
 
 import aiohttp
 import kopf
 import structlog
 
+from etcd_operator.clients.http import read_body
 from etcd_operator.clients.kube.cache import Entry, WatchCache, version_of
 from etcd_operator.clients.kube.client import RequestObserver
 from etcd_operator.clients.kube.connection import Connection, CredentialsError
+from etcd_operator.clients.kube.decoding import check_event, check_page
 from etcd_operator.clients.kube.resources import CLUSTER_KINDS, JOBS, OWN_KINDS, Resource
+from etcd_operator.core.budget import BudgetError
 from etcd_operator.core.kube.names import (
     CLIENT_CLUSTER,
     CLIENT_NAMESPACE,
@@ -277,6 +280,9 @@ class Watcher:
                 code = str(response.status)
             finally:
                 self._observer(verb, code)
+            if 300 <= response.status < 400:
+                response.release()
+                raise aiohttp.ClientConnectionError(f"The API server sent a redirect (HTTP {response.status}).")
             if response.status == 401:
                 # On a 401, Kopf closes the session that the other watches use, and can hang. Reload the credentials
                 # here and raise a connection error, which Kopf retries.
@@ -303,6 +309,8 @@ class Watcher:
         try:
             response = await (handler(request) if is_watch else self._list_page(scope, request, handler))
             succeeded = response.ok
+            if is_watch and succeeded:
+                response.content = cast(aiohttp.StreamReader, _CheckedEvents(response.content))
             return response
         finally:
             if is_watch or not succeeded:
@@ -319,16 +327,17 @@ class Watcher:
             if not response.ok:
                 return response
             # The API server limits the size of a single object.
-            content = await _read_body(response, MAX_PAGE_BYTES if page_size > 1 else None)
-            if content is not None:
+            with contextlib.suppress(BudgetError):
+                content = await read_body(response, MAX_PAGE_BYTES if page_size > 1 else sys.maxsize)
                 break
             self._page_sizes[scope] = max(1, page_size // 4)
         if len(content) < MAX_PAGE_BYTES / 4:
             self._page_sizes[scope] = min(PAGE_SIZE, 2 * page_size)
-        page = json.loads(content)
+        metadata, items = check_page(content)
+        page = {"metadata": metadata}
         if "continue" not in request.url.query:
             self._notify(self._cache.begin_list, *scope)
-        self._notify(self._cache.add_page, *scope, [Entry.of(scope[0], raw) for raw in page.get("items") or ()])
+        self._notify(self._cache.add_page, *scope, [Entry.of(scope[0], item.parse()) for item in items])
         if not page["metadata"].get("continue"):
             self._notify(self._cache.end_list, *scope, version_of(page))
             self._notify(self._on_list)
@@ -346,15 +355,28 @@ class _Response(aiohttp.ClientResponse):
         return self.replacement or await super().json(**options)
 
 
-async def _read_body(response: aiohttp.ClientResponse, max_bytes: int | None) -> bytearray | None:
-    """Return the body, or close the response and return None if the body is larger than `max_bytes`."""
-    content = bytearray()
-    async for chunk in response.content.iter_any():
-        content += chunk
-        if max_bytes is not None and len(content) > max_bytes:
-            response.close()
-            return None
-    return content
+class _CheckedEvents:
+    """The body of a watch, with every event within its budget. Kopf parses each line that it gets.
+
+    One deeply nested object would otherwise end the watch of its kind for all namespaces.
+    """
+
+    def __init__(self, content: aiohttp.StreamReader) -> None:
+        self._content = content
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._content, name)
+
+    async def iter_chunked(self, size: int) -> AsyncIterator[bytes]:
+        """Yield one line at a time. The API server limits the size of an object, and so of a line."""
+        parts: list[bytes] = []
+        async for chunk in self._content.iter_chunked(size):
+            *line_ends, rest = chunk.split(b"\n")
+            for end in line_ends:
+                yield check_event(b"".join((*parts, end))) + b"\n"
+                parts = []
+                await asyncio.sleep(0)  # Let Kopf handle the event before it parses the next one.
+            parts.append(rest)
 
 
 class _Backoffs:

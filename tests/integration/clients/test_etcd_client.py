@@ -225,7 +225,8 @@ async def test_exceeded_quota_raises_an_alarm_that_can_be_disarmed(tmp_path: Pat
         assert any("NOSPACE" in error for error in report.errors)
         (alarm,) = await etcd.client.alarms(endpoint)
         assert (alarm.kind, alarm.member_id) == (AlarmKind.NOSPACE, report.member_id)
-        assert await etcd.client.get(endpoint, b"k0") == b"v" * 1024 * 1024, "reads must still succeed"
+        page = await etcd.client.range(endpoint, b"k0", b"k1", limit=1)
+        assert page.pairs[0].value == b"v" * 1024 * 1024, "reads must still succeed"
         await etcd.client.disarm(endpoint, alarm)
         assert await etcd.client.alarms(endpoint) == ()
 

@@ -1,22 +1,27 @@
 """Tests that the watches and the operator's own requests keep the cache equal to a real API server."""
 
 import asyncio
+import json
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 
 import pytest
 
+from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.clients.kube.cache import MAX_OBJECT_BYTES
 from etcd_operator.clients.kube.caching_client import CachingKube
 from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.connection import Connection
-from etcd_operator.clients.kube.resources import CONFIGMAPS
+from etcd_operator.clients.kube.decoding import OBJECT_BUDGET
+from etcd_operator.clients.kube.errors import TooLarge
+from etcd_operator.clients.kube.resources import CONFIGMAPS, ETCDCLUSTERS
 from etcd_operator.core.kube.names import CLUSTER_LABEL, Manifest, object_labels
 from etcd_operator.runtime import watches
 from etcd_operator.runtime.watches import Watcher
 from integration.api_server import ApiServer
 from integration.faulty_proxy import FaultyProxy
+from integration.running_operator import etcd_cluster
 from integration.support import until
 
 
@@ -52,9 +57,9 @@ async def proxy(api_server: ApiServer, tmp_path: Path, monkeypatch: pytest.Monke
 
 
 @asynccontextmanager
-async def watching(namespace: str) -> AsyncIterator[Client]:
+async def watching(namespace: str, *kinds: str) -> AsyncIterator[Client]:
     client = Client(await Connection.open(), namespace)
-    watcher = Watcher((), (namespace,), cache=client.kube.cache, on_change=lambda key: None, on_list=lambda: None)
+    watcher = Watcher(kinds, (namespace,), cache=client.kube.cache, on_change=lambda key: None, on_list=lambda: None)
     task = asyncio.create_task(watcher.run())
     try:
         await client.kube.cache.wait_for_lists(30)
@@ -132,3 +137,38 @@ async def test_own_requests_update_the_cache_before_the_watch(proxy: FaultyProxy
     assert await client.kube.get(CONFIGMAPS, namespace, "applied") is None
     assert await client.values() == {}
     await client.kube.close()
+
+
+@pytest.mark.parametrize("is_listed", [True, False], ids=["list", "watch"])
+async def test_hostile_resources_do_not_affect_other_objects(
+    proxy: FaultyProxy, kube: Kube, namespace: str, is_listed: bool
+) -> None:
+    async def create_clusters() -> None:
+        deep = json.loads("[" * 500 + "]" * 500)
+        for name, content in {"deep": deep, "wide": [{}] * 100_000, "normal": []}.items():
+            await kube.create({**etcd_cluster(namespace, name), "spec": {"podTemplate": {"spec": {"x": content}}}})
+        labeled = etcd_cluster(namespace, "labeled")
+        labeled["metadata"]["labels"] = {f"l{number}": "" for number in range(OBJECT_BUDGET.max_values)}
+        with pytest.raises(TooLarge):
+            await kube.create(labeled)
+
+    if is_listed:
+        await create_clusters()
+    async with watching(namespace, "EtcdCluster") as client:
+        if not is_listed:
+            await create_clusters()
+        cache = client.kube.cache
+
+        async def has_all() -> bool:
+            return cache.is_synced(ETCDCLUSTERS, namespace) and len(await cache.names(ETCDCLUSTERS, namespace)) == 4
+
+        await until(has_all, seconds=30)
+        for name, is_too_large in {"deep": True, "wide": True, "normal": False}.items():
+            cluster = EtcdCluster.model_validate(await cache.get(ETCDCLUSTERS, namespace, name))
+            assert cluster.spec.pod_template.is_too_large == is_too_large
+        assert client.requests == []
+        assert cache.total_bytes < 10_000
+        with pytest.raises(TooLarge, match="the object labeled has more than"):
+            await cache.get(ETCDCLUSTERS, namespace, "labeled")
+    with suppress(TooLarge):
+        await kube.delete(ETCDCLUSTERS, namespace, "labeled")

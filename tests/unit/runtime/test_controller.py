@@ -6,7 +6,7 @@ from pydantic import ValidationError
 from etcd_operator.api.base import API_VERSION
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.cluster.status import EtcdClusterStatus
-from etcd_operator.clients.kube.errors import Conflict
+from etcd_operator.clients.kube.errors import Conflict, TooLarge
 from etcd_operator.core.kube.conditions import Event
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.runtime.controller import CONFLICT_RETRY_SECONDS, BaseController, Key, Memory, Result
@@ -134,3 +134,15 @@ async def test_ignored_annotation_is_reported_once(field: str, key: str, value: 
     (event,) = [event for event in controller.api.events if event.startswith("AnnotationIgnored")]
     assert f"{key} has no effect" in event
     assert advice in event
+
+
+async def test_oversized_object_is_reported_in_an_event(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def get(*_: object) -> None:
+        raise TooLarge("the object a has more than 20000 values", request="GET /a", metadata={"uid": "u"})
+
+    controller = Recorder()
+    monkeypatch.setattr(controller.api, "get", get)
+    with pytest.raises(TooLarge):
+        await controller.reconcile(KEY, changed=True)
+    (event,) = controller.api.events
+    assert event.startswith("InputTooLarge: Cannot read the response to GET /a: the object a has more than 20000")

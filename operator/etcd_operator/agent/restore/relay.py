@@ -23,9 +23,13 @@ from aiohttp import web
 
 from etcd_operator.agent.store.backends import READ_CHUNK_BYTES, Readable, open_store
 from etcd_operator.agent.store.errors import ObjectNotFoundError, StoreError
+from etcd_operator.clients.http import read_body
+from etcd_operator.core.budget import BudgetError
 from etcd_operator.core.etcd.model import bracket_ipv6
 from etcd_operator.core.helper.protocol import NAME_VARIABLE, RELAY_PORT, RELAY_VARIABLE
 
+_MAX_METADATA_BYTES = 1024 * 1024
+_MAX_ERROR_BYTES = 4096
 #: If the relay's node fails, the connection hangs without an error.
 _CLIENT_TIMEOUT = aiohttp.ClientTimeout(sock_connect=10, sock_read=60)
 #: A network plugin can reject a new pod's connections until it has added the pod to the NetworkPolicies.
@@ -66,9 +70,11 @@ class Relay:
     async def get(self, name: str) -> bytes | None:
         try:
             async with self._request(name) as response:
-                return await response.read()
+                return await read_body(response, _MAX_METADATA_BYTES)
         except ObjectNotFoundError:
             return None
+        except BudgetError as error:
+            raise StoreError(f"The object {name} {error}.") from None
 
     @contextlib.asynccontextmanager
     async def _request(self, name: str) -> AsyncIterator[aiohttp.ClientResponse]:
@@ -83,9 +89,9 @@ class Relay:
                 ) as session,
                 await self._get(session, url, tls) as response,
             ):
-                if not response.ok:
+                if response.status != HTTPStatus.OK:
                     error_type = ObjectNotFoundError if response.status == HTTPStatus.NOT_FOUND else StoreError
-                    raise error_type(await response.text())
+                    raise error_type((await response.content.read(_MAX_ERROR_BYTES)).decode(errors="replace"))
                 yield response
         except aiohttp.ConnectionTimeoutError as error:
             raise StoreError(
@@ -103,7 +109,9 @@ class Relay:
         attempt = 1
         while True:
             try:
-                return await session.get(url, ssl=tls or False, server_hostname=self.host if tls else None)
+                return await session.get(
+                    url, allow_redirects=False, ssl=tls or False, server_hostname=self.host if tls else None
+                )
             except aiohttp.ClientConnectorError as error:
                 if error.errno not in _REJECTED or attempt == CONNECT_ATTEMPTS:
                     raise

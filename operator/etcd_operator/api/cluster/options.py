@@ -6,6 +6,7 @@ from pydantic import BeforeValidator, Field, WithJsonSchema
 
 from etcd_operator.api.base import INT_OR_STRING, ApiModel, Rule
 from etcd_operator.api.cel import at_least, is_duration, min_duration, when_durations
+from etcd_operator.api.limits import EXTRA_OPTIONS_LIMIT
 from etcd_operator.api.units import QUANTITY_SCHEMA, Duration, Quantity
 
 _STORAGE = "use spec.storage"
@@ -59,13 +60,14 @@ OWNED_OPTIONS: dict[str, str] = {
 }
 
 _BOOLEAN = {"type": "boolean"}
+_TEXT = {**INT_OR_STRING, "maxLength": 2048}
 _OBJECT = {"type": "object", "x-kubernetes-preserve-unknown-fields": True}
 #: Schemas of the keys that are not IntOrString. A value of another type gets a type error instead of the explanation.
 _VALUE_SCHEMAS: dict[str, dict[str, Any]] = {
     "client-transport-security": _OBJECT,
     "peer-transport-security": _OBJECT,
     "discovery-config": _OBJECT,
-    "log-outputs": {"type": "array", "items": {"type": "string"}, "x-kubernetes-list-type": "atomic"},
+    "log-outputs": {"type": "array", "maxItems": 8, "items": _TEXT, "x-kubernetes-list-type": "atomic"},
     "enable-log-rotation": _BOOLEAN,
     "experimental-peer-skip-client-san-verification": _BOOLEAN,
     "force-new-cluster": _BOOLEAN,
@@ -90,7 +92,7 @@ def extra_schema() -> dict[str, Any]:
 def _forbidden_key_schema(key: str) -> dict[str, Any]:
     explanation = OWNED_OPTIONS[key]
     rule = {"rule": "false", "message": f"is managed by the operator: {explanation}"}
-    value_schema = _VALUE_SCHEMAS.get(key, INT_OR_STRING)
+    value_schema = _VALUE_SCHEMAS.get(key, _TEXT)
     return {
         "description": f"Managed by the operator and cannot be set: {explanation}.",
         **value_schema,
@@ -163,7 +165,9 @@ class EtcdOptions(ApiModel):
     Enable it for HTTP clients that discover members, such as Patroni, because members advertise port 2379. With TLS,
     gRPC then goes through etcd's HTTP server, where heavy reads can delay watches. Leave it off for a kube-apiserver.
     """
-    extra: Annotated[dict[str, Any], WithJsonSchema(extra_schema())] = Field(default_factory=dict)
+    extra: Annotated[dict[str, Any], BeforeValidator(EXTRA_OPTIONS_LIMIT.apply), WithJsonSchema(extra_schema())] = (
+        Field(default_factory=dict)
+    )
     """Additional settings, using the keys of the etcd configuration file for spec.version.
 
         extra:
@@ -171,5 +175,6 @@ class EtcdOptions(ApiModel):
           log-level: debug
 
     Keys that the operator manages are rejected, and the error explains what to use instead. Keys unknown to the etcd
-    version are not applied, and the Progressing condition reports them. A value can have at most 2048 characters.
+    version are not applied, and the Progressing condition reports them. A value can have at most 2048 characters,
+    and all settings together at most 16 KiB as JSON.
     """

@@ -2,12 +2,13 @@
 
 from typing import Annotated, ClassVar, Literal
 
-from pydantic import Field
+from pydantic import Field, WithJsonSchema
 
 from etcd_operator.api.base import CIDR, SET, ApiModel, Rule
 from etcd_operator.api.cel import is_duration
 from etcd_operator.api.cluster.resources import ResourceRequirements
-from etcd_operator.api.pods import IMAGE_PATTERN, PodTemplate
+from etcd_operator.api.limits import string_map_schema
+from etcd_operator.api.pods import IMAGE_PATTERN, PodTemplate, UserPodTemplate
 from etcd_operator.api.units import Duration
 
 #: HAProxy fails to start with a timeout above 2^31 ms.
@@ -57,7 +58,9 @@ class ProxyService(ApiModel):
     """Whether the Service has an address of every IP family of the Kubernetes cluster (PreferDualStack), or only of the
     primary family (SingleStack). Use SingleStack if your load balancer does not support dual-stack Services.
     """
-    annotations: dict[str, str] = Field(default_factory=dict)
+    annotations: Annotated[dict[str, str], WithJsonSchema(string_map_schema(max_value_length=4096))] = Field(
+        default_factory=dict
+    )
     """Annotations to add to the Service, for example to configure a load balancer."""
     node_port: Annotated[int, Field(ge=1, le=65535)] | None = None
     """Node port for gRPC. If omitted, Kubernetes allocates one."""
@@ -101,7 +104,7 @@ class ProxySpec(ApiModel):
     """Connection timeouts of the proxy."""
     resources: ResourceRequirements = ResourceRequirements(requests={"cpu": "50m", "memory": "64Mi"})
     """Compute resources of each proxy. 1,000 connections use about 40 MiB of memory."""
-    pod_template: PodTemplate = Field(default_factory=PodTemplate)
+    pod_template: UserPodTemplate = Field(default_factory=PodTemplate)
     """Customizations for proxy pods, whose container is named haproxy. They take precedence over what the proxies
     inherit from spec.podTemplate.
     """

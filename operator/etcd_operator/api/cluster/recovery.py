@@ -7,6 +7,7 @@ from pydantic import AfterValidator, Field
 
 from etcd_operator.api.base import ATOMIC, ApiModel, Rule, Time
 from etcd_operator.api.cel import is_duration
+from etcd_operator.api.limits import ShortText, Truncated
 from etcd_operator.api.units import Duration
 
 
@@ -112,16 +113,16 @@ class QuorumLost(ApiModel):
 
     since: Time
     """Time when the loss was first observed. It also identifies the loss."""
-    members: Annotated[tuple[str, ...], Field(json_schema_extra=ATOMIC)] = ()
+    members: Annotated[tuple[ShortText, ...], Truncated(64), Field(json_schema_extra=ATOMIC)] = ()
     """Members that were down when the loss was first observed."""
-    ignored_force_from: str | None = None
+    ignored_force_from: ShortText | None = None
     """Value that spec.recovery.forceFrom already had when the loss was recorded. It does not trigger a recovery."""
 
 
 class RecoveryStatus(ApiModel):
     """Status of the most recent quorum recovery."""
 
-    force_from: str
+    force_from: ShortText
     """Member that the cluster is recovered from. If several survived, the one with the most recent log."""
     quorum_lost_at: Time
     """The status.quorumLost.since value of the loss. spec.recovery.forceFrom does not apply to this loss again."""

@@ -11,6 +11,7 @@ from pydantic import Field, ValidationError
 
 from etcd_operator.api.base import ApiModel, LocalObjectReference, Rule, Time
 from etcd_operator.api.cel import exactly_one_of
+from etcd_operator.api.limits import LongText, ShortText
 from etcd_operator.api.store import BackupLocation
 
 #: EtcdCluster annotation that contains a `RestoreRequest` as JSON. Removing it before cutover cancels the request.
@@ -54,7 +55,7 @@ ROLLBACK_FAILED = "RollbackFailed"
 class RestoreProgress(ApiModel):
     """Progress of the most recent restore."""
 
-    id: str
+    id: ShortText
     """ID of the restore request, or "bootstrap" for spec.bootstrap.from."""
     phase: RestorePhase
     """Phase of the restore. It can be canceled until the members switch to the restored data.
@@ -64,18 +65,18 @@ class RestoreProgress(ApiModel):
     Failed: the message gives the cause and says which data is served. RollingBack, RolledBack: the cluster is returning
     or has returned to its previous data.
     """
-    reason: str | None = None
+    reason: ShortText | None = None
     """Machine-readable cause of the Failed phase, such as BackupDamaged, BackupNotFound or RollbackFailed.
 
     RestoreFailed is used if there is no more specific reason.
     """
-    backup: str | None = None
+    backup: ShortText | None = None
     """Name of the stored backup that could not be restored. Set only in the Failed phase."""
-    message: str
+    message: LongText
     """Human-readable description of the current step, anything that blocks it, and any action to take."""
-    error: str | None = None
+    error: LongText | None = None
     """Problem that prevents staging of the backup, if any. The operator retries unless the phase is Failed."""
-    cluster_id: Annotated[str | None, Field(alias="clusterID")] = None
+    cluster_id: Annotated[ShortText | None, Field(alias="clusterID")] = None
     """etcd cluster ID of the restored cluster. Set after the members switch to the restored data."""
     revision: int | None = None
     """Starting revision of the restored data. It is higher than any revision that clients of this cluster have seen."""

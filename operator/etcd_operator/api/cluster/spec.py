@@ -28,7 +28,7 @@ from etcd_operator.api.cluster.resources import ResourceRequirements
 from etcd_operator.api.cluster.restore import BootstrapSpec
 from etcd_operator.api.cluster.status import EtcdClusterStatus
 from etcd_operator.api.cluster.tls import TLSSpec
-from etcd_operator.api.pods import IMAGE_PATTERN, HelperSpec, PodTemplate
+from etcd_operator.api.pods import IMAGE_PATTERN, HelperSpec, PodTemplate, UserPodTemplate
 from etcd_operator.api.units import Quantity
 
 #: The latest etcd version that this release was tested with.
@@ -196,7 +196,7 @@ class EtcdClusterSpec(ApiModel):
 
     Every client can read and write all keys unless you enable etcd authentication.
     """
-    pod_template: PodTemplate = Field(default_factory=PodTemplate)
+    pod_template: UserPodTemplate = Field(default_factory=PodTemplate)
     """Customizations for member pods, such as labels, a node selector, tolerations or additional containers.
 
     Proxies and helper pods inherit the labels, annotations, node placement, pull secrets and security settings. By

@@ -7,6 +7,7 @@ from pydantic import Field
 from etcd_operator.api.base import ATOMIC, BY_NAME, BY_TYPE, ApiModel, Condition, Time
 from etcd_operator.api.cluster.recovery import QuorumLost, RecoveryStatus
 from etcd_operator.api.cluster.restore import RestoreProgress
+from etcd_operator.api.limits import LongText, ShortText, Truncated
 from etcd_operator.api.shards import ShardClaim
 from etcd_operator.api.units import Quantity
 
@@ -33,9 +34,9 @@ ClusterPhase = Literal[
 class MemberStatus(ApiModel):
     """Observed state of one member."""
 
-    name: str
+    name: ShortText
     """Name of the member and of its pod."""
-    id: str | None = None
+    id: ShortText | None = None
     """etcd's member ID in hexadecimal, as etcdctl prints it."""
     role: Role | None = None
     """Role of the member: Voter, or Learner while it catches up and cannot vote."""
@@ -43,7 +44,7 @@ class MemberStatus(ApiModel):
     """Whether the member responds and participates in the cluster. Omitted if unknown."""
     leader: bool | None = None
     """Whether the member is the leader."""
-    version: str | None = None
+    version: ShortText | None = None
     """The etcd version that the member runs."""
     db_size: Quantity | None = None
     """Size of the database file, which counts toward spec.options.quotaBackendBytes.
@@ -52,13 +53,13 @@ class MemberStatus(ApiModel):
     """
     db_size_in_use: Quantity | None = None
     """Space in use in the database file. Defragmentation frees the rest of dbSize."""
-    node: str | None = None
+    node: ShortText | None = None
     """The node that the member runs on."""
-    reason: str | None = None
+    reason: ShortText | None = None
     """Why the member is not healthy, as a CamelCase code."""
-    message: str | None = None
+    message: LongText | None = None
     """Explanation of the reason."""
-    external: str | None = None
+    external: ShortText | None = None
     """Client address of the member outside the Kubernetes cluster. See spec.access.memberExposure."""
     unhealthy_since: Time | None = None
     """Time since which the member has been continuously unhealthy. spec.healing.replaceAfter is measured from it.
@@ -72,18 +73,18 @@ class MemberStatus(ApiModel):
 class Endpoints(ApiModel):
     """Client addresses of the cluster."""
 
-    client: str | None = None
+    client: ShortText | None = None
     """Stable address for clients. It routes only to ready members."""
-    members: Annotated[tuple[str, ...], Field(json_schema_extra=ATOMIC)] = ()
+    members: Annotated[tuple[ShortText, ...], Truncated(64), Field(json_schema_extra=ATOMIC)] = ()
     """The client address of each member."""
-    external: Annotated[tuple[str, ...], Field(json_schema_extra=ATOMIC)] | None = None
+    external: Annotated[tuple[ShortText, ...], Truncated(64), Field(json_schema_extra=ATOMIC)] | None = None
     """Addresses outside the Kubernetes cluster: up to three nodes, or a load balancer. See spec.proxy.service."""
 
 
 class CertificateStatus(ApiModel):
     """Validity of a CA or a certificate."""
 
-    name: str
+    name: ShortText
     """Name of the Secret that contains the certificate."""
     type: Literal["CA", "Leaf"]
     """CA for the CA that currently signs, or Leaf for a peer, server or client certificate."""
@@ -98,9 +99,9 @@ class CertificateStatus(ApiModel):
 class Bootstrap(ApiModel):
     """Record of the completed bootstrap. It prevents the cluster from being bootstrapped again."""
 
-    cluster_id: Annotated[str, Field(alias="clusterID")]
+    cluster_id: Annotated[ShortText, Field(alias="clusterID")]
     """etcd's cluster ID in hexadecimal."""
-    id: str
+    id: ShortText
     """Bootstrap ID, which is the name of the initial data directory on the volumes."""
     recorded_at: Time | None = None
     """Time when the bootstrap was recorded, after a quorum responded."""
@@ -109,13 +110,13 @@ class Bootstrap(ApiModel):
 class OperatorRollout(ApiModel):
     """A restart that is needed because the operator generates other pods or configuration than it did before."""
 
-    revision: str
+    revision: ShortText
     """Identifies the change.
 
     Set the annotation externaletcd.io/approve-rollout to this value to start now, or externaletcd.io/skip-rollout to
     keep the previous templates.
     """
-    changes: Annotated[tuple[str, ...], Field(json_schema_extra=ATOMIC)] = ()
+    changes: Annotated[tuple[ShortText, ...], Truncated(64), Field(json_schema_extra=ATOMIC)] = ()
     """What changes: paths in the members' pod template (pod) and etcd configuration (config), and the proxy."""
     started_at: Time | None = None
     """Time when the rollout started. While it is set, the cluster counts toward the limit of concurrent rollouts."""
@@ -124,13 +125,13 @@ class OperatorRollout(ApiModel):
 class ClientCARotation(ApiModel):
     """A rotation of the client CA that has not removed the old CA yet."""
 
-    id: str
+    id: ShortText
     """Identifies the rotation.
 
     Set the annotation externaletcd.io/force-ca-rotation to this value to stop waiting for bound API servers. Those that
     have not loaded the new CA lose access to etcd.
     """
-    outdated_bindings: Annotated[tuple[str, ...], Field(json_schema_extra=ATOMIC)] = ()
+    outdated_bindings: Annotated[tuple[ShortText, ...], Truncated(10), Field(json_schema_extra=ATOMIC)] = ()
     """ApiServerBindings whose API servers have not loaded the new CA or certificate, as namespace/name. At most 10 are
     listed.
     """
@@ -147,7 +148,7 @@ class EtcdClusterStatus(ApiModel):
     """The operator shard that manages this object. Omitted for the default shard."""
     ready_members: int | None = None
     """Number of members that respond and participate in the cluster."""
-    selector: str | None = None
+    selector: ShortText | None = None
     """Label selector of the members' pods, for the scale subresource."""
     phase: ClusterPhase | None = None
     """State of the cluster in one word. The Available condition reports whether clients can write.
@@ -159,27 +160,29 @@ class EtcdClusterStatus(ApiModel):
     Paused: spec.paused is true. QuorumLost: too few members are running to accept writes.
     Unavailable: clients cannot write for another reason. Unknown: the operator cannot confirm a quorum.
     """
-    message: str | None = None
+    message: LongText | None = None
     """Explanation of the phase."""
-    cluster_id: Annotated[str | None, Field(alias="clusterID")] = None
+    cluster_id: Annotated[ShortText | None, Field(alias="clusterID")] = None
     """etcd's cluster ID in hexadecimal, as etcdctl prints it."""
-    version: str | None = None
+    version: ShortText | None = None
     """Lowest etcd version that any member runs."""
-    leader: str | None = None
+    leader: ShortText | None = None
     """Name of the leader."""
-    quorum: str | None = None
+    quorum: ShortText | None = None
     """Number of healthy voters out of all voters, such as 3/3."""
     tolerated_failures: int | None = None
     """Number of additional members that can fail without loss of quorum."""
     endpoints: Endpoints | None = None
     """Client addresses of the cluster."""
-    members: Annotated[tuple[MemberStatus, ...], Field(json_schema_extra=BY_NAME)] = ()
+    members: Annotated[tuple[MemberStatus, ...], Truncated(64), Field(json_schema_extra=BY_NAME)] = ()
     """Status of each member, including pods that are not in etcd's member list."""
-    certificates: Annotated[tuple[CertificateStatus, ...], Field(json_schema_extra=BY_NAME)] | None = None
+    certificates: Annotated[tuple[CertificateStatus, ...], Truncated(64), Field(json_schema_extra=BY_NAME)] | None = (
+        None
+    )
     """Validity of the CAs and certificates in the cluster's Secrets. Omitted if TLS is disabled."""
     client_ca_rotation: Annotated[ClientCARotation | None, Field(alias="clientCARotation")] = None
     """The client CA rotation that is in progress, if any. The Progressing condition reports what it waits for."""
-    pending_changes: Annotated[tuple[str, ...], Field(json_schema_extra=ATOMIC)] = ()
+    pending_changes: Annotated[tuple[LongText, ...], Truncated(64), Field(json_schema_extra=ATOMIC)] = ()
     """Spec changes that are not applied yet, each with the reason."""
     operator_rollout: OperatorRollout | None = None
     """The unfinished rollout after an operator upgrade, if any. The UpToDate condition reports its state."""
@@ -191,12 +194,12 @@ class EtcdClusterStatus(ApiModel):
     """Status of the most recent quorum recovery, if any."""
     restore: RestoreProgress | None = None
     """Progress of the most recent restore, if any."""
-    restore_history: Annotated[tuple[str, ...], Field(json_schema_extra=ATOMIC)] | None = None
+    restore_history: Annotated[tuple[ShortText, ...], Truncated(4096), Field(json_schema_extra=ATOMIC)] | None = None
     """Finished restore requests (ID, ID/rollback, ID/abandoned) and former etcd cluster IDs (ID/replaced).
 
     The list is also stored on the members' PersistentVolumeClaims. A recreated EtcdRestore that is listed is skipped.
     """
-    conditions: Annotated[tuple[Condition, ...], Field(json_schema_extra=BY_TYPE)] = ()
+    conditions: Annotated[tuple[Condition, ...], Truncated(16), Field(json_schema_extra=BY_TYPE)] = ()
     """Conditions of the cluster.
 
     Ready: the cluster is healthy, the spec is applied, and the client Secret and Service can be used.

@@ -19,7 +19,8 @@ import grpc.aio
 from aetcd import rpc
 from google.protobuf.unknown_fields import UnknownFieldSet
 
-from etcd_operator.core.etcd.errors import CONNECTION_ERROR_KINDS, ErrorKind, EtcdError, error_from
+from etcd_operator.clients.etcd import limits
+from etcd_operator.core.etcd.errors import CONNECTION_ERROR_KINDS, MAX_DETAIL_CHARS, ErrorKind, EtcdError, error_from
 from etcd_operator.core.etcd.model import (
     Alarm,
     AlarmKind,
@@ -35,9 +36,6 @@ from etcd_operator.core.etcd.model import (
 #: Long enough to reuse a connection for all calls of one reconcile.
 IDLE_TIMEOUT_SECONDS = 3.0
 
-#: For comparison, etcd's default limit for a request is 1.5 MiB.
-MAX_RESPONSE_BYTES = 16 * 1024 * 1024
-
 _CHANNEL_OPTIONS: tuple[tuple[str, Any], ...] = (
     ("grpc.enable_http_proxy", 0),  # Proxy environment variables must not apply to pod addresses.
     ("grpc.use_local_subchannel_pool", 1),  # Channels must not share reconnect backoff.
@@ -45,7 +43,8 @@ _CHANNEL_OPTIONS: tuple[tuple[str, Any], ...] = (
     ("grpc.max_reconnect_backoff_ms", 1000),
     ("grpc.enable_retries", 0),
     ("grpc.service_config_disable_resolution", 1),
-    ("grpc.max_receive_message_length", MAX_RESPONSE_BYTES),
+    ("grpc.max_metadata_size", limits.MAX_METADATA_BYTES),
+    ("grpc.absolute_max_metadata_size", limits.MAX_METADATA_BYTES),
 )
 
 
@@ -56,6 +55,10 @@ _STORAGE_VERSION, _DB_QUOTA, _DOWNGRADE_INFO, _DOWNGRADE_TARGET, _HASH_REVISION 
 
 def _no_count(_method: str, _outcome: str) -> None:
     """Default metrics callback, which does nothing."""
+
+
+#: Identifies a connection by its member and its limit for a response in bytes.
+_ConnectionKey = tuple[Endpoint, int]
 
 
 @dataclass(slots=True)
@@ -77,7 +80,7 @@ class EtcdClient:
     def __init__(self, *, count: Callable[[str, str], None] = _no_count, idle: float = IDLE_TIMEOUT_SECONDS) -> None:
         self._count = count
         self._idle = idle
-        self._connections: dict[Endpoint, _Connection] = {}
+        self._connections: dict[_ConnectionKey, _Connection] = {}
         self._closing: set[asyncio.Task[None]] = set()
         self._closed = False
 
@@ -90,8 +93,8 @@ class EtcdClient:
     async def aclose(self) -> None:
         """Close all connections. In-flight and later calls raise `EtcdError`."""
         self._closed = True
-        for endpoint in list(self._connections):
-            self._drop(endpoint)
+        for key in list(self._connections):
+            self._drop(key)
         while self._closing:
             await asyncio.gather(*self._closing, return_exceptions=True)
 
@@ -104,6 +107,8 @@ class EtcdClient:
     async def status(self, endpoint: Endpoint, *, timeout: float = 2.0) -> MemberReport:
         """Return the member's own status. This works without a quorum or a leader."""
         response = await self._call(endpoint, "Maintenance", "Status", rpc.StatusRequest(), rpc.StatusResponse, timeout)
+        limits.check_count(response.version, limits.MAX_VERSION_CHARS, "characters in the version")
+        limits.check_count(response.errors, limits.MAX_ENTRIES, "errors")
         extra_fields = _unknown_fields(response)
         downgrade = extra_fields.get(_DOWNGRADE_INFO)
         return MemberReport(
@@ -118,10 +123,10 @@ class EtcdClient:
             revision=response.header.revision,
             db_size=response.dbSize,
             db_size_in_use=response.dbSizeInUse,
-            db_quota=extra_fields.get(_DB_QUOTA),
+            db_quota=_number(extra_fields.get(_DB_QUOTA)),
             storage_version=_text(extra_fields.get(_STORAGE_VERSION)),
-            downgrade_target=_downgrade_target(downgrade) if downgrade else None,
-            errors=tuple(response.errors),
+            downgrade_target=_downgrade_target(downgrade) if isinstance(downgrade, bytes) else None,
+            errors=tuple(error[:MAX_DETAIL_CHARS] for error in response.errors),
         )
 
     async def members(self, endpoint: Endpoint, *, linearizable: bool, timeout: float = 2.0) -> MemberList:
@@ -134,6 +139,7 @@ class EtcdClient:
         """Return the cluster's active alarms. This requires a quorum."""
         request = rpc.AlarmRequest(action=rpc.AlarmRequest.GET)
         response = await self._call(endpoint, "Maintenance", "Alarm", request, rpc.AlarmResponse, timeout)
+        limits.check_count(response.alarms, limits.MAX_ENTRIES, "alarms")
         return tuple(Alarm(member_id=alarm.memberID, kind=_alarm_kind(alarm.alarm)) for alarm in response.alarms)
 
     async def hash_kv(self, endpoint: Endpoint, revision: int = 0, *, timeout: float = 30.0) -> KeyHash:
@@ -144,7 +150,7 @@ class EtcdClient:
             revision=response.header.revision,
             hash=response.hash,
             compact_revision=response.compact_revision,
-            hash_revision=_unknown_fields(response).get(_HASH_REVISION),
+            hash_revision=_number(_unknown_fields(response).get(_HASH_REVISION)),
         )
 
     # Membership and maintenance
@@ -227,7 +233,8 @@ class EtcdClient:
     ) -> bytes | None:
         """Return the value of a key at `revision` (0 for the latest), or None if it does not exist.
 
-        A `serializable` read uses the member's local data and needs no quorum.
+        A `serializable` read uses the member's local data and needs no quorum. For a value of 32 KiB or more, use
+        `range`.
         """
         request = rpc.RangeRequest(key=key, revision=revision, serializable=serializable)
         response = await self._call(endpoint, "KV", "Range", request, rpc.RangeResponse, timeout)
@@ -238,7 +245,10 @@ class EtcdClient:
     ) -> Page:
         """Read up to `limit` keys in [start, end) at `revision` (0 for the latest). The read is linearizable."""
         request = rpc.RangeRequest(key=start, range_end=end, limit=limit, revision=revision)
-        response = await self._call(endpoint, "KV", "Range", request, rpc.RangeResponse, timeout)
+        content = await self._exchange((endpoint, limits.MAX_DATA_BYTES), "KV", "Range", request, timeout)
+        limits.check_key_count(content, limit)
+        response = limits.parse_response(rpc.RangeResponse, content)
+        limits.check_count(response.kvs, limit, "keys")
         pairs = tuple(KeyValue(key=pair.key, value=pair.value, lease=pair.lease) for pair in response.kvs)
         return Page(pairs=pairs, more=bool(response.more), revision=int(response.header.revision))
 
@@ -257,47 +267,51 @@ class EtcdClient:
     async def _call(
         self, endpoint: Endpoint, service: str, method: str, request: Any, response_type: Any, timeout: float
     ) -> Any:
-        connection = self._connect(endpoint)
+        content = await self._exchange((endpoint, limits.MAX_RESPONSE_BYTES), service, method, request, timeout)
+        return limits.parse_response(response_type, content)
+
+    async def _exchange(self, key: _ConnectionKey, service: str, method: str, request: Any, timeout: float) -> bytes:
+        """Make one call, and return the response without parsing it."""
+        connection = self._connect(key)
         connection.calls += 1
-        result, error, outcome = None, None, "cancelled"
+        result, error, outcome = b"", None, "cancelled"
         try:
-            result, error = await _call_unary(
-                connection.channel, f"/etcdserverpb.{service}/{method}", request, response_type, timeout
-            )
+            result, error = await _call_unary(connection.channel, f"/etcdserverpb.{service}/{method}", request, timeout)
             outcome = error.kind if error else "ok"
         finally:
             connection.calls -= 1
             # After a connection error, the next call opens a new connection to avoid the reconnect backoff.
             connection.broken |= outcome in CONNECTION_ERROR_KINDS
-            self._release(endpoint, connection)
+            self._release(key, connection)
             self._count(method, outcome)
         if error:
             raise error
         return result
 
-    def _connect(self, endpoint: Endpoint) -> _Connection:
+    def _connect(self, key: _ConnectionKey) -> _Connection:
         if self._closed:
             raise EtcdError(ErrorKind.UNAVAILABLE, "the client is closing")
-        connection = self._connections.get(endpoint)
+        connection = self._connections.get(key)
         if connection is None:
-            connection = self._connections[endpoint] = _Connection(open_channel(endpoint, grpc.aio))
+            endpoint, max_bytes = key
+            connection = self._connections[key] = _Connection(open_channel(endpoint, grpc.aio, max_bytes=max_bytes))
         elif connection.idle_timer is not None:
             connection.idle_timer.cancel()
             connection.idle_timer = None
         return connection
 
-    def _release(self, endpoint: Endpoint, connection: _Connection) -> None:
+    def _release(self, key: _ConnectionKey, connection: _Connection) -> None:
         """Release a connection. After its last call, close it if it is broken, or else start its idle timer."""
-        if connection.broken and self._connections.get(endpoint) is connection:
-            del self._connections[endpoint]
-        if self._connections.get(endpoint) is not connection:
+        if connection.broken and self._connections.get(key) is connection:
+            del self._connections[key]
+        if self._connections.get(key) is not connection:
             if not connection.calls:
                 self._close(connection)
         elif not connection.calls:
-            connection.idle_timer = asyncio.get_running_loop().call_later(self._idle, self._drop, endpoint)
+            connection.idle_timer = asyncio.get_running_loop().call_later(self._idle, self._drop, key)
 
-    def _drop(self, endpoint: Endpoint) -> None:
-        self._close(self._connections.pop(endpoint))
+    def _drop(self, key: _ConnectionKey) -> None:
+        self._close(self._connections.pop(key))
 
     def _close(self, connection: _Connection) -> None:
         if connection.idle_timer is not None:
@@ -308,29 +322,25 @@ class EtcdClient:
         task.add_done_callback(self._closing.discard)
 
 
-async def _call_unary(
-    channel: Any, path: str, request: Any, response_type: Any, timeout: float
-) -> tuple[Any, EtcdError | None]:
-    """Make one call and return (response, None) or (None, error).
+async def _call_unary(channel: Any, path: str, request: Any, timeout: float) -> tuple[bytes, EtcdError | None]:
+    """Make one call and return (response, None) or (b"", error).
 
     Raising the error here would keep the call and its channel referenced. A referenced channel keeps reconnecting even
     after it is closed (observed with grpcio 1.85).
     """
     try:
-        call = channel.unary_unary(
-            path, request_serializer=type(request).SerializeToString, response_deserializer=response_type.FromString
-        )
+        call = channel.unary_unary(path, request_serializer=type(request).SerializeToString)
         return await call(request, timeout=timeout), None
     except grpc.aio.AioRpcError as error:
-        return None, error_from(error.code().name, error.details() or "")
+        return b"", error_from(error.code().name, error.details() or "")
     except grpc.aio.UsageError as error:  # the channel was closed by `aclose` before the call
-        return None, EtcdError(ErrorKind.UNAVAILABLE, "the client is closing", detail=str(error))
+        return b"", EtcdError(ErrorKind.UNAVAILABLE, "the client is closing", detail=str(error))
     except asyncio.CancelledError:
         task = asyncio.current_task()
         if task is None or task.cancelling():
             raise
         # gRPC raises CancelledError when `aclose` closes the channel, although the caller was not canceled.
-        return None, EtcdError(ErrorKind.UNAVAILABLE, "the client is closing")
+        return b"", EtcdError(ErrorKind.UNAVAILABLE, "the client is closing")
 
 
 async def _close_channel(channel: Any) -> None:
@@ -338,15 +348,20 @@ async def _close_channel(channel: Any) -> None:
         await channel.close()
 
 
-def open_channel(endpoint: Endpoint, api: Any, extra_options: Sequence[tuple[str, int]] = ()) -> Any:
-    """Open a channel to one member. `api` is the module `grpc.aio`, or `grpc` for blocking calls."""
-    options = [*_CHANNEL_OPTIONS, *extra_options]
+def open_channel(endpoint: Endpoint, api: Any, extra_options: Sequence[tuple[str, int]] = (), *, max_bytes: int) -> Any:
+    """Open a channel to one member. `api` is the module `grpc.aio`, or `grpc` for blocking calls.
+
+    Raises:
+        EtcdError: The TLS credentials are too large.
+    """
+    options = [*_CHANNEL_OPTIONS, ("grpc.max_receive_message_length", max_bytes), *extra_options]
     target = _target(endpoint.address)
     if endpoint.tls is None:
         return api.insecure_channel(target, options=options)
     if endpoint.server_name is not None:
         options.append(("grpc.ssl_target_name_override", endpoint.server_name))
     identity = endpoint.tls
+    limits.check_identity(identity)
     credentials = grpc.ssl_channel_credentials(identity.ca, identity.key, identity.cert)
     return api.secure_channel(target, credentials, options=options)
 
@@ -362,6 +377,8 @@ def _target(address: str) -> str:
 
 
 def _member(message: Any) -> Member:
+    limits.check_count(message.peerURLs, limits.MAX_URLS_PER_MEMBER, "peer URLs for one member")
+    limits.check_count(message.clientURLs, limits.MAX_URLS_PER_MEMBER, "client URLs for one member")
     return Member(
         id=message.ID,
         name=message.name,
@@ -372,6 +389,7 @@ def _member(message: Any) -> Member:
 
 
 def _member_list(response: Any) -> MemberList:
+    limits.check_count(response.members, limits.MAX_ENTRIES, "members")
     members = sorted((_member(member) for member in response.members), key=lambda member: member.id)
     return MemberList(cluster_id=response.header.cluster_id, members=tuple(members))
 
@@ -387,9 +405,13 @@ def _unknown_fields(message: Any) -> dict[int, Any]:
 
 
 def _text(data: Any) -> str | None:
-    return data.decode() if isinstance(data, bytes) else None
+    return data[: limits.MAX_VERSION_CHARS].decode(errors="replace") if isinstance(data, bytes) else None
+
+
+def _number(data: Any) -> int | None:
+    return data if isinstance(data, int) else None
 
 
 def _downgrade_target(downgrade_info: bytes) -> str | None:
     # StatusRequest has no fields, so parsing with it exposes all fields of the nested message by number.
-    return _text(_unknown_fields(rpc.StatusRequest.FromString(downgrade_info)).get(_DOWNGRADE_TARGET))
+    return _text(_unknown_fields(limits.parse_response(rpc.StatusRequest, downgrade_info)).get(_DOWNGRADE_TARGET))

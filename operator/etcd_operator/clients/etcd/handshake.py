@@ -12,8 +12,11 @@ import ssl
 from collections.abc import Mapping
 from typing import TypeVar
 
+from etcd_operator.clients.etcd.limits import check_identity
 from etcd_operator.clients.memory_file import memory_file
+from etcd_operator.core.etcd.errors import EtcdError
 from etcd_operator.core.etcd.model import Handshake, TLSIdentity
+from etcd_operator.core.pki.inspection import PKIError, load_key
 
 K = TypeVar("K")
 
@@ -25,6 +28,9 @@ _REQUEST = b"GET /version HTTP/1.0\r\n\r\n"
 #: resets it, but only once. This many resets, each after a complete handshake, count as a rejection.
 _MAX_ATTEMPTS = 3
 
+#: For the member's certificate in DER. OpenSSL itself ends a handshake whose chain is larger than 100 KiB.
+MAX_CERTIFICATE_BYTES = 16 * 1024
+
 
 async def probe_tls(targets: Mapping[K, tuple[str, TLSIdentity]], *, timeout: float) -> dict[K, Handshake]:
     """Probe each `host:port` with its client identity for up to `timeout` seconds. Omit inconclusive results."""
@@ -35,7 +41,10 @@ async def probe_tls(targets: Mapping[K, tuple[str, TLSIdentity]], *, timeout: fl
 
 
 async def _probe_address(address: str, identity: TLSIdentity, timeout: float) -> Handshake | None:
-    context = _ssl_context(identity)
+    try:
+        context = _ssl_context(identity)
+    except (PKIError, EtcdError):
+        return None
     with contextlib.suppress(OSError, EOFError, TimeoutError):  # ssl.SSLError is an OSError
         async with asyncio.timeout(timeout):
             for attempt in range(_MAX_ATTEMPTS):
@@ -60,7 +69,7 @@ async def _attempt_handshake(address: str, context: ssl.SSLContext) -> tuple[Han
 
 async def _read_result(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> tuple[Handshake | None, bool]:
     certificate_der = writer.get_extra_info("ssl_object").getpeercert(binary_form=True)
-    if not certificate_der:
+    if not certificate_der or len(certificate_der) > MAX_CERTIFICATE_BYTES:
         return None, True
     certificate = ssl.DER_cert_to_PEM_cert(certificate_der).encode()
     try:
@@ -75,9 +84,12 @@ async def _read_result(reader: asyncio.StreamReader, writer: asyncio.StreamWrite
 
 
 def _ssl_context(identity: TLSIdentity) -> ssl.SSLContext:
+    """Raises `PKIError` or `EtcdError` for credentials that are too costly to use on the event loop."""
+    check_identity(identity)
+    load_key(identity.key or b"")
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
     context.verify_mode = ssl.CERT_NONE
-    with memory_file((identity.cert or b"") + b"\n" + (identity.key or b"")) as path:
-        context.load_cert_chain(path)
+    with memory_file(identity.cert or b"") as certificate_path, memory_file(identity.key or b"") as key_path:
+        context.load_cert_chain(certificate_path, key_path)
     return context

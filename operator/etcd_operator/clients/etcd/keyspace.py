@@ -7,11 +7,12 @@ from dataclasses import dataclass, field, replace
 from urllib.parse import urlsplit
 
 from etcd_operator.clients.etcd.client import EtcdClient
+from etcd_operator.clients.etcd.limits import MAX_DATA_BYTES, invalid_response
 from etcd_operator.core.apiserver.arguments import normalize_prefix
 from etcd_operator.core.etcd.errors import CONNECTION_ERROR_KINDS, ErrorKind, EtcdError
 from etcd_operator.core.etcd.model import Comparison, Endpoint, KeyspaceSummary, TLSIdentity, bracket_ipv6, hex_id
 
-#: A Kubernetes object has a few kilobytes, and a response is limited to 16 MiB.
+#: A Kubernetes object has a few kilobytes, and a response is limited to 4 MiB.
 KEYS_PER_PAGE = 200
 
 
@@ -142,7 +143,12 @@ async def hash_keyspace(etcd: EtcdClient, endpoint: Endpoint, prefix: str) -> Ke
                 digest.update(len(part).to_bytes(8) + part)
         if not page.more:
             return KeyspaceSummary(keys=keys, revision=revision, digest=digest.hexdigest())
+        if not page.pairs or page.pairs[-1].key < cursor:
+            raise invalid_response("announces more keys, but does not advance")
         cursor = page.pairs[-1].key + b"\0"
+        if sum(len(pair.value) for pair in page.pairs) < MAX_DATA_BYTES / 4:
+            limit = min(KEYS_PER_PAGE, 2 * limit)
+        del page  # Free it before the next page arrives.
 
 
 async def hash_keyspace_with_failover(

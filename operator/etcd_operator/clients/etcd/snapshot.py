@@ -12,6 +12,7 @@ import grpc
 from aetcd import rpc
 
 from etcd_operator.clients.etcd.client import open_channel
+from etcd_operator.clients.etcd.limits import MAX_DATA_BYTES
 from etcd_operator.core.etcd.errors import error_from
 from etcd_operator.core.etcd.model import Endpoint
 
@@ -37,7 +38,7 @@ async def snapshot(endpoint: Endpoint) -> AsyncGenerator[Block, None]:
     The call has no deadline. Canceling a read or closing the generator ends it.
     """
     loop = asyncio.get_running_loop()
-    with open_channel(endpoint, grpc, _STREAM_OPTIONS) as channel:
+    with open_channel(endpoint, grpc, _STREAM_OPTIONS, max_bytes=MAX_DATA_BYTES) as channel:
         responses = rpc.MaintenanceStub(channel).Snapshot(rpc.SnapshotRequest())
         next_block = loop.run_in_executor(None, _read_block, responses)
         try:

@@ -18,8 +18,10 @@ from dataclasses import dataclass, field, replace
 from enum import Enum, auto
 from time import monotonic
 
+from etcd_operator.api.limits import TOO_LARGE
 from etcd_operator.api.schedule import SCHEDULE_LABEL
 from etcd_operator.clients.kube.client import Kube
+from etcd_operator.clients.kube.lists import BoundedList
 from etcd_operator.clients.kube.resources import APISERVERBINDINGS, OWN_KINDS, Resource
 from etcd_operator.core.kube.names import (
     CLIENT_CLUSTER,
@@ -52,6 +54,8 @@ class Entry:
         version: The resourceVersion. Within one kind, a later change has a higher number.
         terms: The index terms that find the object.
         content: The compressed JSON. Empty if the object must be read from the API server.
+        size_bytes: The size of the JSON without compression.
+        values: An upper bound for the number of values in the JSON.
     """
 
     namespace: str
@@ -59,6 +63,8 @@ class Entry:
     version: int
     terms: tuple[str, ...] = ()
     content: bytes = field(default=b"", repr=False)
+    size_bytes: int = 0
+    values: int = 0
 
     @classmethod
     def of(cls, resource: Resource, raw: Manifest) -> "Entry":
@@ -71,7 +77,9 @@ class Entry:
             name=metadata["name"],
             version=version_of(raw),
             terms=_index_terms(resource, raw),
-            content=zlib.compress(text, 1) if len(text) <= MAX_OBJECT_BYTES else b"",
+            content=zlib.compress(text, 1) if len(text) <= MAX_OBJECT_BYTES and TOO_LARGE not in raw else b"",
+            size_bytes=len(text),
+            values=sum(map(text.count, b",[{")),
         )
 
     @property
@@ -149,7 +157,7 @@ class WatchCache:
     ) -> list[Manifest]:
         """List objects like `Kube.list`. The keys of `labels` must be one of `INDEXED_LABELS`."""
         if scope := self._synced_scope(resource, namespace):
-            entries = scope.find(namespace, _label_term(labels) if labels else "")
+            entries = _within_budget(resource, namespace, scope.find(namespace, _label_term(labels) if labels else ""))
             if all(entry.content for entry in entries):
                 return [entry.parse() for entry in entries]
         return await self._kube.list(resource, namespace, labels=labels)
@@ -169,7 +177,11 @@ class WatchCache:
             bindings = await self._kube.list(APISERVERBINDINGS, namespace)
             return [raw for raw in bindings if terms.intersection(_index_terms(APISERVERBINDINGS, raw))]
         locations = {entry.location for term in terms for entry in scope.find(namespace, term)}
-        manifests = [await self.get(APISERVERBINDINGS, *location) for location in sorted(locations)]
+        entries = (scope.entries[where][name] for where, name in sorted(locations))
+        manifests = [
+            await self.get(APISERVERBINDINGS, *entry.location)
+            for entry in _within_budget(APISERVERBINDINGS, namespace, entries)
+        ]
         return [raw for raw in manifests if raw is not None]
 
     async def names(self, resource: Resource, namespace: str | None) -> Sequence[Location]:
@@ -347,6 +359,14 @@ def is_watched(resource: Resource, raw: Manifest) -> bool:
 def version_of(raw: Manifest) -> int:
     """Return the resourceVersion of an object or list as a number (Kubernetes API concepts, "Resource versions")."""
     return int(raw["metadata"]["resourceVersion"])
+
+
+def _within_budget(resource: Resource, namespace: str | None, entries: Iterable[Entry]) -> list[Entry]:
+    """Apply the budget of a list before its entries are parsed. Raises `TooLarge`."""
+    listed = BoundedList[Entry](resource, namespace)
+    for entry in entries:
+        listed.add(entry, entry.namespace, size_bytes=entry.size_bytes, values=entry.values)
+    return listed.items
 
 
 def _index_terms(resource: Resource, raw: Manifest) -> tuple[str, ...]:

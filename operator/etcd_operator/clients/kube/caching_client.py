@@ -29,7 +29,9 @@ class CachingKube(Kube):
         if any(options.values()):  # The result is filtered or incomplete.
             return await super().list(resource, namespace, labels=labels, **options)
         expected = self.cache.entries(resource, namespace, labels=labels)
-        manifests = await super().list(resource, namespace, labels=labels)
+        omitted: set[str] = set()
+        manifests = await super().list(resource, namespace, labels=labels, omitted_namespaces=omitted)
+        expected = [entry for entry in expected if entry.namespace not in omitted]
         self.cache.record_read(resource, expected, manifests)
         return manifests
 

@@ -5,20 +5,23 @@ conflicts, removes omitted fields and skips no-op updates. The client sends ever
 """
 
 import asyncio
-import json
 import random
 import ssl
-from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import aclosing
 from datetime import datetime, timedelta
 from email.utils import parsedate_to_datetime
 from itertools import count
 from time import monotonic
-from typing import Any, Literal
+from typing import Any, Literal, TypeVar
 from urllib.parse import urlencode
 
 import aiohttp
 
+from etcd_operator.clients.http import read_body
 from etcd_operator.clients.kube.connection import Connection
+from etcd_operator.clients.kube.decoding import CheckedObject, check_object, check_page
 from etcd_operator.clients.kube.errors import (
     Conflict,
     Fenced,
@@ -26,11 +29,14 @@ from etcd_operator.clients.kube.errors import (
     Invalid,
     KubeError,
     NotFound,
+    TooLarge,
     Unavailable,
     error_from_response,
 )
+from etcd_operator.clients.kube.lists import BoundedList
 from etcd_operator.clients.kube.rate_limit import RateLimiter
 from etcd_operator.clients.kube.resources import Resource, resource_of
+from etcd_operator.core.budget import KIB, MIB, Budget, BudgetError, parse_json
 from etcd_operator.core.kube.names import MANAGER, Manifest
 
 #: Timeouts per attempt. A client can be constructed with a shorter one.
@@ -43,10 +49,19 @@ MAX_RETRY_AFTER_SECONDS = 2.0
 #: Objects per page. Pagination bounds the memory and time that one request needs.
 PAGE_SIZE = 500
 #: Limits for an untrusted server, which is one named in a user's kubeconfig.
-MAX_UNTRUSTED_BYTES = 16 * 1024 * 1024
+#: The budget applies to one object or to a whole list. It fits about 25 nodes or API server pods.
+UNTRUSTED_BUDGET = Budget(max_bytes=512 * KIB, max_values=20_000)
+MAX_UNTRUSTED_ITEMS = 100
 MAX_UNTRUSTED_PAGES = 20
 #: No object has this resourceVersion. An apply with it creates the object, and raises `Conflict` if it exists.
 ABSENT_VERSION = "1"
+#: Limit for a response of the host cluster. A larger page of a list is requested again with fewer objects.
+MAX_RESPONSE_BYTES = 4 * MIB
+#: A list of all namespaces reads at most this multiple of its budget, including the namespaces that it omits.
+_MAX_READ_FACTOR = 8
+#: A larger response is checked in a thread. There is only one, which bounds the temporary memory.
+_MAX_INLINE_BYTES = 128 * KIB
+_CHECK_THREAD = ThreadPoolExecutor(max_workers=1, thread_name_prefix="check")
 #: Accept header for listing only object metadata.
 METADATA_LIST = "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1"
 
@@ -57,6 +72,8 @@ WriteGuard = Callable[[], bool]
 
 #: A JSON patch or a JSON merge patch.
 Patch = list[Any] | dict[str, Any]
+
+T = TypeVar("T")
 
 _CONTENT_TYPES = {"json": "application/json-patch+json", "merge": "application/merge-patch+json"}
 
@@ -116,6 +133,7 @@ class Kube:
         fields: str | None = None,
         metadata_only: bool = False,
         limit: int | None = None,
+        omitted_namespaces: set[str] | None = None,
     ) -> list[Manifest]:
         """List objects with a consistent read, in one namespace or in all if `namespace` is None.
 
@@ -126,19 +144,25 @@ class Kube:
             labels: Labels to match. Takes precedence over the label selector string `selector`.
             fields: Field selector.
             limit: Maximum number of objects to read.
+            omitted_namespaces: Receives the namespaces that a list of all namespaces leaves out. See `BoundedList`.
+
+        Raises:
+            TooLarge: The list or one of its objects exceeds its budget.
         """
-        query = {"limit": str(limit or PAGE_SIZE)}
+        query: dict[str, str] = {}
         if labels:
             selector = ",".join(f"{key}={value}" for key, value in sorted(labels.items()))
         if selector:
             query["labelSelector"] = selector
         if fields:
             query["fieldSelector"] = fields
-        path = resource.path(namespace)
         try:
-            items = [item async for item in self._pages(path, query, metadata_only, first_page_only=limit is not None)]
+            listed = await self._list_items(resource, namespace, query, metadata_only, limit)
         except Gone:
-            items = [item async for item in self._pages(path, query, metadata_only, first_page_only=limit is not None)]
+            listed = await self._list_items(resource, namespace, query, metadata_only, limit)
+        if omitted_namespaces is not None:
+            omitted_namespaces |= listed.omitted_namespaces
+        items = listed.items
         for item in items:
             item["apiVersion"] = resource.api_version
             item["kind"] = resource.kind
@@ -151,30 +175,75 @@ class Kube:
         """
 
         async def list_names() -> Sequence[tuple[str, str]]:
-            pages = self._pages(resource.path(namespace), {"limit": str(PAGE_SIZE)}, True, first_page_only=False)
-            return [(item["metadata"]["namespace"], item["metadata"]["name"]) async for item in pages]
+            checked = self._items(resource.path(namespace), {}, metadata_only=True, page_size=PAGE_SIZE)
+            metadata = (item.parse()["metadata"] async for item in checked)
+            return [(fields["namespace"], fields["name"]) async for fields in metadata]
 
         try:
             return await list_names()
         except Gone:
             return await list_names()
 
-    async def _pages(
-        self, path: str, query: Mapping[str, str], metadata_only: bool, *, first_page_only: bool
-    ) -> AsyncIterator[Manifest]:
-        token = ""
+    async def _list_items(
+        self,
+        resource: Resource,
+        namespace: str | None,
+        query: Mapping[str, str],
+        metadata_only: bool,
+        limit: int | None,
+    ) -> BoundedList[Manifest]:
+        path = resource.path(namespace)
+        request = f"GET {path}"
+        untrusted = self._connection.untrusted
+        listed = BoundedList[Manifest](resource, namespace, UNTRUSTED_BUDGET if untrusted else None)
+        read_bytes = 0
+        items = self._items(path, query, metadata_only=metadata_only, page_size=limit or PAGE_SIZE)
+        async with aclosing(items):
+            async for item in items:
+                read_bytes += item.original_bytes
+                if read_bytes > _MAX_READ_FACTOR * listed.budget.max_bytes:
+                    raise TooLarge(f"the list of {resource.plural} is too large to read", request=request)
+                manifest = item.parse()
+                item_namespace = manifest["metadata"]["namespace"] if listed.spans_namespaces else ""
+                if item.problem and listed.spans_namespaces:
+                    listed.omit(item_namespace)
+                    continue
+                _reject_oversized(item, request=request)
+                listed.add(manifest, item_namespace, size_bytes=len(item.content), values=item.values)
+                if untrusted and len(listed) > MAX_UNTRUSTED_ITEMS:
+                    raise TooLarge(f"the list has more than {MAX_UNTRUSTED_ITEMS} items", request=request)
+                if limit is not None and len(listed) == limit:
+                    break
+                await asyncio.sleep(0)  # Parsing a whole page would block the event loop.
+        return listed
+
+    async def _items(
+        self, path: str, query: Mapping[str, str], *, metadata_only: bool, page_size: int
+    ) -> AsyncGenerator[CheckedObject, None]:
+        """Yield the items of all pages. Only the host cluster is asked again for a page that was too large."""
+        untrusted = self._connection.untrusted
         accept = METADATA_LIST if metadata_only else None
+        decode = _decode_untrusted_page if untrusted else check_page
+        size = page_size
+        token = ""
         for number in count(1):
-            page = await self._send(
-                "list", "GET", path, query={**query, **({"continue": token} if token else {})}, accept=accept
-            )
-            if self._connection.untrusted:
-                _validate_page(page, number, request=f"GET {path}")
-            for item in page.get("items") or ():
+            page_query = {"limit": str(size), **query, **({"continue": token} if token else {})}
+            try:
+                metadata, items = await self._request("list", "GET", path, decode, query=page_query, accept=accept)
+            except TooLarge:
+                if untrusted or size == 1:
+                    raise
+                size = max(1, size // 4)
+                continue
+            for item in items:
                 yield item
-            token = (page.get("metadata") or {}).get("continue") or ""
-            if first_page_only or not token:
+            token = metadata.get("continue") or ""
+            if not token:
                 return
+            if untrusted and number >= MAX_UNTRUSTED_PAGES:
+                raise TooLarge(f"the list is longer than {MAX_UNTRUSTED_PAGES} pages", request=f"GET {path}")
+            if sum(item.original_bytes for item in items) < MAX_RESPONSE_BYTES / 4:
+                size = min(page_size, 2 * size)
 
     async def create(self, manifest: Manifest, *, dry_run: bool = False) -> Manifest:
         """Create an object. A `dry_run` passes through admission but stores nothing.
@@ -299,19 +368,28 @@ class Kube:
             return frozenset()
         return frozenset(item["kind"] for item in discovery.get("resources") or () if "/" not in item["name"])
 
-    async def _send(
+    async def _send(self, verb: str, method: str, path: str, **options: Any) -> Manifest:
+        """Send a request that returns one object. See `_request` for the options."""
+        if self._connection.untrusted:
+            return await self._request(verb, method, path, _decode_untrusted_object, **options)
+        manifest, checked = await self._request(verb, method, path, _decode_object, **options)
+        _reject_oversized(checked, request=f"{method} {path}")
+        return manifest
+
+    async def _request(
         self,
         verb: str,
         method: str,
         path: str,
+        decode: Callable[[bytes], T],
         *,
         query: Mapping[str, str] | None = None,
         body: Any = None,
         content_type: str = "application/json",
         accept: str | None = None,
         repeatable: bool = True,
-    ) -> Manifest:
-        """Send a request, with retries where they are safe. Raises `KubeError`."""
+    ) -> T:
+        """Send a request, with retries where they are safe, and decode the response. Raises `KubeError`."""
         url = self._connection.server + path + (f"?{urlencode(query)}" if query else "")
         request = f"{method} {path}"
         headers = {"Accept": accept or "application/json", "Content-Type": content_type, "User-Agent": MANAGER}
@@ -324,7 +402,7 @@ class Kube:
             if method != "GET" and not self.may_write():
                 raise Fenced(request)
             try:
-                return await self._attempt(verb, method, url, request=request, headers=headers, body=body)
+                return await self._attempt(verb, method, url, decode, request=request, headers=headers, body=body)
             except KubeError as error:
                 if error.status == 401 and not reloaded:
                     reloaded = True
@@ -336,8 +414,16 @@ class Kube:
             await asyncio.sleep(delay)
 
     async def _attempt(
-        self, verb: str, method: str, url: str, *, request: str, headers: Mapping[str, str], body: Any
-    ) -> Manifest:
+        self,
+        verb: str,
+        method: str,
+        url: str,
+        decode: Callable[[bytes], T],
+        *,
+        request: str,
+        headers: Mapping[str, str],
+        body: Any,
+    ) -> T:
         started = monotonic()
         code = "none"
         try:
@@ -349,11 +435,13 @@ class Kube:
                 _request_timeout=self._timeout,
             )
             untrusted = self._connection.untrusted
-            content = await (_read_limited(response.response, request=request) if untrusted else response.read())
+            content = await read_body(
+                response.response, UNTRUSTED_BUDGET.max_bytes if untrusted else MAX_RESPONSE_BYTES
+            )
             if (date := _parse_date_header(response.headers.get("Date"))) is not None:
                 self._clock_sample = date, monotonic()
             code = str(response.status)
-            if response.status >= (300 if untrusted else 400):
+            if response.status >= 300:
                 raise error_from_response(
                     response.status,
                     content,
@@ -361,10 +449,11 @@ class Kube:
                     retry_after=response.headers.get("Retry-After"),
                     quoted=not untrusted,
                 )
-            result: Manifest = json.loads(content)
-            if untrusted and not isinstance(result, dict):
-                raise _bad_response_error(request, "the response is not a JSON object")
-            return result
+            return await _run_by_size(len(content), lambda: decode(content))
+        except BudgetError as error:
+            raise TooLarge(f"the response {error}", request=request) from None
+        except _UnexpectedTypeError as error:
+            raise _bad_response_error(request, str(error)) from None
         except (aiohttp.ClientError, OSError, ValueError, RuntimeError) as error:
             # OSError includes TimeoutError. ValueError means a truncated response. RuntimeError means that another
             # caller closed the session by reloading the credentials.
@@ -387,28 +476,48 @@ def _parse_date_header(date: str | None) -> datetime | None:
     """Parse a `Date` header (RFC 9110, 6.6.1), which Go servers always send. Return None if missing or invalid."""
     try:
         return parsedate_to_datetime(date) if date else None
-    except ValueError:
+    except (ValueError, OverflowError):
         return None
 
 
-async def _read_limited(response: aiohttp.ClientResponse, *, request: str) -> bytes:
-    """Read the response body. Raises `KubeError` if it exceeds `MAX_UNTRUSTED_BYTES`."""
-    content = bytearray()
-    async for chunk in response.content.iter_any():
-        content += chunk
-        if len(content) > MAX_UNTRUSTED_BYTES:
-            response.close()
-            raise _bad_response_error(request, f"the response is larger than {MAX_UNTRUSTED_BYTES // 1024**2} MiB")
-    return bytes(content)
+async def _run_by_size(size_bytes: int, work: Callable[[], T]) -> T:
+    """Process a response, outside the event loop if it is large."""
+    if size_bytes <= _MAX_INLINE_BYTES:
+        return work()
+    return await asyncio.get_running_loop().run_in_executor(_CHECK_THREAD, work)
 
 
-def _validate_page(page: Manifest, number: int, *, request: str) -> None:
-    """Raise `KubeError` if the page is malformed or the list exceeds `MAX_UNTRUSTED_PAGES`."""
+def _decode_object(content: bytes) -> tuple[Manifest, CheckedObject]:
+    checked = check_object(content)
+    return checked.parse(), checked
+
+
+def _reject_oversized(checked: CheckedObject, *, request: str) -> None:
+    if checked.problem:
+        metadata = checked.parse()["metadata"]
+        raise TooLarge(f"the object {metadata.get('name')} {checked.problem}", request=request, metadata=metadata)
+
+
+class _UnexpectedTypeError(Exception):
+    """An untrusted server returned valid JSON of the wrong type."""
+
+
+def _decode_untrusted_object(content: bytes) -> Manifest:
+    result = parse_json(content, UNTRUSTED_BUDGET)
+    if not isinstance(result, dict):
+        raise _UnexpectedTypeError("the response is not a JSON object")
+    return result
+
+
+def _decode_untrusted_page(content: bytes) -> tuple[Manifest, list[CheckedObject]]:
+    page = _decode_untrusted_object(content)
     items, metadata = page.get("items") or [], page.get("metadata") or {}
-    if not (isinstance(items, list) and all(isinstance(item, dict) for item in items) and isinstance(metadata, dict)):
-        raise _bad_response_error(request, "the response is not a list")
-    if number >= MAX_UNTRUSTED_PAGES and metadata.get("continue"):
-        raise _bad_response_error(request, f"the list is longer than {MAX_UNTRUSTED_PAGES} pages")
+    has_items = isinstance(items, list) and all(isinstance(item, dict) for item in items)
+    if not (has_items and isinstance(metadata, dict) and isinstance(metadata.get("continue", ""), str)):
+        raise _UnexpectedTypeError("the response is not a list")
+    if len(items) > MAX_UNTRUSTED_ITEMS:
+        raise BudgetError(f"has more than {MAX_UNTRUSTED_ITEMS} items")
+    return {"continue": metadata.get("continue")}, check_page(content)[1] if items else []
 
 
 def _bad_response_error(request: str, message: str) -> KubeError:

@@ -12,6 +12,7 @@ from kubernetes.aio.client.rest import RESTClientObject
 from kubernetes.aio.config import ConfigException, load_incluster_config, load_kube_config
 
 from etcd_operator.clients.kube import kubeconfig
+from etcd_operator.clients.kube.rest import AddressFilter, RestClient
 
 #: Minimum interval between reloads of rejected credentials.
 RELOAD_INTERVAL_SECONDS = 5.0
@@ -37,10 +38,10 @@ class Connection:
         self._configuration = configuration
         self._environ = environ
         self._loaded_at = time.monotonic()
-        self.rest = rest or RESTClientObject(configuration)
+        self.rest = rest or RestClient(configuration)
         #: Human-readable source of the credentials.
         self.origin = origin
-        #: Whether a user chose the server. If so, the client limits response sizes and does not quote raw responses.
+        #: Whether a user chose the server. If so, the client uses a small budget and does not quote raw responses.
         self.untrusted = untrusted
 
     @classmethod
@@ -54,7 +55,7 @@ class Connection:
 
     @classmethod
     def from_kubeconfig(
-        cls, text: bytes, *, origin: str, may_connect: kubeconfig.AddressFilter = lambda address: True
+        cls, text: bytes, *, origin: str, may_connect: AddressFilter = lambda address: True
     ) -> "Connection":
         """Create a connection to another cluster from a self-contained kubeconfig. Raises `KubeconfigError`."""
         configuration, rest = kubeconfig.load_kubeconfig(text, may_connect)
@@ -82,7 +83,7 @@ class Connection:
             self._configuration, self.origin = await _load(self._environ)
         except CredentialsError:
             return False
-        old, self.rest = self.rest, RESTClientObject(self._configuration)
+        old, self.rest = self.rest, RestClient(self._configuration)
         await old.close()
         return True
 

@@ -5,10 +5,17 @@ library never leave this package.
 """
 # ruff: noqa: N818 - class names match the API server's terms, and all of them derive from KubeError
 
-import json
 import math
 from collections.abc import Mapping
 from typing import Any, ClassVar
+
+from etcd_operator.core.budget import KIB, Budget, parse_json
+
+#: A validation error lists every invalid field twice, with its value.
+ERROR_BUDGET = Budget(max_bytes=256 * KIB, max_values=5000)
+#: Messages are copied to conditions, events and logs.
+MAX_ERROR_MESSAGE_CHARS = 4096
+_MAX_REASON_CHARS = 128
 
 
 class KubeError(Exception):
@@ -92,6 +99,16 @@ class Unavailable(KubeError):
     retryable = True
 
 
+class TooLarge(KubeError):
+    """A response, a list or an object exceeds its budget. A write that returned this error has taken effect.
+
+    If the cause is one object, `details` has its metadata.
+    """
+
+    def __init__(self, message: str, *, request: str, metadata: Mapping[str, Any] | None = None) -> None:
+        super().__init__(status=200, reason="TooLarge", message=message, details=metadata, request=request)
+
+
 class Fenced(KubeError):
     """The write was not sent, because this process may no longer be the leader."""
 
@@ -130,11 +147,11 @@ def error_from_response(
     """
     error_type = _BY_STATUS.get(status, Unavailable if status >= 500 else KubeError)
     try:
-        payload = json.loads(body)
+        payload = parse_json(body, ERROR_BUDGET)
     except ValueError:
         payload = None
     if not isinstance(payload, dict) or payload.get("kind") != "Status":
-        payload = {"message": body.decode(errors="replace").strip()[:200] if quoted else f"HTTP status {status}"}
+        payload = {"message": body[:1000].decode(errors="replace").strip()[:200] if quoted else f"HTTP status {status}"}
     details, message = (
         _sanitize_details(payload.get("details")),
         str(payload.get("message") or "the response has no error message"),
@@ -143,8 +160,8 @@ def error_from_response(
         error_type = Invalid
     return error_type(
         status=status,
-        reason=str(payload.get("reason") or f"Http{status}"),
-        message=message,
+        reason=str(payload.get("reason") or f"Http{status}")[:_MAX_REASON_CHARS],
+        message=message[:MAX_ERROR_MESSAGE_CHARS],
         details=details,
         request=request,
         retry_after=_parse_seconds(retry_after) or _parse_seconds(details.get("retryAfterSeconds")),

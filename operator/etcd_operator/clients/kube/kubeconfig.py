@@ -6,34 +6,28 @@ untrusted, so requests to it use no proxy, follow no redirects, and go only to a
 """
 
 import base64
-import errno
 import re
-import socket
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from contextlib import ExitStack
-from json import dumps
 from typing import Any
 
-import aiohttp
 import yaml
 from kubernetes.aio.client.configuration import Configuration
-from kubernetes.aio.client.rest import RESTClientObject, RESTResponse
+from kubernetes.aio.client.rest import RESTClientObject
 
+from etcd_operator.clients.kube.rest import AddressFilter, UntrustedServerClient
 from etcd_operator.clients.memory_file import memory_file
+from etcd_operator.core.budget import KIB, Budget, BudgetError, check_yaml
+from etcd_operator.core.pki.inspection import load_key
 
 _ALLOWED_CLUSTER_KEYS = frozenset({"server", "certificate-authority-data", "tls-server-name"})
 _ALLOWED_USER_KEYS = frozenset({"client-certificate-data", "client-key-data", "token"})
-#: Parser limits. Each key and each value is one YAML event. A kubeconfig without extensions is five levels deep.
-_MAX_SIZE_BYTES = 64 * 1024
-_MAX_YAML_EVENTS = 10_000
-_MAX_YAML_DEPTH = 20
+#: A kubeconfig without extensions is five levels deep.
+KUBECONFIG_BUDGET = Budget(max_bytes=64 * KIB, max_values=2000, max_depth=20)
 #: A cluster has only a few API servers, so a binding needs few connections.
 _MAX_CONNECTIONS = 8
 #: A gateway can need a path prefix. A query or a fragment would replace the path of every request.
 _SERVER_PATTERN = re.compile(r"https://[][A-Za-z0-9._:-]+(/[A-Za-z0-9._~:%-]*)*")
-
-#: Returns whether the operator may connect to an IP address.
-AddressFilter = Callable[[str], bool]
 
 
 class KubeconfigError(Exception):
@@ -62,57 +56,6 @@ for _number in ("int", "float"):
     _Loader.add_constructor(f"tag:yaml.org,2002:{_number}", lambda loader, node: _IgnoredNumber())
 
 
-class UntrustedServerClient(RESTClientObject):  # type: ignore[misc]
-    """HTTP client for an untrusted server, without proxies, redirects or cookies."""
-
-    pool_manager: aiohttp.ClientSession | None
-
-    def __init__(self, configuration: Configuration, may_connect: AddressFilter) -> None:
-        self._may_connect = may_connect
-        super().__init__(configuration)
-
-    def _create_connector(self) -> aiohttp.TCPConnector:
-        return aiohttp.TCPConnector(limit=self.maxsize, ssl=self.ssl_context, socket_factory=self._create_socket)
-
-    def _create_socket(self, destination: aiohttp.AddrInfoType) -> socket.socket:
-        """Check the resolved address of every connection, because a name can resolve differently each time."""
-        family, kind, protocol, _, address = destination
-        if not self._may_connect(str(address[0])):
-            raise OSError(errno.EACCES, f"the address {address[0]} is not allowed")
-        return socket.socket(family, kind, protocol)
-
-    def _create_pool_manager(self) -> aiohttp.ClientSession:
-        return aiohttp.ClientSession(
-            connector=self._create_connector(),
-            trust_env=False,
-            auto_decompress=False,  # Prevents decompression bombs.
-            cookie_jar=aiohttp.DummyCookieJar(),
-        )
-
-    async def request(
-        self,
-        method: str,
-        url: str,
-        headers: Mapping[str, str] | None = None,
-        body: Any = None,
-        post_params: None = None,
-        _request_timeout: aiohttp.ClientTimeout | None = None,
-    ) -> RESTResponse:
-        """Send a request, encoding `body` as JSON."""
-        if self.pool_manager is None:
-            self.pool_manager = self._create_pool_manager()
-        response = await self.pool_manager.request(
-            method,
-            url,
-            headers={**(headers or {}), "Accept-Encoding": "identity"},
-            data=None if body is None else dumps(body),
-            timeout=_request_timeout,
-            allow_redirects=False,
-            server_hostname=self.configuration.tls_server_name or None,
-        )
-        return RESTResponse(response)
-
-
 def load_kubeconfig(text: bytes, may_connect: AddressFilter) -> tuple[Configuration, RESTClientObject]:
     """Return the configuration and HTTP client for the kubeconfig's current context. Raises `KubeconfigError`."""
     cluster, user = _resolve_current_context(text)
@@ -128,6 +71,7 @@ def load_kubeconfig(text: bytes, may_connect: AddressFilter) -> tuple[Configurat
             if "client-certificate-data" in user:
                 if b"ENCRYPTED" in _get_base64(user, "client-key-data"):  # ssl would prompt for the passphrase.
                     raise KubeconfigError("client-key-data is encrypted, which is not supported")
+                load_key(_get_base64(user, "client-key-data"))  # A huge key would block the event loop in a handshake.
                 config.cert_file = stack.enter_context(memory_file(_get_base64(user, "client-certificate-data")))
                 config.key_file = stack.enter_context(memory_file(_get_base64(user, "client-key-data")))
             client = UntrustedServerClient(config, may_connect)  # Only the constructor reads the files.
@@ -147,7 +91,7 @@ def _resolve_current_context(text: bytes) -> tuple[dict[str, Any], dict[str, Any
         unknown = sorted(str(key) for key, value in section.items() if key not in allowed and value)
         if unknown:
             names = ", ".join(sorted(allowed))
-            raise KubeconfigError(f"the {kind} sets {unknown[0]}, but only these fields are supported: {names}")
+            raise KubeconfigError(f"the {kind} sets {unknown[0][:100]}, but only these fields are supported: {names}")
     if not _SERVER_PATTERN.fullmatch(_get_string(cluster, "server")):
         raise KubeconfigError("server must be an https:// URL without credentials, a query or a fragment")
     if "certificate-authority-data" not in cluster:
@@ -158,18 +102,12 @@ def _resolve_current_context(text: bytes) -> tuple[dict[str, Any], dict[str, Any
 
 
 def _parse_yaml(text: bytes) -> Any:
-    """Parse YAML, or return None if it is invalid or too complex. Reject aliases, which can expand exponentially."""
-    if len(text) > _MAX_SIZE_BYTES:
-        raise KubeconfigError("the content is larger than 64 KiB")
-    depth = 0
+    """Parse YAML, or return None if it is invalid. Raises `KubeconfigError` if it exceeds the budget."""
     try:
-        for number, event in enumerate(yaml.parse(text, Loader=yaml.CSafeLoader)):
-            depth += isinstance(event, yaml.CollectionStartEvent) - isinstance(event, yaml.CollectionEndEvent)
-            if isinstance(event, yaml.NodeEvent) and event.anchor is not None:
-                raise KubeconfigError("YAML anchors and aliases are not supported")
-            if depth > _MAX_YAML_DEPTH or number > _MAX_YAML_EVENTS:
-                return None
+        check_yaml(text, KUBECONFIG_BUDGET, allow_aliases=False)
         return yaml.load(text, Loader=_Loader)
+    except BudgetError as error:
+        raise KubeconfigError(f"the content {error}") from None
     except (yaml.YAMLError, ValueError):
         return None
 

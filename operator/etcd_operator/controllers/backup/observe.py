@@ -5,7 +5,6 @@ started, or a NetworkPolicy may block the operator.
 """
 
 import asyncio
-import json
 from dataclasses import replace
 from datetime import datetime
 from time import monotonic
@@ -19,6 +18,7 @@ from etcd_operator.clients.kube.warning_events import list_warnings
 from etcd_operator.controllers.backup.resources import JOB_NAME_LABEL, job_name
 from etcd_operator.controllers.backup.state import BackupProgress, Observation, is_saving
 from etcd_operator.core.backup.store_access import store_access
+from etcd_operator.core.budget import SMALL_DOCUMENT, parse_json
 from etcd_operator.core.helper.protocol import PROGRESS_PORT
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.kube.views import KubeObject, Pod
@@ -110,11 +110,11 @@ async def fetch_progress(address: str, port: int = PROGRESS_PORT) -> BackupProgr
         async with asyncio.timeout(PROGRESS_TIMEOUT_SECONDS):
             reader, writer = await asyncio.open_connection(address, port)
             try:
-                response = json.loads(await reader.read(MAX_PROGRESS_BYTES))
+                response = parse_json(await reader.read(MAX_PROGRESS_BYTES), SMALL_DOCUMENT)
             finally:
                 writer.close()
         return BackupProgress(
             phase=str(response["phase"])[:20], done=int(response["done"]), total=int(response["total"])
         )
-    except (OSError, ValueError, KeyError, TypeError):  # TimeoutError is an OSError
+    except (OSError, ValueError, KeyError, TypeError, OverflowError):  # TimeoutError is an OSError
         return None

@@ -279,7 +279,7 @@ class ApiServerBindingController(BaseController[BindingMemory]):
         if problem := check_cluster_uid(observed, None):
             raise ValueError(problem.message)
         unreachable = observed.unreachable
-        if unreachable and (not unreachable.transient or unreachable.reason == Reason.KUBECONFIG_NOT_FOUND):
+        if unreachable and unreachable.reason not in (Reason.API_SERVER_UNREACHABLE, Reason.TARGET_RESPONSE_INVALID):
             raise ValueError(unreachable.message)
         step = unreachable or kubeadm.plan_revert_step(observed)
         match step:

@@ -11,6 +11,7 @@ from datetime import timedelta
 from etcd_operator.api.cluster.reasons import Reason
 from etcd_operator.api.cluster.restore import ROLLBACK_FAILED, RestoreRequest
 from etcd_operator.api.cluster.spec import DEFAULT_VERSION, EtcdCluster
+from etcd_operator.api.limits import NEW_CLUSTER_SPEC_LIMIT, TOO_LARGE
 from etcd_operator.api.restore import FINISHED_RESTORE_PHASES, RestoreSource
 from etcd_operator.controllers.restore.state import (
     Observation,
@@ -322,6 +323,10 @@ def _check_superseded(observed: Observation) -> RestoreStep | None:
 
 def _create_cluster(observed: Observation) -> RestoreStep | None:
     assert isinstance(observed.source, RestoreSource)
+    new_cluster = observed.restore.spec.new_cluster
+    if observed.cluster is None and new_cluster and TOO_LARGE in new_cluster.spec:
+        message = NEW_CLUSTER_SPEC_LIMIT.describe("spec.newCluster.spec")
+        return Problem(reason=RestoreReason.REQUEST_REJECTED, message=message)
     return CreateCluster(observed.source) if observed.cluster is None else None
 
 

@@ -36,6 +36,9 @@ LIST_FLAGS = frozenset({"etcd-servers", "etcd-servers-overrides"})
 PROGRAM = "kube-apiserver"
 #: kube-apiserver's default for --etcd-prefix.
 DEFAULT_PREFIX = "/registry"
+#: For `command` and `args` together. kube-apiserver has about 170 flags.
+MAX_ARGUMENTS = 500
+MAX_ARGUMENT_CHARS = 32 * 1024
 
 _SHELLS = frozenset({"sh", "ash", "bash", "dash", "ksh", "zsh"})
 #: Matches an item that combines an etcd flag or the program name with other arguments.
@@ -160,6 +163,10 @@ def _parse(container: Manifest) -> _CommandLine:
     """Locate the etcd flags in the container's command line. Raises `UnreadableArgumentsError`."""
     command = list(container.get("command") or ())
     words = [*command, *(container.get("args") or ())]
+    if len(words) > MAX_ARGUMENTS or sum(map(len, words)) > MAX_ARGUMENT_CHARS:
+        raise UnreadableArgumentsError(
+            container, f"has more than {MAX_ARGUMENTS} arguments or 32 KiB of them. Shorten its command and args."
+        )
     _reject_combined_arguments(container, words)
     begin = _first_flag_index(words, 1 if command else 0)
     index, end, occurrences = begin, len(words), []

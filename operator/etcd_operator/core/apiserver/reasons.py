@@ -29,6 +29,7 @@ class Reason(StrEnum):
     KUBECONFIG_INVALID = "KubeconfigInvalid"
     KUBECONFIG_FORBIDDEN = "KubeconfigForbidden"
     API_SERVER_UNREACHABLE = "ApiServerUnreachable"
+    TARGET_RESPONSE_INVALID = "TargetResponseInvalid"
     TARGET_CLUSTER_CHANGED = "TargetClusterChanged"
     HOST_CLUSTER = "HostCluster"
     ARGUMENTS_UNREADABLE = "ArgumentsUnreadable"

@@ -11,12 +11,16 @@ import yaml
 from etcd_operator.core.apiserver import arguments
 from etcd_operator.core.apiserver.files import find_volume
 from etcd_operator.core.apiserver.task import Task
+from etcd_operator.core.budget import KIB, Budget, BudgetError, check_yaml
 from etcd_operator.core.kube.names import Manifest
 
 #: Strings that need no quotes in YAML 1.1 or 1.2. PyYAML would leave `1e3` and `y` unquoted, and the kubelet would not
 #: read them as strings.
 _PLAIN_SCALAR = re.compile(r"(?:--)?[/A-Za-z][-\w./:=,]*", re.ASCII)
 _YAML_KEYWORDS = frozenset({"y", "n", "yes", "no", "on", "off", "true", "false", "null", "nan", "inf"})
+
+#: For a static pod or kubeadm's ClusterConfiguration, which have about 5 KiB and 300 values.
+MANIFEST_BUDGET = Budget(max_bytes=32 * KIB, max_values=2000, max_depth=24)
 
 #: kube-apiserver's default readiness endpoint.
 DEFAULT_HOST = "127.0.0.1"
@@ -66,7 +70,10 @@ _Dumper.add_representer(str, _represent_string)
 def read(text: bytes) -> Manifest:
     """Parse a YAML or JSON pod manifest. Raises `ManifestError`."""
     try:
+        check_yaml(text, MANIFEST_BUDGET, allow_aliases=True)
         pod = yaml.load(text, Loader=_Loader)
+    except BudgetError as error:
+        raise ManifestError(f"The manifest {error}.") from None
     except (yaml.YAMLError, UnicodeDecodeError, ValueError) as error:
         raise ManifestError(f"The manifest is not valid YAML ({error}).") from None
     if not isinstance(pod, dict) or not isinstance((pod.get("spec") or {}), dict):

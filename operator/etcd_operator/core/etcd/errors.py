@@ -38,6 +38,9 @@ CONNECTION_ERROR_KINDS = frozenset(
     {ErrorKind.TIMEOUT, ErrorKind.REFUSED, ErrorKind.UNREACHABLE, ErrorKind.TLS, ErrorKind.UNAVAILABLE}
 )
 
+#: Error texts are copied to conditions, events and logs.
+MAX_DETAIL_CHARS = 1024
+
 #: Substrings of etcd's error messages. The first match wins.
 SERVER_ERROR_PATTERNS: tuple[tuple[str, ErrorKind], ...] = (
     ("which is in sync with leader", ErrorKind.LEARNER_NOT_READY),
@@ -144,6 +147,7 @@ class EtcdError(Exception):
 
 def error_from(code: str, detail: str) -> EtcdError:
     """Build the error for a gRPC status. `code` is the status name, such as `UNAVAILABLE`."""
+    detail = detail[:MAX_DETAIL_CHARS]
     kind = _classify(code, detail)
     message = MESSAGES_BY_KIND.get(kind)
     if kind == ErrorKind.TLS:

@@ -11,6 +11,8 @@ import re
 from dataclasses import dataclass
 from enum import StrEnum, auto
 
+from etcd_operator.core.budget import SMALL_DOCUMENT, parse_json
+
 
 class FailureKind(StrEnum):
     """Why an etcd process exited."""
@@ -190,13 +192,16 @@ def _parse_line(raw: str) -> _Line | None:
         return _Line(raw, raw, fatal=True)
     if raw.startswith("{"):
         try:
-            entry = json.loads(raw)
+            entry = parse_json(raw, SMALL_DOCUMENT)
         except ValueError:
             return None
         return None if entry.get("level") in ("debug", "info") else _parse_entry(entry)
     if '"stacktrace":' not in raw:  # A fragment of a routine message or of a Go stack trace.
         return None
-    return _parse_entry({"level": "fatal"} | {key: json.loads(f'"{value}"') for key, value in _VALUE.findall(raw)})
+    try:
+        return _parse_entry({"level": "fatal"} | {key: json.loads(f'"{value}"') for key, value in _VALUE.findall(raw)})
+    except ValueError:
+        return None
 
 
 #: Extracts fields from a line whose start was truncated. Only severe messages end with a stack trace.

@@ -9,6 +9,8 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import Any, Final
 
+from etcd_operator.core.budget import SMALL_DOCUMENT, parse_json
+
 RESULT_VERSION: Final = 1
 #: The kubelet truncates a termination message at 4 KiB, and divides 12 KiB among all containers of a pod.
 _MAX_ERROR_BYTES: Final = 1500
@@ -89,7 +91,7 @@ def _encode(**fields: Any) -> str:
 def parse_result(termination_message: str) -> Succeeded | Failed | None:
     """Decode an agent's termination message. Return None if it has another format or version."""
     try:
-        report = json.loads(termination_message)
+        report = parse_json(termination_message, SMALL_DOCUMENT)
     except ValueError:
         return None
     if not isinstance(report, dict) or report.get("version") != RESULT_VERSION:

@@ -14,6 +14,8 @@ from etcd_operator.core.kube.views import ContainerState, ContainerStatus, Pod
 from etcd_operator.core.kube.warning_events import WARNING_GRACE_PERIOD, WarningEvent, find_pod_warning
 from etcd_operator.core.problem import sentences
 
+#: Users can edit the annotation that lists the containers.
+_MAX_TASK_CONTAINERS = 16
 _MAX_LOG_LINE_CHARS = 500
 
 
@@ -52,7 +54,7 @@ def helper_status(pod: Pod, container: str | None = None) -> Pending | Running |
 def task_containers(pod: Pod) -> list[ContainerStatus]:
     """Return the statuses of the operator's containers in the order in which they run, or all if none are listed."""
     names = pod.annotations.get(TASK_CONTAINERS)
-    return [pod.container(name) for name in names.split(",")] if names else pod.containers
+    return [pod.container(name) for name in names.split(",")[:_MAX_TASK_CONTAINERS]] if names else pod.containers
 
 
 def has_started(pod: Pod) -> bool:

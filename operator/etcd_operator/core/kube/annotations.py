@@ -5,10 +5,12 @@ The API server cannot validate the annotations of a custom resource.
 
 import re
 from difflib import get_close_matches
+from itertools import islice
 
 from etcd_operator.core.kube import names as n
 from etcd_operator.core.kube.views import KubeObject
 
+MAX_ANNOTATION_WARNINGS = 10
 #: The annotations that users set, and the kind on which each has an effect.
 USER_ANNOTATIONS = {
     n.RESTART: "EtcdCluster",
@@ -36,11 +38,13 @@ _INTERNAL_ANNOTATIONS = {
 
 def annotation_warnings(kind: str, resource: KubeObject) -> tuple[str, ...]:
     """Return one message for each annotation or label of the resource that the operator ignores against expectation."""
-    warnings = [
+    # Finding a similar key is slow, and each warning becomes an event.
+    messages = (
         f"The annotation {key} has no effect. {advice}"
         for key, value in sorted(resource.annotations.items())
         if (advice := _advice(kind, key, value))
-    ]
+    )
+    warnings = list(islice(messages, MAX_ANNOTATION_WARNINGS))
     warnings += [
         f"The label {key} has no effect. Set it as an annotation on the {USER_ANNOTATIONS[key]}."
         for key in sorted(resource.labels)

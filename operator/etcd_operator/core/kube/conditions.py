@@ -10,9 +10,6 @@ from etcd_operator.core.kube.names import Manifest
 
 Status = Literal["True", "False", "Unknown"]
 
-#: The Kubernetes API convention's limit for a condition message.
-_MAX_MESSAGE_CHARS = 32768
-
 
 @dataclass(frozen=True, slots=True)
 class ConditionState:
@@ -55,7 +52,7 @@ def conditions(
             type=condition.type,
             status=condition.status,
             reason=condition.reason,
-            message=condition.message[:_MAX_MESSAGE_CHARS],
+            message=condition.message,
             last_transition_time=transition_times.get((condition.type, condition.status), at),
             observed_generation=generation,
         )

@@ -7,6 +7,7 @@ from collections.abc import Collection, Iterator, Mapping
 from typing import Any
 
 from etcd_operator.api.cluster.spec import EtcdClusterSpec
+from etcd_operator.api.limits import POD_TEMPLATE_LIMIT
 from etcd_operator.api.pods import PodTemplate
 from etcd_operator.core.kube.merge import MERGE_KEYS, keyed_items, merge, merge_key_problems
 from etcd_operator.core.kube.names import GROUP, Manifest, object_labels
@@ -141,6 +142,8 @@ def template_problems(template: PodTemplate, path: str, *, container: str, volum
         container: The name by which the template refers to the operator's containers.
         volumes: The names of the operator's volumes.
     """
+    if template.is_too_large:
+        return [POD_TEMPLATE_LIMIT.describe(path)]
     pod, own_container = template.spec, container_patch(template, container)
     own_path = f"{path}.spec.containers[{container}]"
     keys = (*template.metadata.get("labels", {}), *template.metadata.get("annotations", {}))

@@ -14,6 +14,9 @@ from typing import Self
 
 from etcd_operator.core.kube.names import Manifest
 
+#: The kubelet's limit for a termination message. Other writers of a status, such as a guest cluster, can exceed it.
+MAX_STATUS_MESSAGE_CHARS = 4096
+
 
 @dataclass(frozen=True, slots=True)
 class ObjectCondition:
@@ -233,7 +236,7 @@ def _parse_condition(raw: Manifest) -> ObjectCondition:
         type=raw["type"],
         status=raw.get("status") or "",
         reason=raw.get("reason") or "",
-        message=raw.get("message") or "",
+        message=(raw.get("message") or "")[:MAX_STATUS_MESSAGE_CHARS],
         changed_at=_parse_time(raw.get("lastTransitionTime")),
     )
 
@@ -257,7 +260,7 @@ def _parse_state(raw: Manifest | None) -> ContainerState | None:
         return None
     return ContainerState(
         reason=raw.get("reason") or "",
-        message=raw.get("message") or "",
+        message=(raw.get("message") or "")[:MAX_STATUS_MESSAGE_CHARS],
         exit_code=raw.get("exitCode"),
         started_at=_parse_time(raw.get("startedAt")),
         finished_at=_parse_time(raw.get("finishedAt")),

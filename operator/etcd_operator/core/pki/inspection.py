@@ -1,18 +1,22 @@
 """Parses certificates, keys and bundles, verifies signatures, and decides when to renew a certificate."""
 
+import base64
 import hashlib
 import ipaddress
+import re
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
 from datetime import datetime, timedelta
-from functools import lru_cache
 from itertools import zip_longest
 
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 from cryptography.hazmat.primitives import hashes, serialization
-from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
-from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
+from cryptography.hazmat.primitives.asymmetric import ec, ed25519, padding, rsa
+from cryptography.hazmat.primitives.asymmetric.types import CertificatePublicKeyTypes
+from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID, PublicKeyAlgorithmOID
+
+from etcd_operator.core.pki.cache import cache_by_size
 
 SigningKey = ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey | ed25519.Ed25519PrivateKey
 
@@ -20,6 +24,33 @@ SigningKey = ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey | ed25519.Ed25519Pri
 MAX_COMMON_NAME_CHARS = 64
 #: The organization in the subject of a CA that the operator creates. The organizational unit is the namespace.
 MANAGED_CA_ORGANIZATION = "externaletcd.io"
+
+#: Limits for one PEM value with certificates.
+MAX_BUNDLE_BYTES = 64 * 1024
+MAX_BUNDLE_CERTIFICATES = 32
+#: A leaf and its intermediate CAs. Each of them is compared with every CA of a bundle.
+MAX_CHAIN_CERTIFICATES = 6
+#: The cost of a signature grows with the cube of the key size. An RSA key of 4096 bits has 3.3 KiB as PEM.
+MAX_KEY_BYTES = 4 * 1024
+MAX_RSA_SIGNING_BITS = 4096
+#: The limits of Go's crypto/tls and crypto/rsa, and so of etcd.
+MAX_RSA_VERIFYING_BITS = 8192
+_MAX_RSA_EXPONENT = 2**31 - 1
+
+#: Loading a key of another type, such as Diffie-Hellman, can run primality tests that take seconds.
+_PUBLIC_KEY_ALGORITHMS = (
+    PublicKeyAlgorithmOID.RSAES_PKCS1_v1_5,
+    PublicKeyAlgorithmOID.RSASSA_PSS,
+    PublicKeyAlgorithmOID.EC_PUBLIC_KEY,
+    PublicKeyAlgorithmOID.ED25519,
+)
+_PRIVATE_KEY_BLOCK = re.compile(rb"-----BEGIN ([A-Z ]*PRIVATE KEY)-----([^-]*)-----END \1-----")
+#: The start of a PKCS #8 key (RFC 5958) whose algorithm is RSA, EC or Ed25519.
+_SUPPORTED_PKCS8_KEY = re.compile(
+    rb"\x30(?:[\x00-\x7f]|\x81.|\x82..)\x02\x01.\x30.\x06"
+    rb"(?:\x09\x2a\x86\x48\x86\xf7\x0d\x01\x01\x01|\x07\x2a\x86\x48\xce\x3d\x02\x01|\x03\x2b\x65\x70)",
+    re.DOTALL,
+)
 
 
 class PKIError(ValueError):
@@ -57,13 +88,13 @@ class CertInfo:
         return self.not_after - min(renew_before, (self.not_after - self.not_before) / 2)
 
 
-@lru_cache(maxsize=1024)  # Every reconcile inspects the same certificates many times.
+@cache_by_size  # Every reconcile inspects the same certificates many times.
 def inspect(cert_pem: bytes) -> CertInfo:
     """Return the fields of the first certificate in the PEM text. Raises `PKIError` if there is none."""
     certificate = load_certificate(cert_pem)
     try:
         extensions = {extension.value.__class__: extension.value for extension in certificate.extensions}
-    except ValueError as error:
+    except (ValueError, x509.DuplicateExtension, x509.UnsupportedGeneralNameType) as error:
         raise PKIError(f"the certificate's extensions cannot be read: {error}") from None
     names = extensions.get(x509.SubjectAlternativeName)
     constraints = extensions.get(x509.BasicConstraints)
@@ -87,10 +118,12 @@ def inspect(cert_pem: bytes) -> CertInfo:
     )
 
 
-@lru_cache(maxsize=1024)
+@cache_by_size
 def signed_by(leaf_pem: bytes, ca_pem: bytes) -> bool:
     """Return whether any CA in the bundle signed the leaf, directly or through the intermediate CAs that follow it."""
     chain, cas = _load_all(leaf_pem), _load_all(ca_pem)
+    if len(chain) > MAX_CHAIN_CERTIFICATES:
+        raise PKIError(f"the chain has more than {MAX_CHAIN_CERTIFICATES} certificates")
     for certificate, following in zip_longest(chain, chain[1:]):
         if any(_is_issued_by(certificate, ca) for ca in cas):
             return True
@@ -101,17 +134,33 @@ def signed_by(leaf_pem: bytes, ca_pem: bytes) -> bool:
 
 def _is_issued_by(certificate: x509.Certificate, ca: x509.Certificate) -> bool:
     try:
+        _public_key(ca)
         certificate.verify_directly_issued_by(ca)
     except (InvalidSignature, UnsupportedAlgorithm, ValueError, TypeError):
         return False
     return True
 
 
+def _public_key(certificate: x509.Certificate) -> CertificatePublicKeyTypes:
+    """Return the certificate's key. Raises `PKIError` if it is invalid, or too costly to use."""
+    if certificate.public_key_algorithm_oid not in _PUBLIC_KEY_ALGORITHMS:
+        raise PKIError("the certificate's key is not an RSA, ECDSA or Ed25519 key")
+    try:
+        key = certificate.public_key()
+    except (ValueError, UnsupportedAlgorithm):
+        raise PKIError("the certificate's key cannot be read") from None
+    if isinstance(key, rsa.RSAPublicKey) and (
+        key.key_size > MAX_RSA_VERIFYING_BITS or key.public_numbers().e > _MAX_RSA_EXPONENT
+    ):
+        raise PKIError(f"the certificate's RSA key has more than {MAX_RSA_VERIFYING_BITS} bits, or a large exponent")
+    return key
+
+
 def key_matches(cert_pem: bytes, key_pem: bytes) -> bool:
     """Return whether the private key matches the certificate. Return False if either cannot be parsed."""
     try:
         certificate, key = load_certificate(cert_pem), load_key(key_pem)
-        return certificate.public_key() == key.public_key()
+        return _public_key(certificate) == key.public_key()
     except PKIError:
         return False
 
@@ -182,20 +231,57 @@ def load_certificate(pem: bytes) -> x509.Certificate:
 
 
 def load_key(pem: bytes) -> SigningKey:
-    """Parse an unencrypted PEM private key. Raises `PKIError` if it is invalid or cannot sign."""
+    """Parse an unencrypted PEM private key. Raises `PKIError` if it is invalid or too large, or cannot sign."""
+    too_large = f"the private key is too large (the limits are 4 KiB, and {MAX_RSA_SIGNING_BITS} bits for RSA)"
+    if len(pem) > MAX_KEY_BYTES:
+        raise PKIError(too_large)
     try:
-        key = serialization.load_pem_private_key(pem, password=None)
+        block = _PRIVATE_KEY_BLOCK.search(pem)
+        if block is None or block[1] == b"ENCRYPTED PRIVATE KEY":
+            raise ValueError
+        is_supported = block[1] in (b"RSA PRIVATE KEY", b"EC PRIVATE KEY") or (
+            block[1] == b"PRIVATE KEY" and _SUPPORTED_PKCS8_KEY.match(base64.b64decode(block[2]))
+        )
+        # OpenSSL's validation tests both primes, which takes up to a second. `_is_valid_rsa_key` replaces it.
+        key = (
+            serialization.load_pem_private_key(block[0], password=None, unsafe_skip_rsa_key_validation=True)
+            if is_supported
+            else None
+        )
     except (ValueError, TypeError, UnsupportedAlgorithm):
         raise PKIError("the value is not an unencrypted PEM private key") from None
     if not isinstance(key, SigningKey):
-        raise PKIError(f"key type {type(key).__name__} cannot sign certificates")
+        raise PKIError("the private key is not an RSA, ECDSA or Ed25519 key")
+    if isinstance(key, rsa.RSAPrivateKey) and key.key_size > MAX_RSA_SIGNING_BITS:
+        raise PKIError(too_large)
+    if isinstance(key, rsa.RSAPrivateKey) and not _is_valid_rsa_key(key):
+        raise PKIError("the RSA private key is damaged")
     return key
 
 
+def _is_valid_rsa_key(key: rsa.RSAPrivateKey) -> bool:
+    """Check the relations between the numbers (RFC 8017, 3.2), then one signature, which fails without primes."""
+    numbers = key.private_numbers()
+    p, q, d = numbers.p, numbers.q, numbers.d
+    n, e = numbers.public_numbers.n, numbers.public_numbers.e
+    if not (p > 2 and q > 2 and p * q == n and n % 2 and 2 < e <= _MAX_RSA_EXPONENT and d < n and numbers.iqmp < p):
+        return False
+    if (numbers.dmp1, numbers.dmq1, numbers.iqmp * q % p) != (d % (p - 1), d % (q - 1), 1):
+        return False
+    try:
+        signature = key.sign(b"", padding.PKCS1v15(), hashes.SHA256())
+        key.public_key().verify(signature, b"", padding.PKCS1v15(), hashes.SHA256())
+    except (InvalidSignature, ValueError):
+        return False
+    return True
+
+
 def _load_all(pem: bytes) -> list[x509.Certificate]:
+    if len(pem) > MAX_BUNDLE_BYTES or pem.count(b"-----BEGIN") > MAX_BUNDLE_CERTIFICATES:
+        raise PKIError(f"the value is larger than 64 KiB, or has more than {MAX_BUNDLE_CERTIFICATES} certificates")
     try:
         return x509.load_pem_x509_certificates(pem)
-    except ValueError:
+    except (ValueError, x509.InvalidVersion):
         raise PKIError("the value is not a PEM certificate") from None
 
 

@@ -27,9 +27,9 @@ from etcd_operator.clients.kube.errors import (
     Unavailable,
 )
 from etcd_operator.clients.kube.events import EventRecorder
-from etcd_operator.clients.kube.kubeconfig import UntrustedServerClient
 from etcd_operator.clients.kube.rate_limit import RateLimiter
 from etcd_operator.clients.kube.resources import ALL, CONFIGMAPS, ETCDCLUSTERS, NODES, PODS, resource_of
+from etcd_operator.clients.kube.rest import UntrustedServerClient
 
 Answer = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
@@ -426,7 +426,7 @@ async def test_untrusted_server_supports_reads_and_writes(api: Any) -> None:
         (text('{"kind": "Status", "details": {"causes": "y"}}', 422), "no error message"),
         (text('["secret"]'), "not a JSON object"),
         (text("secret"), "Error"),
-        (text("[" * 10**6), "Error"),
+        (text("[" * 10**4), "nested more than 64 levels"),
         (broken, "Error"),
     ],
 )
@@ -445,17 +445,6 @@ async def test_untrusted_server_bypasses_proxy(api: Any, monkeypatch: pytest.Mon
     monkeypatch.delenv("NO_PROXY", raising=False)
     async with api(Script(ok(pod())), untrusted=True) as kube:
         assert await kube.get(PODS, "ns", "a") == pod()
-
-
-async def test_untrusted_response_size_is_limited(api: Any, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("etcd_operator.clients.kube.client.MAX_UNTRUSTED_BYTES", 2 * 1024**2)
-    for status in (200, 500):
-        script = Script(text(b" " * (3 * 1024**2), status))
-        async with api(script, untrusted=True) as kube:
-            with pytest.raises(KubeError, match="larger than 2 MiB") as raised:
-                await kube.get(PODS, "ns", "a")
-        assert not raised.value.retryable
-        assert len(script.requests) == 1
 
 
 async def test_untrusted_list_page_count_is_limited(api: Any) -> None:

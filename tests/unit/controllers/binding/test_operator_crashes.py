@@ -100,6 +100,7 @@ class Tenant(hosted.FakeKube):
         """Set the node's kube-apiserver pod to the given manifest."""
         status = {"conditions": [{"type": "Ready", "status": str(ready)}]}
         metadata = {**pod["metadata"], "name": f"kube-apiserver-{node}", "labels": SERVERS}
+        metadata["creationTimestamp"] = "2026-11-21T09:00:00Z"
         spec = {**pod["spec"], "nodeName": node}
         self.put("Pod", f"kube-apiserver-{node}", {"metadata": metadata, "spec": spec, "status": status}, KUBE_SYSTEM)
 

@@ -48,4 +48,5 @@ def test_status_manifest_targets_object_by_uid() -> None:
 
 def test_message_is_truncated_to_api_limit() -> None:
     (condition,) = conditions([bound_state(message="x" * 40000)], [], generation=1, at=NOW)
-    assert len(condition.message) == 32768
+    written = as_json(ApiServerBindingStatus(conditions=(condition,)))
+    assert len(written["conditions"][0]["message"]) == 4096

@@ -227,6 +227,7 @@ spec:
                       description: An API server that you configure yourself, such as a systemd unit. Use the flags
                         in status.arguments.
                       type: object
+                      maxProperties: 0
                       x-kubernetes-preserve-unknown-fields: true
                 agent:
                   description: Customizations for the pod that edits the manifest on each node of a kubeadm target.
@@ -250,7 +251,7 @@ spec:
                             x-kubernetes-int-or-string: true
                             x-kubernetes-validations:
                               - message: must be a quantity such as 500m or 256Mi
-                                rule: isQuantity(string(self))
+                                rule: '!string(self).matches(''[eE][+-]?[0-9]{3}'') && isQuantity(string(self))'
                             anyOf:
                               - type: integer
                               - type: string
@@ -265,7 +266,7 @@ spec:
                             x-kubernetes-int-or-string: true
                             x-kubernetes-validations:
                               - message: must be a quantity such as 500m or 256Mi
-                                rule: isQuantity(string(self))
+                                rule: '!string(self).matches(''[eE][+-]?[0-9]{3}'') && isQuantity(string(self))'
                             anyOf:
                               - type: integer
                               - type: string
@@ -282,14 +283,18 @@ spec:
                               description: Additional pod labels. They cannot override labels that the operator
                                 sets.
                               type: object
+                              maxProperties: 64
                               additionalProperties:
                                 type: string
+                                maxLength: 63
                             annotations:
                               description: Additional pod annotations. They cannot override annotations that the
                                 operator sets.
                               type: object
+                              maxProperties: 64
                               additionalProperties:
                                 type: string
+                                maxLength: 16384
                         userIDs:
                           description: |-
                             Who chooses runAsUser, runAsGroup and fsGroup, unless the template sets them. Operator uses fixed non-root IDs. Platform leaves them unset for an admission controller, such as OpenShift's security context constraints.
@@ -312,6 +317,8 @@ spec:
                                     image: registry.example.com/shipper:1.4
 
                             You cannot override the command, image, ports or probes of the operator's containers, or the pod's host name, restart policy or network settings.
+
+                            The whole template can have at most 32 KiB as JSON, 2000 values and 24 levels of nesting.
                           type: object
                           x-kubernetes-preserve-unknown-fields: true
             status:
@@ -345,6 +352,7 @@ spec:
                 target:
                   description: Short name of the target, such as deployment/kube-apiserver.
                   type: string
+                  maxLength: 512
                 phase:
                   description: 'Summary of the state. Pending: waiting for a check or a dependency. RollingOut:
                     not all instances are updated and ready. Bound: all instances use the EtcdCluster. Manual: status.arguments
@@ -359,34 +367,43 @@ spec:
                 message:
                   description: Explanation of the phase.
                   type: string
+                  maxLength: 4096
                 readyInstances:
                   description: Number of instances that are ready and use the EtcdCluster, out of the total, such
                     as 2/2.
                   type: string
+                  maxLength: 512
                 secretName:
                   description: Name of the Secret in the binding's namespace that contains ca.crt, tls.crt and tls.key
                     for the API server.
                   type: string
+                  maxLength: 512
                 caBundleDigest:
                   description: Digest of the trusted CA bundle, recorded the last time that all instances were bound.
                   type: string
+                  maxLength: 512
                 certificateDigest:
                   description: Digest of the client certificate, recorded the last time that all control plane nodes
                     were up to date.
                   type: string
+                  maxLength: 512
                 clusterUID:
                   description: UID of the target cluster's kube-system namespace, recorded on first use. No other
                     cluster can be bound.
                   type: string
+                  maxLength: 512
                 arguments:
                   description: Flags that configure kube-apiserver to use the EtcdCluster.
                   type: array
+                  maxItems: 16
                   x-kubernetes-list-type: atomic
                   items:
                     type: string
+                    maxLength: 4096
                 instances:
                   description: Status of each kube-apiserver pod.
                   type: array
+                  maxItems: 128
                   x-kubernetes-list-map-keys:
                     - name
                   x-kubernetes-list-type: map
@@ -401,9 +418,11 @@ spec:
                       name:
                         description: Name of the pod.
                         type: string
+                        maxLength: 512
                       node:
                         description: Name of the node that runs the pod.
                         type: string
+                        maxLength: 512
                       ready:
                         description: Whether the pod is ready.
                         type: boolean
@@ -413,14 +432,17 @@ spec:
                       etcdServers:
                         description: Value of --etcd-servers that the instance runs with.
                         type: string
+                        maxLength: 4096
                       since:
                         description: Time since which the instance has used this value of --etcd-servers.
                         type: string
                         format: date-time
+                        maxLength: 64
                 conditions:
                   description: 'Conditions of the binding. Ready: the phase is Bound or Manual. Bound: all instances
                     use the EtcdCluster, even if a problem blocks further updates. Degraded: a problem needs attention.'
                   type: array
+                  maxItems: 16
                   x-kubernetes-list-map-keys:
                     - type
                   x-kubernetes-list-type: map
@@ -448,15 +470,16 @@ spec:
                       reason:
                         description: Machine-readable reason for the status, in CamelCase.
                         type: string
-                        maxLength: 1024
+                        maxLength: 512
                       message:
                         description: Human-readable description of the current state and of any action to take.
                         type: string
-                        maxLength: 32768
+                        maxLength: 4096
                       lastTransitionTime:
                         description: Time when the status of the condition last changed.
                         type: string
                         format: date-time
+                        maxLength: 64
                       observedGeneration:
                         description: The metadata.generation that this condition is based on.
                         type: integer

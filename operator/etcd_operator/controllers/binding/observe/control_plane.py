@@ -7,18 +7,23 @@ import asyncio
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from functools import partial
+from typing import Any
 
 import structlog
+import yaml
 
 from etcd_operator.api.binding import ApiServerBinding, KubeadmTarget
 from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.connection import Connection
-from etcd_operator.clients.kube.errors import Forbidden, KubeError, Unauthorized
+from etcd_operator.clients.kube.errors import Forbidden, KubeError, TooLarge, Unauthorized
 from etcd_operator.clients.kube.kubeconfig import KubeconfigError
-from etcd_operator.clients.kube.resources import CONFIGMAPS, NAMESPACES, NODES, PODS, SECRETS
+from etcd_operator.clients.kube.resources import CONFIGMAPS, NAMESPACES, NODES, PODS, SECRETS, Resource
+from etcd_operator.controllers.binding.observe.guest_objects import InvalidObjectError, known_fields
 from etcd_operator.controllers.binding.resources import AGENT_LABELS, KUBE_SYSTEM, agent_name
 from etcd_operator.controllers.binding.state.observation import ControlPlane, ControlPlaneNode
 from etcd_operator.core.apiserver.reasons import Reason
+from etcd_operator.core.apiserver.static_pod import MANIFEST_BUDGET
+from etcd_operator.core.budget import BudgetError, check_yaml
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.kube.views import KubeObject, Pod, Secret
 from etcd_operator.core.networks import ALL_NETWORKS, Network, is_allowed_address
@@ -34,6 +39,8 @@ _MIRROR_ANNOTATION = "kubernetes.io/config.mirror"
 _KUBEADM_CONFIG_MAP = "kubeadm-config"
 #: The target cluster may be slow to reach or may no longer exist.
 _REQUEST_TIMEOUT_SECONDS = 5.0
+#: For all requests of one observation, including all pages of its lists.
+READ_TIMEOUT_SECONDS = 15.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -100,7 +107,17 @@ class ControlPlanes:
         if isinstance(kube, Problem):
             return kube
         try:
-            return await self._read(kube, target)
+            async with asyncio.timeout(READ_TIMEOUT_SECONDS):
+                return await self._read(kube, target)
+        except TimeoutError:
+            message = f"Cannot read the target cluster within {READ_TIMEOUT_SECONDS:.0f} seconds."
+            return Problem(reason=Reason.API_SERVER_UNREACHABLE, message=message, transient=True)
+        except (TooLarge, InvalidObjectError) as error:
+            message = (
+                f"Cannot use a response of the target cluster ({error}). Check that spec.target.kubeadm.nodeSelector"
+                " selects only control plane nodes, and that the kubeconfig points to a kube-apiserver."
+            )
+            return Problem(reason=Reason.TARGET_RESPONSE_INVALID, message=message)
         except (Forbidden, Unauthorized) as error:
             message = (
                 f"The target cluster denied access ({error.message}). Store an administrator kubeconfig in Secret"
@@ -113,14 +130,13 @@ class ControlPlanes:
             return Problem(reason=Reason.API_SERVER_UNREACHABLE, message=message, transient=True)
 
     async def _read(self, kube: Kube, target: KubeadmTarget) -> ControlPlane:
-        uid, nodes, servers, agents, secrets, configuration = await asyncio.gather(
-            _read_cluster_uid(kube),
-            kube.list(NODES, None, labels=target.node_selector),
-            kube.list(PODS, KUBE_SYSTEM, labels=_API_SERVER_LABELS),
-            kube.list(PODS, KUBE_SYSTEM, labels=AGENT_LABELS),
-            kube.list(SECRETS, KUBE_SYSTEM, labels=AGENT_LABELS, metadata_only=True),
-            kube.get(CONFIGMAPS, KUBE_SYSTEM, _KUBEADM_CONFIG_MAP),
-        )
+        # The requests are sequential, so that a binding holds at most one unchecked response.
+        uid = await _read_cluster_uid(kube)
+        nodes = await _list(kube, NODES, None, labels=target.node_selector)
+        secrets = await _list(kube, SECRETS, KUBE_SYSTEM, labels=AGENT_LABELS, metadata_only=True)
+        configuration = await _read_kubeadm_config(kube)
+        agents = await _list(kube, PODS, KUBE_SYSTEM, labels=AGENT_LABELS)
+        servers = await _list(kube, PODS, KUBE_SYSTEM, labels=_API_SERVER_LABELS)
         by_node = {pod.node: pod for pod in map(Pod, servers)}
         by_name = {pod.name: pod for pod in map(Pod, agents)}
         ready = {node.name: node.is_ready for node in map(KubeObject, nodes)}
@@ -163,4 +179,24 @@ def _cause(error: KubeError) -> str:
 async def _read_cluster_uid(kube: Kube) -> str:
     """Return the UID of the kube-system namespace, which uniquely identifies a cluster."""
     namespace: Manifest | None = await kube.get(NAMESPACES, None, KUBE_SYSTEM)
-    return str(namespace["metadata"]["uid"]) if namespace else ""
+    return str(known_fields("Namespace", namespace)["metadata"]["uid"]) if namespace else ""
+
+
+async def _list(kube: Kube, resource: Resource, namespace: str | None, **selection: Any) -> list[Manifest]:
+    return [known_fields(resource.kind, raw) for raw in await kube.list(resource, namespace, **selection)]
+
+
+async def _read_kubeadm_config(kube: Kube) -> Manifest | None:
+    """Raises `InvalidObjectError` for a configuration that is too large, because it could not be kept up to date."""
+    raw = await kube.get(CONFIGMAPS, KUBE_SYSTEM, _KUBEADM_CONFIG_MAP)
+    if raw is None:
+        return None
+    config_map = known_fields("ConfigMap", raw)
+    text = (config_map.get("data") or {}).get("ClusterConfiguration", "")
+    try:
+        check_yaml(text.encode(), MANIFEST_BUDGET, allow_aliases=True)
+    except BudgetError as error:
+        raise InvalidObjectError(f"ClusterConfiguration in ConfigMap {_KUBEADM_CONFIG_MAP} {error}") from None
+    except (yaml.YAMLError, UnicodeError):
+        pass  # kubeadm cannot use it either.
+    return config_map

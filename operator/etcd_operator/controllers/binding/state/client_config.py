@@ -14,6 +14,7 @@ from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.controllers.binding.state.observation import Observation, published_flags
 from etcd_operator.core.apiserver import arguments, task
 from etcd_operator.core.apiserver.task import PKI_FOLDER, tls_identity
+from etcd_operator.core.budget import SMALL_DOCUMENT, parse_json
 from etcd_operator.core.kube.compare import is_satisfied
 from etcd_operator.core.kube.names import CLIENT_OF, GROUP, Manifest, Names
 from etcd_operator.core.kube.views import Pod
@@ -271,7 +272,7 @@ def has_conflicting_volume(observed: Observation) -> bool:
 def parse_json_annotation(key: str, value: str) -> Manifest:
     """Parse an annotation that contains a JSON object. Raises ValueError with a message for the user."""
     with suppress(ValueError):
-        if isinstance(parsed := json.loads(value), dict):
+        if isinstance(parsed := parse_json(value, SMALL_DOCUMENT), dict):
             return parsed
     raise ValueError(f"Annotation {key} is not a JSON object.")
 

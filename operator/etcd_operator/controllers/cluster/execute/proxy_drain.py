@@ -18,6 +18,7 @@ from typing import Self
 import aiohttp
 import structlog
 
+from etcd_operator.clients.http import read_body
 from etcd_operator.controllers.cluster.resources.haproxy import BACKENDS, STATS_PATH, STATS_PORT
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.proxies import ready_proxies
@@ -29,6 +30,12 @@ log = structlog.get_logger(__name__)
 PROXY_TIMEOUT_SECONDS = 1.0
 #: How often and for how long the drain is renewed. At shutdown, etcd waits 7 seconds for long-running requests.
 DRAIN_INTERVAL_SECONDS, MAX_DRAIN_SECONDS = 0.2, 20.0
+#: The user chooses the proxy image. HAProxy 3.0 reports about 20 rows and 200 columns, in 10 KiB.
+MAX_STATISTICS_BYTES = 64 * 1024
+MAX_STATISTICS_ROWS = 64
+MAX_STATISTICS_COLUMNS = 512
+#: Twice the maximum of spec.proxy.replicas, for a rollout. Anyone in the namespace can give a pod the proxies' labels.
+MAX_PROXIES = 18
 
 #: The active drains, by member address. The event loop keeps only weak references to its tasks.
 _drain_tasks: dict[str, asyncio.Task[None]] = {}
@@ -47,7 +54,7 @@ class Proxies:
         login = state.observed.objects.secret_data(state.desired.names.proxy)
         if "username" not in login or "password" not in login:
             return cls()
-        addresses = [pod.ip for pod in ready_proxies(state)]
+        addresses = [pod.ip for pod in ready_proxies(state)][:MAX_PROXIES]
         pages = tuple(f"http://{bracket_ipv6(ip)}:{STATS_PORT}{STATS_PATH}" for ip in addresses)
         return cls(pages, f"Basic {b64encode(login['username'] + b':' + login['password']).decode()}")
 
@@ -73,7 +80,10 @@ class Proxies:
         """Drain the member at each proxy, and return the proxies that do not yet consider it down."""
         if not self.stats_urls:
             return self
-        async with aiohttp.ClientSession(headers={"Authorization": self.authorization}) as session:
+        headers = {"Authorization": self.authorization, "Accept-Encoding": "identity"}
+        async with aiohttp.ClientSession(
+            headers=headers, auto_decompress=False, cookie_jar=aiohttp.DummyCookieJar()
+        ) as session:
             still_active = await asyncio.gather(*(_drain(session, page, address) for page in self.stats_urls))
         return replace(self, stats_urls=tuple(compress(self.stats_urls, still_active)))
 
@@ -82,8 +92,8 @@ async def _drain(session: aiohttp.ClientSession, page: str, address: str) -> boo
     """Drain the member at one proxy. Return False on an error, or if the member is already down or absent."""
     try:
         async with asyncio.timeout(PROXY_TIMEOUT_SECONDS):
-            async with session.get(f"{page};csv", raise_for_status=True) as response:
-                members = parse_backend_servers(await response.text())
+            async with session.get(f"{page};csv", allow_redirects=False, raise_for_status=True) as response:
+                members = parse_backend_servers((await read_body(response, MAX_STATISTICS_BYTES)).decode())
             for backend, server_name in servers_to_drain(address, members):
                 command = {"s": server_name, "action": "hnolb", "b": backend}
                 async with session.post(page, data=command, allow_redirects=False, raise_for_status=True) as response:
@@ -110,9 +120,20 @@ _DOWN_STATUSES = ("DOWN", "MAINT")
 
 
 def parse_backend_servers(statistics: str) -> Sequence[BackendServer]:
-    """Parse HAProxy's CSV statistics, and return the member entries that have an address."""
+    """Parse HAProxy's CSV statistics, and return the member entries that have an address.
+
+    Raises:
+        ValueError: There are too many rows or columns.
+    """
+    if (
+        statistics.count("\n") > MAX_STATISTICS_ROWS
+        or statistics.partition("\n")[0].count(",") > MAX_STATISTICS_COLUMNS
+    ):
+        raise ValueError("the statistics have too many rows or columns")
     rows = csv.DictReader(io.StringIO(statistics.removeprefix("# ")))
-    servers = (BackendServer(row["pxname"], row["svname"], row["status"], _host(row["addr"] or "")) for row in rows)
+    servers = (
+        BackendServer(row["pxname"], row["svname"], row["status"] or "", _host(row["addr"] or "")) for row in rows
+    )
     return [member for member in servers if member.backend in BACKENDS and member.address]
 
 

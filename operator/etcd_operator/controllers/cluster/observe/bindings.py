@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 import structlog
 
 from etcd_operator.clients.kube.cache import WatchCache
-from etcd_operator.clients.kube.errors import Forbidden, KubeError
+from etcd_operator.clients.kube.errors import Forbidden, KubeError, TooLarge
 from etcd_operator.core.kube.names import Manifest, binding_namespaces
 from etcd_operator.core.kube.views import KubeObject
 from etcd_operator.core.pki.inspection import ca_bundle_digest, certificate_digest
@@ -41,6 +41,9 @@ async def find_outdated_bindings(
         try:
             bindings = await _list_bindings(cache, namespace, cluster, refresh=refresh)
         except Forbidden:
+            continue
+        except TooLarge:
+            outdated.append(f"{namespace}/*")  # Another namespace must not stop the reconcile.
             continue
         outdated += [f"{namespace}/{binding.name}" for binding in bindings if _is_outdated(binding, *digests)]
     return tuple(sorted(outdated))

@@ -13,7 +13,7 @@ import structlog
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.clients.kube.cache import WatchCache
 from etcd_operator.clients.kube.client import Kube
-from etcd_operator.clients.kube.errors import Forbidden, KubeError
+from etcd_operator.clients.kube.errors import Forbidden, KubeError, TooLarge
 from etcd_operator.clients.kube.resources import NAMESPACES, SECRETS, Resource
 from etcd_operator.controllers.cluster.state.clients import accepts_copies, copies_in_spec, has_copies_finalizer
 from etcd_operator.controllers.cluster.state.observation import (
@@ -83,7 +83,7 @@ class ClientObserver:
     async def list_copies(
         self, namespace: str, name: str, *, refresh: bool = True
     ) -> tuple[dict[NamespacedName, KubeObject], str]:
-        """Return the cluster's labeled Secret copies, and the error message if a list was forbidden (otherwise "")."""
+        """Return the cluster's labeled Secret copies, and the error message if a list failed (otherwise "")."""
         labels = _copy_labels(namespace, name)
         copies: dict[NamespacedName, KubeObject] = {}
         list_error = ""
@@ -93,7 +93,7 @@ class ClientObserver:
                 continue  # Copies exist only in other namespaces.
             try:
                 secrets = await reader.list(SECRETS, watched_namespace, labels=labels)
-            except Forbidden as error:
+            except (Forbidden, TooLarge) as error:  # Any tenant can give its Secrets these labels.
                 list_error = error.message
             else:
                 copies |= {(secret.namespace, secret.name): secret for secret in map(Secret, secrets)}

@@ -19,6 +19,8 @@ from etcd_operator.core.kube.warning_events import WarningEvent
 #: Bounds of the time between two reads for one object. Within them, it is as long as the object has been waiting.
 #: Most pods start within the lower bound, and then cause no request.
 MIN_READ_INTERVAL_SECONDS, MAX_READ_INTERVAL_SECONDS = 5.0, 30.0
+#: Each object costs one request, and anyone in the namespace can give a pod the cluster's label.
+MAX_AFFECTED_OBJECTS = 32
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -51,10 +53,11 @@ async def read_warning_events(
     stateful_set = objects.stateful_sets.get(name)
     affected: list[KubeObject] = [stateful_set] if stateful_set and len(objects.pods) < stateful_set.replicas else []
     affected += [pod for pod in objects.pods.values() if not is_running(pod)]
-    affected += [pod for pod in objects.other_pods.values() if pod.phase != "Running"]
     affected += [claim for claim in objects.claims.values() if claim.phase == "Pending"]
+    affected += [pod for pod in objects.other_pods.values() if pod.phase != "Running"]
     # A StatefulSet warning that predates the newest pod is obsolete, because pod creation has succeeded since.
     newest_pod_time = max((pod.created_at for pod in objects.pods.values()), default=None)
+    affected = affected[:MAX_AFFECTED_OBJECTS]
 
     async def read(item: KubeObject) -> ObjectWarnings:
         # A pod warning is obsolete if the pod's readiness has changed since.

@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import Mapping
 
 from etcd_operator.clients.kube.client import Kube
+from etcd_operator.clients.kube.errors import TooLarge
 from etcd_operator.clients.kube.resources import CLUSTER_KINDS, Resource
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.kube.views import KubeObject
@@ -23,13 +24,11 @@ class NamespaceIndex:
     async def read(cls, kube: Kube, namespace: str) -> "NamespaceIndex":
         """Index the kinds that a cluster consists of, with one request each. Raises `KubeError`."""
         resources = CLUSTER_KINDS.values()
-        lists = await asyncio.gather(
-            *(kube.list(resource, namespace, metadata_only=True, limit=MAX_INDEXED_OBJECTS) for resource in resources)
-        )
+        lists = await asyncio.gather(*(_list_metadata(kube, resource, namespace) for resource in resources))
         complete = {
             resource: KubeObject.by_name(items)
             for resource, items in zip(resources, lists, strict=True)
-            if len(items) < MAX_INDEXED_OBJECTS
+            if items is not None and len(items) < MAX_INDEXED_OBJECTS
         }
         return cls(kube, complete)
 
@@ -44,3 +43,10 @@ class NamespaceIndex:
         if known is not None and not any(labels.items() <= item.labels.items() for item in known.values()):
             return []
         return await self._kube.list(resource, namespace, labels=labels)
+
+
+async def _list_metadata(kube: Kube, resource: Resource, namespace: str) -> list[Manifest] | None:
+    try:
+        return await kube.list(resource, namespace, metadata_only=True, limit=MAX_INDEXED_OBJECTS)
+    except TooLarge:
+        return None  # The large objects may be unrelated to the cluster.

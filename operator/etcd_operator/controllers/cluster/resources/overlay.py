@@ -3,6 +3,7 @@
 import posixpath
 from pathlib import PurePosixPath
 
+from etcd_operator.api.limits import POD_TEMPLATE_LIMIT, TOO_LARGE
 from etcd_operator.core.etcd.options import environment_advice
 from etcd_operator.core.kube.merge import keyed_items, merge_key_problems
 from etcd_operator.core.kube.names import GROUP, Manifest, object_labels
@@ -37,6 +38,8 @@ RESERVED_POD_FIELDS = ("hostname", "subdomain", "restartPolicy", "setHostnameAsF
 def overlay_problems(overlay: Manifest, version: str) -> list[str]:
     """Return one message for each reason why the overlay cannot be used with this etcd version."""
     metadata, pod = overlay.get("metadata") or {}, overlay.get("spec") or {}
+    if TOO_LARGE in pod:
+        return [POD_TEMPLATE_LIMIT.describe("spec.podTemplate")]
     problems = [
         f"The label {label} in spec.podTemplate.metadata.labels is managed by the operator."
         for label in metadata.get("labels") or {}

@@ -18,6 +18,7 @@ from pydantic.alias_generators import to_camel
 from etcd_operator.api.cluster.spec import EtcdClusterSpec
 from etcd_operator.core.backup.restore_history import request_key
 from etcd_operator.core.backup.revision_bump import MIN_GAP_REVISIONS
+from etcd_operator.core.budget import KIB, Budget, check_json
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.kube.timestamps import parse_timestamp
 from etcd_operator.core.kube.views import Pod
@@ -263,6 +264,16 @@ class ClusterRecord:
 
 
 _CODEC = TypeAdapter(ClusterRecord)
+#: Users can edit the annotation. A record with the largest pod templates has about 12,000 values.
+RECORD_BUDGET = Budget(max_bytes=256 * KIB, max_values=20_000)
+
+
+def _check_size(text: str) -> str:
+    check_json(text.encode(), RECORD_BUDGET)
+    return text
+
+
+_SIZE_CHECK = TypeAdapter[str](Annotated[str, AfterValidator(_check_size)])
 
 
 def encode_record(record: ClusterRecord) -> str:
@@ -278,4 +289,4 @@ def decode_record(text: str) -> ClusterRecord:
     Raises:
         ValidationError: The version is unknown, or anything other than a restore or recovery section is invalid.
     """
-    return _CODEC.validate_json(text)
+    return _CODEC.validate_json(_SIZE_CHECK.validate_python(text))

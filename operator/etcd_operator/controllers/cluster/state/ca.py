@@ -15,7 +15,6 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 from enum import Enum
-from functools import lru_cache
 from typing import Self
 
 from pydantic import ValidationError
@@ -25,7 +24,8 @@ from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
 from etcd_operator.controllers.cluster.resources.secrets import Side
 from etcd_operator.core.kube.names import CLIENT_CA_DIGEST, PEER_CA_DIGEST
 from etcd_operator.core.kube.views import Pod
-from etcd_operator.core.pki.inspection import PKIError, bundle, inspect, key_matches, signed_by, split_bundle
+from etcd_operator.core.pki.cache import cache_by_size
+from etcd_operator.core.pki.inspection import PKIError, bundle, inspect, key_matches, load_key, signed_by, split_bundle
 from etcd_operator.core.pki.issuing import KeyPair
 
 
@@ -152,7 +152,7 @@ def _parse_ca(prefix: str, data: Mapping[str, bytes]) -> CA | None:
     return _parse_issuer_ca(cert, data[f"{prefix}.issuer"], operator)
 
 
-@lru_cache(maxsize=4096)
+@cache_by_size
 def _parse_issuer_ca(cert: bytes, issuer: bytes, operator: KeyPair) -> IssuerCA | None:
     try:
         if not signed_by(operator.cert_pem, cert) or not key_matches(operator.cert_pem, operator.key_pem):
@@ -162,13 +162,16 @@ def _parse_issuer_ca(cert: bytes, issuer: bytes, operator: KeyPair) -> IssuerCA 
         return None
 
 
-@lru_cache(maxsize=4096)
+@cache_by_size
 def ca_key_pair_problem(cert: bytes, key: bytes) -> str | None:
     """Return why the certificate and key do not form a CA, or `None` if they do."""
     try:
         if not inspect(cert).is_ca:
             return "the certificate is not a CA certificate"
-        return None if key_matches(cert, key) else "the key does not belong to the certificate"
+        if key_matches(cert, key):
+            return None
+        load_key(key)  # Raises the specific error for an unusable key.
+        return "the key does not belong to the certificate"
     except PKIError as error:
         return str(error)
 
@@ -188,7 +191,7 @@ def is_successor(before: Mapping[str, bytes], after: Mapping[str, bytes]) -> boo
     return after.get("tls.crt") in (before.get("tls.crt"), before.get("next.crt", b"-"))
 
 
-@lru_cache(maxsize=4096)
+@cache_by_size
 def trust_digest(certificates: bytes) -> str:
     """Return dot-separated short hashes of a bundle's certificates for an annotation, or "" for an empty bundle."""
     if not certificates:
@@ -236,7 +239,7 @@ def _actual_and_desired_digests(desired: DesiredCluster, pod: Pod) -> list[tuple
     ]
 
 
-@lru_cache(maxsize=4096)
+@cache_by_size
 def _bundle(*pems: bytes) -> bytes:
     return bundle(*pems)
 

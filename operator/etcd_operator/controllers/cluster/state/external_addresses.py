@@ -6,7 +6,6 @@ known to be gone.
 
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
-from functools import lru_cache
 from urllib.parse import urlsplit
 
 from etcd_operator.api.cluster.spec import EtcdClusterSpec
@@ -15,6 +14,7 @@ from etcd_operator.controllers.cluster.state.observation import MAX_CERTIFICATE_
 from etcd_operator.core.etcd.model import bracket_ipv6
 from etcd_operator.core.kube.names import CLIENT_PORT, Names
 from etcd_operator.core.kube.views import KubeObject
+from etcd_operator.core.pki.cache import cache_by_size
 from etcd_operator.core.pki.inspection import PKIError, inspect
 
 #: Three addresses tolerate the loss of one node while another one is drained.
@@ -125,7 +125,7 @@ def _published_urls(observed: Observation) -> list[str]:
     return [*((status.endpoints and status.endpoints.external) or ()), *members]
 
 
-@lru_cache(maxsize=1024)
+@cache_by_size
 def _parse_ip_sans(certificate: bytes) -> tuple[str, ...]:
     try:
         return inspect(certificate).ip_addresses

@@ -30,7 +30,7 @@ from etcd_operator.controllers.cluster.state.trust import (
 )
 from etcd_operator.core.kube.compare import digest
 from etcd_operator.core.kube.views import KubeObject
-from etcd_operator.core.pki.inspection import PKIError, inspect, load_key, needs_renewal, signed_by
+from etcd_operator.core.pki.inspection import PKIError, inspect, load_key, needs_renewal, signed_by, split_bundle
 from etcd_operator.core.pki.issuing import KeyPair
 from etcd_operator.core.problem import Problem, sentences
 
@@ -187,8 +187,11 @@ def _find_root(observed: Observation, side: Side, chain: bytes, live: KubeObject
         advice = f"the issuer did not return its root CA. Provide it in spec.tls.{side}.caSecretRef"
     else:
         secret = observed.provided_ca_secrets.get(side)
-        candidates = bundle_certificates(secret.data.get("ca.crt", b"")) if secret else ()
         source = f"Secret {reference.name} (spec.tls.{side}.caSecretRef)"
+        try:
+            candidates = split_bundle(secret.data.get("ca.crt", b"")) if secret else ()
+        except PKIError as error:
+            raise PKIError(f"cannot read ca.crt in {source}: {error}. Store only the root CA there") from None
         state = f"ca.crt in {source} lacks the issuer's root CA" if secret else f"{source} does not exist"
         advice = f"the CA is unknown, because {state}. Store the root CA there"
     roots = [pem for pem in candidates if inspect(pem).is_ca and signed_by(pem, pem) and signed_by(chain, pem)]

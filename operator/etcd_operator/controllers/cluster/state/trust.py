@@ -1,12 +1,12 @@
 """Determines which CA the members trust and which one can sign."""
 
 from datetime import datetime
-from functools import lru_cache
 
 from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
 from etcd_operator.controllers.cluster.resources.secrets import Side, ca_common_name, ca_secret_name
 from etcd_operator.controllers.cluster.state.ca import StoredCA, has_expired, parse_stored_ca
 from etcd_operator.controllers.cluster.state.observation import Observation
+from etcd_operator.core.pki.cache import cache_by_size
 from etcd_operator.core.pki.inspection import PKIError, inspect, key_matches, signed_by, split_bundle
 
 
@@ -43,7 +43,7 @@ def is_in_bundle(certificate: bytes, trusted: bytes) -> bool:
     return not trusted or certificate in bundle_certificates(trusted)
 
 
-@lru_cache(maxsize=4096)
+@cache_by_size
 def bundle_certificates(certificates: bytes) -> tuple[bytes, ...]:
     try:
         return split_bundle(certificates)
@@ -73,7 +73,7 @@ def trusted_bundle(observed: Observation, desired: DesiredCluster, side: Side) -
     return b"".join(cert for cert in bundle_certificates(trusted) if not has_expired(cert, earliest_time(observed)))
 
 
-@lru_cache(maxsize=4096)
+@cache_by_size
 def key_pair_problem(cert: bytes, key: bytes, ca_bundle: bytes) -> str | None:
     try:
         if not signed_by(cert, ca_bundle):

@@ -20,9 +20,6 @@ MACROS = {
     "@midnight": "0 0 * * *",
     "@hourly": "0 * * * *",
 }
-#: Initial window of the backward search for the last run. The window widens on each pass, so a year of missed runs
-#: costs no more for a schedule that runs every minute than for a yearly one.
-INITIAL_SEARCH_WINDOW = timedelta(hours=1)
 #: Arbitrary starting point for checking that an expression ever matches.
 _REFERENCE_DATE = datetime(2026, 1, 1, tzinfo=UTC)
 
@@ -65,13 +62,16 @@ class Timetable:
 
     def last(self, after: datetime, until: datetime) -> datetime | None:
         """Return the last run time in the interval (after, until], or None if there is none."""
-        window = INITIAL_SEARCH_WINDOW
-        while after < until:
-            start = max(after, until - window)
-            run_time = None
-            while (candidate := self.next(run_time or start)) is not None and candidate <= until:
-                run_time = candidate
-            if run_time is not None or start == after:
-                return run_time
-            window *= 4
-        return None
+        found = self.next(after)
+        if found is None or found > until:
+            return None
+        # Bisect, so that the cost does not depend on the number of missed runs. There is no run in (end, until].
+        end = until
+        while end - found >= timedelta(minutes=1):
+            middle = (found + (end - found) / 2).replace(microsecond=0)
+            candidate = self.next(middle)
+            if candidate is not None and candidate <= until:
+                found = candidate
+            else:
+                end = middle
+        return found

@@ -169,7 +169,7 @@ EARLY = generate_ca("early", NOW + timedelta(days=9))
         ({"tls_crt": None}, "The key tls.crt is missing"),
         ({"tls_key": None}, "The key tls.key is missing"),
         ({"tls_crt": b"x"}, "The value of tls.crt is invalid: the value is not a PEM certificate"),
-        ({"tls_key": b"x"}, "The value of tls.key is invalid: the key does not belong to the certificate"),
+        ({"tls_key": b"x"}, "The value of tls.key is invalid: the value is not an unencrypted PEM private key"),
         (
             {"tls_key": make_ca("peer").key_pem},
             "The value of tls.key is invalid: the key does not belong to the certificate",

@@ -12,6 +12,7 @@ from dataclasses import replace
 from typing import Any
 
 from etcd_operator.api.cluster.spec import EtcdClusterSpec
+from etcd_operator.api.limits import EXTRA_OPTIONS_LIMIT, TOO_LARGE
 from etcd_operator.controllers.cluster.resources.config_map import render_settings
 from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
 from etcd_operator.controllers.cluster.resources.overlay import overlay_problems
@@ -98,8 +99,13 @@ def rendering_changes(desired: DesiredCluster) -> list[str]:
 def find_spec_problems(spec: EtcdClusterSpec) -> list[str]:
     """Return one message for each error in the spec that the CRD's validation cannot detect."""
     overlay = spec.pod_template.model_dump(by_alias=True, exclude_none=True, mode="json")
+    extra = spec.options.extra
+    if TOO_LARGE in extra:
+        option_problems = [EXTRA_OPTIONS_LIMIT.describe("spec.options.extra")]
+    else:
+        option_problems = check_extra(spec.version, extra)
     return [
-        *check_extra(spec.version, spec.options.extra),
+        *option_problems,
         *overlay_problems(overlay, spec.version),
         *proxy_template_problems(spec.proxy),
         *cluster_helper_problems(spec),

@@ -1,0 +1,86 @@
+"""Limits for etcd's responses. A member runs an image that the user chose, so it can send anything.
+
+gRPC enforces the limits in bytes while it receives and decompresses a message. They belong to a channel.
+"""
+
+from collections.abc import Sized
+from typing import Any
+
+from google.protobuf.message import DecodeError
+
+from etcd_operator.core.budget import KIB, MIB
+from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
+from etcd_operator.core.etcd.model import TLSIdentity
+
+#: The member list of seven members has about 2 KiB.
+MAX_RESPONSE_BYTES = 32 * KIB
+#: For a page of keys or a part of a snapshot. etcd's default limit for a value is 1.5 MiB.
+MAX_DATA_BYTES = 4 * MIB
+#: For the headers or the trailers of a response, which include the error message.
+MAX_METADATA_BYTES = 16 * KIB
+#: For the members, the alarms or the errors in one response. The operator runs at most seven members.
+MAX_ENTRIES = 32
+MAX_URLS_PER_MEMBER = 8
+MAX_VERSION_CHARS = 64
+#: gRPC parses the credentials for every channel. An RSA key of 4096 bits has 3.3 KiB.
+MAX_CREDENTIAL_CERTIFICATE_BYTES = 128 * KIB
+MAX_CREDENTIAL_KEY_BYTES = 4 * KIB
+
+#: The fields of a RangeResponse other than its keys: header, more and count.
+_OTHER_RANGE_FIELDS = 3
+_WIRE_VARINT, _WIRE_BYTES = 0, 2
+
+
+def invalid_response(problem: str) -> EtcdError:
+    """Return the error for a response that etcd would not send. `problem` is a predicate."""
+    return EtcdError(ErrorKind.OTHER, f"the member's response {problem}")
+
+
+def check_count(entries: Sized, limit: int, what: str) -> None:
+    """Raise `EtcdError` if a repeated field or a string is too long."""
+    if len(entries) > limit:
+        raise invalid_response(f"has more than {limit} {what}")
+
+
+def check_identity(identity: TLSIdentity) -> None:
+    """Raise `EtcdError` if the TLS credentials, which come from Secrets that users can edit, are too large."""
+    certificate_bytes = max(len(identity.ca or b""), len(identity.cert or b""))
+    if certificate_bytes > MAX_CREDENTIAL_CERTIFICATE_BYTES or len(identity.key or b"") > MAX_CREDENTIAL_KEY_BYTES:
+        raise EtcdError(ErrorKind.TLS, "the client's certificates are larger than 128 KiB, or its key than 4 KiB")
+
+
+def parse_response(response_type: Any, content: bytes) -> Any:
+    """Parse a protobuf message. Raises `EtcdError`."""
+    try:
+        return response_type.FromString(content)
+    except DecodeError:
+        raise invalid_response("is malformed") from None
+
+
+def check_key_count(content: bytes, limit: int) -> None:
+    """Count the fields of a RangeResponse before it is parsed, because an empty key takes only two bytes.
+
+    Source: https://protobuf.dev/programming-guides/encoding/. Raises `EtcdError`.
+    """
+    position = 0
+    for _ in range(limit + _OTHER_RANGE_FIELDS):
+        if position >= len(content):
+            return
+        tag, position = _read_varint(content, position)
+        number, position = _read_varint(content, position)
+        if tag & 7 == _WIRE_BYTES:
+            position += number
+        elif tag & 7 != _WIRE_VARINT:
+            raise invalid_response("is malformed")
+    if position < len(content):
+        raise invalid_response(f"has more than {limit} keys")
+
+
+def _read_varint(content: bytes, position: int) -> tuple[int, int]:
+    """Return the number at `position`, and the position after it."""
+    number = 0
+    for index, byte in enumerate(content[position : position + 10]):
+        number |= (byte & 0x7F) << (7 * index)
+        if byte < 0x80:
+            return number, position + index + 1
+    raise invalid_response("is malformed")
