@@ -145,6 +145,28 @@ def test_foreign_member_is_reported_within_one_round_of_checks(
     assert {entry["name"]: entry.get("reason") for entry in scheduler.status["members"]}[member] == "ForeignData"
 
 
+@pytest.mark.parametrize(("is_restarted", "expected_probes"), [(False, 3), (True, 6)])
+def test_responses_of_a_health_check_are_reused_only_for_the_same_processes(
+    scheduler: Scheduler, is_restarted: bool, expected_probes: int
+) -> None:
+    world = scheduler.world
+    world.apply(spec())
+    world.settle()
+    scheduler.run(60, until=lambda: scheduler.evaluations > 0 and not world.operator.has_event)
+    follower = next(name for name in world.etcd.processes if name != scheduler.status["leader"])
+    world.etcd.processes[follower].frozen = True
+    pod = world.store.get("Pod", follower)
+    assert pod is not None
+    pod["status"]["conditions"] = [{"type": "Ready", "status": "False"}]
+    if is_restarted:
+        pod["status"]["containerStatuses"][0]["state"] = {"running": {"startedAt": "2100-01-01T00:00:00Z"}}
+    world.store.touch(pod)
+    scheduler.probes = 0
+    world.reconcile(watch_lags=True)
+    assert scheduler.status["phase"] == "Degraded"
+    assert scheduler.probes == expected_probes
+
+
 def test_healing_starts_on_time_after_a_long_grace_period(scheduler: Scheduler) -> None:
     scheduler.join_fleet(healing={"replaceAfter": "10m"})
     world = scheduler.world

@@ -112,6 +112,17 @@ def progress_marker(cluster: EtcdCluster, names: Names, objects: Objects) -> int
     return hash((cluster.metadata.generation, frozenset(cluster.metadata.annotations.items()), frozenset(versions)))
 
 
+def process_marker(objects: Objects) -> int:
+    """Return a value that changes when earlier responses of the members can no longer be reused.
+
+    It ignores readiness. A hung member's pod turns unready while the operator waits for its response.
+    """
+    processes = {(pod.uid, pod.ip, pod.is_terminating, pod.container("etcd").running) for pod in objects.pods.values()}
+    inputs = (*objects.config_maps.values(), *objects.secrets.values(), *objects.claims.values())
+    versions = {(item.uid, item.metadata.get("resourceVersion")) for item in inputs}
+    return hash((frozenset(processes), frozenset(versions)))
+
+
 def _jitter(observed: Observation) -> float:
     """Return a factor near 1 that is fixed for each cluster, so that clusters that start together drift apart."""
     fraction = zlib.crc32(f"{observed.names.namespace}/{observed.names.name}".encode()) / 2**32

@@ -31,6 +31,7 @@ from etcd_operator.controllers.cluster.controller.polling import (
     PollSchedule,
     is_impaired,
     is_progress,
+    process_marker,
     progress_marker,
     schedule_polls,
 )
@@ -106,6 +107,7 @@ class ClusterMemory(Memory):
     #: When a step, an object or a condition last changed the cluster.
     idle_since: float = 0.0
     progress_marker: int | None = None
+    process_marker: int | None = None
     #: The result of `Fleet.turn` for the last status.
     turn: Turn = field(default_factory=Turn)
     #: No object can be created in a terminating namespace.
@@ -224,6 +226,8 @@ class EtcdClusterController(BaseController[ClusterMemory]):
         if marker != memory.progress_marker:
             memory.progress_marker = marker
             memory.idle_since = self._clock.monotonic()
+        if (processes := process_marker(live.objects)) != memory.process_marker:
+            memory.process_marker = processes
             answers = None  # They may come from pods that no longer exist.
         return await self._evaluate(memory, live, answers, refresh=refresh)
 
