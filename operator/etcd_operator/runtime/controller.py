@@ -202,7 +202,7 @@ class BaseController(ABC, Generic[MemoryT]):
             log.info("reconcile.conflict", error=str(error))
             return Result(requeue_after=CONFLICT_RETRY_SECONDS)
         except TooLarge as error:
-            self._report_too_large(key, error)
+            self.report_too_large(key, error)
             raise
 
     async def _run_cached(
@@ -333,7 +333,7 @@ class BaseController(ABC, Generic[MemoryT]):
                 self._events.emit(raw, "Warning", "AnnotationIgnored", warning)
         memory.annotation_warnings = warnings
 
-    def _report_too_large(self, key: Key, error: TooLarge) -> None:
+    def report_too_large(self, key: Key, error: TooLarge) -> None:
         """Report an oversized object or list in an event, because the status cannot be computed without it."""
         memory = self._memories.get(key)
         uid = memory.uid if memory else error.details.get("uid")

@@ -17,7 +17,7 @@ import structlog
 
 from etcd_operator.clients.kube.cache import version_of
 from etcd_operator.clients.kube.client import Kube
-from etcd_operator.clients.kube.errors import Conflict, NotFound
+from etcd_operator.clients.kube.errors import Conflict, NotFound, TooLarge
 from etcd_operator.clients.kube.resources import ETCDCLUSTERS, LEASES, OWN_KINDS
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.kube.shards import (
@@ -132,7 +132,11 @@ class ShardGate:
         if not changed and key in self._held_clusters:
             return await controller.reconcile(key, changed=False)
         self._held_clusters.discard(key)
-        raw = await self._cache.get(OWN_KINDS[key.kind], key.namespace, key.name)
+        try:
+            raw = await self._cache.get(OWN_KINDS[key.kind], key.namespace, key.name)
+        except TooLarge as error:
+            controller.report_too_large(key, error)
+            raise
         if raw is None:
             self._unlink(key)
             self._released_at.pop(key, None)
@@ -156,7 +160,10 @@ class ShardGate:
             return select_shard(raw, self._shards)
         cluster = Key(ETCDCLUSTERS.kind, *referenced_cluster(raw))
         is_watched = not self._namespaces or cluster.namespace in self._namespaces
-        raw_cluster = await self._cache.get(ETCDCLUSTERS, cluster.namespace, cluster.name) if is_watched else None
+        try:
+            raw_cluster = await self._cache.get(ETCDCLUSTERS, cluster.namespace, cluster.name) if is_watched else None
+        except TooLarge:
+            raw_cluster = None  # The controller reports it, unless that would reveal another namespace's cluster.
         placement = self._placement(cluster, raw_cluster) if raw_cluster else None
         self._unlink(key)
         self._cluster_of[key] = cluster

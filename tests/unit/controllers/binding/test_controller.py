@@ -147,7 +147,7 @@ def reconcile(kube: FakeKube, monkeypatch: pytest.MonkeyPatch, request: pytest.F
     def run(times: int, key: Key = KEY, between: Callable[[], None] = lambda: None) -> list[Result]:
         async def run_all() -> list[Result]:
             controller = ApiServerBindingController(make_context(kube))
-            results = []
+            results: list[Result] = []
             for _ in range(times):
                 between()
                 if not (kube.is_watch_frozen and results):

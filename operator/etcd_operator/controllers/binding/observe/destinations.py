@@ -13,7 +13,7 @@ from ipaddress import ip_address
 
 from etcd_operator.clients.etcd.keyspace import parse_endpoint
 from etcd_operator.clients.kube.client import Kube
-from etcd_operator.clients.kube.errors import Forbidden
+from etcd_operator.clients.kube.errors import Forbidden, TooLarge
 from etcd_operator.clients.kube.resources import ETCDCLUSTERS, PODS, SERVICES
 from etcd_operator.controllers.binding.state.destinations import (
     ServiceName,
@@ -126,7 +126,7 @@ class Destinations:
         cluster_name = name.service.removesuffix(peer_suffix) if name.hostname else name.service
         try:
             cluster = await self._kube.get(ETCDCLUSTERS, name.namespace, cluster_name)
-        except Forbidden:
+        except (Forbidden, TooLarge):
             return False
         return cluster is not None and allows_bindings_from(cluster, namespace)
 

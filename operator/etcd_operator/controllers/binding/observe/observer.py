@@ -14,7 +14,7 @@ from etcd_operator.clients.etcd.keyspace import StorageConfig
 from etcd_operator.clients.kube.agent_image import AgentImage
 from etcd_operator.clients.kube.cache import Reader, WatchCache
 from etcd_operator.clients.kube.client import Kube
-from etcd_operator.clients.kube.errors import Forbidden, NotFound
+from etcd_operator.clients.kube.errors import Forbidden, NotFound, TooLarge
 from etcd_operator.clients.kube.resources import (
     CONFIGMAPS,
     DEPLOYMENTS,
@@ -170,7 +170,7 @@ class Observer:
         """
         try:
             cluster = await reader.get(ETCDCLUSTERS, *binding.cluster)
-        except Forbidden:
+        except (Forbidden, TooLarge):
             return None
         return cluster if cluster and allows_bindings_from(cluster, binding.namespace) else None
 
