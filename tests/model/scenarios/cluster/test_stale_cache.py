@@ -55,7 +55,7 @@ def test_paused_cluster_is_not_changed_while_the_pause_is_not_cached(world: Worl
     world.settle()
     world.operator.watches.lagging = {"EtcdCluster"}
     world.apply(EtcdClusterSpec(members=3, paused=True))
-    world.delete("StatefulSet", "a", "Orphan")
+    world.delete("Service", "a-peers")
     assert set(run(world, 5)) == {"apply status"}
 
 
