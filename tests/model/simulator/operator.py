@@ -104,7 +104,7 @@ class StoreKube:
         self.reads += 1
         if resource.kind in self._store.unserved_kinds:
             raise NotFound(status=404, reason="NotFound", message="the server could not find the requested resource")
-        stored = self._store.all(resource.kind, labels, with_foreign=metadata_only)
+        stored = self._store.all(resource.kind, labels, with_foreign=metadata_only)[:limit]
         manifests = [cast(Manifest, _copy(manifest)) for manifest in stored]
         if not metadata_only:
             self.cache.record_read(resource, self.cache.entries(resource, namespace, labels=labels), manifests)

@@ -5,7 +5,7 @@ of the other kinds only the objects with the operator's managed-by label. An obj
 therefore exist. See docs/content/decisions/watch-cache.md for what callers may conclude from it.
 
 Whatever the cache cannot answer is read from the API server: a kind without a working watch, and an object that
-exceeds a size limit. Objects are stored as compressed JSON, which is about 20 times smaller than parsed objects.
+exceeds a size limit. Objects are stored as compressed JSON, because parsed objects are many times larger.
 """
 
 import asyncio
@@ -33,7 +33,7 @@ from etcd_operator.core.kube.names import (
     cluster_of_binding,
 )
 
-#: Limit for the JSON of one object. The operator's own objects have up to 20 KiB, but anyone can set its labels.
+#: Limit for the JSON of one object. The operator's own objects have about 10 KiB, but anyone can set its labels.
 MAX_OBJECT_BYTES = 128 * 1024
 #: Limits for the compressed objects of one namespace, and of all namespaces.
 MAX_NAMESPACE_BYTES, MAX_TOTAL_BYTES = 48 * 1024**2, 128 * 1024**2

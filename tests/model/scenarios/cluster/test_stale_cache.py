@@ -5,6 +5,7 @@ from collections.abc import Iterator
 import pytest
 
 from etcd_operator.api.cluster.spec import EtcdClusterSpec
+from etcd_operator.controllers.cluster.observe.namespace_index import MAX_INDEXED_OBJECTS
 from model.scenarios.builders import condition
 from model.simulator.watches import WATCHED_KINDS
 from model.simulator.world import CLAIM, World
@@ -135,6 +136,14 @@ def test_unwatched_object_that_takes_a_name_during_creation_is_not_used(world: W
     run(world, 10)
     assert world.has_condition_reason("NameConflict")
     assert world.store.get("StatefulSet", "a") is None
+
+
+def test_taken_name_is_found_in_a_large_namespace(world: World) -> None:
+    for number in range(MAX_INDEXED_OBJECTS):
+        world.store.add_foreign("Service", f"a-{number}")
+    world.store.add_foreign("Service", "a-peers")
+    assert set(run(world, 2)) == {"apply status"}
+    assert world.has_condition_reason("NameConflict")
 
 
 @pytest.mark.sampled(every=7)
