@@ -104,8 +104,10 @@ class StoreKube:
         self.reads += 1
         if resource.kind in self._store.unserved_kinds:
             raise NotFound(status=404, reason="NotFound", message="the server could not find the requested resource")
-        stored = self._store.all(resource.kind, labels, with_foreign=metadata_only)[:limit]
-        manifests = [cast(Manifest, _copy(manifest)) for manifest in stored]
+        stored = self._store.all(resource.kind, labels, with_foreign=metadata_only)
+        if namespace is not None:
+            stored = [raw for raw in stored if raw["metadata"].get("namespace", namespace) == namespace]
+        manifests = [cast(Manifest, _copy(manifest)) for manifest in stored[:limit]]
         if not metadata_only:
             self.cache.record_read(resource, self.cache.entries(resource, namespace, labels=labels), manifests)
         return manifests
