@@ -6,6 +6,7 @@ import pytest
 
 from etcd_operator.api.cluster.spec import EtcdClusterSpec
 from etcd_operator.controllers.cluster.observe.namespace_index import MAX_INDEXED_OBJECTS
+from etcd_operator.runtime.controller import CONFLICT_RETRY_SECONDS
 from model.scenarios.builders import condition
 from model.simulator.watches import WATCHED_KINDS
 from model.simulator.world import CLAIM, World
@@ -44,6 +45,20 @@ def test_creation_reads_the_objects_only_twice(world: World) -> None:
         reads += world.operator.kube.reads
     assert condition(world, "Ready")["status"] == "True"
     assert reads == 10 + 3 + 10  # Before the first write, the members' claims, and before the bootstrap is recorded.
+
+
+def test_conflict_with_a_new_claim_does_not_slow_down_the_creation(world: World) -> None:
+    world.apply(EtcdClusterSpec.model_validate({"members": 3, "storage": {"deletionPolicy": "Delete"}}))
+    run_until_exists(world, "StatefulSet", "a")
+    world.tick()
+    run(world, 2)  # The bootstrap and the members are recorded before the claims get their owner.
+    world.edit(CLAIM, "data-a-0", {"metadata": {"annotations": {"provisioner": "done"}}})
+    assert "patch PersistentVolumeClaim" in world.reconcile(watch_lags=True)
+    assert world.operator.result.requeue_after == CONFLICT_RETRY_SECONDS
+    for _ in range(20):
+        run(world, 1)
+        assert world.operator.kube.reads == 0
+    assert condition(world, "Ready")["status"] == "True"
 
 
 def test_restarted_operator_observes_a_healthy_cluster_without_requests(world: World) -> None:

@@ -86,8 +86,11 @@ def _is_creation_plan(state: ClusterState, plan: Plan) -> bool:
 
 def _is_creation_step(state: ClusterState, plan: Plan, step: Step) -> bool:
     match step:
-        case IssueCA() | SetOwner():
-            return not state.desired.bootstrapped  # The cluster has no data and no clients yet.
+        case IssueCA():
+            return not state.desired.bootstrapped
+        case SetOwner():
+            # Without this Service, no client has written to the volume yet.
+            return state.desired.names.client_service not in state.observed.objects.services
         case Apply(absent=True) if plan.rule == workload.sync_workload.__name__:
             return not state.desired.bootstrapped  # Afterward, someone must have deleted the object.
         case _:

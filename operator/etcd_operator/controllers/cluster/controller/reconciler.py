@@ -283,15 +283,23 @@ class EtcdClusterController(BaseController[ClusterMemory]):
         memory, state, plan = current.memory, current.state, current.plan
         is_creating = memory.creating_generation is not None and continues_creation(state, plan)
         is_creating |= starts_creation(state, plan)
+        generation = current.live.cluster.metadata.generation if is_creating else None
         # After a failure, the cache may lack a write that took effect.
         memory.needs_live_read = True
         memory.creating_generation = None
-        if interrupted := await self._execute_steps(current):
-            return interrupted
-        if not current.live.has_unwatched_objects:
+        try:
+            interrupted = await self._execute_steps(current)
+        except Conflict:
+            # Kubernetes also writes to new claims and StatefulSets. If no event changes the plan, it gets confirmed.
+            memory.creating_generation = generation
+            if current.is_cached:
+                memory.needs_live_read = False
+                memory.last_steps = plan.steps
+            raise
+        if interrupted is None and not current.live.has_unwatched_objects:
             memory.needs_live_read = not is_creating and needs_confirmation(state, plan, is_creating=False)
-            memory.creating_generation = current.live.cluster.metadata.generation if is_creating else None
-        return None
+            memory.creating_generation = generation
+        return interrupted
 
     async def _execute_steps(self, current: Evaluation) -> Result | None:
         """Execute the plan's steps. Return None if all succeed, and otherwise the result of the reconcile."""

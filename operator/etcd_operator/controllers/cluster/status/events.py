@@ -60,7 +60,7 @@ def _step_event(step: steps.Step, operation: Operation | None, *, published: boo
             return normal("SavingSnapshots", f"Appending {step.entries} no-op entries to the Raft log.")
         case steps.RetainVolume():
             return normal("RetainingVolume", f"Setting the reclaim policy of PersistentVolume {step.volume} to Retain.")
-        case steps.SetOwner():
+        case steps.SetOwner() if published:
             return normal("Applying", f"Updating the owner of PersistentVolumeClaim {step.claim}.")
         case steps.Annotate() if operation is Operation.RETIRE_VOLUMES:
             return normal("RetainingVolume", f"Retaining PersistentVolumeClaim {step.name}.")
