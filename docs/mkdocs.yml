@@ -46,6 +46,7 @@ nav:
       - reference/limitations.md
       - reference/compatibility.md
       - benchmarks.md
+      - fleet-benchmark.md
   - Concepts:
       - concepts/quorum.md
       - concepts/topology.md

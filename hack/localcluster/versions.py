@@ -29,6 +29,7 @@ COREDNS: Final = "1.8.4"
 CERT_MANAGER: Final = "1.21.3"
 LOCAL_PATH_PROVISIONER: Final = "0.0.30"
 KUBE_ROUTER: Final = "2.1.0"
+KWOK: Final = "0.8.0"
 PAUSE: Final = "3.10.2"
 
 #: A client of etcd's JSON gateway, for tests.
@@ -61,6 +62,8 @@ EXTRA_GO_MODULES: Final = {
     "etcd-3.5.35": {"go.etcd.io/etcd/server/v3": "3.5.35"},
     "versitygw": {"github.com/versity/versitygw": "1.8.0"},  # an S3 server, for tests of backups
     "cert-manager": {"github.com/cert-manager/cert-manager": CERT_MANAGER},
+    # Its other requirements have the versions of the kube-apiserver module, so that shared packages compile once.
+    "kwok": {"sigs.k8s.io/kwok": KWOK},
 }
 
 #: kubeadm's default registry. The image names below match those that kubeadm requests.

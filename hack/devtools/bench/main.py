@@ -14,6 +14,7 @@ import sys
 import time
 from collections.abc import Callable, Iterator
 from dataclasses import asdict, dataclass
+from pathlib import Path
 from typing import Any
 
 from devtools import environment, kube
@@ -29,6 +30,8 @@ from devtools.bench.baseline import (
     etcd_cluster,
     wait_until_clean,
 )
+from devtools.bench.fleet import measure as fleet
+from devtools.bench.fleet import plot, simulation
 from localcluster.build import artifacts
 from localcluster.cluster import Cluster as LocalCluster
 from localcluster.progress import Progress
@@ -136,7 +139,8 @@ def create_crashing_clusters(cluster: kube.Cluster, count: int) -> None:
 def run_steady_state(options: argparse.Namespace) -> None:
     """Benchmark the operator's requests and resource usage in steady state."""
     cluster = open_cluster(options)
-    report = steady_state.measure(cluster, clusters=options.clusters, seconds=options.seconds)
+    shape = steady_state.Shape(members=options.members, proxy=options.proxy)
+    report = steady_state.measure(cluster, shape, clusters=options.clusters, seconds=options.seconds)
     print(
         f"{report.clusters} clusters in steady state for {report.seconds:.0f} s: {report.writes} writes "
         f"(excluding the Lease), {report.reads} reads, {report.cpu_percent:.2f}% of a core, "
@@ -145,6 +149,32 @@ def run_steady_state(options: argparse.Namespace) -> None:
     )
     if options.json:
         print(json.dumps(asdict(report)), flush=True)
+
+
+def run_fleet(options: argparse.Namespace) -> None:
+    """Benchmark the operator with many simulated clusters, on a local cluster of its own."""
+    settings = fleet.Settings(
+        sizes=sorted(set(options.sizes)),
+        shape=steady_state.Shape(members=options.members, proxy=options.proxy),
+        stuck=options.stuck,
+        rounds=options.rounds,
+        window_seconds=options.seconds,
+        growth_seconds=60 * options.growth_minutes,
+    )
+    with simulation.start(options.name, keep=options.keep) as simulated:
+        report = fleet.measure(simulated, settings)
+    print_report(report, options)
+
+
+def run_fleet_plot(options: argparse.Namespace) -> None:
+    """Print the growth plot for the saved output of `hack/bench fleet --json`."""
+    try:
+        results = json.loads(options.results.read_text().splitlines()[-1])["sizes"]
+    except (OSError, IndexError, KeyError, ValueError) as error:
+        sys.exit(
+            f"hack/bench: Cannot read {options.results} ({error!r}). Pass the output of `hack/bench fleet --json`."
+        )
+    print(plot.render(results))
 
 
 def run_lifecycle(options: argparse.Namespace) -> None:
@@ -208,12 +238,60 @@ def open_cluster(options: argparse.Namespace, *, old_etcd: str = "") -> kube.Clu
     return cluster
 
 
+def at_least(minimum: int) -> Callable[[str], int]:
+    """Return an argument type for whole numbers from `minimum` up."""
+
+    def parse_number(text: str) -> int:
+        if not text.isdecimal() or int(text) < minimum:
+            raise argparse.ArgumentTypeError(f"must be a whole number of at least {minimum}, not {text!r}")
+        return int(text)
+
+    return parse_number
+
+
+def add_shape_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument(
+        "--members", type=int, choices=(1, 3, 5, 7), default=3, help="members per cluster (default: %(default)s)"
+    )
+    parser.add_argument("--no-proxy", dest="proxy", action="store_false", help="create the clusters without proxies")
+
+
+def add_fleet_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("--name", default="fleet", help="local cluster to create and delete (default: %(default)s)")
+    parser.add_argument("--keep", action="store_true", help="keep the local cluster and the simulation running")
+    parser.add_argument(
+        "--sizes",
+        type=at_least(1),
+        nargs="+",
+        default=[100, 300, 1000],
+        metavar="N",
+        help="numbers of simulated clusters to measure (default: 100 300 1000)",
+    )
+    add_shape_arguments(parser)
+    parser.add_argument(
+        "--seconds", type=at_least(1), default=60, help="duration of each steady-state window (default: %(default)s)"
+    )
+    parser.add_argument(
+        "--stuck", type=at_least(0), default=200, help="number of clusters that cannot start (default: %(default)s)"
+    )
+    parser.add_argument(
+        "--rounds", type=at_least(0), default=3, help="rounds of the probe; 0 skips it (default: %(default)s)"
+    )
+    parser.add_argument(
+        "--growth-minutes",
+        type=at_least(1),
+        default=60,
+        help="total time for creating clusters, after which the size reached is the last (default: %(default)s)",
+    )
+
+
 def parse(argv: list[str] | None) -> argparse.Namespace:
-    common = argparse.ArgumentParser(add_help=False)
+    output = argparse.ArgumentParser(add_help=False)
+    output.add_argument("--json", action="store_true", help="print the results as JSON on the last line")
+    common = argparse.ArgumentParser(add_help=False, parents=[output])
     common.add_argument("--name", default="dev", help="local cluster to use or create (default: %(default)s)")
     common.add_argument("--nodes", type=int, help="number of nodes (default: unchanged, or 3 for a new cluster)")
     common.add_argument("--as-installed", action="store_true", help="measure the operator that is already installed")
-    common.add_argument("--json", action="store_true", help="print the results as JSON on the last line")
     parser = argparse.ArgumentParser(prog="hack/bench", description="Measure the operator on the local cluster.")
     commands = parser.add_subparsers(required=True)
     create_parser = commands.add_parser(
@@ -233,7 +311,14 @@ def parse(argv: list[str] | None) -> argparse.Namespace:
     steady_state_parser.add_argument(
         "--clusters", type=int, default=3, help="number of EtcdClusters (default: %(default)s)"
     )
+    add_shape_arguments(steady_state_parser)
     steady_state_parser.set_defaults(run=run_steady_state)
+    fleet_parser = commands.add_parser("fleet", parents=[output], help="measure the cost of many simulated clusters")
+    add_fleet_arguments(fleet_parser)
+    fleet_parser.set_defaults(run=run_fleet)
+    plot_parser = commands.add_parser("fleet-plot", help="print the results of fleet as an SVG image")
+    plot_parser.add_argument("results", type=Path, help="file with the output of `hack/bench fleet --json`")
+    plot_parser.set_defaults(run=run_fleet_plot)
     backup_parser = commands.add_parser("backup", parents=[common], help="measure backup and restore times")
     backup_parser.add_argument("--mib", type=int, default=1024, help="data size in MiB (default: %(default)s)")
     backup_parser.set_defaults(run=run_backup)

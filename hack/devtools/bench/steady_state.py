@@ -24,6 +24,14 @@ REQUESTS = "external_etcd_operator_api_requests_total"
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
+class Shape:
+    """The number of members of each EtcdCluster, and whether it has proxies."""
+
+    members: int
+    proxy: bool
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
 class Report:
     """Benchmark results. `writes` excludes the leader election Lease."""
 
@@ -81,7 +89,7 @@ def compare(before: Sample, after: Sample, *, clusters: int) -> Report:
     )
 
 
-def measure(cluster: kube.Cluster, *, clusters: int, seconds: float) -> Report:
+def measure(cluster: kube.Cluster, shape: Shape, *, clusters: int, seconds: float) -> Report:
     """Create the EtcdClusters, wait for steady state, and measure for `seconds`.
 
     Raises AssertionError if the operator restarts or loses leadership, or if an object changes with no write counted.
@@ -89,7 +97,7 @@ def measure(cluster: kube.Cluster, *, clusters: int, seconds: float) -> Report:
     names = [f"idle-{number}" for number in range(1, clusters + 1)]
     environment.make_namespace(cluster, NAMESPACE)
     try:
-        cluster.apply(*map(etcd_cluster, names), namespace=NAMESPACE)
+        cluster.apply(*(etcd_cluster(name, shape) for name in names), namespace=NAMESPACE)
         for name in names:
             cluster.wait_for_one(
                 environment.is_available, "etcdclusters", NAMESPACE, name, timeout=STARTUP_TIMEOUT_SECONDS
@@ -112,13 +120,15 @@ def measure(cluster: kube.Cluster, *, clusters: int, seconds: float) -> Report:
         cluster.kubectl("delete", "namespace", NAMESPACE, "--wait=false")
 
 
-def etcd_cluster(name: str) -> kube.Manifest:
-    """Return a small three-member EtcdCluster. Its volumes are deleted with it."""
+def etcd_cluster(name: str, shape: Shape) -> kube.Manifest:
+    """Return a small EtcdCluster. Its volumes are deleted with it."""
     return {
         "apiVersion": "externaletcd.io/v1alpha1",
         "kind": "EtcdCluster",
         "metadata": {"name": name},
         "spec": {
+            "members": shape.members,
+            "proxy": {"enabled": shape.proxy},
             "storage": {"size": "1Gi", "deletionPolicy": "Delete"},
             "resources": {"requests": {"cpu": "50m", "memory": "64Mi"}},
         },
