@@ -62,7 +62,6 @@ EXTRA_GO_MODULES: Final = {
     "etcd-3.5.35": {"go.etcd.io/etcd/server/v3": "3.5.35"},
     "versitygw": {"github.com/versity/versitygw": "1.8.0"},  # an S3 server, for tests of backups
     "cert-manager": {"github.com/cert-manager/cert-manager": CERT_MANAGER},
-    # Its other requirements have the versions of the kube-apiserver module, so that shared packages compile once.
     "kwok": {"sigs.k8s.io/kwok": KWOK},
 }
 

@@ -125,44 +125,44 @@ def poll(condition: Callable[[], bool], *, timeout: float) -> bool:
 
 
 def _configure_control_plane(cluster: kube.Cluster, node: Node) -> audit.AuditLog:
-    """Enable the audit log and disable unneeded controllers. Wait until both programs have restarted."""
+    """Enable the audit log and disable unneeded controllers."""
     folder = node.kubernetes / "audit"
     folder.mkdir()
     (folder / "policy.yaml").write_text(yaml.safe_dump(audit.POLICY))
-    flags = {
-        "kube-controller-manager": [f"--controllers=-{controller}" for controller in DISABLED_CONTROLLERS],
-        "kube-apiserver": [
-            f"--audit-policy-file={AUDIT_FOLDER}/policy.yaml",
-            f"--audit-log-path={AUDIT_FOLDER}/log",
-            "--audit-log-maxsize=100000",  # In megabytes. The reader does not follow a rotation.
-        ],
-    }
-    for program, extra in flags.items():
-        _change_static_pod(node, program, extra)
-
-    def has_restarted(program: str) -> bool:
-        pod = cluster.get("pods", "kube-system", f"{program}-{node.name}")
-        if pod is None or flags[program][0] not in pod["spec"]["containers"][0]["command"]:
-            return False
-        return pod["status"].get("phase") == "Running"
-
-    if not poll(lambda: all(map(has_restarted, flags)), timeout=STARTUP_TIMEOUT_SECONDS):
-        raise ClusterError("The control plane did not restart.", log=node.logs / "kubelet.log")
+    # kube-controller-manager comes first. If it starts while the API server is down, it exits and is delayed.
+    controller_flags = [f"--controllers=-{controller}" for controller in DISABLED_CONTROLLERS]
+    _restart_static_pod(cluster, node, "kube-controller-manager", controller_flags)
+    audit_flags = [
+        f"--audit-policy-file={AUDIT_FOLDER}/policy.yaml",
+        f"--audit-log-path={AUDIT_FOLDER}/log",
+        "--audit-log-maxsize=100000",  # In megabytes. The reader does not follow a rotation.
+    ]
+    _restart_static_pod(cluster, node, "kube-apiserver", audit_flags)
     return audit.AuditLog(folder / "log")
 
 
-def _change_static_pod(node: Node, program: str, flags: Sequence[str]) -> None:
+def _restart_static_pod(cluster: kube.Cluster, node: Node, program: str, flags: Sequence[str]) -> None:
+    """Add flags to a control plane program, and wait until it is ready with them. Raises ClusterError."""
     path = node.kubernetes / "manifests" / f"{program}.yaml"
     pod = yaml.safe_load(path.read_text())
     (container,) = pod["spec"]["containers"]
     container["command"] += flags
     container.setdefault("env", []).append({"name": "GOGC", "value": GOGC})
     container["volumeMounts"].append({"name": "audit", "mountPath": AUDIT_FOLDER})
+    # kubeadm's startup probe runs only every ten seconds.
+    container["startupProbe"] |= {"initialDelaySeconds": 0, "periodSeconds": 1, "failureThreshold": 240}
     pod["spec"]["volumes"].append({"name": "audit", "hostPath": {"path": AUDIT_FOLDER}})
     # The kubelet reads every file in its directory, and must not find an incomplete one.
     temporary = node.kubernetes / path.name
     temporary.write_text(yaml.safe_dump(pod))
     temporary.replace(path)
+
+    def has_restarted() -> bool:
+        live = cluster.get("pods", "kube-system", f"{program}-{node.name}")
+        return live is not None and flags[0] in live["spec"]["containers"][0]["command"] and kube.is_ready_pod(live)
+
+    if not poll(has_restarted, timeout=STARTUP_TIMEOUT_SECONDS):
+        raise ClusterError(f"{program} did not restart.", log=node.logs / "kubelet.log")
 
 
 def _start_simulators(simulation: Simulation, local: LocalCluster, programs: Path) -> None:
