@@ -129,7 +129,7 @@ def etcd_cluster(name: str, shape: Shape) -> kube.Manifest:
         "spec": {
             "members": shape.members,
             "proxy": {"enabled": shape.proxy},
-            "storage": {"size": "1Gi", "deletionPolicy": "Delete"},
+            "storage": {"size": "8Gi", "deletionPolicy": "Delete"},
             "resources": {"requests": {"cpu": "50m", "memory": "64Mi"}},
         },
     }
