@@ -159,7 +159,7 @@ def run_fleet(options: argparse.Namespace) -> None:
         stuck=options.stuck,
         rounds=options.rounds,
         window_seconds=options.seconds,
-        growth_seconds=60 * options.growth_minutes,
+        creates=options.creates,
     )
     with simulation.start(options.name, keep=options.keep) as simulated:
         report = fleet.measure(simulated, settings)
@@ -278,10 +278,10 @@ def add_fleet_arguments(parser: argparse.ArgumentParser) -> None:
         "--rounds", type=at_least(0), default=3, help="rounds of the probe; 0 skips it (default: %(default)s)"
     )
     parser.add_argument(
-        "--growth-minutes",
+        "--creates",
         type=at_least(1),
-        default=60,
-        help="total time for creating clusters, after which the size reached is the last (default: %(default)s)",
+        default=10,
+        help="number of clusters that the operator creates after measuring each size (default: %(default)s)",
     )
 
 

@@ -1,23 +1,23 @@
-"""Tests of the fleet benchmark's counting, deadlines and plot."""
+"""Tests of the fleet benchmark's counting, copies and plot."""
 
 import json
-import time
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
-from types import SimpleNamespace
-from typing import Any
 from xml.etree import ElementTree
 
 import pytest
+from cryptography import x509
 
-from devtools import kube
 from devtools.bench import main
-from devtools.bench.fleet import audit, measure, plot, simulation
+from devtools.bench.fleet import audit, copies, measure, plot, simulation
+from devtools.bench.fleet.digests import Digests
 from devtools.bench.steady_state import Shape
 from etcd_operator.api.cluster.spec import EtcdCluster
+from etcd_operator.core.kube.names import DIGEST
+from etcd_operator.core.pki.issuing import generate_ca, issue
 from etcd_operator.runtime.controller import Key
 from etcd_operator.runtime.metrics import Metrics
-
-SHAPE = Shape(members=3, proxy=True)
+from support import builders
 
 
 def audit_line(verb: str, stage: str = "ResponseComplete", **target: str) -> str:
@@ -65,31 +65,39 @@ def test_only_ready_clusters_count_in_the_metrics() -> None:
     assert measure.count_ready_series(metrics.text().decode()) == 2
 
 
-class FakeCluster(kube.Cluster):
-    """Accepts every object. All EtcdClusters have the same Ready status."""
-
-    def __init__(self, ready: str) -> None:
-        self.ready = ready
-
-    def request(self, method: str, path: str, **options: Any) -> Any:
-        return SimpleNamespace(ok=True)
-
-    def get(self, plural: str, namespace: str | None, name: str) -> kube.Manifest:
-        return {"status": {"conditions": [{"type": "Ready", "status": self.ready}]}}
+def test_substitution_that_changes_the_length_is_refused() -> None:
+    with pytest.raises(ValueError, match="another length"):
+        copies.substitute(b"fleet-9", {b"fleet-9": b"fleet-10"})
 
 
-def test_growth_creates_the_missing_clusters() -> None:
-    assert measure.grow(FakeCluster("True"), SHAPE, range(100, 300), deadline=time.monotonic() + 60) == 200
+def test_copied_certificate_is_valid_for_the_new_namespace() -> None:
+    now = datetime.now(UTC)
+    ca = generate_ca("ca", now, namespace="fleet-1")
+    leaf = issue(
+        ca, common_name="etcd", now=now, lifetime=timedelta(days=1), dns_names=["a.fleet-1"], server=True, client=True
+    )
+    secrets = {
+        "ca": {"tls.crt": ca.cert_pem, "tls.key": ca.key_pem},
+        "leaf": {"tls.crt": leaf.cert_pem, "tls.key": leaf.key_pem},
+    }
+    renamed = copies.rename_certificates(secrets, "fleet-1", "fleet-2")
+    assert all(len(old) == len(new) for old, new in renamed.items())
+    certificate = x509.load_pem_x509_certificate(renamed[leaf.cert_pem])
+    certificate.verify_directly_issued_by(x509.load_pem_x509_certificate(renamed[ca.cert_pem]))
+    names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+    assert names.get_values_for_type(x509.DNSName) == ["a.fleet-2"]
 
 
-def test_growth_creates_nothing_after_its_deadline() -> None:
-    assert measure.grow(FakeCluster("True"), SHAPE, range(100), deadline=time.monotonic()) == 0
-
-
-def test_growth_stops_when_a_cluster_does_not_become_ready(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(measure, "CREATE_TIMEOUT_SECONDS", 0.01)
-    created = measure.grow(FakeCluster("False"), SHAPE, range(100), deadline=time.monotonic() + 60)
-    assert created == measure.CONCURRENT_CREATES
+def test_digests_of_a_copy_can_replace_those_of_the_original() -> None:
+    observed = builders.observation()
+    digests = Digests(observed)
+    secrets = {name: secret.data for name, secret in observed.objects.secrets.items()}
+    original = digests.compute(observed.names.namespace, observed.cluster.metadata.uid, secrets)
+    copy = digests.compute("x" * len(observed.names.namespace), "other", secrets)
+    assert list(map(len, copy)) == list(map(len, original))
+    stored = {live.annotations[DIGEST] for live in observed.objects.all() if DIGEST in live.annotations}
+    assert stored
+    assert stored <= set(original) - set(copy)
 
 
 def test_simulated_cluster_is_valid() -> None:

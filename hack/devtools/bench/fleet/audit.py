@@ -65,4 +65,4 @@ def count_writes(requests: Iterable[Request]) -> int:
 def breakdown(requests: Iterable[Request], *, per: float) -> str:
     """Describe the number of requests by verb and resource, divided by `per`. The most frequent come first."""
     counts = Counter(f"{request.verb} {request.resource}" for request in requests)
-    return ", ".join(f"{kind} {count / per:.3g}" for kind, count in counts.most_common()) or "none"
+    return ", ".join(f"{kind} {count / per:.4g}" for kind, count in counts.most_common()) or "none"

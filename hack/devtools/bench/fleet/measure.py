@@ -4,21 +4,23 @@ Every wait has a deadline. A value that could not be measured in time is None, a
 """
 
 import json
+import os
 import statistics
 import time
-from collections import deque
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import asdict, dataclass, field
 from typing import Any
 
+import grpc
 import requests
 
 from devtools import environment, kube
 from devtools.bench import baseline, lifecycle, steady_state
-from devtools.bench.fleet import audit
+from devtools.bench.fleet import audit, copies, digests
 from devtools.bench.fleet.simulation import Simulation, etcd_cluster, poll
 from devtools.project import OPERATOR
+from devtools.timeouts import Ticks
 from etcd_operator.api.cluster.reasons import Reason
 from etcd_operator.runtime.object_metrics import PHASE, PREFIX
 
@@ -26,25 +28,25 @@ from etcd_operator.runtime.object_metrics import PHASE, PREFIX
 NAME = "etcd"
 STUCK_NAMESPACE = "stuck"
 OPERATOR_LABELS = f"app.kubernetes.io/name={OPERATOR}"
-#: Enough clusters to keep the operator busy while some wait for Kubernetes.
-CONCURRENT_CREATES = 40
 CREATE_TIMEOUT_SECONDS = 180.0
-STUCK_TIMEOUT_SECONDS = 180.0
+STUCK_TIMEOUT_SECONDS = 300.0
 SETTLE_TIMEOUT_SECONDS = 90.0
 RESTART_TIMEOUT_SECONDS = 180.0
-PROGRESS_INTERVAL_SECONDS = 15.0
+#: The control plane has processed the copies when the machine uses less than this many cores.
+IDLE_CORES = 0.7
+IDLE_SAMPLE_SECONDS = 3.0
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Settings:
-    """What to measure. `sizes` are ascending. `growth_seconds` limits the total time for creating the fleet."""
+    """What to measure. `sizes` are ascending. The operator creates `creates` more clusters at each size."""
 
     sizes: Sequence[int]
     shape: steady_state.Shape
     stuck: int
     rounds: int
     window_seconds: float
-    growth_seconds: float
+    creates: int
 
 
 @dataclass(kw_only=True, slots=True)
@@ -58,7 +60,6 @@ class SizeResult:
     writes: int | None = None
     restart_s: float | None = None
     requests_per_create: float | None = None
-    growth_s: float = 0.0
     operator_crashes: int | None = None
 
 
@@ -75,24 +76,23 @@ def measure(simulation: Simulation, settings: Settings) -> dict[str, Any]:
     """Run the whole benchmark and return the report. Each result is also printed as soon as it is known."""
     environment.make_namespace(simulation.cluster, baseline.NAMESPACE)
     alone = run_probe(simulation, settings.rounds)
+    original = create_original(simulation, settings.shape)
     results: list[SizeResult] = []
-    created = 0
     for size in settings.sizes:
-        remaining_seconds = settings.growth_seconds - sum(result.growth_s for result in results)
-        result = measure_size(simulation, settings, range(created, size), remaining_seconds)
-        results.append(result)
-        log(json.dumps(asdict(result)))
-        created = size
-        if result.clusters < size:
-            log(f"Only {result.clusters} of {size} clusters are Ready. The fleet does not grow further.")
-            break
+        results.append(measure_size(simulation, settings, original, size))
+        log(json.dumps(asdict(results[-1])))
     stuck = create_stuck_clusters(simulation.cluster, settings) if settings.rounds else 0
     beside_stuck = run_probe(simulation, settings.rounds)
+    final_rss_mib = None
+    with report_failure("the memory beside the stuck clusters"):
+        usage = steady_state.sample(simulation.cluster, environment.leader_pod(simulation.cluster))
+        final_rss_mib = round(usage.rss_bytes / 2**20, 1)
     return {
         **asdict(results[-1]),
         "create_ratio": ratio(beside_stuck.create_s, alone.create_s, rounds=settings.rounds),
         "heal_ratio": ratio(beside_stuck.heal_s, alone.heal_s, rounds=settings.rounds),
         "stuck": stuck,
+        "rss_beside_stuck_mib": final_rss_mib,
         "probe_alone": asdict(alone),
         "probe_beside_stuck": asdict(beside_stuck),
         "sizes": [asdict(result) for result in results],
@@ -106,68 +106,82 @@ def ratio(loaded: Sequence[float], alone: Sequence[float], *, rounds: int) -> fl
     return round(statistics.median(loaded) / statistics.median(alone), 2)
 
 
-def measure_size(simulation: Simulation, settings: Settings, numbers: range, growth_seconds: float) -> SizeResult:
-    """Add the clusters with these numbers within `growth_seconds`, then measure the whole fleet."""
+def create_original(simulation: Simulation, shape: steady_state.Shape) -> copies.Original:
+    """Let the operator create the first simulated cluster. Raises kube.Timeout."""
+    log("Creating the first simulated cluster.")
+    create_clusters(simulation.cluster, shape, range(1))
+    read_until_quiet(simulation.audit_log)
+    observed = digests.observe(simulation.cluster, namespace_of(0), NAME)
+    return copies.read_original(copies.Storage(simulation.control_plane), observed)
+
+
+def measure_size(simulation: Simulation, settings: Settings, original: copies.Original, size: int) -> SizeResult:
+    """Grow the fleet to `size` with copies and measure it. Then let the operator create further clusters."""
     cluster = simulation.cluster
     result = SizeResult()
-    with report_failure("the creation"):
-        simulation.audit_log.read_new()
-        started = time.monotonic()
-        created = grow(cluster, settings.shape, numbers, deadline=started + growth_seconds)
-        result.growth_s = round(time.monotonic() - started, 1)
-        sent = read_until_quiet(simulation.audit_log)
-        if created:
-            result.requests_per_create = round(len(sent) / created, 1)
-            log(f"Requests per create: {audit.breakdown(sent, per=created)}")
-    with report_failure("the number of clusters"):
-        result.clusters = sum(map(is_ready, list_fleet(cluster)))
+    with report_failure("the restart"):
+        with stop_operator(cluster):
+            add_copies(simulation, original, range(count_fleet(cluster), size))
+            simulation.reset_observed()
+            total = count_fleet(cluster)
+            started = time.monotonic()
+        wait_until_observed(simulation, total)
+        result.restart_s = round(time.monotonic() - started, 1)
+        log(f"The operator observed {total} clusters in {result.restart_s} s.")
     with report_failure("the steady state"):
+        log(f"Requests since the restart: {audit.breakdown(read_until_quiet(simulation.audit_log), per=1)}")
+        result.clusters = sum(
+            is_ready(etcd) for etcd in cluster.list("etcdclusters") if etcd["metadata"]["name"] == NAME
+        )
         measure_steady_state(simulation, settings.window_seconds, result)
+    with report_failure("the requests per create"):
+        log(f"Creating {settings.creates} clusters.")
+        first = count_fleet(cluster)
+        simulation.audit_log.read_new()
+        create_clusters(cluster, settings.shape, range(first, first + settings.creates))
+        sent = read_until_quiet(simulation.audit_log)
+        result.requests_per_create = round(len(sent) / settings.creates, 1)
+        log(f"Requests per create: {audit.breakdown(sent, per=settings.creates)}")
     with report_failure("the number of crashes"):
         result.operator_crashes = count_crashes(cluster)
-    with report_failure("the restart"):
-        result.restart_s = time_restart(simulation, result.clusters)
     return result
 
 
-def grow(cluster: kube.Cluster, shape: steady_state.Shape, numbers: range, *, deadline: float) -> int:
-    """Create simulated clusters and wait until they are Ready. Return how many were created.
-
-    It creates no more after the monotonic `deadline`, and returns early if a cluster does not become Ready.
-    """
-    waiting = deque(f"fleet-{number}" for number in numbers)
-    starting: deque[str] = deque()
-    reported_at = time.monotonic()
-    log(f"Growing to {numbers.stop} clusters.")
-    while True:
-        while waiting and len(starting) < CONCURRENT_CREATES and time.monotonic() < deadline:
-            namespace = waiting.popleft()
-            create(cluster, "namespaces", None, {"metadata": {"name": namespace}})
-            create(cluster, "etcdclusters", namespace, etcd_cluster(NAME, shape))
-            starting.append(namespace)
-        if not starting:
-            break
-        oldest = starting.popleft()
-        if not poll_cluster(cluster, oldest, NAME, is_ready, timeout=CREATE_TIMEOUT_SECONDS):
-            break
-        if time.monotonic() - reported_at > PROGRESS_INTERVAL_SECONDS:
-            reported_at = time.monotonic()
-            log(f"{numbers.stop - len(waiting) - len(starting)} of {numbers.stop} clusters are Ready.")
-    return len(numbers) - len(waiting)
+def namespace_of(number: int) -> str:
+    """Return the namespace of a simulated cluster. All have the same length, which `copies` requires."""
+    return f"fleet-{number:05}"
 
 
-def poll_cluster(
-    cluster: kube.Cluster, namespace: str, name: str, condition: Callable[[kube.Manifest], bool], *, timeout: float
-) -> bool:
-    """Return whether an EtcdCluster meets the condition in time. If not, print its Ready condition.
+def count_fleet(cluster: kube.Cluster) -> int:
+    return sum(namespace["metadata"]["name"].startswith("fleet-") for namespace in cluster.list("namespaces"))
 
-    Polling one object takes much less CPU time from the operator than watching all of them.
-    """
-    if poll(lambda: condition(cluster.get("etcdclusters", namespace, name) or {}), timeout=timeout):
-        return True
-    ready = kube.condition_of(cluster.get("etcdclusters", namespace, name) or {}, "Ready")
-    log(f"Timed out waiting for EtcdCluster {namespace}/{name}. Its Ready condition: {ready or 'none'}")
-    return False
+
+def add_copies(simulation: Simulation, original: copies.Original, numbers: range) -> None:
+    """Add the clusters with these numbers, and wait until the control plane has processed them."""
+    log(f"Adding {len(numbers)} copies.")
+    with simulation.stop_controller_manager():
+        namespaces = {number: namespace_of(number) for number in numbers}
+        copies.write_copies(copies.Storage(simulation.control_plane), original, namespaces)
+        log("Starting kube-controller-manager.")
+    if not poll(is_machine_idle, timeout=SETTLE_TIMEOUT_SECONDS):
+        log(f"The machine is still busy after {SETTLE_TIMEOUT_SECONDS:g} s.")
+
+
+def is_machine_idle() -> bool:
+    before = Ticks.now()
+    time.sleep(IDLE_SAMPLE_SECONDS)
+    busy_seconds = (Ticks.now().busy - before.busy) / os.sysconf("SC_CLK_TCK")
+    return busy_seconds / IDLE_SAMPLE_SECONDS < IDLE_CORES
+
+
+def create_clusters(cluster: kube.Cluster, shape: steady_state.Shape, numbers: range) -> None:
+    """Create simulated clusters, all at once, and wait until they are Ready. Raises kube.Timeout."""
+    deadline = time.monotonic() + CREATE_TIMEOUT_SECONDS
+    for namespace in map(namespace_of, numbers):
+        create(cluster, "namespaces", None, {"metadata": {"name": namespace}})
+        create(cluster, "etcdclusters", namespace, etcd_cluster(NAME, shape))
+    for namespace in map(namespace_of, numbers):
+        cluster.wait_for_one(is_ready, "etcdclusters", namespace, NAME, timeout=deadline - time.monotonic())
 
 
 def read_until_quiet(audit_log: audit.AuditLog) -> list[audit.Request]:
@@ -213,22 +227,26 @@ def count_crashes(cluster: kube.Cluster) -> int:
     return sum(status["restartCount"] for pod in pods for status in pod["status"].get("containerStatuses", []))
 
 
-def time_restart(simulation: Simulation, clusters: int) -> float:
-    """Stop all replicas. Return the seconds from starting them again until every cluster was observed.
-
-    A cluster counts when the stand-in has answered for its quorum and for each member, and the leader's metrics
-    report it as Ready. Raises kube.Timeout.
-    """
-    cluster = simulation.cluster
-    log("Restarting the operator.")
+@contextmanager
+def stop_operator(cluster: kube.Cluster) -> Iterator[None]:
+    """Scale the operator to zero during the block. It does not wait for the new replicas. Raises kube.Timeout."""
     deployment = cluster.get("deployments", OPERATOR, OPERATOR) or {}
     scale_operator(cluster, 0)
     try:
         cluster.wait_until_gone("pods", OPERATOR, labels=OPERATOR_LABELS)
-        simulation.reset_observed()
+        yield
     finally:
-        started = time.monotonic()
         scale_operator(cluster, deployment["spec"]["replicas"])
+
+
+def wait_until_observed(simulation: Simulation, clusters: int) -> None:
+    """Wait until the operator has observed this many clusters. Raises kube.Timeout.
+
+    A cluster counts when the stand-in has answered for its quorum and for each member, and the leader's metrics
+    report it as Ready.
+    """
+    cluster = simulation.cluster
+    log("Starting the operator.")
 
     def are_all_observed() -> bool:
         # The metrics are expensive for the operator, so they are read last.
@@ -239,7 +257,6 @@ def time_restart(simulation: Simulation, clusters: int) -> float:
     if not poll(are_all_observed, timeout=RESTART_TIMEOUT_SECONDS):
         observed = simulation.count_observed()
         raise kube.Timeout(f"The operator queried {observed} of {clusters} clusters in {RESTART_TIMEOUT_SECONDS:g} s.")
-    return round(time.monotonic() - started, 1)
 
 
 def scale_operator(cluster: kube.Cluster, replicas: int) -> None:
@@ -268,8 +285,7 @@ def create_stuck_clusters(cluster: kube.Cluster, settings: Settings) -> int:
             create(cluster, "etcdclusters", STUCK_NAMESPACE, etcd_cluster(name, settings.shape))
             names.append(name)
         for name in names:
-            if not poll_cluster(cluster, STUCK_NAMESPACE, name, is_stuck, timeout=deadline - time.monotonic()):
-                break
+            cluster.wait_for_one(is_stuck, "etcdclusters", STUCK_NAMESPACE, name, timeout=deadline - time.monotonic())
     return len(names)
 
 
@@ -297,11 +313,6 @@ def run_probe(simulation: Simulation, rounds: int) -> ProbeResult:
     return result
 
 
-def list_fleet(cluster: kube.Cluster) -> list[kube.Manifest]:
-    """Return the simulated EtcdClusters, without the probe."""
-    return [etcd for etcd in cluster.list("etcdclusters") if etcd["metadata"]["name"] == NAME]
-
-
 def create(cluster: kube.Cluster, plural: str, namespace: str | None, manifest: kube.Manifest) -> None:
     response = cluster.request("POST", kube.path_of(plural, namespace), json=manifest, timeout=CREATE_TIMEOUT_SECONDS)
     if not response.ok:
@@ -321,7 +332,7 @@ def report_failure(subject: str) -> Iterator[None]:
     """Print a missed deadline or a failed request instead of raising it, so that the other results are kept."""
     try:
         yield
-    except (AssertionError, requests.RequestException, kube.KubectlError) as error:
+    except (AssertionError, requests.RequestException, kube.KubectlError, grpc.RpcError) as error:
         log(f"Could not measure {subject}: {error}")
 
 

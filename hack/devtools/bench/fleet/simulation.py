@@ -57,8 +57,22 @@ class Simulation:
     """A running simulation. Its methods raise requests.RequestException if the stand-in does not respond."""
 
     cluster: kube.Cluster
+    control_plane: Node
     audit_log: audit.AuditLog
-    stand_in_url: str
+
+    @contextmanager
+    def stop_controller_manager(self) -> Iterator[None]:
+        """Stop kube-controller-manager during the block. Raises kube.Timeout."""
+        node = self.control_plane
+        name = f"kube-controller-manager-{node.name}"
+        manifest = node.kubernetes / "manifests" / "kube-controller-manager.yaml"
+        moved = manifest.rename(node.kubernetes / manifest.name)
+        try:
+            self.cluster.wait_until_gone("pods", "kube-system", name=name, timeout=STARTUP_TIMEOUT_SECONDS)
+            yield
+        finally:
+            moved.rename(manifest)
+        self.cluster.wait_for_one(kube.is_ready_pod, "pods", "kube-system", name, timeout=STARTUP_TIMEOUT_SECONDS)
 
     def count_observed(self) -> int:
         """Return the number of clusters whose quorum and members were all queried since `reset_observed`."""
@@ -68,7 +82,8 @@ class Simulation:
         self._call_stand_in("DELETE")
 
     def _call_stand_in(self, method: str) -> str:
-        response = requests.request(method, f"{self.stand_in_url}/observed", timeout=kube.REQUEST_TIMEOUT_SECONDS)
+        url = f"http://{self.control_plane.address}:{CONTROL_PORT}/observed"
+        response = requests.request(method, url, timeout=kube.REQUEST_TIMEOUT_SECONDS)
         response.raise_for_status()
         return response.text
 
@@ -88,9 +103,7 @@ def start(name: str, *, keep: bool) -> Iterator[Simulation]:
         cluster = kube.Cluster(local.kubeconfig)
         with progress.step("Restarting the control plane with an audit log", estimate=20):
             audit_log = _configure_control_plane(cluster, local.nodes[0])
-        simulation = Simulation(
-            cluster=cluster, audit_log=audit_log, stand_in_url=f"http://{local.nodes[0].address}:{CONTROL_PORT}"
-        )
+        simulation = Simulation(cluster=cluster, control_plane=local.nodes[0], audit_log=audit_log)
         image = environment.load_images(local, progress)
         with progress.step("Starting the simulation and the operator", estimate=20):
             _start_simulators(simulation, local, programs)

@@ -57,6 +57,9 @@ var (
 	nodeNames      = flag.String("nodes", "", "comma-separated names of the nodes to bind pods to")
 )
 
+// From "token/member name" to the member ID. A copy of a cluster has the token and the IDs of its original.
+var memberIDs sync.Map
+
 // memberConfig is the part of etcd's configuration file that determines a member's status.
 type memberConfig struct {
 	Name       string `json:"name"`
@@ -107,7 +110,8 @@ func newCluster(files map[string]string, secret map[string][]byte) (*cluster, er
 		if err := yaml.Unmarshal([]byte(text), &config); err != nil {
 			return nil, err
 		}
-		id := hashID([]byte(config.PeerURL + config.Token))
+		known, _ := memberIDs.LoadOrStore(config.Token+"/"+config.Name, hashID([]byte(config.PeerURL+config.Token)))
+		id := known.(uint64)
 		ids = append(ids, id)
 		c.members[config.Name] = &member{id: id, cluster: c, quotaBytes: config.QuotaBytes}
 		entries[id] = &pb.Member{

@@ -1,0 +1,104 @@
+"""Computes how the hashes in a cluster's objects change when the cluster is copied to another namespace.
+
+It calls the operator's own builders. If it misses a hash, the operator corrects each copy, which only takes time.
+"""
+
+import base64
+from collections.abc import Mapping
+from dataclasses import replace
+from datetime import UTC, datetime
+
+from devtools import kube
+from devtools.project import OPERATOR
+from etcd_operator.api.cluster.spec import EtcdCluster
+from etcd_operator.controllers.cluster.resources import proxy, services, stateful_set
+from etcd_operator.controllers.cluster.resources.config_map import config_map
+from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
+from etcd_operator.controllers.cluster.resources.network_policies import network_policies
+from etcd_operator.controllers.cluster.state.ca import trust_digest
+from etcd_operator.controllers.cluster.state.cluster import ClusterState
+from etcd_operator.controllers.cluster.state.desired.operator_rollout import proxy_config_map_with_source, proxy_login
+from etcd_operator.controllers.cluster.state.desired.revision import with_initial_revision
+from etcd_operator.controllers.cluster.state.observation import Objects, Observation
+from etcd_operator.core.kube.compare import digest
+from etcd_operator.core.kube.names import PROXY_REVISION, Names
+from etcd_operator.core.kube.views import Claim, KubeObject, Secret, Workload
+
+#: The data of each Secret, by name.
+Secrets = Mapping[str, Mapping[str, bytes]]
+
+
+def observe(cluster: kube.Cluster, namespace: str, name: str) -> Observation:
+    """Read the objects of an EtcdCluster that determine its desired state."""
+
+    def read(plural: str, kind: str) -> list[kube.Manifest]:
+        return [item | {"kind": kind} for item in cluster.list(plural, namespace)]
+
+    return Observation(
+        at=datetime.now(UTC),
+        cluster=EtcdCluster.model_validate(cluster.get("etcdclusters", namespace, name)),
+        names=Names(name=name, namespace=namespace, domain="cluster.local"),
+        objects=Objects(
+            stateful_sets=Workload.by_name(read("statefulsets", "StatefulSet")),
+            config_maps=KubeObject.by_name(read("configmaps", "ConfigMap")),
+            secrets=Secret.by_name(read("secrets", "Secret")),
+            claims=Claim.by_name(read("persistentvolumeclaims", "PersistentVolumeClaim")),
+        ),
+        operator_namespace=OPERATOR,
+        fresh_directory_id="",
+        fresh_login=proxy.Login("", ""),
+    )
+
+
+class Digests:
+    """Computes the hashes for copies of one healthy cluster."""
+
+    def __init__(self, original: Observation) -> None:
+        self._desired = ClusterState.of(original).desired
+        self._login = proxy_login(original)
+
+    def compute(self, namespace: str, uid: str, secrets: Secrets) -> list[str]:
+        """Return the values for an EtcdCluster with this namespace, UID and Secrets, always in the same order."""
+        names = replace(self._desired.names, namespace=namespace)
+        mounted = (secrets[names.peer_certificate], secrets[names.server_certificate])
+        desired = replace(
+            self._desired,
+            names=names,
+            uid=uid,
+            live_claim_metadata=None,
+            peer_ca_digest=trust_digest(mounted[0]["ca.crt"]),
+            client_ca_digest=trust_digest(mounted[1]["ca.crt"]),
+        )
+        desired = with_initial_revision(desired)
+        desired = replace(
+            desired,
+            member_records={
+                member: replace(record, revision=desired.revision) for member, record in desired.member_records.items()
+            },
+        )
+        values = [names.origin, desired.revision, desired.peer_ca_digest, desired.client_ca_digest]
+        values.append(".".join(_secret_digest(data) for data in mounted))
+        if proxy_config := proxy_config_map_with_source(desired):
+            values.append(proxy.config_digest(proxy_config, self._login))
+            values.append(proxy_config["metadata"]["annotations"][PROXY_REVISION])
+        return values + [digest(manifest) for manifest in self._manifests(desired) if manifest]
+
+    def _manifests(self, desired: DesiredCluster) -> list[kube.Manifest | None]:
+        return [
+            config_map(desired),
+            stateful_set.stateful_set(desired),
+            stateful_set.pod_disruption_budget(desired),
+            services.peer_service(desired),
+            services.client_service(desired, through_proxy=desired.proxy.enabled),
+            proxy.proxy_secret(desired, self._login),
+            proxy_config_map_with_source(desired),
+            proxy.members_service(desired),
+            proxy.proxy_deployment(desired, self._login),
+            proxy.proxy_disruption_budget(desired),
+            *network_policies(desired),
+        ]
+
+
+def _secret_digest(data: Mapping[str, bytes]) -> str:
+    """Return the hash that the rule `refresh_certificates` records on pods."""
+    return digest({key: base64.b64encode(value).decode() for key, value in data.items()})[:8]
