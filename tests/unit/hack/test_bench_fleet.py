@@ -80,7 +80,7 @@ def test_copied_certificate_is_valid_for_the_new_namespace() -> None:
         "ca": {"tls.crt": ca.cert_pem, "tls.key": ca.key_pem},
         "leaf": {"tls.crt": leaf.cert_pem, "tls.key": leaf.key_pem},
     }
-    renamed = copies.rename_certificates(secrets, "fleet-1", "fleet-2")
+    renamed = copies.rename_certificates(secrets, {b"fleet-1": b"fleet-2"})
     assert all(len(old) == len(new) for old, new in renamed.items())
     certificate = x509.load_pem_x509_certificate(renamed[leaf.cert_pem])
     certificate.verify_directly_issued_by(x509.load_pem_x509_certificate(renamed[ca.cert_pem]))

@@ -89,7 +89,12 @@ def write_copies(storage: Storage, original: Original, namespaces: Mapping[int, 
     uids = {uid for value in original.stored.values() for uid in _UID.findall(value)}
     old_digests = original.digests.compute(original.namespace, original.uid, original.secrets)
     for number, namespace in namespaces.items():
-        certificates = rename_certificates(original.secrets, original.namespace, namespace)
+        address = next(addresses)
+        names = {
+            original.namespace.encode(): namespace.encode(),
+            _address_in_certificate(original.service_ip): _address_in_certificate(address),
+        }
+        certificates = rename_certificates(original.secrets, names)
         new_uids = {uid: uid[:-12] + b"%012x" % number for uid in uids}
         secrets = {
             name: {key: certificates.get(value, value) for key, value in data.items()}
@@ -97,7 +102,7 @@ def write_copies(storage: Storage, original: Original, namespaces: Mapping[int, 
         }
         new_digests = original.digests.compute(namespace, new_uids[original.uid.encode()].decode(), secrets)
         texts = dict(zip(old_digests, new_digests, strict=True))
-        texts[original.service_ip] = next(addresses)
+        texts[original.service_ip] = address
         texts[original.namespace] = namespace  # This comes last, because the origin contains the namespace.
         substitutions = certificates | new_uids | {old.encode(): new.encode() for old, new in texts.items()}
         storage.write(
@@ -114,20 +119,25 @@ def substitute(data: bytes, substitutions: Substitutions) -> bytes:
     return data
 
 
-def rename_certificates(secrets: Secrets, old_namespace: str, new_namespace: str) -> Substitutions:
-    """Return, for each PEM certificate in the Secrets, one for the new namespace. The keys stay the same."""
+def rename_certificates(secrets: Secrets, names: Substitutions) -> Substitutions:
+    """Return, for each PEM certificate in the Secrets, one with the new names. The keys stay the same."""
     pairs = [data for data in secrets.values() if "tls.crt" in data]
     certificates = [x509.load_pem_x509_certificate(pair["tls.crt"]) for pair in pairs]
     keys = {certificate.subject: pair["tls.key"] for certificate, pair in zip(certificates, pairs, strict=True)}
     renamed = {}
     for certificate, pair in zip(certificates, pairs, strict=True):
         content = certificate.tbs_certificate_bytes
-        new_content = substitute(content, {old_namespace.encode(): new_namespace.encode()})
+        new_content = substitute(content, names)
         signature = _sign(new_content, keys[certificate.issuer], length=len(certificate.signature))
         encoded = certificate.public_bytes(serialization.Encoding.DER)
         encoded = substitute(encoded, {content: new_content, certificate.signature: signature})
         renamed[pair["tls.crt"]] = ssl.DER_cert_to_PEM_cert(encoded).encode()
     return renamed
+
+
+def _address_in_certificate(address: str) -> bytes:
+    """Return an IPv4 address as a subject alternative name in DER: tag, length and value (RFC 5280, 4.2.1.6)."""
+    return b"\x87\x04" + ipaddress.IPv4Address(address).packed
 
 
 def _sign(content: bytes, key_pem: bytes, *, length: int) -> bytes:

@@ -332,7 +332,7 @@ def report_failure(subject: str) -> Iterator[None]:
     """Print a missed deadline or a failed request instead of raising it, so that the other results are kept."""
     try:
         yield
-    except (AssertionError, requests.RequestException, kube.KubectlError, grpc.RpcError) as error:
+    except (AssertionError, requests.RequestException, grpc.RpcError, *environment.SETUP_ERRORS) as error:
         log(f"Could not measure {subject}: {error}")
 
 

@@ -44,8 +44,8 @@ def render(sizes: Sequence[Mapping[str, Any]]) -> str:
 def _draw_panel(panel: Panel, sizes: Sequence[Mapping[str, Any]]) -> list[str]:
     """Draw one result. A size at which it was not measured has no point."""
     values = {size["clusters"]: size[panel.key] for size in sizes if size[panel.key] is not None}
-    most_clusters = max([1, *(size["clusters"] for size in sizes)])
-    highest = max([panel.target, *values.values()])
+    most_clusters: int = max([1, *(size["clusters"] for size in sizes)])
+    highest: float = max([panel.target, *values.values()])
 
     def x(clusters: int) -> int:
         return round(LEFT + (RIGHT - LEFT) * clusters / most_clusters)

@@ -7,6 +7,7 @@ cluster therefore removes everything that this module starts.
 import shutil
 import subprocess
 import time
+import uuid
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
@@ -39,6 +40,7 @@ ETCD_PORT = 12379
 CONTROL_PORT = 12380
 #: The audit files, as the control plane node and the API server see them.
 AUDIT_FOLDER = "/etc/kubernetes/audit"
+CONTROLLER_MANAGER = "kube-controller-manager"
 #: The operator reads nothing that these write. Without the last one, simulated nodes need no heartbeats.
 DISABLED_CONTROLLERS = (
     "disruption-controller",
@@ -62,17 +64,22 @@ class Simulation:
 
     @contextmanager
     def stop_controller_manager(self) -> Iterator[None]:
-        """Stop kube-controller-manager during the block. Raises kube.Timeout."""
+        """Stop kube-controller-manager during the block. Raises ClusterError."""
         node = self.control_plane
-        name = f"kube-controller-manager-{node.name}"
-        manifest = node.kubernetes / "manifests" / "kube-controller-manager.yaml"
-        moved = manifest.rename(node.kubernetes / manifest.name)
+        path = _manifest_path(node, CONTROLLER_MANAGER)
+        pod = yaml.safe_load(path.read_text())
+        path.unlink()
+
+        def has_stopped() -> bool:
+            # The kubelet deletes the mirror pod before the process has exited.
+            return not run(command(node, ["pidof", CONTROLLER_MANAGER]), check=False).stdout
+
         try:
-            self.cluster.wait_until_gone("pods", "kube-system", name=name, timeout=STARTUP_TIMEOUT_SECONDS)
+            if not poll(has_stopped, timeout=STARTUP_TIMEOUT_SECONDS):
+                raise ClusterError(f"{CONTROLLER_MANAGER} did not stop.", log=node.logs / "kubelet.log")
             yield
         finally:
-            moved.rename(manifest)
-        self.cluster.wait_for_one(kube.is_ready_pod, "pods", "kube-system", name, timeout=STARTUP_TIMEOUT_SECONDS)
+            _start_static_pod(self.cluster, node, pod)
 
     def count_observed(self) -> int:
         """Return the number of clusters whose quorum and members were all queried since `reset_observed`."""
@@ -144,7 +151,7 @@ def _configure_control_plane(cluster: kube.Cluster, node: Node) -> audit.AuditLo
     (folder / "policy.yaml").write_text(yaml.safe_dump(audit.POLICY))
     # kube-controller-manager comes first. If it starts while the API server is down, it exits and is delayed.
     controller_flags = [f"--controllers=-{controller}" for controller in DISABLED_CONTROLLERS]
-    _restart_static_pod(cluster, node, "kube-controller-manager", controller_flags)
+    _restart_static_pod(cluster, node, CONTROLLER_MANAGER, controller_flags)
     audit_flags = [
         f"--audit-policy-file={AUDIT_FOLDER}/policy.yaml",
         f"--audit-log-path={AUDIT_FOLDER}/log",
@@ -156,8 +163,7 @@ def _configure_control_plane(cluster: kube.Cluster, node: Node) -> audit.AuditLo
 
 def _restart_static_pod(cluster: kube.Cluster, node: Node, program: str, flags: Sequence[str]) -> None:
     """Add flags to a control plane program, and wait until it is ready with them. Raises ClusterError."""
-    path = node.kubernetes / "manifests" / f"{program}.yaml"
-    pod = yaml.safe_load(path.read_text())
+    pod = yaml.safe_load(_manifest_path(node, program).read_text())
     (container,) = pod["spec"]["containers"]
     container["command"] += flags
     container.setdefault("env", []).append({"name": "GOGC", "value": GOGC})
@@ -165,14 +171,26 @@ def _restart_static_pod(cluster: kube.Cluster, node: Node, program: str, flags: 
     # kubeadm's startup probe runs only every ten seconds.
     container["startupProbe"] |= {"initialDelaySeconds": 0, "periodSeconds": 1, "failureThreshold": 240}
     pod["spec"]["volumes"].append({"name": "audit", "hostPath": {"path": AUDIT_FOLDER}})
+    _start_static_pod(cluster, node, pod)
+
+
+def _manifest_path(node: Node, program: str) -> Path:
+    return node.kubernetes / "manifests" / f"{program}.yaml"
+
+
+def _start_static_pod(cluster: kube.Cluster, node: Node, pod: kube.Manifest) -> None:
+    """Write the manifest of a static pod, and wait until a new pod is ready. Raises ClusterError."""
+    program = pod["metadata"]["name"]
+    # With an unchanged manifest, the kubelet reports the status of the previous pod and delays the start.
+    start_id = uuid.uuid4().hex
+    pod["metadata"]["labels"]["start"] = start_id
     # The kubelet reads every file in its directory, and must not find an incomplete one.
-    temporary = node.kubernetes / path.name
+    temporary = node.kubernetes / f"{program}.yaml"
     temporary.write_text(yaml.safe_dump(pod))
-    temporary.replace(path)
+    temporary.replace(_manifest_path(node, program))
 
     def has_restarted() -> bool:
-        live = cluster.get("pods", "kube-system", f"{program}-{node.name}")
-        return live is not None and flags[0] in live["spec"]["containers"][0]["command"] and kube.is_ready_pod(live)
+        return any(map(kube.is_ready_pod, cluster.list("pods", "kube-system", labels=f"start={start_id}")))
 
     if not poll(has_restarted, timeout=STARTUP_TIMEOUT_SECONDS):
         raise ClusterError(f"{program} did not restart.", log=node.logs / "kubelet.log")
