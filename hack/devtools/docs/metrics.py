@@ -28,6 +28,7 @@ def _metric_rows() -> Iterator[list[str]]:
     cache.expect(PODS, None)
     metrics.watch_cache(cache)
     metrics.record_reconcile("EtcdCluster", "ok", 0)
+    metrics.record_queue_wait("normal", 0)
     metrics.record_api_request("get", "200")
     metrics.record_etcd_call("Status", "OK")
     gauge_labels = {gauge.name: gauge.labels for gauge in GAUGES}
