@@ -9,12 +9,14 @@ The queue only schedules. The dispatcher takes each run with `pop` and reports i
   always need healing.
 - Within a priority, the namespace that has used the least CPU time goes first.
 - A namespace gets at most three quarters of the workers. Keys whose last run was slow share at most half of them.
+- A namespace gets at most half of the slow workers. A quarter of both slow limits is reserved for urgent work, because
+  every healing step of a cluster with an unresponsive member is slow.
 """
 
 import asyncio
 import random
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Collection, Iterator
 from dataclasses import dataclass
 from typing import Any, NamedTuple, Protocol
 
@@ -92,6 +94,7 @@ class WorkQueue:
         self._on_ready = on_ready
         self._workers = workers
         self._max_slow_workers = max(1, workers // 2)
+        self._max_namespace_slow_workers = max(1, workers // 4)
         self._max_namespace_workers = max(1, workers * 3 // 4)
         self._clock = clock
         self._jitter = jitter
@@ -101,7 +104,7 @@ class WorkQueue:
         self._priority_share: FairShare[Priority] = FairShare()
         self._lane_shares: dict[Priority, FairShare[_Lane]] = {priority: FairShare() for priority in Priority}
         self._running: Counter[str] = Counter()
-        self._running_slow = 0
+        self._slow_runs: dict[Key, Run] = {}
         self._closed = False
 
     def add(self, key: Key, *, resync: bool = False) -> None:
@@ -124,11 +127,11 @@ class WorkQueue:
         """Start the next run, or return None if no key can run now. The caller must call `finish` when it ends."""
         if self._running.total() >= self._workers:
             return None
-        ready = [priority for priority in Priority if any(map(self._has_free_worker, self._lanes[priority]))]
+        ready = [priority for priority in Priority if any(self._startable_lanes(priority))]
         if not ready:
             return None
         priority = self._priority_share.choose(ready)
-        lane = self._lane_shares[priority].choose(filter(self._has_free_worker, self._lanes[priority]))
+        lane = self._lane_shares[priority].choose(self._startable_lanes(priority))
         self._charge(priority, lane, START_COST_SECONDS)
         key = next(iter(self._lanes[priority][lane]))
         entry = self._entries[key]
@@ -141,7 +144,8 @@ class WorkQueue:
         entry.changed = False
         entry.priority = Priority.BACKGROUND
         self._running[key.namespace] += 1
-        self._running_slow += entry.slow
+        if entry.slow:
+            self._slow_runs[key] = entry.run
         return entry.run
 
     def finish(self, key: Key, result: Result | None, *, cpu_seconds: float = 0.0) -> None:
@@ -151,7 +155,7 @@ class WorkQueue:
         assert run is not None
         entry.run = None
         self._running -= Counter([key.namespace])
-        self._running_slow -= entry.slow
+        self._slow_runs.pop(key, None)
         self._charge(run.priority, _Lane(key.namespace, entry.slow), cpu_seconds)
         entry.slow = self._clock.time() - entry.started_at > SLOW_RUN_SECONDS
         if result is None:
@@ -183,10 +187,18 @@ class WorkQueue:
         since = self._clock.time() - seconds
         return [key for key, entry in self._entries.items() if entry.run and entry.started_at < since]
 
-    def _has_free_worker(self, lane: _Lane) -> bool:
-        if lane.slow and self._running_slow >= self._max_slow_workers:
-            return False
-        return self._running.get(lane.namespace, 0) < self._max_namespace_workers
+    def _startable_lanes(self, priority: Priority) -> Iterator[_Lane]:
+        """Yield the lanes of this priority for which a worker is free."""
+        has_slow_worker = _has_room(self._slow_runs.values(), self._max_slow_workers, priority)
+        for lane in self._lanes[priority]:
+            if lane.slow and not (has_slow_worker and self._may_start_slow_run(lane.namespace, priority)):
+                continue
+            if self._running.get(lane.namespace, 0) < self._max_namespace_workers:
+                yield lane
+
+    def _may_start_slow_run(self, namespace: str, priority: Priority) -> bool:
+        runs = [run for key, run in self._slow_runs.items() if key.namespace == namespace]
+        return _has_room(runs, self._max_namespace_slow_workers, priority)
 
     def _charge(self, priority: Priority, lane: _Lane, cpu_seconds: float) -> None:
         self._priority_share.charge(priority, cpu_seconds / PRIORITY_WEIGHTS[priority])
@@ -251,3 +263,11 @@ class WorkQueue:
         del lanes[lane][key]
         if not lanes[lane]:
             del lanes[lane]
+
+
+def _has_room(runs: Collection[Run], limit: int, priority: Priority) -> bool:
+    """Whether another run fits into `limit`, of which a quarter is reserved for urgent runs."""
+    if len(runs) >= limit:
+        return False
+    ordinary_runs = sum(run.priority is not Priority.URGENT for run in runs)
+    return priority is Priority.URGENT or ordinary_runs < limit - limit // 4

@@ -324,6 +324,40 @@ def test_one_namespace_cannot_hold_all_workers() -> None:
     assert runs.started[-1] == ("a", True)
 
 
+def slow_queue(priorities: dict[Key, Priority]) -> WorkQueue:
+    """Return a queue with 32 workers. Each key is slow, and runs with its priority after the test adds it."""
+    clock = FakeClock()
+    queue = WorkQueue(lambda: None, workers=32, clock=clock)
+    for key, priority in priorities.items():
+        queue.add(key)
+        start_next(queue)
+        clock.advance(SLOW_RUN_SECONDS + 1)
+        queue.finish(key, Result(requeue_after=3600, priority=priority))
+    return queue
+
+
+@pytest.mark.parametrize(
+    ("namespaces", "their_priority", "own_priority"),
+    [
+        (["other"], Priority.NORMAL, Priority.NORMAL),
+        (["other"], Priority.URGENT, Priority.NORMAL),
+        (["other"], Priority.URGENT, Priority.URGENT),
+        ([A.namespace], Priority.NORMAL, Priority.URGENT),
+        (["one", "two", "three", "four"], Priority.NORMAL, Priority.URGENT),
+    ],
+)
+def test_slow_key_does_not_wait_for_a_backlog_of_slow_keys(
+    namespaces: list[str], their_priority: Priority, own_priority: Priority
+) -> None:
+    backlog = [key for namespace in namespaces for key in keys_in(namespace, 30)]
+    queue = slow_queue({**dict.fromkeys(backlog, their_priority), A: own_priority})
+    for key in backlog:
+        queue.add(key)
+    assert list(iter(queue.pop, None))
+    queue.add(A)
+    assert start_next(queue) == A
+
+
 def test_event_of_a_running_cluster_overtakes_its_own_namespace() -> None:
     queue = manual_queue()
     queue.add(A)
