@@ -297,3 +297,53 @@ async def test_only_changes_are_checked_and_deletion_is_not_blocked(
     await tenant.delete(*location)
     await tenant.patch(*location, {"metadata": {"finalizers": None}}, kind="merge")
     assert await kube.get(*location) is None
+
+
+PROVIDED = {"mode": "Provided", "secretRef": MINE}
+ISSUED = {"mode": "Issuer", "issuerRef": PEERS}
+
+
+@pytest.mark.parametrize("side", ["client", "peer"])
+@pytest.mark.parametrize(
+    ("before", "change"),
+    [
+        (None, PROVIDED),
+        (None, ISSUED),
+        ({**PROVIDED, "secretRef": THEIRS}, PROVIDED),
+        ({**ISSUED, "issuerRef": THEIRS}, ISSUED),
+        (ISSUED, {"caSecretRef": MINE}),
+        ({**ISSUED, "caSecretRef": THEIRS}, {"caSecretRef": None}),
+        (PROVIDED, None),
+    ],
+)
+async def test_changing_the_ca_requires_the_client_secret(
+    tenancy: Tenancy, tenant: Kube, kube: Kube, side: str, before: Manifest | None, change: Manifest | None
+) -> None:
+    manifest = resource("EtcdCluster", tls={side: before} if before else None)
+    clusters = (OWN_KINDS["EtcdCluster"], tenancy.namespace)
+    patch = {"spec": {"tls": {side: change}}}
+    for name in ("a", "b"):
+        await kube.create(merged(manifest, {"metadata": {"namespace": tenancy.namespace, "name": name}}))
+    try:
+        await tenant.patch(*clusters, "a", patch, kind="merge")
+        with pytest.raises(Forbidden, match="Secret b-client"):
+            await tenant.patch(*clusters, "b", patch, kind="merge")
+    finally:
+        for name in ("a", "b"):
+            await kube.delete(*clusters, name)
+
+
+async def test_tls_changes_that_grant_no_access_need_no_client_secret(
+    tenancy: Tenancy, tenant: Kube, kube: Kube
+) -> None:
+    manifest = resource("EtcdCluster")
+    await kube.create({**manifest, "metadata": tenancy.metadata(manifest)})
+    location = (OWN_KINDS["EtcdCluster"], tenancy.namespace, "b")
+    harmless = {"client": {"mode": "Managed", "extraSANs": ["etcd.example"]}, "renewBefore": "100h"}
+    try:
+        await tenant.patch(*location, {"spec": {"tls": harmless}}, kind="merge")
+        for side in ("client", "peer"):
+            with pytest.raises(KubeError, match="to or from Disabled"):
+                await tenant.patch(*location, {"spec": {"tls": {side: {"mode": "Disabled"}}}}, kind="merge")
+    finally:
+        await kube.delete(*location)

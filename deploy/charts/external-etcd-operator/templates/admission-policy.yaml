@@ -107,10 +107,17 @@ spec:
     expression: >-
       variables.kind == 'EtcdCluster' ? dyn(object).metadata.name
       : variables.spec.?newCluster.or(variables.spec.?clusterRef).value().name
+  # Whoever chooses the CA can sign a certificate for root, or for a member, which receives all data.
+  - name: changesCA
+    expression: >-
+      variables.kind == 'EtcdCluster' && oldObject != null && ['client', 'peer'].exists(side,
+      ['mode', 'secretRef', 'issuerRef', 'caSecretRef'].exists(field,
+      variables.spec.?tls[?side][?field] != variables.oldSpec.?tls[?side][?field]))
   # Whether the request can send the cluster's data or credentials somewhere, or replace its data.
   - name: usesCluster
     expression: >-
       variables.kind != 'EtcdCluster' && has(variables.spec.clusterRef) && (oldObject == null || size(variables.stores) > 0)
+      || variables.changesCA
       || {{ include $changed (list "cluster" "clients") }}
       .exists(clients, clients.exists(client, size(client.?namespaces.orValue([])) > 0))
       || {{ include $changed (list "cluster" "access.bindingNamespaces") }}.exists(namespaces, size(namespaces) > 0)
