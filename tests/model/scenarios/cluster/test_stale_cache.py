@@ -1,6 +1,8 @@
 """A watch cache that lags or misses events delays the operator, but causes no wrong write and no wrong status."""
 
 from collections.abc import Iterator
+from datetime import timedelta
+from typing import Any
 
 import pytest
 
@@ -36,6 +38,16 @@ def run_until_exists(world: World, kind: str, name: str) -> None:
             return
         world.tick()
     raise AssertionError(f"{kind} {name} was not created")
+
+
+def run_until_restart_is_next(world: World) -> None:
+    """Stop before the first pod deletion, with a new operator process, which starts from the cache."""
+    for _ in range(30):
+        if world.reconcile({1: "crash before"}) == ["delete Pod"]:
+            return
+        world.reconcile()
+        world.tick()
+    raise AssertionError("no restart was planned")
 
 
 def test_creation_reads_the_objects_only_twice(world: World) -> None:
@@ -85,6 +97,30 @@ def test_withdrawn_scale_down_removes_no_member(world: World) -> None:
     world.apply(EtcdClusterSpec(members=3))
     run(world, 5)
     assert set(world.membership.members) == members
+
+
+@pytest.mark.parametrize("member_hangs", [False, True])
+def test_restart_is_not_based_on_responses_from_before_slow_reads(
+    world: World, monkeypatch: pytest.MonkeyPatch, member_hangs: bool
+) -> None:
+    world.settle()
+    world.apply(EtcdClusterSpec.model_validate({"members": 3, "options": {"extra": {"log-level": "debug"}}}))
+    run_until_restart_is_next(world)
+    leader = next(process for process in world.etcd.processes.values() if world.etcd.leader_of(process) is process)
+    restarted = min(name for name in world.etcd.processes if name != leader.name)
+    other = next(process for name, process in world.etcd.processes.items() if name not in (leader.name, restarted))
+    get = world.operator.kube.get
+
+    async def throttled_get(*arguments: Any) -> Any:
+        other.frozen = member_hangs
+        world.now += timedelta(seconds=3)
+        return await get(*arguments)
+
+    monkeypatch.setattr(world.operator.kube, "get", throttled_get)
+    world.reconcile()
+    pods = [pod["metadata"] for pod in world.store.all("Pod")]
+    deleted = {"a-0", "a-1", "a-2"} - {pod["name"] for pod in pods if "deletionTimestamp" not in pod}
+    assert deleted == (set() if member_hangs else {restarted})
 
 
 def test_replaced_pod_is_not_reported_as_unhealthy_from_its_cached_predecessor(world: World) -> None:

@@ -6,7 +6,6 @@ again. `confirmation` defines the exceptions.
 """
 
 import asyncio
-from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from functools import partial
 from textwrap import shorten
@@ -45,7 +44,7 @@ from etcd_operator.controllers.cluster.execute.executor import (
 from etcd_operator.controllers.cluster.execute.proxy_drain import Proxies
 from etcd_operator.controllers.cluster.observe.clients import ClientObserver
 from etcd_operator.controllers.cluster.observe.objects import ObservedObjects, PreviousRead
-from etcd_operator.controllers.cluster.observe.observer import Observer
+from etcd_operator.controllers.cluster.observe.observer import Observer, Responses
 from etcd_operator.controllers.cluster.observe.restore import bootstrap_backup_name
 from etcd_operator.controllers.cluster.observe.template_check import TemplateCheck
 from etcd_operator.controllers.cluster.plan.common.rejections import (
@@ -69,7 +68,6 @@ from etcd_operator.controllers.cluster.state.observation import ResizeRejection
 from etcd_operator.controllers.cluster.status.events import events_for_status_change, events_for_steps
 from etcd_operator.controllers.cluster.status.report import build_cluster_status, has_changed
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
-from etcd_operator.core.etcd.model import MemberProbe
 from etcd_operator.core.kube.conditions import as_json
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.pki.inspection import PKIError
@@ -80,6 +78,8 @@ log = structlog.get_logger(__name__)
 
 #: Delay between the cleanup steps of a terminating cluster.
 FINALIZE_POLL_SECONDS = 1.0
+#: A plan with steps is made again if the members' responses are older, for example because reads were throttled.
+MAX_RESPONSE_AGE_SECONDS = 2.0
 
 WriteError = NameConflictError | PKIError | KubeError | EtcdError
 
@@ -158,16 +158,15 @@ class EtcdClusterController(BaseController[ClusterMemory]):
         """Reconcile once. Raises KubeError for a failure that may be transient; rejections go into the status."""
         return await self._sync_live(memory, raw)
 
-    async def sync_cached(
-        self, memory: ClusterMemory, raw: Manifest, answers: Mapping[str, MemberProbe] | None = None
-    ) -> Result | None:
+    async def sync_cached(self, memory: ClusterMemory, raw: Manifest, recent: Responses | None = None) -> Result | None:
         """Evaluate the cached objects. Act on the result if that is safe, and otherwise confirm it with a live read."""
         if memory.namespace_terminating or memory.needs_live_read:
             return None
-        cached = await self._read_and_evaluate(memory, raw, answers, refresh=False)
+        cached = await self._read_and_evaluate(memory, raw, recent, refresh=False)
         if accepted := await self._accept_cached(cached):
             return await self._execute(accepted)
-        return await self._read_and_run(memory.key, partial(self._sync_live, answers=cached.state.observed.answers))
+        responses = Responses(cached.state.observed.answers, cached.state.observed.answered_at)
+        return await self._read_and_run(memory.key, partial(self._sync_live, recent=responses))
 
     async def poll(self, memory: ClusterMemory) -> Result:
         """Check the members' health. Evaluate the cluster only if that is due or something has changed."""
@@ -179,13 +178,13 @@ class EtcdClusterController(BaseController[ClusterMemory]):
         ):
             return await super().poll(memory)
         all_members = len(self._memories) <= MAX_CLUSTERS_WITH_COMPLETE_CHECKS
-        answers = await self._observer.probe_members(pending.health_check.next_endpoints(all_members=all_members))
-        if not pending.health_check.has_changed(answers):
+        responses = await self._observer.probe_members(pending.health_check.next_endpoints(all_members=all_members))
+        if not pending.health_check.has_changed(responses.answers):
             return self._next_poll(pending)
         # Reuse the members' responses. Querying an unresponsive member again would only delay the status update.
-        reusable = answers if all_members else None
-        result = await self._run_cached(key, partial(self.sync_cached, answers=reusable))
-        return result or await self._read_and_run(key, partial(self._sync_live, answers=reusable))
+        reusable = responses if all_members else None
+        result = await self._run_cached(key, partial(self.sync_cached, recent=reusable))
+        return result or await self._read_and_run(key, partial(self._sync_live, recent=reusable))
 
     async def finalize(self, memory: ClusterMemory, raw: Manifest) -> Result:
         self._fleet.forget(memory.key.namespace, memory.key.name)
@@ -198,21 +197,27 @@ class EtcdClusterController(BaseController[ClusterMemory]):
         self._templates.forget(memory.key.namespace, memory.key.name)
         self._fleet.forget(memory.key.namespace, memory.key.name)
 
-    async def _sync_live(
-        self, memory: ClusterMemory, raw: Manifest, answers: Mapping[str, MemberProbe] | None = None
-    ) -> Result:
+    async def _sync_live(self, memory: ClusterMemory, raw: Manifest, recent: Responses | None = None) -> Result:
         """Read the cluster's objects from the API server and act on them."""
         if memory.namespace_terminating:
             memory.pending = None
             return Result()
-        current = await self._read_and_evaluate(memory, raw, answers, refresh=True)
+        current = await self._read_and_evaluate(memory, raw, recent, refresh=True)
         memory.needs_live_read = current.live.has_unwatched_objects
-        return await self._execute(current)
+        return await self._execute(await self._with_recent_responses(current))
+
+    async def _with_recent_responses(self, current: Evaluation) -> Evaluation:
+        """Plan again if steps rely on old responses. A member that has failed since must not count toward quorum."""
+        observed = current.state.observed
+        if not current.plan.steps or self._clock.monotonic() - observed.answered_at <= MAX_RESPONSE_AGE_SECONDS:
+            return current
+        state = ClusterState.of(await self._observer.query_again(current.live, observed))
+        return replace(current, state=state, plan=self._plan(current.memory, state))
 
     async def _read_and_evaluate(
-        self, memory: ClusterMemory, raw: Manifest, answers: Mapping[str, MemberProbe] | None, *, refresh: bool
+        self, memory: ClusterMemory, raw: Manifest, recent: Responses | None, *, refresh: bool
     ) -> Evaluation:
-        """Plan from live objects if `refresh`, otherwise from cached ones. `answers` are recent, from all members."""
+        """Plan from live objects if `refresh`, otherwise from cached ones. `recent` must be from all members."""
         memory.pending = None
         live = await self._observer.read_objects(raw, memory.previous_read, refresh=refresh)
         memory.previous_read = live.for_next_read()
@@ -228,8 +233,8 @@ class EtcdClusterController(BaseController[ClusterMemory]):
             memory.idle_since = self._clock.monotonic()
         if (processes := process_marker(live.objects)) != memory.process_marker:
             memory.process_marker = processes
-            answers = None  # They may come from pods that no longer exist.
-        return await self._evaluate(memory, live, answers, refresh=refresh)
+            recent = None  # They may come from pods that no longer exist.
+        return await self._evaluate(memory, live, recent, refresh=refresh)
 
     async def _accept_cached(self, cached: Evaluation) -> Evaluation | None:
         """Return the evaluation if its writes are safe without a live read, otherwise None."""
@@ -407,12 +412,12 @@ class EtcdClusterController(BaseController[ClusterMemory]):
         )
 
     async def _evaluate(
-        self, memory: ClusterMemory, live: ObservedObjects, answers: Mapping[str, MemberProbe] | None, *, refresh: bool
+        self, memory: ClusterMemory, live: ObservedObjects, recent: Responses | None, *, refresh: bool
     ) -> Evaluation:
         await self._fleet.load(live.cluster)
         started_at = self._clock.monotonic()
         observed, cross_namespace = await asyncio.gather(
-            self._observer.observe(live, answers, refresh=refresh, is_creating=memory.creating_generation is not None),
+            self._observer.observe(live, recent, refresh=refresh, is_creating=memory.creating_generation is not None),
             self._clients.observe(live.cluster, live.objects.secrets, refresh=refresh),
         )
         observed = replace(

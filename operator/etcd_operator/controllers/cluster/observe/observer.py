@@ -6,7 +6,7 @@ Placements, nodes, bindings and restore data are read only when the cluster's st
 import asyncio
 import secrets
 from collections.abc import Mapping
-from dataclasses import replace
+from dataclasses import dataclass, replace
 
 from etcd_operator.clients.kube.domain import cluster_domain
 from etcd_operator.controllers.cluster.observe import bindings
@@ -22,6 +22,14 @@ from etcd_operator.core.etcd.errors import EtcdError
 from etcd_operator.core.etcd.model import Endpoint, MemberProbe
 from etcd_operator.core.kube.names import OLD_DATA, Manifest
 from etcd_operator.runtime.controller import Context
+
+
+@dataclass(frozen=True, slots=True)
+class Responses:
+    """The members' responses by name, and the monotonic time at which their query ended."""
+
+    answers: Mapping[str, MemberProbe]
+    answered_at: float
 
 
 class Observer:
@@ -61,14 +69,23 @@ class Observer:
         """Return the client endpoints of the running members, by name."""
         return self._members.endpoints(live)
 
-    async def probe_members(self, endpoints: Mapping[str, Endpoint]) -> Mapping[str, MemberProbe]:
+    async def probe_members(self, endpoints: Mapping[str, Endpoint]) -> Responses:
         """Query these members without reading any object."""
-        return await self._members.probe(endpoints)
+        answers = await self._members.probe(endpoints)
+        return Responses(answers, self._clock.monotonic())
+
+    async def query_again(self, live: ObservedObjects, observed: Observation) -> Observation:
+        """Replace everything in the observation that comes from the members' responses. This reads no object."""
+        responses = await self._query_members(live)
+        observed = replace(
+            observed, answers=responses.answers, answered_at=responses.answered_at, hash_denial=None, restored_keys=None
+        )
+        return await self._with_hashes(live, observed)
 
     async def observe(
         self,
         live: ObservedObjects,
-        answers: Mapping[str, MemberProbe] | None = None,
+        recent: Responses | None = None,
         *,
         refresh: bool = True,
         is_creating: bool = False,
@@ -76,14 +93,14 @@ class Observer:
         """Combine the objects with the members' responses.
 
         Args:
-            answers: Recent responses to reuse. None queries the members.
+            recent: Responses to reuse. None queries the members.
             refresh: Whether further Kubernetes reads skip their caches. Set it if the objects were just read live.
             is_creating: Whether the cluster is new and has had no problem yet.
         """
         now = self._clock.now()
         placements, responses, handshakes, outdated_bindings, nodes, server_urls = await asyncio.gather(
             self._read_placements(live, refresh=refresh, is_creating=is_creating),
-            self._query_members(live, answers),
+            self._query_members(live, recent),
             self._members.probe_tls(live, now),
             self._find_outdated_bindings(live, refresh=refresh),
             self._read_nodes(live),
@@ -96,7 +113,8 @@ class Observer:
             cluster=live.cluster,
             names=live.names,
             objects=live.objects,
-            answers=responses,
+            answers=responses.answers,
+            answered_at=responses.answered_at,
             handshakes=handshakes,
             outdated_bindings=outdated_bindings,
             warning_events=live.warning_events,
@@ -140,10 +158,11 @@ class Observer:
             return {}
         return await self._placements.observe(live.names, live.objects, refresh=refresh)
 
-    async def _query_members(
-        self, live: ObservedObjects, answers: Mapping[str, MemberProbe] | None
-    ) -> Mapping[str, MemberProbe]:
-        return await self._members.query(live) if answers is None else answers
+    async def _query_members(self, live: ObservedObjects, recent: Responses | None = None) -> Responses:
+        if recent is not None:
+            return recent
+        answers = await self._members.query(live)
+        return Responses(answers, self._clock.monotonic())
 
     async def _find_outdated_bindings(self, live: ObservedObjects, *, refresh: bool) -> tuple[str, ...]:
         ca = parse_stored_ca("client", live.objects.secret_data(live.names.client_ca))

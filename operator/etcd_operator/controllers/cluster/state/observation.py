@@ -182,6 +182,8 @@ class Observation:
     names: Names
     objects: Objects
     answers: Mapping[str, MemberProbe] = field(default_factory=dict)
+    #: The monotonic time at which the query for `answers` ended.
+    answered_at: float = 0.0
     warning_events: tuple[WarningEvent, ...] = ()
     #: By member, for unhealthy pods. Empty without permission to read Nodes and PersistentVolumes.
     placements: Mapping[str, Placement] = field(default_factory=dict)
