@@ -15,12 +15,8 @@ import structlog
 from etcd_operator.api.cluster.reasons import Reason
 from etcd_operator.api.cluster.status import EtcdClusterStatus
 from etcd_operator.clients.kube.errors import Conflict, Fenced, Forbidden, KubeError, NotFound
-from etcd_operator.controllers.cluster.controller.confirmation import (
-    continues_creation,
-    is_creation_status,
-    needs_confirmation,
-    starts_creation,
-)
+from etcd_operator.controllers.cluster.controller.cache_trust import CacheTrust
+from etcd_operator.controllers.cluster.controller.confirmation import is_creation_status, needs_confirmation
 from etcd_operator.controllers.cluster.controller.etcd_requests import RecentRequests
 from etcd_operator.controllers.cluster.controller.finalizer import ClusterFinalizer
 from etcd_operator.controllers.cluster.controller.fleet import Fleet
@@ -56,7 +52,7 @@ from etcd_operator.controllers.cluster.plan.common.rejections import (
     summarize,
     write_of,
 )
-from etcd_operator.controllers.cluster.plan.common.steps import Apply, Operation, Outcome, Plan, Step
+from etcd_operator.controllers.cluster.plan.common.steps import Apply, Operation, Outcome, Plan
 from etcd_operator.controllers.cluster.plan.findings import collect_findings
 from etcd_operator.controllers.cluster.plan.phases import decide
 from etcd_operator.controllers.cluster.plan.revert import POD_CREATION_TIMEOUT_SECONDS, awaited_pods
@@ -98,10 +94,7 @@ class ClusterMemory(Memory):
     """The in-memory state of one EtcdCluster. Times are monotonic seconds."""
 
     previous_read: PreviousRead = field(default_factory=PreviousRead)
-    #: Whether the next evaluation skips the watch cache, because it will probably write or the cache lacks an object.
-    needs_live_read: bool = False
-    #: The EtcdCluster's generation while this process creates it and nothing unexpected has happened, otherwise None.
-    creating_generation: int | None = None
+    cache_trust: CacheTrust = field(default_factory=CacheTrust)
     #: None if the last evaluation did not finish.
     pending: PendingEvaluation | None = None
     #: When a step, an object or a condition last changed the cluster.
@@ -112,7 +105,6 @@ class ClusterMemory(Memory):
     turn: Turn = field(default_factory=Turn)
     #: No object can be created in a terminating namespace.
     namespace_terminating: bool = False
-    last_steps: tuple[Step, ...] = ()
     failed_writes: FailedWrites = field(default_factory=FailedWrites)
     etcd_requests: RecentRequests = field(default_factory=RecentRequests)
     accepted_mutations: AcceptedMutations = field(default_factory=dict)
@@ -160,7 +152,7 @@ class EtcdClusterController(BaseController[ClusterMemory]):
 
     async def sync_cached(self, memory: ClusterMemory, raw: Manifest, recent: Responses | None = None) -> Result | None:
         """Evaluate the cached objects. Act on the result if that is safe, and otherwise confirm it with a live read."""
-        if memory.namespace_terminating or memory.needs_live_read:
+        if memory.namespace_terminating or memory.cache_trust.needs_live_read:
             return None
         cached = await self._read_and_evaluate(memory, raw, recent, refresh=False)
         if accepted := await self._accept_cached(cached):
@@ -203,7 +195,7 @@ class EtcdClusterController(BaseController[ClusterMemory]):
             memory.pending = None
             return Result()
         current = await self._read_and_evaluate(memory, raw, recent, refresh=True)
-        memory.needs_live_read = current.live.has_unwatched_objects
+        memory.cache_trust.on_live_evaluation(has_unwatched_objects=current.live.has_unwatched_objects)
         return await self._execute(await self._with_recent_responses(current))
 
     async def _with_recent_responses(self, current: Evaluation) -> Evaluation:
@@ -221,8 +213,7 @@ class EtcdClusterController(BaseController[ClusterMemory]):
         memory.pending = None
         live = await self._observer.read_objects(raw, memory.previous_read, refresh=refresh)
         memory.previous_read = live.for_next_read()
-        if memory.creating_generation != live.cluster.metadata.generation:
-            memory.creating_generation = None
+        memory.cache_trust.on_objects_read(live.cluster.metadata.generation)
         if backup := bootstrap_backup_name(live.cluster):
             self._set_dependencies(memory, Key("EtcdBackup", memory.key.namespace, backup))
         else:
@@ -239,11 +230,11 @@ class EtcdClusterController(BaseController[ClusterMemory]):
     async def _accept_cached(self, cached: Evaluation) -> Evaluation | None:
         """Return the evaluation if its writes are safe without a live read, otherwise None."""
         memory, plan = cached.memory, cached.plan
-        is_creating = memory.creating_generation is not None
+        is_creating = memory.cache_trust.is_creating
         if needs_confirmation(cached.state, plan, is_creating=is_creating):
             return None
         if is_progress(plan):
-            if plan.steps == memory.last_steps or await self._would_mount_existing_claim(cached):
+            if memory.cache_trust.is_repeated(plan) or await self._would_mount_existing_claim(cached):
                 return None
             return cached
         status = self._build_status(cached)
@@ -284,26 +275,16 @@ class EtcdClusterController(BaseController[ClusterMemory]):
         return True
 
     async def _execute_tracked(self, current: Evaluation) -> Result | None:
-        """Call `_execute_steps`, and decide whether the next evaluation may start from the watch cache."""
-        memory, state, plan = current.memory, current.state, current.plan
-        is_creating = memory.creating_generation is not None and continues_creation(state, plan)
-        is_creating |= starts_creation(state, plan)
-        generation = current.live.cluster.metadata.generation if is_creating else None
-        # After a failure, the cache may lack a write that took effect.
-        memory.needs_live_read = True
-        memory.creating_generation = None
+        """Call `_execute_steps`, and report the outcome to `CacheTrust`."""
+        trust, state, plan = current.memory.cache_trust, current.state, current.plan
+        trust.on_steps_started(state, plan)
         try:
             interrupted = await self._execute_steps(current)
         except Conflict:
-            # Kubernetes also writes to new claims and StatefulSets. If no event changes the plan, it gets confirmed.
-            memory.creating_generation = generation
-            if current.is_cached:
-                memory.needs_live_read = False
-                memory.last_steps = plan.steps
+            trust.on_steps_conflicted(plan, is_cached=current.is_cached)
             raise
-        if interrupted is None and not current.live.has_unwatched_objects:
-            memory.needs_live_read = not is_creating and needs_confirmation(state, plan, is_creating=False)
-            memory.creating_generation = generation
+        if interrupted is None:
+            trust.on_steps_succeeded(state, plan, has_unwatched_objects=current.live.has_unwatched_objects)
         return interrupted
 
     async def _execute_steps(self, current: Evaluation) -> Result | None:
@@ -417,7 +398,7 @@ class EtcdClusterController(BaseController[ClusterMemory]):
         await self._fleet.load(live.cluster)
         started_at = self._clock.monotonic()
         observed, cross_namespace = await asyncio.gather(
-            self._observer.observe(live, recent, refresh=refresh, is_creating=memory.creating_generation is not None),
+            self._observer.observe(live, recent, refresh=refresh, is_creating=memory.cache_trust.is_creating),
             self._clients.observe(live.cluster, live.objects.secrets, refresh=refresh),
         )
         observed = replace(
@@ -443,8 +424,8 @@ class EtcdClusterController(BaseController[ClusterMemory]):
 
     def _schedule_next_reconcile(self, current: Evaluation, status: EtcdClusterStatus) -> Result:
         memory, plan, now = current.memory, current.plan, self._clock.monotonic()
-        is_repeated = bool(plan.steps) and plan.steps == memory.last_steps
-        memory.last_steps = plan.steps
+        is_repeated = memory.cache_trust.is_repeated(plan)
+        memory.cache_trust.on_reconcile_finished(plan)
         if is_progress(plan) and not is_repeated:
             memory.idle_since = now
             return _continue_now(current)
@@ -493,8 +474,7 @@ class EtcdClusterController(BaseController[ClusterMemory]):
         if current.is_cached and is_progress(current.plan):
             return live.cluster.status  # The next reconcile follows at once, and reports the result.
         new = current.status or self._build_status(current)
-        if new.phase == "Ready" or not is_creation_status(new):
-            memory.creating_generation = None
+        memory.cache_trust.on_status_built(new)
         started_at = self._clock.monotonic()
         rejection = memory.failed_writes.rejections(started_at).get(STATUS_WRITE)
         # A rejected update is retried even without a change, because only a success unblocks restores.
@@ -505,7 +485,7 @@ class EtcdClusterController(BaseController[ClusterMemory]):
                 memory.key, live.raw, new, events, is_due=is_due, is_cached=current.is_cached
             )
         except KubeError as error:
-            memory.needs_live_read = True
+            memory.cache_trust.on_status_write_failed()
             if current.is_cached and isinstance(error, Conflict):
                 raise
             if isinstance(error, Fenced) or not self._record_failure(current, STATUS_WRITE, error, started_at):
