@@ -10,6 +10,7 @@ from etcd_operator.clients.kube.errors import Forbidden
 from etcd_operator.controllers.cluster.state.fleet import PLACE_TIMEOUT, ROLLOUT_TIMEOUT
 from etcd_operator.core.kube import names as n
 from etcd_operator.core.kube.shards import Shard, ShardSelector
+from etcd_operator.runtime.controller import Key
 from model.scenarios.builders import MEMORY, condition, run, run_until, spec, steady_cluster
 from model.simulator.fleet import Fleet
 from model.simulator.operator import Fault
@@ -281,6 +282,21 @@ def test_paused_and_broken_clusters_are_passed_over(start: Start, monkeypatch: p
     assert fleet.replaced_pods == {"a": 0, "b": 0, "c": 1}
     fleet.worlds["a"].apply(spec(1))
     fleet.run_until(a=CURRENT)
+
+
+def test_end_of_a_rollout_queues_the_next_cluster(start: Start, monkeypatch: pytest.MonkeyPatch) -> None:
+    fleet = start(a=spec(1), b=spec(1), c=spec(1))
+    controller = fleet.worlds["a"].operator.controller
+    first = Key("EtcdCluster", "a", "a")
+    change_member_pod(monkeypatch)
+    fleet.run_until(a=IN_PROGRESS)
+    assert not controller.dependents(first)
+    fleet.neglected = {"b", "c"}
+    fleet.run_until(a=CURRENT)
+    assert controller.dependents(first) == [Key("EtcdCluster", "b", "a")]
+    fleet.neglected = set()
+    fleet.run_until(b=IN_PROGRESS)
+    assert not controller.dependents(first)
 
 
 def test_cluster_that_is_not_reconciled_loses_its_place(start: Start, monkeypatch: pytest.MonkeyPatch) -> None:

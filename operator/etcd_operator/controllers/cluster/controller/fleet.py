@@ -22,6 +22,7 @@ from etcd_operator.controllers.cluster.state.fleet import (
     Turn,
     decide_turn,
     fleet_entry,
+    next_clusters,
     rollout_reason,
 )
 from etcd_operator.core.kube.shards import select_shard
@@ -101,6 +102,13 @@ class Fleet:
         self._reconciled[namespace, name] = replace(entry, seen_at=now)
         fleet = {**self._listed, **self._reconciled}
         return decide_turn(fleet, (namespace, name), limit=self._settings.rollout_max_concurrent, now=now) != previous
+
+    def next_clusters(self) -> list[ClusterName]:
+        """Return the waiting clusters that may start their rollout now."""
+        if self._listed is None:
+            return []
+        fleet = {**self._listed, **self._reconciled}
+        return next_clusters(fleet, limit=self._settings.rollout_max_concurrent, now=self._clock.now())
 
     def record(self, cluster: EtcdCluster, status: EtcdClusterStatus) -> None:
         """Record the status that a reconcile computed, before it is written."""

@@ -6,6 +6,7 @@ again. `confirmation` defines the exceptions.
 """
 
 import asyncio
+from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
 from functools import partial
 from textwrap import shorten
@@ -177,6 +178,12 @@ class EtcdClusterController(BaseController[ClusterMemory]):
         reusable = responses if all_members else None
         result = await self._run_cached(key, partial(self.sync_cached, recent=reusable))
         return result or await self._read_and_run(key, partial(self._sync_live, recent=reusable))
+
+    def dependents(self, key: Key) -> Iterable[Key]:
+        """The end of a rollout changes that cluster's status. The event also queues the clusters that are next."""
+        if key.kind != self.kind:
+            return super().dependents(key)
+        return [Key(self.kind, *name) for name in self._fleet.next_clusters()]
 
     async def finalize(self, memory: ClusterMemory, raw: Manifest) -> Result:
         self._fleet.forget(memory.key.namespace, memory.key.name)

@@ -18,6 +18,8 @@ UP_TO_DATE = "UpToDate"
 ROLLOUT_TIMEOUT = timedelta(minutes=15)
 #: A waiting cluster loses its place if no reconcile has evaluated it for this long, so that it cannot block the rest.
 PLACE_TIMEOUT = timedelta(minutes=3)
+#: The timeout in a large fleet. It must exceed the health check interval, which also grows with each cluster.
+PLACE_TIMEOUT_PER_CLUSTER = timedelta(seconds=0.2)
 
 #: The namespace and name of an EtcdCluster.
 ClusterName = tuple[str, str]
@@ -86,8 +88,16 @@ def decide_turn(fleet: Mapping[ClusterName, FleetEntry], name: ClusterName, *, l
             "UpToDate condition of that cluster."
         )
     place = (fleet[name].order, name)
-    ahead = sum((entry.order, other) < place and _is_waiting(entry, now) for other, entry in fleet.items())
+    ahead = sum(other < place for other in _waiting_places(fleet, now))
     return Turn(may_start=len(started) + ahead < limit)
+
+
+def next_clusters(fleet: Mapping[ClusterName, FleetEntry], *, limit: int, now: datetime) -> list[ClusterName]:
+    """Return the waiting clusters that `decide_turn` lets start."""
+    started = [entry for entry in fleet.values() if entry.started_at]
+    if len(started) >= limit or any(_has_failed(entry, now) for entry in started):
+        return []
+    return [name for _, name in sorted(_waiting_places(fleet, now))[: limit - len(started)]]
 
 
 def is_overdue(started_at: datetime | None, now: datetime) -> bool:
@@ -99,5 +109,11 @@ def _has_failed(entry: FleetEntry, now: datetime) -> bool:
     return entry.reason == Reason.ROLLOUT_FAILED or is_overdue(entry.started_at, now)
 
 
-def _is_waiting(entry: FleetEntry, now: datetime) -> bool:
-    return entry.reason == Reason.ROLLOUT_PENDING and now - entry.seen_at < PLACE_TIMEOUT
+def _waiting_places(fleet: Mapping[ClusterName, FleetEntry], now: datetime) -> list[tuple[int, ClusterName]]:
+    """Return the sort key of each waiting cluster that still has its place."""
+    timeout = max(PLACE_TIMEOUT, len(fleet) * PLACE_TIMEOUT_PER_CLUSTER)
+    return [
+        (entry.order, name)
+        for name, entry in fleet.items()
+        if entry.reason == Reason.ROLLOUT_PENDING and now - entry.seen_at < timeout
+    ]
