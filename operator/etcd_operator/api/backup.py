@@ -22,7 +22,7 @@ from etcd_operator.api.cel import immutable
 from etcd_operator.api.cluster.resources import ResourceRequirements
 from etcd_operator.api.limits import LongText, ShortText, Truncated
 from etcd_operator.api.pods import HelperSpec, PodTemplate, UserPodTemplate
-from etcd_operator.api.shards import ShardClaim
+from etcd_operator.api.shards import ShardStatus
 from etcd_operator.api.store import BackupLocation, Store
 from etcd_operator.api.units import Quantity
 
@@ -72,7 +72,7 @@ class EtcdBackupStatus(ApiModel):
 
     observed_generation: int | None = None
     """The metadata.generation that this status is based on."""
-    shard: ShardClaim | None = None
+    shard: ShardStatus | None = None
     """The operator shard that manages this object. Omitted for the default shard."""
     phase: Literal["Pending", "Running", "Completed", "Failed"] | None = None
     """Phase of the backup. Only a Completed backup can be restored. It changes to Failed if a restore finds that the

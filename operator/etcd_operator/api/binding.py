@@ -23,7 +23,7 @@ from etcd_operator.api.base import (
 from etcd_operator.api.cel import exactly_one_of, immutable, is_duration
 from etcd_operator.api.limits import LongText, ShortText, Truncated
 from etcd_operator.api.pods import HelperSpec
-from etcd_operator.api.shards import ShardClaim
+from etcd_operator.api.shards import ShardStatus
 from etcd_operator.api.units import Duration
 
 _NAME = Field(min_length=1, max_length=253)
@@ -185,7 +185,7 @@ class ApiServerBindingStatus(ApiModel):
 
     observed_generation: int | None = None
     """The metadata.generation that this status is based on."""
-    shard: ShardClaim | None = None
+    shard: ShardStatus | None = None
     """The operator shard that manages this object. Omitted for the default shard."""
     target: ShortText | None = None
     """Short name of the target, such as deployment/kube-apiserver."""

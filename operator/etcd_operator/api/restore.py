@@ -22,7 +22,7 @@ from etcd_operator.api.base import (
 )
 from etcd_operator.api.cel import exactly_one_of, immutable
 from etcd_operator.api.limits import NEW_CLUSTER_SPEC_LIMIT, LongText, ShortText, Truncated
-from etcd_operator.api.shards import ShardClaim
+from etcd_operator.api.shards import ShardStatus
 from etcd_operator.api.store import BackupLocation
 from etcd_operator.api.units import Quantity
 
@@ -138,7 +138,7 @@ class EtcdRestoreStatus(ApiModel):
 
     observed_generation: int | None = None
     """The metadata.generation that this status is based on."""
-    shard: ShardClaim | None = None
+    shard: ShardStatus | None = None
     """The operator shard that manages this object. Omitted for the default shard."""
     phase: (
         Literal[

@@ -23,7 +23,7 @@ from etcd_operator.api.cel import immutable, min_duration
 from etcd_operator.api.cluster.resources import ResourceRequirements
 from etcd_operator.api.limits import LongText, ShortText, Truncated
 from etcd_operator.api.pods import PodTemplate, UserPodTemplate
-from etcd_operator.api.shards import ShardClaim
+from etcd_operator.api.shards import ShardStatus
 from etcd_operator.api.store import Store
 from etcd_operator.api.units import Duration, Quantity
 
@@ -144,7 +144,7 @@ class EtcdBackupScheduleStatus(ApiModel):
 
     observed_generation: int | None = None
     """The metadata.generation that this status is based on."""
-    shard: ShardClaim | None = None
+    shard: ShardStatus | None = None
     """The operator shard that manages this object. Omitted for the default shard."""
     phase: Literal["Active", "Degraded", "Suspended", "Invalid"] | None = None
     """Phase of the schedule. Active: no problem is known. Degraded: the latest run has a problem, or a backup is

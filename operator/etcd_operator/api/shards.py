@@ -13,8 +13,8 @@ DEFAULT_SHARD = "default"
 ShardName = Annotated[str, Field(pattern="^[a-z0-9]([-a-z0-9]*[a-z0-9])?$", max_length=20)]
 
 
-class ShardClaim(ApiModel):
-    """The claim of an operator shard on an object."""
+class ShardStatus(ApiModel):
+    """The assignment of an object to an operator shard."""
 
     name: ShardName
     """Name of the shard."""

@@ -27,7 +27,7 @@ from etcd_operator.clients.kube.resources import OWN_KINDS
 from etcd_operator.core.kube.annotations import annotation_warnings
 from etcd_operator.core.kube.conditions import Event, as_json, has_changed, status_manifest
 from etcd_operator.core.kube.names import Manifest
-from etcd_operator.core.kube.shards import Claim
+from etcd_operator.core.kube.shards import ShardAssignment
 from etcd_operator.core.kube.views import KubeObject
 from etcd_operator.runtime.clock import SYSTEM_CLOCK, Clock
 from etcd_operator.runtime.settings import Settings
@@ -216,7 +216,7 @@ class BaseController(ABC, Generic[MemoryT]):
         if raw is None:
             return None if memory else Result()
         is_recreated = memory is not None and memory.uid != raw["metadata"]["uid"]
-        if is_recreated or raw["metadata"].get("deletionTimestamp") or Claim.of(raw).shard != self._shard:
+        if is_recreated or raw["metadata"].get("deletionTimestamp") or ShardAssignment.of(raw).shard != self._shard:
             return None
         return await self._run(await self._remember(key, raw), raw, sync)
 
@@ -224,7 +224,7 @@ class BaseController(ABC, Generic[MemoryT]):
         """Read the object from the API server. Pass it to `sync`, or to `finalize` if it is terminating."""
         raw = await self._kube.get(OWN_KINDS[self.kind], key.namespace, key.name)
         # The shard's gate reads the cache, which may not show yet that the object was recreated in another shard.
-        if raw is None or Claim.of(raw).shard != self._shard:
+        if raw is None or ShardAssignment.of(raw).shard != self._shard:
             await self.forget(key)
             return Result()
         memory = await self._remember(key, raw)

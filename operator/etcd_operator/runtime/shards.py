@@ -1,11 +1,12 @@
 """Lets a shard reconcile only the objects that it holds, and moves objects between shards.
 
-`core.kube.shards` explains the claim. An object changes its shard in one of two ways:
+`core.kube.shards` explains the assignment. An object changes its shard in one of two ways:
 
-- The holder releases it between two reconciles, and the next shard claims it.
-- The holder has no leader. The next shard marks the claim as revoked, reads the holder's Lease again, and then claims
-  the object. A new leader of the holder acquires that Lease before it reads any object. Either it sees the revocation,
-  or the next shard sees the Lease change and waits. A former leader cannot write (`LeaderElector.may_write`).
+- The holder releases it between two reconciles, and the next shard acquires it.
+- The holder has no leader. The next shard marks the assignment as revoked, reads the holder's Lease again, and then
+  acquires the object. A new leader of the holder acquires that Lease before it reads any object. Either it sees the
+  revocation, or the next shard sees the Lease change and waits. A former leader cannot write
+  (`LeaderElector.may_write`).
 """
 
 from collections import Counter
@@ -22,8 +23,8 @@ from etcd_operator.clients.kube.resources import ETCDCLUSTERS, LEASES, OWN_KINDS
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.kube.shards import (
     Action,
-    Claim,
-    Placement,
+    ClusterSharding,
+    ShardAssignment,
     decide,
     dependent_target,
     referenced_cluster,
@@ -108,14 +109,14 @@ class ShardGate:
         self._shards = context.settings.shards
         self._namespaces = context.settings.watch_namespaces
         self._leases = ShardLeases(context.kube, context.settings, context.clock.monotonic)
-        #: The EtcdClusters that this shard held when it last read them. It loses a claim only by releasing it.
+        #: The EtcdClusters that this shard held when it last read them. It loses one only by releasing it.
         self._held_clusters: set[Key] = set()
-        #: For each EtcdCluster, its backups, schedules, restores and bindings, and the placement that each last saw.
-        self._dependents: dict[Key, dict[Key, Placement | None]] = {}
+        #: For each EtcdCluster, its backups, schedules, restores and bindings, and what each last saw of it.
+        self._dependents: dict[Key, dict[Key, ClusterSharding | None]] = {}
         self._cluster_of: dict[Key, Key] = {}
         #: The number of running reconciles of each EtcdCluster's dependents.
         self._running: Counter[Key] = Counter()
-        #: The resourceVersion at which a release was sent. Up to that version, the claim is shown but may be gone.
+        #: The resourceVersion at which a release was sent. Up to that version, the assignment is shown but may be gone.
         self._released_at: dict[Key, int] = {}
 
     def outdated_dependents(self, cluster: Key, kind: str) -> list[Key]:
@@ -124,7 +125,7 @@ class ShardGate:
         entries = self._cache.entries(ETCDCLUSTERS, cluster.namespace, name=cluster.name) if dependents else ()
         if not entries or not entries[0].content:
             return list(dependents)
-        current = self._placement(cluster, entries[0].parse())
+        current = self._sharding(cluster, entries[0].parse())
         return [key for key, last in dependents.items() if last != current]
 
     async def reconcile(self, controller: BaseController[Any], key: Key, *, changed: bool) -> Result:
@@ -143,7 +144,7 @@ class ShardGate:
             await controller.forget(key)
             return Result()
         target = await self._find_target(key, raw)
-        action = decide(self._shard, Claim.of(raw), target)
+        action = decide(self._shard, ShardAssignment.of(raw), target)
         if action is Action.RECONCILE and self._may_be_released(key, raw):
             action = Action.RELEASE
         if action is Action.RECONCILE:
@@ -164,17 +165,17 @@ class ShardGate:
             raw_cluster = await self._cache.get(ETCDCLUSTERS, cluster.namespace, cluster.name) if is_watched else None
         except TooLarge:
             raw_cluster = None  # The controller reports it, unless that would reveal another namespace's cluster.
-        placement = self._placement(cluster, raw_cluster) if raw_cluster else None
+        sharding = self._sharding(cluster, raw_cluster) if raw_cluster else None
         self._unlink(key)
         self._cluster_of[key] = cluster
-        self._dependents.setdefault(cluster, {})[key] = placement
-        return dependent_target(self._shard, key.namespace, placement)
+        self._dependents.setdefault(cluster, {})[key] = sharding
+        return dependent_target(self._shard, key.namespace, sharding)
 
-    def _placement(self, cluster: Key, raw: Manifest) -> Placement:
-        placement = Placement.of(raw, self._shards)
-        if placement.claim == Claim(self._shard) and self._may_be_released(cluster, raw):
-            return replace(placement, claim=Claim(self._shard, "Released"))
-        return placement
+    def _sharding(self, cluster: Key, raw: Manifest) -> ClusterSharding:
+        sharding = ClusterSharding.of(raw, self._shards)
+        if sharding.assignment == ShardAssignment(self._shard) and self._may_be_released(cluster, raw):
+            return replace(sharding, assignment=ShardAssignment(self._shard, "Released"))
+        return sharding
 
     def _may_be_released(self, key: Key, raw: Manifest) -> bool:
         return version_of(raw) <= self._released_at.get(key, 0)
@@ -190,9 +191,9 @@ class ShardGate:
             self._held_clusters.add(key)
             return await controller.reconcile(key, changed=changed)
         cluster = self._cluster_of[key]
-        placement = self._dependents[cluster][key]
+        sharding = self._dependents[cluster][key]
         # A binding that is not allowed to use the cluster must not delay its move.
-        if placement is None or key.namespace not in placement.allowed_namespaces:
+        if sharding is None or key.namespace not in sharding.allowed_namespaces:
             return await controller.reconcile(key, changed=changed)
         self._running[cluster] += 1
         try:
@@ -208,13 +209,15 @@ class ShardGate:
                 return Result(requeue_after=DRAIN_POLL_SECONDS)
             case Action.RELEASE:
                 self._released_at[key] = max(version_of(raw), self._released_at.get(key, 0))
-                await self._write_claim(key, raw, Claim(self._shard, "Released"))
-                message = f"Shard {self._shard} released the cluster. It is not managed until shard {target} claims it."
+                await self._write_assignment(key, raw, ShardAssignment(self._shard, "Released"))
+                message = (
+                    f"Shard {self._shard} released the cluster. It is not managed until shard {target} acquires it."
+                )
                 self._emit(raw, "ShardReleased", message)
                 return Result()
-            case Action.CLAIM:
-                await self._write_claim(key, raw, Claim(self._shard))
-                self._emit(raw, "ShardClaimed", f"Shard {self._shard} manages the cluster.")
+            case Action.ACQUIRE:
+                await self._write_assignment(key, raw, ShardAssignment(self._shard))
+                self._emit(raw, "ShardAcquired", f"Shard {self._shard} manages the cluster.")
                 return Result(requeue_after=CONFLICT_RETRY_SECONDS)
             case Action.AWAIT_HOLDER:
                 return await self._take_over(key, raw)
@@ -223,32 +226,32 @@ class ShardGate:
 
     async def _take_over(self, key: Key, raw: Manifest) -> Result:
         """Take the object from its holder if that shard has no leader."""
-        claim = Claim.of(raw)
-        if await self._leases.had_leader(claim.shard):
+        assignment = ShardAssignment.of(raw)
+        if await self._leases.had_leader(assignment.shard):
             return Result(requeue_after=LEASE_POLL_SECONDS, priority=Priority.BACKGROUND)
-        if claim.state != "Revoked":
-            raw = await self._write_claim(key, raw, Claim(claim.shard, "Revoked"))
+        if assignment.state != "Revoked":
+            raw = await self._write_assignment(key, raw, ShardAssignment(assignment.shard, "Revoked"))
         # This read must follow the revocation. A leader that started before it may still be acting on the object.
-        if await self._leases.has_leader(claim.shard):
+        if await self._leases.has_leader(assignment.shard):
             return Result(requeue_after=LEASE_POLL_SECONDS)
-        await self._write_claim(key, raw, Claim(self._shard))
-        message = f"Shard {self._shard} took over the cluster, because shard {claim.shard} has no leader."
-        self._emit(raw, "ShardClaimed", message)
+        await self._write_assignment(key, raw, ShardAssignment(self._shard))
+        message = f"Shard {self._shard} took over the cluster, because shard {assignment.shard} has no leader."
+        self._emit(raw, "ShardAcquired", message)
         return Result(requeue_after=CONFLICT_RETRY_SECONDS)
 
-    async def _write_claim(self, key: Key, raw: Manifest, claim: Claim) -> Manifest:
-        """Replace the claim. Raises `Conflict` if the object has changed since `raw`.
+    async def _write_assignment(self, key: Key, raw: Manifest, assignment: ShardAssignment) -> Manifest:
+        """Replace the assignment. Raises `Conflict` if the object has changed since `raw`.
 
         A merge patch keeps the field apart from those that the controllers write with server-side apply.
         """
         version = raw["metadata"]["resourceVersion"]
-        patch = {"metadata": {"resourceVersion": version}, "status": {"shard": claim.as_json()}}
+        patch = {"metadata": {"resourceVersion": version}, "status": {"shard": assignment.as_json()}}
         resource = OWN_KINDS[key.kind]
         updated = await self._kube.patch(resource, key.namespace, key.name, patch, kind="merge", subresource="status")
         if key in self._released_at:
             # The write proves that `raw` was current, even if a restored API server has lowered the versions.
             self._released_at[key] = version_of(raw)
-        log.info("shard.claim_changed", shard=claim.shard, state=claim.state)
+        log.info("shard.assignment_changed", shard=assignment.shard, state=assignment.state)
         return updated
 
     def _emit(self, raw: Manifest, reason: str, message: str) -> None:

@@ -47,8 +47,8 @@ class NextStep:
 
 def shard_name(overview: Overview) -> str | None:
     """Return the operator shard that manages the cluster or has just released it, or None if there are no shards."""
-    if claim := overview.cluster.status.shard:
-        return claim.name
+    if assignment := overview.cluster.status.shard:
+        return assignment.name
     is_sharded = any(_shard_of(operator) != DEFAULT_SHARD for operator in overview.operators or ())
     return DEFAULT_SHARD if is_sharded else None
 
@@ -59,9 +59,9 @@ def _shard_of(operator: Workload) -> str:
 
 
 def _operator_problem(overview: Overview) -> str | None:
-    claim = overview.cluster.status.shard
-    if claim and claim.state != "Active":
-        return f"The cluster has left shard {claim.name}, and no other shard has claimed it yet."
+    assignment = overview.cluster.status.shard
+    if assignment and assignment.state != "Active":
+        return f"The cluster has left shard {assignment.name}, and no other shard has acquired it yet."
     if overview.operators is None:
         return None
     shard = shard_name(overview)

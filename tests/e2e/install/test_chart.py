@@ -104,9 +104,9 @@ def test_release_lifecycle_does_not_disturb_etcd(
 def test_cluster_moves_to_a_shard_and_back(
     helm: Helm, cluster: kube.Cluster, namespace: str, operator_image: str
 ) -> None:
-    def wait_for_claim(claim: dict[str, str] | None) -> None:
+    def wait_for_assignment(assignment: dict[str, str] | None) -> None:
         cluster.wait_for_one(
-            lambda item: item["status"].get("shard") == claim, "etcdclusters", namespace, "sample", timeout=120
+            lambda item: item["status"].get("shard") == assignment, "etcdclusters", namespace, "sample", timeout=120
         )
 
     repository, _, tag = operator_image.rpartition(":")
@@ -120,10 +120,10 @@ def test_cluster_moves_to_a_shard_and_back(
     upgrade = ("upgrade", OPERATOR, CHART, NAMESPACE, "--wait", "--force-conflicts", "--reset-values")
     helm.run(*upgrade, values={**values, "shards": shards})
     cluster.kubectl("label", "etcdcluster", "-n", namespace, "sample", "shard=a")
-    wait_for_claim({"name": "a", "state": "Active"})
+    wait_for_assignment({"name": "a", "state": "Active"})
     wait_for_repair(etcd)
 
     helm.run(*upgrade, values=values)
-    wait_for_claim(None)
+    wait_for_assignment(None)
     wait_for_repair(etcd)
     assert etcd.container("sample-0") == container

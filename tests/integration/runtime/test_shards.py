@@ -18,7 +18,7 @@ from devtools.project import DEPLOY
 from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.resources import ETCDBACKUPS, ETCDCLUSTERS, EVENTS, LEASES, OWN_KINDS
 from etcd_operator.core.kube.names import Manifest
-from etcd_operator.core.kube.shards import Claim
+from etcd_operator.core.kube.shards import ShardAssignment
 from integration.api_server import ApiServer
 from integration.faulty_proxy import FaultyProxy
 from integration.operator_process import Replica, Start, start
@@ -75,11 +75,11 @@ class Shards:
         assert raw is not None
         return raw
 
-    async def wait_for_claim(self, claim: Claim, *kinds: str) -> None:
-        async def has_claim() -> bool:
-            return {Claim.of(await self.read(kind)) for kind in kinds or ("EtcdCluster",)} == {claim}
+    async def wait_for_assignment(self, assignment: ShardAssignment, *kinds: str) -> None:
+        async def has_assignment() -> bool:
+            return {ShardAssignment.of(await self.read(kind)) for kind in kinds or ("EtcdCluster",)} == {assignment}
 
-        await until(has_claim, seconds=40)
+        await until(has_assignment, seconds=40)
 
     async def wait_until_acts(self, replica: Replica) -> None:
         """Wait until the replica reconciles both the cluster and the backup."""
@@ -123,7 +123,7 @@ async def test_flapping_label(shards: Shards) -> None:
         await shards.wait_until_acts(replica)
     assert "shard" not in (await shards.read())["status"]
     events = await shards.kube.list(EVENTS, shards.namespace)
-    assert {event["reason"] for event in events} == {"ShardReleased", "ShardClaimed"}
+    assert {event["reason"] for event in events} == {"ShardReleased", "ShardAcquired"}
 
 
 async def test_shard_with_a_lagging_watch_keeps_the_cluster_until_it_releases_it(
@@ -182,7 +182,7 @@ async def test_adding_and_removing_a_shard(shards: Shards, number: signal.Signal
     assert not unsharded.reconciles
     await a.end(number)
     await shards.wait_until_acts(unsharded)
-    await shards.wait_for_claim(Claim("default"), "EtcdCluster", "EtcdBackup")
+    await shards.wait_for_assignment(ShardAssignment("default"), "EtcdCluster", "EtcdBackup")
 
 
 async def test_real_controllers_follow_the_cluster(shards: Shards) -> None:
@@ -208,14 +208,14 @@ async def test_real_controllers_follow_the_cluster(shards: Shards) -> None:
     real |= {"AGENT_IMAGE": "operator:1", "LEASE_DURATION_SECONDS": "10"}
     default, a = await asyncio.gather(shards.start("default", [A], **real), shards.start("a", [A], **real))
     await until(lambda: only_exporter_is(default, a))
-    assert not default.logged("shard.claim_changed")
+    assert not default.logged("shard.assignment_changed")
 
     await shards.label("a")
-    await shards.wait_for_claim(Claim("a"), *OWN_KINDS)
+    await shards.wait_for_assignment(ShardAssignment("a"), *OWN_KINDS)
     await until(lambda: only_exporter_is(a, default))
     await until(statuses_are_stable)
 
-    # A status update keeps the claim, and so does a tool that replaces the object.
+    # A status update keeps the assignment, and so does a tool that replaces the object.
     cluster = await shards.read()
     await shards.kube.replace({**cluster, "spec": {**cluster["spec"], "paused": True}, "status": {}})
 
@@ -223,10 +223,10 @@ async def test_real_controllers_follow_the_cluster(shards: Shards) -> None:
         return bool((await shards.read())["status"]["observedGeneration"] == 2)
 
     await until(is_paused)
-    assert Claim.of(await shards.read()) == Claim("a")
+    assert ShardAssignment.of(await shards.read()) == ShardAssignment("a")
 
     await shards.kube.delete(ETCDCLUSTERS, shards.namespace, "sample")
     dependents = set(OWN_KINDS) - {"EtcdCluster"}
-    await shards.wait_for_claim(Claim("default"), *dependents)
+    await shards.wait_for_assignment(ShardAssignment("default"), *dependents)
     for kind in dependents:
         await shards.kube.delete(OWN_KINDS[kind], shards.namespace, "sample")

@@ -12,7 +12,7 @@ from etcd_operator.clients.kube.cache import Entry, WatchCache
 from etcd_operator.clients.kube.errors import Forbidden, Unavailable
 from etcd_operator.clients.kube.resources import OWN_KINDS, Resource
 from etcd_operator.core.kube.names import Manifest
-from etcd_operator.core.kube.shards import Claim
+from etcd_operator.core.kube.shards import ShardAssignment
 from etcd_operator.runtime.clock import Clock
 from etcd_operator.runtime.controller import BaseController, Context, Key, Memory, Result
 from etcd_operator.runtime.settings import Settings
@@ -44,7 +44,7 @@ class World(Api):
 
     def create_object(self, key: Key, spec: Manifest, holder: str, uid: str = "first") -> None:
         metadata = {"namespace": key.namespace, "name": key.name, "uid": uid}
-        status = {"shard": claim} if (claim := Claim(holder).as_json()) else {}
+        status = {"shard": assignment} if (assignment := ShardAssignment(holder).as_json()) else {}
         self.put({"apiVersion": API_VERSION, "kind": key.kind, "metadata": metadata, "spec": spec, "status": status})
 
     def label(self, shard: str) -> None:
@@ -54,8 +54,8 @@ class World(Api):
         spec = {"holderIdentity": holder, "leaseDurationSeconds": duration}
         self.put({"kind": "Lease", "metadata": {"name": Settings().lease_name_of(shard)}, "spec": spec})
 
-    def claim(self, key: Key = CLUSTER) -> Claim:
-        return Claim.of(self.objects[key.kind, key.namespace, key.name])
+    def assignment(self, key: Key = CLUSTER) -> ShardAssignment:
+        return ShardAssignment.of(self.objects[key.kind, key.namespace, key.name])
 
     async def patch(self, resource: Resource, namespace: str, name: str, patch: Manifest, **options: Any) -> Manifest:
         self.before_patch()
@@ -136,14 +136,14 @@ async def test_cluster_and_backup_move_after_the_release() -> None:
     world.label("b")
     for key in (CLUSTER, BACKUP):
         assert not await b.acts_on(key)
-        assert world.claim(key) == Claim("a")
+        assert world.assignment(key) == ShardAssignment("a")
         assert not await a.acts_on(key)
-        assert world.claim(key) == Claim("a", "Released")
+        assert world.assignment(key) == ShardAssignment("a", "Released")
         assert a.exported[key] is None
         await b.acts_on(key)
         assert await b.acts_on(key)
         assert not await a.acts_on(key, changed=False)
-    assert [event.partition(":")[0] for event in world.events] == ["ShardReleased", "ShardClaimed"]
+    assert [event.partition(":")[0] for event in world.events] == ["ShardReleased", "ShardAcquired"]
 
 
 async def test_only_a_move_of_the_cluster_wakes_its_dependents() -> None:
@@ -168,10 +168,10 @@ async def test_cluster_is_not_released_during_a_reconcile_of_its_backup() -> Non
 
     a.during_sync = relabel
     assert await a.acts_on(BACKUP)
-    assert world.claim() == Claim("a")
+    assert world.assignment() == ShardAssignment("a")
     assert not await a.acts_on(BACKUP)
     await a.acts_on(CLUSTER)
-    assert world.claim() == Claim("a", "Released")
+    assert world.assignment() == ShardAssignment("a", "Released")
 
 
 @pytest.mark.parametrize("took_effect", [True, False])
@@ -252,7 +252,7 @@ async def test_leader_that_starts_just_before_the_revocation_stops_the_takeover(
     world.seconds = TAKEOVER_SECONDS
     world.before_patch = lambda: world.renew("default", holder="new-pod")
     await a.acts_on()
-    assert world.claim() == Claim("default", "Revoked")
+    assert world.assignment() == ShardAssignment("default", "Revoked")
     assert await unsharded.acts_on(refresh=False)
     assert not await a.acts_on()
     await unsharded.acts_on()

@@ -8,7 +8,7 @@ from etcd_operator.api.base import ATOMIC, BY_NAME, BY_TYPE, ApiModel, Condition
 from etcd_operator.api.cluster.recovery import QuorumLost, RecoveryStatus
 from etcd_operator.api.cluster.restore import RestoreProgress
 from etcd_operator.api.limits import LongText, ShortText, Truncated
-from etcd_operator.api.shards import ShardClaim
+from etcd_operator.api.shards import ShardStatus
 from etcd_operator.api.units import Quantity
 
 #: The status is updated when the largest database file has changed by this fraction of the quota.
@@ -144,7 +144,7 @@ class EtcdClusterStatus(ApiModel):
 
     observed_generation: int | None = None
     """The metadata.generation that this status is based on."""
-    shard: ShardClaim | None = None
+    shard: ShardStatus | None = None
     """The operator shard that manages this object. Omitted for the default shard."""
     ready_members: int | None = None
     """Number of members that respond and participate in the cluster."""

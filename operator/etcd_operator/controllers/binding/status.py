@@ -15,7 +15,7 @@ from etcd_operator.controllers.binding.state.observation import Observation
 from etcd_operator.core.apiserver import arguments
 from etcd_operator.core.apiserver.arguments import UnreadableArgumentsError
 from etcd_operator.core.apiserver.reasons import COMPARISON_REASONS, Reason
-from etcd_operator.core.kube.conditions import ConditionState, Status, as_json, conditions, without_claim
+from etcd_operator.core.kube.conditions import ConditionState, Status, as_json, conditions, without_assignment
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.kube.views import Pod
 from etcd_operator.core.pki.inspection import certificate_digest
@@ -134,7 +134,7 @@ def _without_revisions(status: Manifest) -> Manifest:
         {**condition, "message": ""} if condition["reason"] in COMPARISON_REASONS else condition
         for condition in status.get("conditions") or ()
     ]
-    return {**without_claim(status), "message": "", "conditions": stable_conditions}
+    return {**without_assignment(status), "message": "", "conditions": stable_conditions}
 
 
 def _arguments(observed: Observation, desired: EtcdClientConfig | None, problem: Problem | None) -> tuple[str, ...]:

@@ -73,10 +73,10 @@ def as_json(status: ApiModel) -> dict[str, Any]:
 
 def has_changed(raw: Manifest, status: ApiModel) -> bool:
     """Return whether the status differs from the stored one and must be written."""
-    return without_claim(as_json(status)) != without_claim(raw.get("status") or {})
+    return without_assignment(as_json(status)) != without_assignment(raw.get("status") or {})
 
 
-def without_claim(status: Manifest) -> Manifest:
+def without_assignment(status: Manifest) -> Manifest:
     """Return a serialized status without `shard`, which controllers neither compare nor write."""
     return {key: value for key, value in status.items() if key != "shard"}
 
@@ -88,5 +88,5 @@ def status_manifest(raw: Manifest, status: Manifest) -> Manifest:
         "apiVersion": raw["apiVersion"],
         "kind": raw["kind"],
         "metadata": {"name": metadata["name"], "namespace": metadata["namespace"], "uid": metadata["uid"]},
-        "status": without_claim(status),
+        "status": without_assignment(status),
     }

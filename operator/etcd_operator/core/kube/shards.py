@@ -1,9 +1,10 @@
 """Decides which shard of the operator manages an object.
 
 Labels say which shard should manage an EtcdCluster. They cannot exclude another shard, because each shard sees a change
-at a different time. The claim in `status.shard` does: a shard acts only on objects that it holds, and every change of a
-claim has the object's resourceVersion as a precondition. Tenants cannot write the status, and a copy of an object does
-not keep it. An object without a claim belongs to the default shard, so an operator without shards writes no claims.
+at a different time. The assignment in `status.shard` does: a shard acts only on objects that it holds, and every change
+of it has the object's resourceVersion as a precondition. Tenants cannot write the status, and a copy of an object does
+not keep it. An object without an assignment belongs to the default shard, so an operator without shards writes no
+assignments.
 """
 
 from collections.abc import Mapping, Sequence
@@ -44,35 +45,35 @@ class Shard(ApiModel):
 
 
 @dataclass(frozen=True, slots=True)
-class Claim:
-    """The content of `status.shard`. See `api.shards.ShardClaim`."""
+class ShardAssignment:
+    """The content of `status.shard`. See `api.shards.ShardStatus`."""
 
     shard: str
     state: Literal["Active", "Released", "Revoked"] = "Active"
 
     @classmethod
-    def of(cls, raw: Manifest) -> "Claim":
+    def of(cls, raw: Manifest) -> "ShardAssignment":
         stored = (raw.get("status") or {}).get("shard")
         return cls(stored["name"], stored["state"]) if stored else cls(DEFAULT_SHARD)
 
     def as_json(self) -> Manifest | None:
         """Return the value for a merge patch. None removes the field."""
-        return None if self == Claim(DEFAULT_SHARD) else {"name": self.shard, "state": self.state}
+        return None if self == ShardAssignment(DEFAULT_SHARD) else {"name": self.shard, "state": self.state}
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Placement:
+class ClusterSharding:
     """The facts about an EtcdCluster that decide which shard manages its backups, schedules, restores and bindings."""
 
-    claim: Claim
+    assignment: ShardAssignment
     selected_shard: str
     allowed_namespaces: tuple[str, ...]
 
     @classmethod
-    def of(cls, cluster: Manifest, shards: Sequence[Shard]) -> "Placement":
+    def of(cls, cluster: Manifest, shards: Sequence[Shard]) -> "ClusterSharding":
         access = (cluster.get("spec") or {}).get("access") or {}
         return cls(
-            claim=Claim.of(cluster),
+            assignment=ShardAssignment.of(cluster),
             selected_shard=select_shard(cluster, shards),
             allowed_namespaces=(cluster["metadata"]["namespace"], *(access.get("bindingNamespaces") or ())),
         )
@@ -84,7 +85,7 @@ class Action(Enum):
     RECONCILE = auto()
     IGNORE = auto()
     RELEASE = auto()
-    CLAIM = auto()
+    ACQUIRE = auto()
     #: Wait for another shard to release the object, or take it over if that shard has no leader.
     AWAIT_HOLDER = auto()
 
@@ -102,25 +103,25 @@ def referenced_cluster(raw: Manifest) -> tuple[str, str]:
     return cluster_of_binding(raw)
 
 
-def dependent_target(own_shard: str, namespace: str, cluster: Placement | None) -> str | None:
+def dependent_target(own_shard: str, namespace: str, cluster: ClusterSharding | None) -> str | None:
     """Return the shard for a backup, schedule, restore or binding in `namespace`, or None while its cluster moves."""
-    # The claim on a binding that is not allowed must not reveal that the cluster exists.
+    # The assignment of a binding that is not allowed must not reveal that the cluster exists.
     if cluster is None or namespace not in cluster.allowed_namespaces:
         return DEFAULT_SHARD
-    is_leaving = cluster.claim.shard == own_shard and cluster.selected_shard != own_shard
-    return cluster.claim.shard if cluster.claim.state == "Active" and not is_leaving else None
+    is_leaving = cluster.assignment.shard == own_shard and cluster.selected_shard != own_shard
+    return cluster.assignment.shard if cluster.assignment.state == "Active" and not is_leaving else None
 
 
-def decide(own_shard: str, claim: Claim, target: str | None) -> Action:
+def decide(own_shard: str, assignment: ShardAssignment, target: str | None) -> Action:
     """Return what `own_shard` does with an object that belongs in the `target` shard. None means that it must wait."""
-    is_holder = claim.shard == own_shard and claim.state != "Released"
+    is_holder = assignment.shard == own_shard and assignment.state != "Released"
     if target is None:
         return Action.IGNORE
     if target != own_shard:
         return Action.RELEASE if is_holder else Action.IGNORE
-    if claim == Claim(own_shard):
+    if assignment == ShardAssignment(own_shard):
         return Action.RECONCILE
-    return Action.CLAIM if is_holder or claim.state == "Released" else Action.AWAIT_HOLDER
+    return Action.ACQUIRE if is_holder or assignment.state == "Released" else Action.AWAIT_HOLDER
 
 
 def _matches(selector: LabelSelector, labels: Mapping[str, str]) -> bool:

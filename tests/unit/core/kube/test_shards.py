@@ -1,4 +1,4 @@
-"""Tests for the choice of a shard, and for keeping the claim out of the controllers' statuses."""
+"""Tests for the choice of a shard, and for keeping the assignment out of the controllers' statuses."""
 
 from typing import Any
 
@@ -45,7 +45,7 @@ def test_restore_refers_to_the_cluster_that_it_creates() -> None:
     assert referenced_cluster({"metadata": {"namespace": "ns"}, "spec": {"newCluster": {"name": "b"}}}) == ("ns", "b")
 
 
-def test_controllers_neither_compare_nor_write_the_claim() -> None:
+def test_controllers_neither_compare_nor_write_the_assignment() -> None:
     status = {"phase": "Running", "shard": {"name": "a", "state": "Active"}}
     raw = {"apiVersion": "v", "kind": "k", "metadata": {"name": "a", "namespace": "ns", "uid": "u"}, "status": status}
     assert not has_changed(raw, EtcdBackupStatus(phase="Running"))

@@ -39,7 +39,7 @@ from etcd_operator.controllers.cluster.status.progressing import (
 from etcd_operator.controllers.cluster.status.spec_warnings import spec_warning_condition
 from etcd_operator.controllers.cluster.status.summary import summarize_cluster
 from etcd_operator.core.etcd.options import version_number
-from etcd_operator.core.kube.conditions import ConditionState, conditions, without_claim
+from etcd_operator.core.kube.conditions import ConditionState, conditions, without_assignment
 from etcd_operator.core.kube.names import CLUSTER_LABEL
 from etcd_operator.core.pki.inspection import PKIError, inspect
 from etcd_operator.core.problem import sentences
@@ -172,7 +172,7 @@ def _without_volatile_fields(fields: dict[str, Any]) -> dict[str, Any]:
         {key: value for key, value in member.items() if key not in VOLATILE_MEMBER_FIELDS}
         for member in fields.get("members") or []
     ]
-    return {**without_claim(fields), "members": members}
+    return {**without_assignment(fields), "members": members}
 
 
 def _member_status(
