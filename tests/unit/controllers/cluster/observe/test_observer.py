@@ -9,7 +9,7 @@ from etcd_operator.clients.kube.errors import Unavailable
 from etcd_operator.clients.kube.resources import ETCDCLUSTERS, Resource
 from etcd_operator.controllers.cluster.controller.reconciler import ClusterMemory, EtcdClusterController
 from etcd_operator.controllers.cluster.observe.objects import ObservedObjects, PreviousRead
-from etcd_operator.controllers.cluster.observe.observer import Observer
+from etcd_operator.controllers.cluster.observe.observer import Observer, Responses
 from etcd_operator.controllers.cluster.state.observation import Observation
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.runtime.controller import Key
@@ -127,7 +127,7 @@ async def observe_repeatedly(kube: NodePortApi, *refresh: bool) -> list[Observat
     observer = observer_with(kube)
     live = await read_objects(observer, kube)
     kube.unreadable = False
-    return [await observer.observe(live, {}, refresh=item) for item in refresh]
+    return [await observer.observe(live, Responses({}, 0.0), refresh=item) for item in refresh]
 
 
 @pytest.mark.parametrize(
