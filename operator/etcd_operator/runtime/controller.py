@@ -7,7 +7,9 @@ affect the result.
 import secrets
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Iterable
+from contextlib import suppress
 from dataclasses import dataclass, field
+from datetime import datetime
 from enum import IntEnum
 from functools import cached_property
 from typing import Generic, Protocol, TypeVar
@@ -21,11 +23,18 @@ from etcd_operator.clients.etcd.probe import Prober
 from etcd_operator.clients.kube.agent_image import AgentImage
 from etcd_operator.clients.kube.cache import WatchCache
 from etcd_operator.clients.kube.client import Kube
-from etcd_operator.clients.kube.errors import Conflict, NotFound, TooLarge
+from etcd_operator.clients.kube.errors import Conflict, KubeError, NotFound, TooLarge
 from etcd_operator.clients.kube.events import EventRecorder
 from etcd_operator.clients.kube.resources import OWN_KINDS
 from etcd_operator.core.kube.annotations import annotation_warnings
-from etcd_operator.core.kube.conditions import Event, as_json, has_changed, status_manifest
+from etcd_operator.core.kube.conditions import (
+    INPUT_TOO_LARGE,
+    Event,
+    as_json,
+    has_changed,
+    mark_too_large,
+    status_manifest,
+)
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.kube.shards import ShardAssignment
 from etcd_operator.core.kube.views import KubeObject
@@ -140,6 +149,10 @@ class Memory:
     terminating: bool = False
     dependencies: tuple[Key, ...] = ()
     annotation_warnings: tuple[str, ...] = ()
+    #: Since when every reconcile has failed with `TooLarge`.
+    too_large_since: datetime | None = None
+    #: `spec.clusterRef`, which labels the metrics of an object that has become too large to read.
+    cluster_ref: Manifest | None = None
 
 
 MemoryT = TypeVar("MemoryT", bound=Memory)
@@ -155,6 +168,10 @@ class BaseController(ABC, Generic[MemoryT]):
 
     kind: str
     memory_type: type[MemoryT]
+    #: The conditions that become Unknown, and the phase, while an input is too large. Backups and restores have none,
+    #: because their conditions record an outcome.
+    live_conditions: tuple[str, ...] = ()
+    unknown_phase = "Degraded"
 
     def __init__(self, context: Context) -> None:
         self._kube = context.kube
@@ -195,6 +212,11 @@ class BaseController(ABC, Generic[MemoryT]):
     async def reconcile(self, key: Key, *, changed: bool) -> Result:
         memory = self._memories.get(key)
         try:
+            if memory is not None and memory.too_large_since is not None:
+                # Cached objects are smaller, so only a live read shows that the problem is gone.
+                result = await self._read_and_run(key, self.sync)
+                memory.too_large_since = None
+                return result
             if changed or memory is None or memory.terminating:
                 return await self._run_cached(key, self.sync_cached) or await self._read_and_run(key, self.sync)
             return await self.poll(memory)
@@ -202,7 +224,7 @@ class BaseController(ABC, Generic[MemoryT]):
             log.info("reconcile.conflict", error=str(error))
             return Result(requeue_after=CONFLICT_RETRY_SECONDS)
         except TooLarge as error:
-            self.report_too_large(key, error)
+            await self.report_too_large(key, error)
             raise
 
     async def _run_cached(
@@ -242,6 +264,7 @@ class BaseController(ABC, Generic[MemoryT]):
             self._memories[key] = memory
             self._on_object(key, raw)  # A finished object never computes its status again.
         memory.terminating = bool(raw["metadata"].get("deletionTimestamp"))
+        memory.cluster_ref = (raw.get("spec") or {}).get("clusterRef")
         self._report_ignored_annotations(memory, raw)
         return memory
 
@@ -333,8 +356,8 @@ class BaseController(ABC, Generic[MemoryT]):
                 self._events.emit(raw, "Warning", "AnnotationIgnored", warning)
         memory.annotation_warnings = warnings
 
-    def report_too_large(self, key: Key, error: TooLarge) -> None:
-        """Report an oversized object or list in an event, because the status cannot be computed without it."""
+    async def report_too_large(self, key: Key, error: TooLarge) -> None:
+        """Report an oversized object or list in an event, and withdraw what the status says about health."""
         memory = self._memories.get(key)
         uid = memory.uid if memory else error.details.get("uid")
         metadata = {"namespace": key.namespace, "name": key.name, "uid": uid}
@@ -343,7 +366,37 @@ class BaseController(ABC, Generic[MemoryT]):
             f"{self.kind}, and its status is out of date. Make the object smaller, or delete unused objects."
         )
         involved = {"apiVersion": API_VERSION, "kind": self.kind, "metadata": metadata}
-        self._events.emit(involved, "Warning", "InputTooLarge", message)
+        self._events.emit(involved, "Warning", INPUT_TOO_LARGE, message)
+        # Without a memory, the object may belong to another shard.
+        if memory is not None and self.live_conditions:
+            try:
+                await self._mark_unknown(memory, message)
+            except KubeError as write_error:
+                log.warning("status.update_failed", error=str(write_error))
+
+    def _conditions_to_mark(self, raw: Manifest) -> tuple[str, ...]:
+        return self.live_conditions
+
+    async def _mark_unknown(self, memory: MemoryT, message: str) -> None:
+        """Patch only the phase, the message and the conditions. Other status fields are records that must survive."""
+        key, resource = memory.key, OWN_KINDS[self.kind]
+        memory.too_large_since = memory.too_large_since or self._clock.now()
+        try:
+            raw = await self._kube.get(resource, key.namespace, key.name)
+            if raw is None or Claim.of(raw).shard != self._shard:
+                return
+        except TooLarge as error:
+            raw = {"metadata": error.details, "spec": {"clusterRef": memory.cluster_ref}}
+        if raw["metadata"].get("uid") != memory.uid:
+            return
+        marked = mark_too_large(raw, self._conditions_to_mark(raw), message, memory.too_large_since)
+        fields = {"phase": self.unknown_phase, "message": message, "conditions": marked}
+        stored = raw.get("status") or {}
+        self._on_object(key, {**raw, "status": stored | fields})
+        if stored | fields != stored:
+            patch = {"metadata": {"resourceVersion": raw["metadata"]["resourceVersion"]}, "status": fields}
+            with suppress(TooLarge):  # The write has taken effect.
+                await self._kube.patch(resource, key.namespace, key.name, patch, kind="merge", subresource="status")
 
     def _report_unparsable(self, raw: Manifest, error: ValidationError) -> None:
         """Report a field of this or a related object in an event, because a status write could erase the field."""

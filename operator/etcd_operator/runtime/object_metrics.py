@@ -15,6 +15,7 @@ from prometheus_client.registry import Collector
 
 from etcd_operator.core.apiserver.reasons import Reason as BindingReason
 from etcd_operator.core.backup.reasons import ScheduleReason
+from etcd_operator.core.kube.conditions import INPUT_TOO_LARGE
 from etcd_operator.core.kube.names import Manifest, cluster_of_binding
 from etcd_operator.runtime.controller import Key
 
@@ -167,8 +168,9 @@ def _backup_samples(labels: tuple[str, ...], status: Manifest) -> Iterator[Sampl
 
 def _schedule_samples(labels: tuple[str, ...], status: Manifest) -> Iterator[Sample]:
     if up_to_date := _find_condition(status, "UpToDate"):
-        # An invalid spec counts as too old: no reconcile would notice the last backup aging until the spec changes.
-        is_too_old = up_to_date["status"] == "False" or up_to_date["reason"] == ScheduleReason.INVALID_SPEC
+        # A stopped schedule counts as too old, because no reconcile would notice the last backup aging.
+        is_stopped = up_to_date["reason"] in (ScheduleReason.INVALID_SPEC, INPUT_TOO_LARGE)
+        is_too_old = up_to_date["status"] == "False" or is_stopped
         yield Sample(BACKUP_TOO_OLD, labels, is_too_old)
 
 

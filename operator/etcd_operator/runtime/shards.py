@@ -136,7 +136,7 @@ class ShardGate:
         try:
             raw = await self._cache.get(OWN_KINDS[key.kind], key.namespace, key.name)
         except TooLarge as error:
-            controller.report_too_large(key, error)
+            await controller.report_too_large(key, error)
             raise
         if raw is None:
             self._unlink(key)

@@ -1,6 +1,7 @@
 """A fake `Kube` that supports resource versions, label selectors and preconditions."""
 
 import copy
+from collections.abc import Callable, Sequence
 from typing import Any
 
 from etcd_operator.clients.kube.errors import Conflict, Invalid, NotFound
@@ -60,6 +61,12 @@ class Api:
         ]
         return copy.deepcopy(result)
 
+    async def scan(
+        self, resource: Resource, namespace: str, summarize: Callable[[Manifest], Any], **selection: Any
+    ) -> Sequence[Any]:
+        summaries = map(summarize, await self.list(resource, namespace, **selection))
+        return [summary for summary in summaries if summary is not None]
+
     async def create(self, manifest: Manifest) -> Manifest:
         metadata, kind = manifest["metadata"], manifest["kind"]
         if kind in self.rejected_kinds:
@@ -76,7 +83,9 @@ class Api:
         self.writes.append(f"apply {kind} {manifest['metadata']['name']}")
         return self.put(manifest)
 
-    async def patch(self, resource: Resource, namespace: str, name: str, patch: Manifest, *, kind: str) -> Manifest:
+    async def patch(
+        self, resource: Resource, namespace: str, name: str, patch: Manifest, *, kind: str, subresource: str = ""
+    ) -> Manifest:
         assert kind == "merge"
         existing = self.objects.get((resource.kind, namespace, name))
         if existing is None:

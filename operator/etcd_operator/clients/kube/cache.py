@@ -17,15 +17,18 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from enum import Enum, auto
 from time import monotonic
+from typing import TypeVar
 
 from etcd_operator.api.limits import TOO_LARGE
 from etcd_operator.api.schedule import SCHEDULE_LABEL
 from etcd_operator.clients.kube.client import Kube
-from etcd_operator.clients.kube.lists import BoundedList
-from etcd_operator.clients.kube.resources import APISERVERBINDINGS, OWN_KINDS, Resource
+from etcd_operator.clients.kube.errors import Forbidden, TooLarge
+from etcd_operator.clients.kube.lists import SCAN_BUDGET, BoundedList, is_left_out
+from etcd_operator.clients.kube.resources import APISERVERBINDINGS, OWN_KINDS, SECRETS, Resource
 from etcd_operator.core.kube.names import (
     CLIENT_CLUSTER,
     CLIENT_NAMESPACE,
+    CLIENT_UID,
     CLUSTER_LABEL,
     MANAGED_BY_LABEL,
     MANAGER,
@@ -40,7 +43,15 @@ MAX_NAMESPACE_BYTES, MAX_TOTAL_BYTES = 48 * 1024**2, 128 * 1024**2
 #: How long a deletion is remembered. It must outlast any request, whose response could bring the object back.
 TOMBSTONE_SECONDS = 120.0
 #: The label combinations that `WatchCache.list` can select by.
-INDEXED_LABELS = ((CLUSTER_LABEL,), (SCHEDULE_LABEL,), (CLIENT_CLUSTER, CLIENT_NAMESPACE))
+INDEXED_LABELS = ((CLUSTER_LABEL,), (SCHEDULE_LABEL,))
+#: Bindings in more namespaces than this are read with one list of all namespaces.
+MAX_NAMESPACE_LISTS = 4
+#: A scan reads up to this many objects that are not stored by name. With more, it reads all objects again.
+MAX_SCAN_READS = 100
+#: The index term of the bindings that are too large to tell what they reference.
+_OVERSIZED_TERM = "oversized"
+
+T = TypeVar("T")
 
 #: The namespace and name of an object.
 Location = tuple[str, str]
@@ -89,6 +100,15 @@ class Entry:
     def parse(self) -> Manifest:
         manifest: Manifest = json.loads(zlib.decompress(self.content))
         return manifest
+
+
+@dataclass(kw_only=True, slots=True)
+class ListedBindings:
+    """The result of `WatchCache.list_bindings`. The two sets name the namespaces whose bindings are unknown."""
+
+    items: list[Manifest] = field(default_factory=list)
+    oversized: set[str] = field(default_factory=set)
+    forbidden: set[str] = field(default_factory=set)
 
 
 class _State(Enum):
@@ -162,27 +182,105 @@ class WatchCache:
                 return [entry.parse() for entry in entries]
         return await self._kube.list(resource, namespace, labels=labels)
 
+    async def scan(
+        self,
+        resource: Resource,
+        namespace: str,
+        summarize: Callable[[Manifest], T | None],
+        *,
+        labels: Mapping[str, str] | None = None,
+    ) -> Sequence[T]:
+        """Summarize objects like `Kube.scan`. The keys of `labels` must be one of `INDEXED_LABELS`."""
+        scope = self._synced_scope(resource, namespace)
+        entries = scope.find(namespace, _label_term(labels) if labels else "") if scope else []
+        if scope is None or sum(not entry.content for entry in entries) > MAX_SCAN_READS:
+            return await self._kube.scan(resource, namespace, summarize, labels=labels)
+        summaries = BoundedList[T](resource, namespace, SCAN_BUDGET)
+        for entry in entries:
+            raw = entry.parse() if entry.content else await self._kube.get(resource, *entry.location)
+            if raw is not None and (summary := summarize(raw)) is not None:
+                summaries.add_summary(summary)
+            await asyncio.sleep(0)
+        return summaries.items
+
+    def find_copies(self, namespace: str | None, cluster: Location, uid: str) -> tuple[Sequence[Manifest], bool]:
+        """Return the stored copies of one EtcdCluster's client Secrets, and whether the watch knows no others."""
+        scope = self._synced_scope(SECRETS, namespace)
+        if scope is None:
+            return (), False
+        entries = scope.find(namespace, _copy_term(cluster, uid))
+        stored = _within_budget(SECRETS, None, (entry for entry in entries if entry.content))
+        return [entry.parse() for entry in stored], len(stored) == len(entries)
+
     async def list_bindings(
-        self, namespace: str | None, cluster: Location, *, same_target_as: Manifest | None = None, refresh: bool
-    ) -> Sequence[Manifest]:
-        """List the ApiServerBindings in one namespace, or in all, that reference an EtcdCluster.
+        self,
+        namespaces: Sequence[str] | None,
+        cluster: Location,
+        *,
+        same_target_as: Manifest | None = None,
+        refresh: bool,
+    ) -> ListedBindings:
+        """List the ApiServerBindings that reference an EtcdCluster. One namespace cannot fail the list.
 
         Args:
+            namespaces: Where to look. None means all namespaces.
             same_target_as: A binding. The result then includes those that may configure the same API servers.
-            refresh: Whether to ask the API server, which returns all bindings of the namespace.
+            refresh: Whether to ask the API server.
         """
-        terms = {_cluster_term(cluster), *(_target_terms(same_target_as) if same_target_as else ())}
-        scope = self._synced_scope(APISERVERBINDINGS, namespace)
-        if refresh or scope is None:
-            bindings = await self._kube.list(APISERVERBINDINGS, namespace)
-            return [raw for raw in bindings if terms.intersection(_index_terms(APISERVERBINDINGS, raw))]
-        locations = {entry.location for term in terms for entry in scope.find(namespace, term)}
-        entries = (scope.entries[where][name] for where, name in sorted(locations))
-        manifests = [
-            await self.get(APISERVERBINDINGS, *entry.location)
-            for entry in _within_budget(APISERVERBINDINGS, namespace, entries)
-        ]
-        return [raw for raw in manifests if raw is not None]
+        terms = {_OVERSIZED_TERM, _cluster_term(cluster), *(_target_terms(same_target_as) if same_target_as else ())}
+        wanted: Sequence[str | None] = (None,) if namespaces is None else namespaces
+        scopes = {where: scope for where in wanted if (scope := self._synced_scope(APISERVERBINDINGS, where))}
+        if refresh or len(scopes) < len(wanted):
+            return await self._list_live_bindings(namespaces, terms)
+        entries = {
+            entry.location: entry
+            for where, scope in scopes.items()
+            for term in terms
+            for entry in scope.find(where, term)
+        }
+        bounded = BoundedList[Entry](APISERVERBINDINGS, None)
+        for _, entry in sorted(entries.items()):
+            if _OVERSIZED_TERM in entry.terms:
+                bounded.omit(entry.namespace)
+            bounded.add(entry, entry.namespace, size_bytes=entry.size_bytes, values=entry.values)
+        listed = ListedBindings(oversized=bounded.omitted_namespaces)
+        for entry in bounded.items:
+            try:
+                if raw := await self.get(APISERVERBINDINGS, *entry.location):
+                    listed.items.append(raw)
+            except TooLarge:
+                listed.oversized.add(entry.namespace)
+        return listed
+
+    async def _list_live_bindings(self, namespaces: Sequence[str] | None, terms: set[str]) -> ListedBindings:
+        def matches(raw: Manifest) -> bool:
+            is_wanted = namespaces is None or raw["metadata"]["namespace"] in namespaces
+            return is_wanted and not terms.isdisjoint(_index_terms(APISERVERBINDINGS, raw))
+
+        async def list_all() -> ListedBindings:
+            omitted: set[str] = set()
+            bindings = await self._kube.list(APISERVERBINDINGS, None, keep=matches, omitted_namespaces=omitted)
+            return ListedBindings(items=bindings, oversized=omitted)
+
+        if namespaces is None:
+            return await list_all()
+        if len(namespaces) > MAX_NAMESPACE_LISTS and (APISERVERBINDINGS, None) in self._scopes:
+            with contextlib.suppress(TooLarge):  # The cause can be in a namespace that is not wanted.
+                return await list_all()
+        listed = ListedBindings()
+
+        async def list_namespace(namespace: str) -> Sequence[Manifest]:
+            try:
+                return [raw for raw in await self._kube.list(APISERVERBINDINGS, namespace) if matches(raw)]
+            except TooLarge:
+                listed.oversized.add(namespace)
+            except Forbidden:
+                listed.forbidden.add(namespace)
+            return ()
+
+        for bindings in await asyncio.gather(*map(list_namespace, namespaces)):
+            listed.items += bindings
+        return listed
 
     async def names(self, resource: Resource, namespace: str | None) -> Sequence[Location]:
         """Return the namespace and name of every object, like `Kube.names`."""
@@ -370,13 +468,25 @@ def _within_budget(resource: Resource, namespace: str | None, entries: Iterable[
 
 
 def _index_terms(resource: Resource, raw: Manifest) -> tuple[str, ...]:
+    if is_left_out(resource, raw):
+        return ()
     labels = raw["metadata"].get("labels") or {}
     terms = [
         _label_term({key: labels[key] for key in keys}) for keys in INDEXED_LABELS if all(key in labels for key in keys)
     ]
     if resource == APISERVERBINDINGS:
-        terms += [_cluster_term(cluster_of_binding(raw)), *_target_terms(raw)]
+        terms += (
+            [_OVERSIZED_TERM] if TOO_LARGE in raw else [_cluster_term(cluster_of_binding(raw)), *_target_terms(raw)]
+        )
+    uid = (raw["metadata"].get("annotations") or {}).get(CLIENT_UID)
+    if resource == SECRETS and uid:
+        terms.append(_copy_term((labels.get(CLIENT_NAMESPACE, ""), labels.get(CLIENT_CLUSTER, "")), uid))
     return tuple(terms)
+
+
+def _copy_term(cluster: Location, uid: str) -> str:
+    """The UID is truncated, because anyone can set the annotation to a long text."""
+    return f"copy:{'/'.join(cluster)}/{uid[:64]}"
 
 
 def _label_term(labels: Mapping[str, str]) -> str:

@@ -33,7 +33,7 @@ from etcd_operator.clients.kube.errors import (
     Unavailable,
     error_from_response,
 )
-from etcd_operator.clients.kube.lists import BoundedList
+from etcd_operator.clients.kube.lists import SCAN_BUDGET, BoundedList, is_left_out
 from etcd_operator.clients.kube.rate_limit import RateLimiter
 from etcd_operator.clients.kube.resources import Resource, resource_of
 from etcd_operator.core.budget import KIB, MIB, Budget, BudgetError, parse_json
@@ -133,6 +133,7 @@ class Kube:
         fields: str | None = None,
         metadata_only: bool = False,
         limit: int | None = None,
+        keep: Callable[[Manifest], bool] | None = None,
         omitted_namespaces: set[str] | None = None,
     ) -> list[Manifest]:
         """List objects with a consistent read, in one namespace or in all if `namespace` is None.
@@ -144,6 +145,7 @@ class Kube:
             labels: Labels to match. Takes precedence over the label selector string `selector`.
             fields: Field selector.
             limit: Maximum number of objects to read.
+            keep: Selects objects before the budget applies. Of an oversized one, it sees only the identity.
             omitted_namespaces: Receives the namespaces that a list of all namespaces leaves out. See `BoundedList`.
 
         Raises:
@@ -151,15 +153,15 @@ class Kube:
         """
         query: dict[str, str] = {}
         if labels:
-            selector = ",".join(f"{key}={value}" for key, value in sorted(labels.items()))
+            selector = _label_selector(labels)
         if selector:
             query["labelSelector"] = selector
         if fields:
             query["fieldSelector"] = fields
         try:
-            listed = await self._list_items(resource, namespace, query, metadata_only, limit)
+            listed = await self._list_items(resource, namespace, query, metadata_only, limit, keep)
         except Gone:
-            listed = await self._list_items(resource, namespace, query, metadata_only, limit)
+            listed = await self._list_items(resource, namespace, query, metadata_only, limit, keep)
         if omitted_namespaces is not None:
             omitted_namespaces |= listed.omitted_namespaces
         items = listed.items
@@ -167,6 +169,38 @@ class Kube:
             item["apiVersion"] = resource.api_version
             item["kind"] = resource.kind
         return items
+
+    async def scan(
+        self,
+        resource: Resource,
+        namespace: str,
+        summarize: Callable[[Manifest], T | None],
+        *,
+        labels: Mapping[str, str] | None = None,
+    ) -> Sequence[T]:
+        """Read more objects than fit in a list, and keep only the results of `summarize` that are not None.
+
+        Raises:
+            TooLarge: One object exceeds its budget, or the results exceed `SCAN_BUDGET`.
+        """
+        path = resource.path(namespace)
+        query = {"labelSelector": _label_selector(labels)} if labels else {}
+
+        async def scan_pages() -> Sequence[T]:
+            summaries = BoundedList[T](resource, namespace, SCAN_BUDGET)
+            async with aclosing(self._items(path, query, metadata_only=False, page_size=PAGE_SIZE)) as items:
+                async for item in items:
+                    _reject_oversized(item, request=f"GET {path}")
+                    summary = summarize({**item.parse(), "apiVersion": resource.api_version, "kind": resource.kind})
+                    if summary is not None:
+                        summaries.add_summary(summary)
+                    await asyncio.sleep(0)
+            return summaries.items
+
+        try:
+            return await scan_pages()
+        except Gone:
+            return await scan_pages()
 
     async def names(self, resource: Resource, namespace: str | None) -> Sequence[tuple[str, str]]:
         """Return (namespace, name) of every object, in one namespace or in all if `namespace` is None.
@@ -191,6 +225,7 @@ class Kube:
         query: Mapping[str, str],
         metadata_only: bool,
         limit: int | None,
+        keep: Callable[[Manifest], bool] | None,
     ) -> BoundedList[Manifest]:
         path = resource.path(namespace)
         request = f"GET {path}"
@@ -200,10 +235,15 @@ class Kube:
         items = self._items(path, query, metadata_only=metadata_only, page_size=limit or PAGE_SIZE)
         async with aclosing(items):
             async for item in items:
+                await asyncio.sleep(0)  # Parsing a whole page would block the event loop.
+                manifest = item.parse()
+                if not untrusted and is_left_out(resource, manifest):
+                    continue
                 read_bytes += item.original_bytes
                 if read_bytes > _MAX_READ_FACTOR * listed.budget.max_bytes:
                     raise TooLarge(f"the list of {resource.plural} is too large to read", request=request)
-                manifest = item.parse()
+                if keep is not None and not keep(manifest):
+                    continue
                 item_namespace = manifest["metadata"]["namespace"] if listed.spans_namespaces else ""
                 if item.problem and listed.spans_namespaces:
                     listed.omit(item_namespace)
@@ -214,7 +254,6 @@ class Kube:
                     raise TooLarge(f"the list has more than {MAX_UNTRUSTED_ITEMS} items", request=request)
                 if limit is not None and len(listed) == limit:
                     break
-                await asyncio.sleep(0)  # Parsing a whole page would block the event loop.
         return listed
 
     async def _items(
@@ -470,6 +509,10 @@ class Kube:
         if self._connection.untrusted and not isinstance(error, aiohttp.ClientConnectorError | ssl.SSLError):
             return type(error).__name__
         return str(error) or type(error).__name__
+
+
+def _label_selector(labels: Mapping[str, str]) -> str:
+    return ",".join(f"{key}={value}" for key, value in sorted(labels.items()))
 
 
 def _parse_date_header(date: str | None) -> datetime | None:

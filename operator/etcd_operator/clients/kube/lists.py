@@ -6,14 +6,20 @@ from typing import Generic, TypeVar
 import structlog
 
 from etcd_operator.clients.kube.errors import TooLarge
-from etcd_operator.clients.kube.resources import OWN_KINDS, Resource
+from etcd_operator.clients.kube.resources import OWN_KINDS, PODS, Resource
 from etcd_operator.core.budget import MIB, Budget, BudgetError, check_limits
+from etcd_operator.core.kube.names import CLUSTER_LABEL, Manifest, proxy_selector
+from etcd_operator.core.kube.views import Pod
 
 T = TypeVar("T")
 
 #: Limits for a whole list in the host cluster. The larger one is for nodes and the operator's own kinds.
 LIST_BUDGET = Budget(max_bytes=8 * MIB, max_values=100_000)
 LARGE_LIST_BUDGET = Budget(max_bytes=32 * MIB, max_values=1_000_000)
+#: Limit for the summaries that a scan keeps, measured as text. It fits about 100,000 EtcdBackups.
+SCAN_BUDGET = Budget(max_bytes=64 * MIB, max_values=1_000_000)
+#: A field selector. Evicted pods keep their labels, and there can be thousands of them.
+UNFINISHED_PODS = "status.phase!=Succeeded,status.phase!=Failed"
 
 log = structlog.get_logger(__name__)
 
@@ -62,6 +68,10 @@ class BoundedList(Generic[T]):
             usage = self._bytes if self._total_bytes > self.budget.max_bytes else self._values
             self.omit(usage.most_common(1)[0][0])
 
+    def add_summary(self, summary: T) -> None:
+        """Add what a scan of one namespace keeps of an object. Raises `TooLarge`."""
+        self.add(summary, "", size_bytes=len(repr(summary)), values=1)
+
     def omit(self, namespace: str) -> None:
         """Drop the items of a namespace, and ignore its later ones."""
         if namespace not in self.omitted_namespaces:
@@ -70,3 +80,14 @@ class BoundedList(Generic[T]):
         self._items.pop(namespace, None)
         self._total_bytes -= self._bytes.pop(namespace, 0)
         self._total_values -= self._values.pop(namespace, 0)
+
+
+def is_left_out(resource: Resource, raw: Manifest) -> bool:
+    """Return whether no list contains the object, which is true for a proxy pod that has finished.
+
+    Kubernetes keeps up to 12,500 evicted pods (`--terminated-pod-gc-threshold`), and about 130 exceed `LIST_BUDGET`.
+    """
+    if resource != PODS:
+        return False
+    labels = (raw.get("metadata") or {}).get("labels") or {}
+    return proxy_selector(labels.get(CLUSTER_LABEL, "")).items() <= labels.items() and Pod(raw).is_finished

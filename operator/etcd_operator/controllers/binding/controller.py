@@ -28,6 +28,7 @@ from etcd_operator.core.apiserver.reasons import Reason
 from etcd_operator.core.etcd.model import Comparison
 from etcd_operator.core.kube.conditions import transition_events
 from etcd_operator.core.kube.names import Manifest
+from etcd_operator.core.kube.views import KubeObject
 from etcd_operator.core.problem import Problem
 from etcd_operator.runtime.controller import BaseController, Context, Key, Memory, Priority, Result
 
@@ -85,6 +86,7 @@ class ApiServerBindingController(BaseController[BindingMemory]):
 
     kind = "ApiServerBinding"
     memory_type = BindingMemory
+    live_conditions = ("Ready", "Bound")
 
     def __init__(self, context: Context) -> None:
         super().__init__(context)
@@ -128,6 +130,10 @@ class ApiServerBindingController(BaseController[BindingMemory]):
 
     async def release(self, memory: BindingMemory) -> None:
         await self._control_planes.forget(memory.key.namespace, memory.key.name)
+
+    def _conditions_to_mark(self, raw: Manifest) -> tuple[str, ...]:
+        """Keep a Bound condition that is False. Its reason can be the only record of a check that blocks the change."""
+        return ("Ready",) if KubeObject(raw).condition("Bound").status == "False" else self.live_conditions
 
     async def _report(
         self, memory: BindingMemory, observed: Observation, desired: EtcdClientConfig | None, outcome: Outcome

@@ -34,6 +34,8 @@ log = structlog.get_logger(__name__)
 
 #: Delay before retrying an EtcdBackup that could not be created.
 CREATE_RETRY_SECONDS = 30.0
+#: Leaves time for the status update. Each deletion causes a watch event, so the next reconcile continues.
+MAX_DELETIONS_PER_RECONCILE = 100
 
 
 class EtcdBackupScheduleController(BaseController[Memory]):
@@ -41,6 +43,7 @@ class EtcdBackupScheduleController(BaseController[Memory]):
 
     kind = "EtcdBackupSchedule"
     memory_type = Memory
+    live_conditions = ("Ready", "UpToDate", "Degraded")
 
     def dependents(self, key: Key) -> Iterable[Key]:
         """Return the schedule that this EtcdBackup belongs to by its name, even if the backup is new."""
@@ -74,7 +77,8 @@ class EtcdBackupScheduleController(BaseController[Memory]):
         if isinstance(run, Run):
             observed, run = await self._create_backup(observed, run)
             should_retry = run is not None
-        for record in await self._find_prunable(self._kube, observed, timetable):
+        prunable = await self._find_prunable(self._kube, observed, timetable)
+        for record in prunable[:MAX_DELETIONS_PER_RECONCILE]:
             await self._delete(memory.key.namespace, record)
         await self._update_status(memory.key, observed, build_status(observed, timetable, run))
         return Result(requeue_after=CREATE_RETRY_SECONDS if should_retry else requeue_delay(observed, timetable))
@@ -82,18 +86,16 @@ class EtcdBackupScheduleController(BaseController[Memory]):
     async def _observe(self, reader: Reader, raw: Manifest) -> Observation:
         metadata = raw["metadata"]
         labels = {SCHEDULE_LABEL: metadata["name"]}
-        manifests = await reader.list(ETCDBACKUPS, metadata["namespace"], labels=labels)
         schedule = EtcdBackupSchedule.model_validate(raw)
-        # An earlier schedule with this name may have backed up a different EtcdCluster. Ignore those backups.
-        own_backups = [
-            manifest
-            for manifest in manifests
-            if manifest["spec"]["clusterRef"]["name"] == schedule.spec.cluster_ref.name
-        ]
+
+        def parse_own_backup(manifest: Manifest) -> BackupRecord | None:
+            """An earlier schedule with this name may have backed up a different EtcdCluster. Ignore those backups."""
+            is_own = manifest["spec"]["clusterRef"]["name"] == schedule.spec.cluster_ref.name
+            return parse_backup_record(manifest) if is_own else None
+
+        backups = await reader.scan(ETCDBACKUPS, metadata["namespace"], parse_own_backup, labels=labels)
         now = self._clock.now()
-        return Observation(
-            schedule=schedule, raw=raw, at=now, backups=sort_backups(map(parse_backup_record, own_backups), now)
-        )
+        return Observation(schedule=schedule, raw=raw, at=now, backups=sort_backups(backups, now))
 
     async def _create_backup(self, observed: Observation, run: Run) -> tuple[Observation, Problem | None]:
         """Create the EtcdBackup. Return the updated observation and, if it was not created, the cause."""
@@ -125,9 +127,9 @@ class EtcdBackupScheduleController(BaseController[Memory]):
         if not candidates:
             return []
         namespace = observed.schedule.metadata.namespace
-        names_in_use = backups_in_use(
-            await reader.list(ETCDRESTORES, namespace), await reader.list(ETCDCLUSTERS, namespace)
-        )
+        by_restore = await reader.scan(ETCDRESTORES, namespace, lambda restore: backups_in_use([restore], []))
+        by_cluster = await reader.scan(ETCDCLUSTERS, namespace, lambda cluster: backups_in_use([], [cluster]))
+        names_in_use = {name for names in (*by_restore, *by_cluster) for name in names}
         return [record for record in candidates if record.name not in names_in_use]
 
     async def _delete(self, namespace: str, record: BackupRecord) -> None:

@@ -38,6 +38,7 @@ class Reason(StrEnum):
 
     # Another object or writer conflicts with the binding.
     TARGET_CONFLICT = "TargetConflict"
+    BINDINGS_UNREADABLE = "BindingsUnreadable"
     PREFIX_CONFLICT = "PrefixConflict"
     NAME_CONFLICT = "NameConflict"
     REPEATED_DRIFT = "RepeatedDrift"

@@ -10,6 +10,9 @@ from etcd_operator.core.kube.names import Manifest
 
 Status = Literal["True", "False", "Unknown"]
 
+#: The reason of the event and the conditions of a resource whose reconcile needs an oversized object or list.
+INPUT_TOO_LARGE = "InputTooLarge"
+
 
 @dataclass(frozen=True, slots=True)
 class ConditionState:
@@ -58,6 +61,15 @@ def conditions(
         )
         for condition in states
     )
+
+
+def mark_too_large(raw: Manifest, types: Iterable[str], message: str, at: datetime) -> list[Manifest]:
+    """Return the serialized conditions of an object, with those of the given types set to Unknown."""
+    stored = {entry["type"]: entry for entry in (raw.get("status") or {}).get("conditions") or ()}
+    states = [ConditionState(type_, "Unknown", INPUT_TOO_LARGE, message) for type_ in types]
+    before = map(Condition.model_validate, stored.values())
+    marked = conditions(states, before, generation=raw["metadata"].get("generation", 0), at=at)
+    return list((stored | {condition.type: as_json(condition) for condition in marked}).values())
 
 
 def find_condition(entries: Iterable[Condition], type_: str) -> Condition | None:

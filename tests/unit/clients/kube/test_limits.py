@@ -21,9 +21,9 @@ from etcd_operator.clients.kube.decoding import OBJECT_BUDGET, check_event, chec
 from etcd_operator.clients.kube.errors import MAX_ERROR_MESSAGE_CHARS, KubeError, TooLarge, Unavailable
 from etcd_operator.clients.kube.kubeconfig import KUBECONFIG_BUDGET, KubeconfigError
 from etcd_operator.clients.kube.lists import LIST_BUDGET
-from etcd_operator.clients.kube.resources import CONFIGMAPS, ETCDCLUSTERS, NODES, PODS
+from etcd_operator.clients.kube.resources import APISERVERBINDINGS, CONFIGMAPS, ETCDCLUSTERS, NODES, PODS
 from etcd_operator.clients.kube.warning_events import MAX_EVENTS_READ, MAX_WARNINGS, list_warnings
-from etcd_operator.core.kube.names import CLUSTER_LABEL
+from etcd_operator.core.kube.names import CLUSTER_LABEL, proxy_selector
 from etcd_operator.core.kube.views import KubeObject
 from support.memory import allocates_at_most
 from unit.clients.kube import test_client
@@ -278,3 +278,48 @@ async def test_cached_list_is_limited_before_parsing() -> None:
         assert len(await cache.list(CONFIGMAPS, None)) == 1
         with pytest.raises(TooLarge):
             await cache.list(CONFIGMAPS, "b")
+
+
+def watched(kube: Any, resource: Any, items: list[dict[str, Any]]) -> WatchCache:
+    cache = WatchCache(kube)
+    cache.expect(resource, None)
+    checked = (check_object(json.dumps(item).encode()).parse() for item in items)
+    cache.add_page(resource, None, [Entry.of(resource, raw) for raw in checked])
+    cache.set_watching(resource, None, True)
+    return cache
+
+
+async def test_scan_reads_more_than_fits_in_a_list(api: Any) -> None:
+    items = [config_map("a", number, 19_000) for number in range(8)]
+    async with api(Script(ok({"items": items}))) as kube:
+        for reader in (kube, watched(None, CONFIGMAPS, items)):
+            with pytest.raises(TooLarge):
+                await reader.list(CONFIGMAPS, "a")
+            assert await reader.scan(CONFIGMAPS, "a", lambda raw: len(raw["data"])) == [9500] * 8
+
+
+async def test_evicted_proxy_pods_do_not_count_against_the_budget(api: Any) -> None:
+    def large_pod(name: str, phase: str, labels: dict[str, str]) -> dict[str, Any]:
+        metadata = {"namespace": "ns", "name": name, "resourceVersion": "1", "labels": labels}
+        return {"metadata": metadata, "spec": {"volumes": [{}] * 9000}, "status": {"phase": phase}}
+
+    items = [large_pod(f"evicted-{number}", "Failed", proxy_selector("a")) for number in range(8)]
+    items += [large_pod("helper", "Failed", {CLUSTER_LABEL: "a"}), large_pod("proxy", "Running", proxy_selector("a"))]
+    async with api(Script(ok({"items": items}))) as kube:
+        for reader in (kube, watched(None, PODS, items)):
+            listed = await reader.list(PODS, "ns", labels={CLUSTER_LABEL: "a"})
+            assert [raw["metadata"]["name"] for raw in listed] == ["helper", "proxy"]
+
+
+@pytest.mark.parametrize("refresh", [True, False])
+async def test_bindings_of_many_namespaces_need_at_most_one_request(api: Any, refresh: bool) -> None:
+    def binding(namespace: str, values: int = 0) -> dict[str, Any]:
+        return {**config_map(namespace, 0, values), "spec": {"clusterRef": {"namespace": "home", "name": "a"}}}
+
+    allowed = [f"guest-{number}" for number in range(100)]
+    items = [binding("guest-1"), binding("guest-2", 30_000), binding("stranger"), binding("hostile", 30_000)]
+    async with api(script := Script(ok({"items": items}))) as kube:
+        listed = await watched(kube, APISERVERBINDINGS, items).list_bindings(allowed, ("home", "a"), refresh=refresh)
+    assert [raw["metadata"]["namespace"] for raw in listed.items] == ["guest-1"]
+    assert listed.oversized == {"guest-2"}
+    assert len(script.requests) == int(refresh)

@@ -12,7 +12,8 @@ from typing import Any
 
 import pytest
 
-from etcd_operator.clients.kube.errors import Conflict, Forbidden
+from etcd_operator.api.limits import TOO_LARGE
+from etcd_operator.clients.kube.errors import Conflict, Forbidden, TooLarge
 from etcd_operator.clients.kube.resources import Resource
 from etcd_operator.controllers.binding.controller import ApiServerBindingController
 from etcd_operator.controllers.binding.execute import FINALIZER
@@ -420,3 +421,27 @@ def test_status_has_phase_and_ready_condition(
     condition = next(item for item in status["conditions"] if item["type"] == "Ready")
     assert (status["phase"], condition["status"], condition["observedGeneration"]) == (phase, ready, 7)
     assert status["message"] == condition["message"]
+
+
+@pytest.mark.parametrize("is_bound", [False, True])
+def test_oversized_binding_of_another_tenant_delays_only_a_new_claim(
+    kube: FakeKube, reconcile: ReconcileRunner, monkeypatch: pytest.MonkeyPatch, is_bound: bool
+) -> None:
+    list_objects = kube.list
+
+    async def list_or_fail(resource: Resource, namespace: str | None, **options: Any) -> list[Manifest]:
+        if namespace == "tenant":
+            raise TooLarge("the object huge has more than 20000 values", request="GET /tenant")
+        return await list_objects(resource, namespace, **options)
+
+    kube.put("EtcdCluster", "a", {**cluster(), "spec": {"access": {"bindingNamespaces": ["ns", "tenant"]}}}, "home")
+    kube.put("Secret", "a-client", secret(ACCESS), "home")
+    kube.put("ApiServerBinding", "b", binding(clusterRef={"name": "a", "namespace": "home"}))
+    reconcile(5 if is_bound else 0)
+    monkeypatch.setattr(kube, "list", list_or_fail)
+    kube.put("ApiServerBinding", "huge", {TOO_LARGE: True}, "tenant")
+    kube.put("Secret", "a-client", secret({**ACCESS, "tls.crt": b"renewed"}), "home")
+    reconcile(5)
+    assert (bound_reason(kube) != "BindingsUnreadable") == is_bound
+    assert any(URL in argument for argument in arguments(kube)) == is_bound
+    assert not [event for event in kube.events if "tenant" in event or "huge" in event]

@@ -6,7 +6,10 @@ from typing import Any
 
 import pytest
 
+from etcd_operator.clients.kube.errors import TooLarge
+from etcd_operator.controllers.schedule import controller
 from etcd_operator.controllers.schedule.controller import EtcdBackupScheduleController
+from etcd_operator.core.budget import Budget
 from etcd_operator.core.kube.names import BACKUP_ID, STORED_BACKUP_FINALIZER, Manifest
 from etcd_operator.runtime.clock import Clock
 from etcd_operator.runtime.controller import Key, Result
@@ -418,3 +421,32 @@ def test_phase_and_ready(world: World, spec: Manifest, hours: int, phase: str, r
     assert world.named("EtcdBackupSchedule", "a")["status"]["phase"] == phase
     assert (world.get_condition("Ready")["status"], world.get_condition("Ready")["observedGeneration"]) == (ready, 1)
     assert world.get_condition("UpToDate")["status"] == up_to_date
+
+
+def test_backups_beyond_the_list_budget_are_pruned_in_batches(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+    for hour in range(6):
+        world.reconcile(NOW + timedelta(hours=hour))
+        world.finish()
+    world.change("EtcdBackupSchedule", "a", {"spec": {"retention": {"keepLast": 1}}})
+    sync_cache(world.controller._cache, world.objects.values())
+    monkeypatch.setattr("etcd_operator.clients.kube.lists.LARGE_LIST_BUDGET", Budget(max_bytes=1000, max_values=1000))
+    monkeypatch.setattr(controller, "MAX_DELETIONS_PER_RECONCILE", 3)
+    world.reconcile(NOW + timedelta(hours=6))
+    assert len(world.backups()) == 7
+    assert len(world.terminating_backups()) == 3
+
+
+def test_schedule_that_cannot_read_its_backups_alerts_until_it_can(world: World) -> None:
+    async def scan(*_: object, **__: object) -> None:
+        raise TooLarge("the object b has more than 20000 values", request="GET /b")
+
+    world.reconcile(NOW)
+    world.finish()
+    world.reconcile()
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(world, "scan", scan)
+        with pytest.raises(TooLarge):
+            world.reconcile()
+    assert (world.get_condition("Ready")["status"], world.too_old_gauge()) == ("Unknown", 1)
+    world.reconcile()
+    assert (world.get_condition("Ready")["status"], world.too_old_gauge()) == ("True", 0)

@@ -14,6 +14,7 @@ from ipaddress import ip_address
 from etcd_operator.clients.etcd.keyspace import parse_endpoint
 from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.errors import Forbidden, TooLarge
+from etcd_operator.clients.kube.lists import UNFINISHED_PODS
 from etcd_operator.clients.kube.resources import ETCDCLUSTERS, PODS, SERVICES
 from etcd_operator.controllers.binding.state.destinations import (
     ServiceName,
@@ -131,7 +132,7 @@ class Destinations:
         return cluster is not None and allows_bindings_from(cluster, namespace)
 
     async def _find_backend(self, service: KubeObject, hostname: str, port: int) -> str | None:
-        pods = await self._kube.list(PODS, service.namespace, labels=service.spec["selector"])
+        pods = await self._kube.list(PODS, service.namespace, labels=service.spec["selector"], fields=UNFINISHED_PODS)
         return backend_address(service, map(Pod, pods), hostname, port)
 
 

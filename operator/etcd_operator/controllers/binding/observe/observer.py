@@ -12,9 +12,10 @@ from etcd_operator.clients.etcd import keyspace
 from etcd_operator.clients.etcd.client import EtcdClient
 from etcd_operator.clients.etcd.keyspace import StorageConfig
 from etcd_operator.clients.kube.agent_image import AgentImage
-from etcd_operator.clients.kube.cache import Reader, WatchCache
+from etcd_operator.clients.kube.cache import ListedBindings, Reader, WatchCache
 from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.errors import Forbidden, NotFound, TooLarge
+from etcd_operator.clients.kube.lists import UNFINISHED_PODS
 from etcd_operator.clients.kube.resources import (
     CONFIGMAPS,
     DEPLOYMENTS,
@@ -94,12 +95,14 @@ class Observer:
         secret_copy = None
         if client_config.is_cross_namespace(base):
             secret_copy = await reader.get(SECRETS, namespace, client_config.secret_name(base))
+        related = await self._list_related_bindings(base, cluster, refresh=refresh)
         return replace(
             base,
             cluster=EtcdCluster.model_validate(cluster),
             client_secret_data=Secret(access).data if access else {},
             secret_copy=Secret.optional(secret_copy),
-            other_bindings=await self._list_competing_bindings(base, cluster, refresh=refresh),
+            other_bindings=await self._find_competing_bindings(reader, base, cluster, related.items),
+            unreadable_namespaces=frozenset(binding_namespaces(cluster)) & (related.oversized | related.forbidden),
             host_addresses=await self._host_addresses() if refresh else frozenset(),
         )
 
@@ -174,14 +177,15 @@ class Observer:
             return None
         return cluster if cluster and allows_bindings_from(cluster, binding.namespace) else None
 
-    async def _list_competing_bindings(
-        self, observed: Observation, cluster: Manifest, *, refresh: bool
+    async def _find_competing_bindings(
+        self, reader: Reader, observed: Observation, cluster: Manifest, related: Sequence[Manifest]
     ) -> tuple[BindingSummary, ...]:
-        """List the other bindings that use the same EtcdCluster or API servers, except those that are not allowed."""
+        """Find the other bindings that use the same EtcdCluster or API servers, except those that are not allowed."""
         binding = observed.binding_summary
-        reader = self._kube if refresh else self._cache
         competing = []
-        for other in await self._list_related_bindings(observed, cluster, refresh=refresh):
+        for other in map(BindingSummary.from_manifest, related):
+            if (other.namespace, other.name) == (binding.namespace, binding.name):
+                continue
             if other.cluster == binding.cluster:
                 is_competing = allows_bindings_from(cluster, other.namespace)
             elif other.workload == binding.workload or any(other.identity in node.owners for node in observed.nodes):
@@ -200,29 +204,25 @@ class Observer:
         workload = await self._kube.get(resource, namespace, reference.name) if reference else None
         if workload is None:
             return None, ()
-        pods = await self._kube.list(PODS, namespace, selector=_selector(workload["spec"]["selector"]))
-        return Workload(workload), tuple(pod for pod in map(Pod, pods) if not pod.is_finished)
+        selector = _selector(workload["spec"]["selector"])
+        pods = await self._kube.list(PODS, namespace, selector=selector, fields=UNFINISHED_PODS)
+        return Workload(workload), tuple(map(Pod, pods))
 
     async def _list_related_bindings(
         self, observed: Observation, cluster: Manifest, *, refresh: bool
-    ) -> list[BindingSummary]:
-        """List the other bindings that reference the same EtcdCluster or workload.
+    ) -> ListedBindings:
+        """List the bindings that reference the same EtcdCluster or workload.
 
         They are in the namespaces that the cluster allows, which include this binding's. For a kubeadm target, include
         the kubeadm bindings of all namespaces, because two kubeconfigs can point to one cluster.
         """
         binding = observed.binding_summary
-        namespaces: Sequence[str | None] = binding_namespaces(cluster, self._namespaces)
+        namespaces: Sequence[str] | None = binding_namespaces(cluster, self._namespaces)
         if "kubeadm" in binding.target:
-            namespaces = self._namespaces or (None,)
-        by_namespace = await asyncio.gather(
-            *(
-                self._cache.list_bindings(namespace, binding.cluster, same_target_as=observed.raw, refresh=refresh)
-                for namespace in namespaces
-            )
+            namespaces = self._namespaces or None
+        return await self._cache.list_bindings(
+            namespaces, binding.cluster, same_target_as=observed.raw, refresh=refresh
         )
-        summaries = (BindingSummary.from_manifest(raw) for manifests in by_namespace for raw in manifests)
-        return [item for item in summaries if (item.namespace, item.name) != (binding.namespace, binding.name)]
 
     async def _host_addresses(self) -> frozenset[str] | None:
         """Return the host cluster's API server addresses, or None if the operator cannot read them."""

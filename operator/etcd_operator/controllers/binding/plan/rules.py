@@ -125,6 +125,22 @@ def _check_prefix_conflict(observed: Observation, desired: EtcdClientConfig | No
     return None
 
 
+def _check_unreadable_bindings(observed: Observation, desired: EtcdClientConfig | None) -> Problem | None:
+    """Wait while a binding that cannot be read may hold the prefix or, in this namespace, manage the same target."""
+    binding, unreadable = observed.binding_summary, observed.unreadable_namespaces
+    if binding.namespace in unreadable:
+        where = "this namespace"
+    elif unreadable and not _is_using_prefix(observed):
+        where = f"namespace {min(unreadable)}" if binding.namespace == binding.cluster[0] else "another namespace"
+    else:
+        return None
+    return Problem(
+        reason=Reason.BINDINGS_UNREADABLE,
+        message=f"Cannot check for conflicts, because the ApiServerBindings in {where} are too large or the operator"
+        " cannot list them. Shrink or delete the binding with an InputTooLarge event, or grant the operator access.",
+    )
+
+
 def _describe_prefix_use(binding: BindingSummary, other: BindingSummary) -> str:
     """Name the other binding only to its own namespace and to the namespace of the EtcdCluster."""
     if binding.namespace not in (other.namespace, binding.cluster[0]):
@@ -323,6 +339,8 @@ _RULES: tuple[Callable[[Observation, EtcdClientConfig | None], Problem | None], 
     control_plane.check_split_brain,
     control_plane.check_unselected_nodes,
     _check_volume_conflict,
+    # Another tenant can cause this, so it must not replace a reason that `_check_current_etcd_known` relies on.
+    _check_unreadable_bindings,
 )
 
 

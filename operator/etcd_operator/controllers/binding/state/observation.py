@@ -135,6 +135,8 @@ class Observation:
     secret_copy: Secret | None = None
     #: Other bindings that reference the same EtcdCluster or workload, and that their own EtcdCluster allows.
     other_bindings: tuple[BindingSummary, ...] = ()
+    #: The namespaces that the EtcdCluster allows and whose bindings are missing from `other_bindings`.
+    unreadable_namespaces: frozenset[str] = frozenset()
     #: The Deployment or StatefulSet. None if it does not exist or the target is not a workload.
     workload: Workload | None
     #: Pending and running API server pods. Includes terminating pods, which can still write.

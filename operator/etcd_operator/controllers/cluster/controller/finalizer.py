@@ -57,9 +57,8 @@ class ClusterFinalizer:
 
     async def _delete_copies(self, namespace: str, name: str, uid: str) -> list[str]:
         """Delete the cluster's Secret copies, and return a description of each failure."""
-        copies, list_error = await self._clients.list_copies(namespace, name)
-        owned_copies = {location: live for location, live in copies.items() if live.annotations.get(CLIENT_UID) == uid}
-        outcomes = await asyncio.gather(*(self._delete(location, live) for location, live in owned_copies.items()))
+        copies, list_error = await self._clients.list_copies(namespace, name, uid)
+        outcomes = await asyncio.gather(*(self._delete(location, live) for location, live in copies.items()))
         list_failures = [f"Secrets with the annotation {CLIENT_UID}: {uid} ({list_error})"] if list_error else []
         return [*filter(None, outcomes), *list_failures]
 

@@ -134,6 +134,9 @@ class EtcdClusterController(BaseController[ClusterMemory]):
 
     kind = "EtcdCluster"
     memory_type = ClusterMemory
+    # UpToDate stays, because a failed rollout must keep stopping the rollout of other clusters.
+    live_conditions = ("Ready", "Available", "Progressing", "Degraded")
+    unknown_phase = "Unknown"
 
     def __init__(self, context: Context) -> None:
         super().__init__(context)

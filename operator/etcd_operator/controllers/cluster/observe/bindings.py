@@ -5,8 +5,8 @@ from collections.abc import Mapping, Sequence
 
 import structlog
 
-from etcd_operator.clients.kube.cache import WatchCache
-from etcd_operator.clients.kube.errors import Forbidden, KubeError, TooLarge
+from etcd_operator.clients.kube.cache import ListedBindings, WatchCache
+from etcd_operator.clients.kube.errors import KubeError
 from etcd_operator.core.kube.names import Manifest, binding_namespaces
 from etcd_operator.core.kube.views import KubeObject
 from etcd_operator.core.pki.inspection import ca_bundle_digest, certificate_digest
@@ -36,16 +36,10 @@ async def find_outdated_bindings(
         refresh: Whether to read from the API server instead of the cache.
     """
     digests = (ca_bundle_digest(trusted), certificate_digest(access))
-    outdated: list[str] = []
-    for namespace in binding_namespaces(cluster, watch_namespaces):
-        try:
-            bindings = await _list_bindings(cache, namespace, cluster, refresh=refresh)
-        except Forbidden:
-            continue
-        except TooLarge:
-            outdated.append(f"{namespace}/*")  # Another namespace must not stop the reconcile.
-            continue
-        outdated += [f"{namespace}/{binding.name}" for binding in bindings if _is_outdated(binding, *digests)]
+    listed = await _list_bindings(cache, watch_namespaces, cluster, refresh=refresh)
+    outdated = [f"{namespace}/*" for namespace in listed.oversized]
+    bindings = map(KubeObject, listed.items)
+    outdated += [f"{binding.namespace}/{binding.name}" for binding in bindings if _is_outdated(binding, *digests)]
     return tuple(sorted(outdated))
 
 
@@ -53,20 +47,21 @@ async def list_etcd_server_urls(
     cache: WatchCache, watch_namespaces: Sequence[str], cluster: Manifest, *, refresh: bool
 ) -> frozenset[str] | None:
     """Return the etcd URLs in the desired or running arguments of the cluster's API servers, or None if unknown."""
-    urls: set[str] = set()
     try:
-        for namespace in binding_namespaces(cluster, watch_namespaces):
-            for binding in await _list_bindings(cache, namespace, cluster, refresh=refresh):
-                urls |= _server_urls(binding.status)
+        listed = await _list_bindings(cache, watch_namespaces, cluster, refresh=refresh)
     except KubeError as error:
         log.info("bindings.list_failed", error=str(error))
         return None
-    return frozenset(urls)
+    if listed.oversized or listed.forbidden:
+        return None
+    return frozenset(url for raw in listed.items for url in _server_urls(KubeObject(raw).status))
 
 
-async def _list_bindings(cache: WatchCache, namespace: str, cluster: Manifest, *, refresh: bool) -> list[KubeObject]:
+async def _list_bindings(
+    cache: WatchCache, watch_namespaces: Sequence[str], cluster: Manifest, *, refresh: bool
+) -> ListedBindings:
     location = (cluster["metadata"]["namespace"], cluster["metadata"]["name"])
-    return [KubeObject(raw) for raw in await cache.list_bindings(namespace, location, refresh=refresh)]
+    return await cache.list_bindings(binding_namespaces(cluster, watch_namespaces), location, refresh=refresh)
 
 
 def _server_urls(status: Manifest) -> set[str]:

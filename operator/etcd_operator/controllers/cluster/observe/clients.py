@@ -5,7 +5,7 @@ steady state, through a cache that all clusters share. Other namespaces are read
 """
 
 import asyncio
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 
 import structlog
@@ -22,7 +22,7 @@ from etcd_operator.controllers.cluster.state.observation import (
     ObservedClientSecrets,
 )
 from etcd_operator.controllers.cluster.state.records.cluster import owner_uids
-from etcd_operator.core.kube.names import CLIENT_CLUSTER, CLIENT_NAMESPACE, Names
+from etcd_operator.core.kube.names import CLIENT_CLUSTER, CLIENT_NAMESPACE, CLIENT_UID, Manifest, Names
 from etcd_operator.core.kube.views import KubeObject, Secret
 from etcd_operator.core.problem import sentences
 from etcd_operator.runtime.clock import SYSTEM_CLOCK, Clock
@@ -71,7 +71,7 @@ class ClientObserver:
             return ObservedClientSecrets()
         observed = ObservedClientSecrets()
         if desired or has_copies_finalizer(cluster):
-            copies, list_error = await self.list_copies(names.namespace, names.name, refresh=refresh)
+            copies, list_error = await self.list_copies(*key, cluster.metadata.uid, refresh=refresh)
             observed = replace(observed, copies=copies, list_error=list_error)
         if desired:
             observed = await self._with_namespaces(observed, desired, names, refresh=refresh)
@@ -81,28 +81,46 @@ class ClientObserver:
         return replace(observed, refusals=self._prune_rejections(key, observed, desired))
 
     async def list_copies(
-        self, namespace: str, name: str, *, refresh: bool = True
+        self, namespace: str, name: str, uid: str, *, refresh: bool = True
     ) -> tuple[dict[NamespacedName, KubeObject], str]:
-        """Return the cluster's labeled Secret copies, and the error message if a list failed (otherwise "")."""
-        labels = _copy_labels(namespace, name)
+        """Return the cluster's Secret copies, and the error message if a list failed (otherwise "").
+
+        A copy may have only its metadata. Any tenant can give its Secrets the labels, so their data is never listed.
+        """
         copies: dict[NamespacedName, KubeObject] = {}
         list_error = ""
-        reader = self._kube if refresh else self._watch_cache
         for watched_namespace in self._watch_namespaces:
             if watched_namespace == namespace:
                 continue  # Copies exist only in other namespaces.
             try:
-                secrets = await reader.list(SECRETS, watched_namespace, labels=labels)
-            except (Forbidden, TooLarge) as error:  # Any tenant can give its Secrets these labels.
+                secrets = await self._list_copies_in(watched_namespace, (namespace, name), uid, refresh=refresh)
+            except (Forbidden, TooLarge) as error:
                 list_error = error.message
             else:
                 copies |= {(secret.namespace, secret.name): secret for secret in map(Secret, secrets)}
         return copies, list_error
 
+    async def _list_copies_in(
+        self, namespace: str | None, cluster: Key, uid: str, *, refresh: bool
+    ) -> Sequence[Manifest]:
+        def is_own(raw: Manifest) -> bool:
+            return KubeObject(raw).annotations.get(CLIENT_UID) == uid
+
+        cached, is_complete = self._watch_cache.find_copies(namespace, cluster, uid)
+        if is_complete and not refresh:
+            return cached
+        labels = _copy_labels(*cluster)
+        try:
+            return await self._kube.list(SECRETS, namespace, labels=labels, metadata_only=True, keep=is_own)
+        except TooLarge:
+            if not self._watch_cache.is_synced(SECRETS, namespace):
+                raise
+            return cached
+
     async def _with_namespaces(
         self, observed: ObservedClientSecrets, desired: Iterable[NamespacedName], names: Names, *, refresh: bool
     ) -> ObservedClientSecrets:
-        """Add the target namespaces, and any unlabeled Secret that has the name of a desired copy."""
+        """Add the target namespaces, and the whole Secret for each name of a desired copy."""
         targets = {namespace for namespace, _ in desired}
         watched = sorted(targets if self._watch_namespaces == (None,) else targets.intersection(self._watch_namespaces))
         results = await asyncio.gather(*(self._get_cached(NAMESPACES, None, name, refresh=refresh) for name in watched))
@@ -112,18 +130,20 @@ class ClientObserver:
         # RBAC may allow a copy in an unwatched namespace, but the operator would never find it again to delete it.
         unreadable |= dict.fromkeys(targets.difference(watched), _NOT_WATCHED_MESSAGE)
         # Watches cover only labeled copies, so conflicting Secrets must be read by name.
-        labels = _copy_labels(names.namespace, names.name)
-        copies = {location: live for location, live in observed.copies.items() if labels.items() <= live.labels.items()}
+        copies = dict(observed.copies)
+        complete = {location for location, live in copies.items() if "data" in live.raw}
         unknown = [
             location
             for location in desired
-            if location not in copies and accepts_copies(namespaces.get(location[0]), names.namespace)
+            if location not in complete and accepts_copies(namespaces.get(location[0]), names.namespace)
         ]
         secrets = await asyncio.gather(*(self._get_cached(SECRETS, *location, refresh=refresh) for location in unknown))
         for location, live in zip(unknown, secrets, strict=True):
             if isinstance(live, KubeError):
                 unreadable[location[0]] = _describe_error(live)
-            elif live is not None:
+            elif live is None:
+                copies.pop(location, None)
+            else:
                 copies[location] = live
         return replace(observed, copies=copies, namespaces=namespaces, read_errors=unreadable)
 

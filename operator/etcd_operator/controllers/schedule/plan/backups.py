@@ -19,6 +19,8 @@ from etcd_operator.core.kube.names import GROUP, REPLACES_ANNOTATION, Manifest
 
 _TIME_FORMAT = "%Y%m%d-%H%M"
 _NAME_PATTERN = re.compile(r"(.+)-(\d{8}-\d{4})")
+#: Bounds the memory of a record. Anyone who can edit a backup can set the annotation.
+_MAX_REPLACED_BACKUPS = 100
 
 
 def build_backup(schedule: EtcdBackupSchedule, run: Run) -> Manifest:
@@ -57,6 +59,7 @@ def parse_backup_record(raw: Manifest) -> BackupRecord:
     if is_recreated(etcd_backup):
         created = status.started_at or _parse_scheduled_time(metadata.name) or created
     reasons = {condition.reason for condition in status.conditions}
+    replaces = metadata.annotations.get(REPLACES_ANNOTATION, "").split(",")[:_MAX_REPLACED_BACKUPS]
     is_verified = status.phase == "Completed" and status.verified not in (None, "None")
     return BackupRecord(
         name=metadata.name,
@@ -76,7 +79,7 @@ def parse_backup_record(raw: Manifest) -> BackupRecord:
         cluster_id=status.cluster_id or "",
         revision=status.revision or 0,
         snapshot_bytes=status.snapshot_bytes or 0,
-        replaces=frozenset(filter(None, metadata.annotations.get(REPLACES_ANNOTATION, "").split(","))),
+        replaces=frozenset(filter(None, replaces)),
         deletion_policy=etcd_backup.spec.deletion_policy,
         finalizers=metadata.finalizers,
         message=status.message or "",

@@ -1,7 +1,7 @@
 """Tests for observing client Secrets and for deleting their copies when an EtcdCluster is finalized."""
 
 import asyncio
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import Any, cast
 
 import pytest
@@ -10,7 +10,7 @@ from etcd_operator.api.base import API_VERSION
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.clients.kube.cache import Entry, WatchCache
 from etcd_operator.clients.kube.client import Kube
-from etcd_operator.clients.kube.errors import Forbidden, KubeError, Unavailable
+from etcd_operator.clients.kube.errors import Forbidden, KubeError, TooLarge, Unavailable
 from etcd_operator.clients.kube.events import EventRecorder
 from etcd_operator.clients.kube.resources import SECRETS, Resource
 from etcd_operator.controllers.cluster.controller.finalizer import CLEANUP_TIMEOUT_SECONDS, ClusterFinalizer
@@ -42,7 +42,7 @@ class Stub:
 
     def put(self, kind: str, namespace: str | None, name: str, **metadata: Any) -> None:
         fields = {"name": name, "namespace": namespace, "uid": f"uid-{name}", "resourceVersion": "7", **metadata}
-        self.objects[kind, namespace, name] = {"kind": kind, "apiVersion": "v1", "metadata": fields}
+        self.objects[kind, namespace, name] = {"kind": kind, "apiVersion": "v1", "metadata": fields, "data": {}}
 
     def put_copy(self, uid: str = UID) -> None:
         self.put("Secret", *COPY_KEY, labels=LABELS, annotations={n.CLIENT_UID: uid})
@@ -54,15 +54,24 @@ class Stub:
             raise result
         return result
 
-    async def list(self, resource: Resource, namespace: str | None, *, labels: Mapping[str, str]) -> list[Manifest]:
+    async def list(
+        self,
+        resource: Resource,
+        namespace: str | None,
+        *,
+        labels: Mapping[str, str],
+        metadata_only: bool,
+        keep: Callable[[Manifest], bool],
+    ) -> list[Manifest]:
+        assert metadata_only
         self.requests.append(f"Secrets in {namespace or 'all'}")
         if namespace in self.errors:
             raise self.errors[namespace]
         return [
-            item
+            {"metadata": item["metadata"]}
             for (kind, of, _), item in self.objects.items()
             if kind == resource.kind and namespace in (None, of) and isinstance(item, dict)
-            if labels.items() <= (item["metadata"].get("labels") or {}).items()
+            if labels.items() <= (item["metadata"].get("labels") or {}).items() and keep(item)
         ]
 
     async def delete(self, resource: Resource, namespace: str, name: str, *, uid: str) -> bool:
@@ -131,10 +140,20 @@ def test_namespaces_copies_and_conflicts_are_observed() -> None:
     observed = observe_clients(stub, cluster("shop", "other", "none", "ns"))
     assert (set(observed.namespaces), observed.namespaces["none"]) == ({"shop", "other", "none"}, None)
     assert set(observed.copies) == {COPY_KEY}
-    assert "Secret ns.a-client-web" not in stub.requests
+    assert "data" in observed.copies[COPY_KEY].raw
     stub.put("Secret", *COPY_KEY)
     assert set(observe_clients(stub, cluster("shop")).copies) == {COPY_KEY}
     assert "Secret ns.a-client-web" in stub.requests
+
+
+@pytest.mark.parametrize("refresh", [True, False])
+def test_foreign_secrets_with_the_copy_labels_are_not_read(refresh: bool) -> None:
+    (stub := Stub(shop="ns")).put_copy()
+    stub.put("Secret", "hostile", "forged", labels=LABELS, annotations={n.CLIENT_UID: "x" * 200_000})
+    observed = observe_clients(stub, cluster("shop"), refresh=refresh)
+    assert (set(observed.copies), observed.list_error) == ({COPY_KEY}, "")
+    assert "Secret forged" not in stub.requests
+    assert ("Secrets in all" in stub.requests) == refresh
 
 
 def test_secrets_are_ignored_in_namespace_without_opt_in() -> None:
@@ -255,6 +274,15 @@ def test_finalize_deletes_copies_and_removes_finalizer() -> None:
     assert run_finalizer(stub, make_finalizer(stub, events := Events()))
     assert ("Secret", *COPY_KEY) not in stub.objects
     assert finalizers(stub) == ["mine"]
+    assert events.messages == []
+
+
+def test_flood_of_labeled_secrets_does_not_delay_finalize() -> None:
+    put_deleted_cluster(stub := Stub())
+    stub.put_copy()
+    stub.errors[None] = TooLarge("the list of secrets is too large to read", request="GET /")
+    assert run_finalizer(stub, make_finalizer(stub, events := Events()))
+    assert ("Secret", *COPY_KEY) not in stub.objects
     assert events.messages == []
 
 
