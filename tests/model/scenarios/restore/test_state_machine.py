@@ -44,7 +44,9 @@ class CrashingApi(Api):
     async def create(self, manifest: Manifest) -> Manifest:
         return await self._write_or_crash(super().create(manifest))
 
-    async def patch(self, resource: Resource, namespace: str, name: str, patch: Manifest, *, kind: str) -> Manifest:
+    async def patch(
+        self, resource: Resource, namespace: str, name: str, patch: Manifest, *, kind: str, subresource: str = ""
+    ) -> Manifest:
         return await self._write_or_crash(super().patch(resource, namespace, name, patch, kind=kind))
 
     async def apply_status(self, manifest: Manifest) -> Manifest:
