@@ -235,10 +235,8 @@ spec:
                       maxProperties: 8
                       additionalProperties:
                         maxLength: 32
+                        pattern: ^[+-]?([0-9]+([.][0-9]*)?|[.][0-9]+)([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,2})?$
                         x-kubernetes-int-or-string: true
-                        x-kubernetes-validations:
-                          - message: must be a quantity such as 500m or 256Mi
-                            rule: '!string(self).matches(''[eE][+-]?[0-9]{3}'') && isQuantity(string(self))'
                         anyOf:
                           - type: integer
                           - type: string
@@ -250,10 +248,8 @@ spec:
                       maxProperties: 8
                       additionalProperties:
                         maxLength: 32
+                        pattern: ^[+-]?([0-9]+([.][0-9]*)?|[.][0-9]+)([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,2})?$
                         x-kubernetes-int-or-string: true
-                        x-kubernetes-validations:
-                          - message: must be a quantity such as 500m or 256Mi
-                            rule: '!string(self).matches(''[eE][+-]?[0-9]{3}'') && isQuantity(string(self))'
                         anyOf:
                           - type: integer
                           - type: string
@@ -1101,10 +1097,8 @@ spec:
                           maxProperties: 8
                           additionalProperties:
                             maxLength: 32
+                            pattern: ^[+-]?([0-9]+([.][0-9]*)?|[.][0-9]+)([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,2})?$
                             x-kubernetes-int-or-string: true
-                            x-kubernetes-validations:
-                              - message: must be a quantity such as 500m or 256Mi
-                                rule: '!string(self).matches(''[eE][+-]?[0-9]{3}'') && isQuantity(string(self))'
                             anyOf:
                               - type: integer
                               - type: string
@@ -1116,10 +1110,8 @@ spec:
                           maxProperties: 8
                           additionalProperties:
                             maxLength: 32
+                            pattern: ^[+-]?([0-9]+([.][0-9]*)?|[.][0-9]+)([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,2})?$
                             x-kubernetes-int-or-string: true
-                            x-kubernetes-validations:
-                              - message: must be a quantity such as 500m or 256Mi
-                                rule: '!string(self).matches(''[eE][+-]?[0-9]{3}'') && isQuantity(string(self))'
                             anyOf:
                               - type: integer
                               - type: string
@@ -1878,10 +1870,8 @@ spec:
                           maxProperties: 8
                           additionalProperties:
                             maxLength: 32
+                            pattern: ^[+-]?([0-9]+([.][0-9]*)?|[.][0-9]+)([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,2})?$
                             x-kubernetes-int-or-string: true
-                            x-kubernetes-validations:
-                              - message: must be a quantity such as 500m or 256Mi
-                                rule: '!string(self).matches(''[eE][+-]?[0-9]{3}'') && isQuantity(string(self))'
                             anyOf:
                               - type: integer
                               - type: string
@@ -1893,10 +1883,8 @@ spec:
                           maxProperties: 8
                           additionalProperties:
                             maxLength: 32
+                            pattern: ^[+-]?([0-9]+([.][0-9]*)?|[.][0-9]+)([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,2})?$
                             x-kubernetes-int-or-string: true
-                            x-kubernetes-validations:
-                              - message: must be a quantity such as 500m or 256Mi
-                                rule: '!string(self).matches(''[eE][+-]?[0-9]{3}'') && isQuantity(string(self))'
                             anyOf:
                               - type: integer
                               - type: string

@@ -200,10 +200,8 @@ spec:
                           - type: integer
                           - type: string
                           maxLength: 32
+                          pattern: ^[+-]?([0-9]+([.][0-9]*)?|[.][0-9]+)([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,2})?$
                           x-kubernetes-int-or-string: true
-                          x-kubernetes-validations:
-                          - message: must be a quantity such as 500m or 256Mi
-                            rule: '!string(self).matches(''[eE][+-]?[0-9]{3}'') && isQuantity(string(self))'
                         description: Maximum resources that the container can use. For etcd, allow memory of at
                           least three times the database size, and avoid a CPU limit, because throttling can cause
                           leader elections.
@@ -215,10 +213,8 @@ spec:
                           - type: integer
                           - type: string
                           maxLength: 32
+                          pattern: ^[+-]?([0-9]+([.][0-9]*)?|[.][0-9]+)([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,2})?$
                           x-kubernetes-int-or-string: true
-                          x-kubernetes-validations:
-                          - message: must be a quantity such as 500m or 256Mi
-                            rule: '!string(self).matches(''[eE][+-]?[0-9]{3}'') && isQuantity(string(self))'
                         description: Resources that the scheduler reserves for the container. If only limits are
                           set, requests default to them.
                         maxProperties: 8
@@ -712,10 +708,8 @@ spec:
                       - type: integer
                       - type: string
                       maxLength: 32
+                      pattern: ^[+-]?([0-9]+([.][0-9]*)?|[.][0-9]+)([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,2})?$
                       x-kubernetes-int-or-string: true
-                      x-kubernetes-validations:
-                      - message: must be a quantity such as 500m or 256Mi
-                        rule: '!string(self).matches(''[eE][+-]?[0-9]{3}'') && isQuantity(string(self))'
                     description: Maximum resources that the container can use. For etcd, allow memory of at least
                       three times the database size, and avoid a CPU limit, because throttling can cause leader
                       elections.
@@ -727,10 +721,8 @@ spec:
                       - type: integer
                       - type: string
                       maxLength: 32
+                      pattern: ^[+-]?([0-9]+([.][0-9]*)?|[.][0-9]+)([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,2})?$
                       x-kubernetes-int-or-string: true
-                      x-kubernetes-validations:
-                      - message: must be a quantity such as 500m or 256Mi
-                        rule: '!string(self).matches(''[eE][+-]?[0-9]{3}'') && isQuantity(string(self))'
                     description: Resources that the scheduler reserves for the container. If only limits are set,
                       requests default to them.
                     maxProperties: 8
@@ -1292,10 +1284,8 @@ spec:
                       - type: integer
                       - type: string
                       maxLength: 32
+                      pattern: ^[+-]?([0-9]+([.][0-9]*)?|[.][0-9]+)([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,2})?$
                       x-kubernetes-int-or-string: true
-                      x-kubernetes-validations:
-                      - message: must be a quantity such as 500m or 256Mi
-                        rule: '!string(self).matches(''[eE][+-]?[0-9]{3}'') && isQuantity(string(self))'
                     description: Maximum resources that the container can use. For etcd, allow memory of at least
                       three times the database size, and avoid a CPU limit, because throttling can cause leader
                       elections.
@@ -1307,10 +1297,8 @@ spec:
                       - type: integer
                       - type: string
                       maxLength: 32
+                      pattern: ^[+-]?([0-9]+([.][0-9]*)?|[.][0-9]+)([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,2})?$
                       x-kubernetes-int-or-string: true
-                      x-kubernetes-validations:
-                      - message: must be a quantity such as 500m or 256Mi
-                        rule: '!string(self).matches(''[eE][+-]?[0-9]{3}'') && isQuantity(string(self))'
                     description: Resources that the scheduler reserves for the container. If only limits are set,
                       requests default to them.
                     maxProperties: 8
@@ -2752,10 +2740,8 @@ spec:
                           - type: integer
                           - type: string
                           maxLength: 32
+                          pattern: ^[+-]?([0-9]+([.][0-9]*)?|[.][0-9]+)([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,2})?$
                           x-kubernetes-int-or-string: true
-                          x-kubernetes-validations:
-                          - message: must be a quantity such as 500m or 256Mi
-                            rule: '!string(self).matches(''[eE][+-]?[0-9]{3}'') && isQuantity(string(self))'
                         description: Maximum resources that the container can use. For etcd, allow memory of at
                           least three times the database size, and avoid a CPU limit, because throttling can cause
                           leader elections.
@@ -2767,10 +2753,8 @@ spec:
                           - type: integer
                           - type: string
                           maxLength: 32
+                          pattern: ^[+-]?([0-9]+([.][0-9]*)?|[.][0-9]+)([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,2})?$
                           x-kubernetes-int-or-string: true
-                          x-kubernetes-validations:
-                          - message: must be a quantity such as 500m or 256Mi
-                            rule: '!string(self).matches(''[eE][+-]?[0-9]{3}'') && isQuantity(string(self))'
                         description: Resources that the scheduler reserves for the container. If only limits are
                           set, requests default to them.
                         maxProperties: 8
@@ -3644,10 +3628,8 @@ spec:
                           - type: integer
                           - type: string
                           maxLength: 32
+                          pattern: ^[+-]?([0-9]+([.][0-9]*)?|[.][0-9]+)([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,2})?$
                           x-kubernetes-int-or-string: true
-                          x-kubernetes-validations:
-                          - message: must be a quantity such as 500m or 256Mi
-                            rule: '!string(self).matches(''[eE][+-]?[0-9]{3}'') && isQuantity(string(self))'
                         description: Maximum resources that the container can use. For etcd, allow memory of at
                           least three times the database size, and avoid a CPU limit, because throttling can cause
                           leader elections.
@@ -3659,10 +3641,8 @@ spec:
                           - type: integer
                           - type: string
                           maxLength: 32
+                          pattern: ^[+-]?([0-9]+([.][0-9]*)?|[.][0-9]+)([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,2})?$
                           x-kubernetes-int-or-string: true
-                          x-kubernetes-validations:
-                          - message: must be a quantity such as 500m or 256Mi
-                            rule: '!string(self).matches(''[eE][+-]?[0-9]{3}'') && isQuantity(string(self))'
                         description: Resources that the scheduler reserves for the container. If only limits are
                           set, requests default to them.
                         maxProperties: 8
@@ -3837,10 +3817,8 @@ spec:
                       - type: integer
                       - type: string
                       maxLength: 32
+                      pattern: ^[+-]?([0-9]+([.][0-9]*)?|[.][0-9]+)([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,2})?$
                       x-kubernetes-int-or-string: true
-                      x-kubernetes-validations:
-                      - message: must be a quantity such as 500m or 256Mi
-                        rule: '!string(self).matches(''[eE][+-]?[0-9]{3}'') && isQuantity(string(self))'
                     description: Maximum resources that the container can use. For etcd, allow memory of at least
                       three times the database size, and avoid a CPU limit, because throttling can cause leader
                       elections.
@@ -3852,10 +3830,8 @@ spec:
                       - type: integer
                       - type: string
                       maxLength: 32
+                      pattern: ^[+-]?([0-9]+([.][0-9]*)?|[.][0-9]+)([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,2})?$
                       x-kubernetes-int-or-string: true
-                      x-kubernetes-validations:
-                      - message: must be a quantity such as 500m or 256Mi
-                        rule: '!string(self).matches(''[eE][+-]?[0-9]{3}'') && isQuantity(string(self))'
                     description: Resources that the scheduler reserves for the container. If only limits are set,
                       requests default to them.
                     maxProperties: 8

@@ -11,6 +11,11 @@ BAD_FIELDS: dict[str, tuple[dict[str, Any], str, str]] = {
     ),
     "version with leading v": ({"version": "v3.7.3"}, "spec.version", "without a leading v"),
     "huge exponent": ({"storage": {"size": "1e999999999"}}, "spec.storage.size", "must be a quantity"),
+    "huge exponent in resources": (
+        {"resources": {"limits": {"memory": "1e999999999"}}},
+        "spec.resources.limits.memory",
+        "should match",
+    ),
     "too many pod labels": (
         {"podTemplate": {"metadata": {"labels": {f"l{number}": "" for number in range(65)}}}},
         "spec.podTemplate.metadata.labels",
@@ -196,7 +201,7 @@ BAD_FIELDS: dict[str, tuple[dict[str, Any], str, str]] = {
         "spec.options.extra",
         "must have at most 64 items",
     ),
-    "no resource": ({"resources": {"requests": {"cpu": "lots"}}}, "spec.resources.requests[cpu]", "such as 500m"),
+    "no resource": ({"resources": {"requests": {"cpu": "lots"}}}, "spec.resources.requests.cpu", "should match"),
     "numeric label value": (
         {"podTemplate": {"metadata": {"labels": {"a": 1}}}},
         "spec.podTemplate.metadata.labels.a",

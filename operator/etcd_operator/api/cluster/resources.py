@@ -5,18 +5,15 @@ from typing import Annotated
 from pydantic import WithJsonSchema, with_config
 from typing_extensions import TypedDict
 
-from etcd_operator.api.cel import is_quantity
 from etcd_operator.api.units import QUANTITY_SCHEMA
 
+#: A quantity whose exponent has at most two digits. The CEL rule `is_quantity` exceeds the cost limit of Kubernetes
+#: 1.31 in a map, because that version ignores the maxLength of an IntOrString.
+_QUANTITY_PATTERN = "^[+-]?([0-9]+([.][0-9]*)?|[.][0-9]+)([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,2})?$"
 _RESOURCE_LIST_SCHEMA = {
     "type": "object",
     "maxProperties": 8,
-    "additionalProperties": {
-        **QUANTITY_SCHEMA,
-        "x-kubernetes-validations": [
-            {"rule": is_quantity("self"), "message": "must be a quantity such as 500m or 256Mi"},
-        ],
-    },
+    "additionalProperties": {**QUANTITY_SCHEMA, "pattern": _QUANTITY_PATTERN},
 }
 
 
