@@ -82,7 +82,7 @@ def test_an_empty_spec_becomes_a_three_member_cluster(kubectl: Kubectl, created:
     assert (spec["members"], spec["version"], spec["paused"]) == (3, "3.7.3", False)
     assert spec["storage"] == {"size": "8Gi", "medium": "Disk", "deletionPolicy": "Retain"}
     assert spec["tls"]["peer"] == {"mode": "Managed"}
-    assert spec["tls"]["client"] == {"mode": "Managed", "rotationGracePeriod": "5m"}
+    assert spec["tls"]["client"] == {"mode": "Managed", "rotationGracePeriod": "5m", "bindingTimeout": "10m"}
     assert spec["options"]["quotaBackendBytes"] == "2Gi"
     assert "autoCompaction" not in spec["options"]
 
