@@ -383,7 +383,7 @@ class BaseController(ABC, Generic[MemoryT]):
         memory.too_large_since = memory.too_large_since or self._clock.now()
         try:
             raw = await self._kube.get(resource, key.namespace, key.name)
-            if raw is None or Claim.of(raw).shard != self._shard:
+            if raw is None or ShardAssignment.of(raw).shard != self._shard:
                 return
         except TooLarge as error:
             raw = {"metadata": error.details, "spec": {"clusterRef": memory.cluster_ref}}
