@@ -29,7 +29,7 @@ NAME = "etcd"
 STUCK_NAMESPACE = "stuck"
 OPERATOR_LABELS = f"app.kubernetes.io/name={OPERATOR}"
 CREATE_TIMEOUT_SECONDS = 180.0
-STUCK_TIMEOUT_SECONDS = 300.0
+STUCK_TIMEOUT_SECONDS = 600.0
 SETTLE_TIMEOUT_SECONDS = 90.0
 RESTART_TIMEOUT_SECONDS = 180.0
 #: The control plane has processed the copies when the machine uses less than this many cores.
@@ -271,7 +271,8 @@ def count_ready_series(metrics: str) -> int:
 def create_stuck_clusters(cluster: kube.Cluster, settings: Settings) -> int:
     """Create clusters in a namespace whose quota rejects all pods. Return how many were created.
 
-    Wait until they report the quota, because the probe measures clusters that are stuck and not a burst of creations.
+    Wait until they report the quota and have all of their objects, because the probe measures clusters that are stuck
+    and not a burst of creations. The proxy Deployment is created last, after the quota is reported.
     """
     log(f"Creating {settings.stuck} stuck clusters.")
     names: list[str] = []
@@ -286,6 +287,14 @@ def create_stuck_clusters(cluster: kube.Cluster, settings: Settings) -> int:
             names.append(name)
         for name in names:
             cluster.wait_for_one(is_stuck, "etcdclusters", STUCK_NAMESPACE, name, timeout=deadline - time.monotonic())
+        if settings.shape.proxy:
+            cluster.wait_for(
+                lambda deployments: len(deployments) == len(names),
+                "deployments",
+                STUCK_NAMESPACE,
+                timeout=deadline - time.monotonic(),
+                what="the proxy Deployments of the stuck clusters",
+            )
     return len(names)
 
 

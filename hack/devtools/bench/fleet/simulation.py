@@ -146,6 +146,8 @@ def poll(condition: Callable[[], bool], *, timeout: float) -> bool:
 
 def _configure_control_plane(cluster: kube.Cluster, node: Node) -> audit.AuditLog:
     """Enable the audit log and disable unneeded controllers."""
+    # Only the node lifecycle controller removes the taint of a new node. A remaining taint evicts pods.
+    cluster.wait_for(_has_no_taints, "nodes", None, what="the removal of the nodes' taints")
     folder = node.kubernetes / "audit"
     folder.mkdir()
     (folder / "policy.yaml").write_text(yaml.safe_dump(audit.POLICY))
@@ -159,6 +161,10 @@ def _configure_control_plane(cluster: kube.Cluster, node: Node) -> audit.AuditLo
     ]
     _restart_static_pod(cluster, node, "kube-apiserver", audit_flags)
     return audit.AuditLog(folder / "log")
+
+
+def _has_no_taints(nodes: kube.Snapshot) -> bool:
+    return not any(node["spec"].get("taints") for node in nodes.values())
 
 
 def _restart_static_pod(cluster: kube.Cluster, node: Node, program: str, flags: Sequence[str]) -> None:
