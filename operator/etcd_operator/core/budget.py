@@ -85,9 +85,14 @@ def blank_strings(content: bytes) -> bytes:
     return b"".join(chunks)
 
 
+def count_values(text: bytes) -> int:
+    """Count values as `Budget.max_values` does. Without `blank_strings`, the result is an upper bound."""
+    return sum(map(text.count, b",[{"))
+
+
 def check_structure(structure: bytes, budget: Budget) -> int:
     """Like `check_json`, for a result of `blank_strings`."""
-    values = sum(map(structure.count, b",[{"))
+    values = count_values(structure)
     check_limits(budget, size_bytes=len(structure), values=values)
     check_limits(budget, depth=max(accumulate(_depth_steps(structure, _NOT_BRACKETS), initial=0)))
     return values

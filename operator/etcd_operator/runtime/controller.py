@@ -197,7 +197,7 @@ class BaseController(ABC, Generic[MemoryT]):
 
     async def poll(self, memory: MemoryT) -> Result:
         """Reconcile an object that had no watch event since the last reconcile. Override this to save work."""
-        return await self._run_cached(memory.key, self.sync_cached) or await self._read_and_run(memory.key, self.sync)
+        return await self._run_cached_or_live(memory.key, self.sync_cached, self.sync)
 
     async def finalize(self, memory: MemoryT, raw: Manifest) -> Result:
         """Run the next cleanup step for a terminating object. A result without `requeue_after` ends the cleanup."""
@@ -218,7 +218,7 @@ class BaseController(ABC, Generic[MemoryT]):
                 memory.too_large_since = None
                 return result
             if changed or memory is None or memory.terminating:
-                return await self._run_cached(key, self.sync_cached) or await self._read_and_run(key, self.sync)
+                return await self._run_cached_or_live(key, self.sync_cached, self.sync)
             return await self.poll(memory)
         except Conflict as error:
             log.info("reconcile.conflict", error=str(error))
@@ -226,6 +226,15 @@ class BaseController(ABC, Generic[MemoryT]):
         except TooLarge as error:
             await self.report_too_large(key, error)
             raise
+
+    async def _run_cached_or_live(
+        self,
+        key: Key,
+        sync_cached: Callable[[MemoryT, Manifest], Awaitable[Result | None]],
+        sync: Callable[[MemoryT, Manifest], Awaitable[Result]],
+    ) -> Result:
+        """Reconcile from the watch cache, and from a live read if that gives no result."""
+        return await self._run_cached(key, sync_cached) or await self._read_and_run(key, sync)
 
     async def _run_cached(
         self, key: Key, sync: Callable[[MemoryT, Manifest], Awaitable[Result | None]]

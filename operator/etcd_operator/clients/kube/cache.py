@@ -25,6 +25,7 @@ from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.errors import Forbidden, TooLarge
 from etcd_operator.clients.kube.lists import SCAN_BUDGET, BoundedList, is_left_out
 from etcd_operator.clients.kube.resources import APISERVERBINDINGS, OWN_KINDS, SECRETS, Resource
+from etcd_operator.core.budget import count_values
 from etcd_operator.core.kube.names import (
     CLIENT_CLUSTER,
     CLIENT_NAMESPACE,
@@ -90,7 +91,7 @@ class Entry:
             terms=_index_terms(resource, raw),
             content=zlib.compress(text, 1) if len(text) <= MAX_OBJECT_BYTES and TOO_LARGE not in raw else b"",
             size_bytes=len(text),
-            values=sum(map(text.count, b",[{")),
+            values=count_values(text),
         )
 
     @property

@@ -7,7 +7,7 @@ conflicts, removes omitted fields and skips no-op updates. The client sends ever
 import asyncio
 import random
 import ssl
-from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
+from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import aclosing
 from datetime import datetime, timedelta
@@ -158,10 +158,7 @@ class Kube:
             query["labelSelector"] = selector
         if fields:
             query["fieldSelector"] = fields
-        try:
-            listed = await self._list_items(resource, namespace, query, metadata_only, limit, keep)
-        except Gone:
-            listed = await self._list_items(resource, namespace, query, metadata_only, limit, keep)
+        listed = await _retry_if_gone(lambda: self._list_items(resource, namespace, query, metadata_only, limit, keep))
         if omitted_namespaces is not None:
             omitted_namespaces |= listed.omitted_namespaces
         items = listed.items
@@ -197,10 +194,7 @@ class Kube:
                     await asyncio.sleep(0)
             return summaries.items
 
-        try:
-            return await scan_pages()
-        except Gone:
-            return await scan_pages()
+        return await _retry_if_gone(scan_pages)
 
     async def names(self, resource: Resource, namespace: str | None) -> Sequence[tuple[str, str]]:
         """Return (namespace, name) of every object, in one namespace or in all if `namespace` is None.
@@ -213,10 +207,7 @@ class Kube:
             metadata = (item.parse()["metadata"] async for item in checked)
             return [(fields["namespace"], fields["name"]) async for fields in metadata]
 
-        try:
-            return await list_names()
-        except Gone:
-            return await list_names()
+        return await _retry_if_gone(list_names)
 
     async def _list_items(
         self,
@@ -509,6 +500,14 @@ class Kube:
         if self._connection.untrusted and not isinstance(error, aiohttp.ClientConnectorError | ssl.SSLError):
             return type(error).__name__
         return str(error) or type(error).__name__
+
+
+async def _retry_if_gone(read_pages: Callable[[], Awaitable[T]]) -> T:
+    """Read a list, and start over once if its continue token has expired (HTTP 410)."""
+    try:
+        return await read_pages()
+    except Gone:
+        return await read_pages()
 
 
 def _label_selector(labels: Mapping[str, str]) -> str:

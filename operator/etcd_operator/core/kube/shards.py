@@ -17,7 +17,7 @@ from pydantic import ConfigDict, model_validator
 from etcd_operator.api.base import ApiModel
 from etcd_operator.api.cluster.access import LabelRequirement, LabelSelector
 from etcd_operator.api.shards import DEFAULT_SHARD, ShardName
-from etcd_operator.core.kube.names import Manifest, cluster_of_binding
+from etcd_operator.core.kube.names import Manifest, binding_namespaces, cluster_of_binding
 
 
 class ShardSelector(LabelSelector):
@@ -71,11 +71,10 @@ class ClusterSharding:
 
     @classmethod
     def of(cls, cluster: Manifest, shards: Sequence[Shard]) -> "ClusterSharding":
-        access = (cluster.get("spec") or {}).get("access") or {}
         return cls(
             assignment=ShardAssignment.of(cluster),
             selected_shard=select_shard(cluster, shards),
-            allowed_namespaces=(cluster["metadata"]["namespace"], *(access.get("bindingNamespaces") or ())),
+            allowed_namespaces=tuple(binding_namespaces(cluster)),
         )
 
 

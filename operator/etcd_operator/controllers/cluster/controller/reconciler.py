@@ -179,8 +179,9 @@ class EtcdClusterController(BaseController[ClusterMemory]):
             return self._next_poll(pending)
         # Reuse the members' responses. Querying an unresponsive member again would only delay the status update.
         reusable = responses if all_members else None
-        result = await self._run_cached(key, partial(self.sync_cached, recent=reusable))
-        return result or await self._read_and_run(key, partial(self._sync_live, recent=reusable))
+        return await self._run_cached_or_live(
+            key, partial(self.sync_cached, recent=reusable), partial(self._sync_live, recent=reusable)
+        )
 
     def dependents(self, key: Key) -> Iterable[Key]:
         """The end of a rollout changes that cluster's status. The event also queues the clusters that are next."""
