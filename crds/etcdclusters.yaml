@@ -305,36 +305,43 @@ spec:
                       maximum: 10000000
                       default: 10000
                     autoCompaction:
-                      description: Automatic compaction of the key history. Omit it for kube-apiserver, which performs
-                        its own compaction.
+                      description: Automatic compaction of the key history. The default does not affect a kube-apiserver
+                        that compacts by itself.
                       type: object
-                      required:
-                        - retention
                       x-kubernetes-validations:
                         - message: retention must be a duration such as 1h if mode is Periodic. To disable compaction,
-                            omit autoCompaction
+                            set mode to Disabled
                           rule: self.mode != 'Periodic' || (string(self.retention).matches('^([0-9]{1,5}(h|m|s|ms)){1,4}$')
                             && duration(string(self.retention)) > duration('0s'))
                         - message: retention must be a number of revisions such as 1000 if mode is Revision. To
-                            disable compaction, omit autoCompaction
+                            disable compaction, set mode to Disabled
                           rule: self.mode != 'Revision' || string(self.retention).matches('^[1-9][0-9]{0,17}$')
                       properties:
                         mode:
-                          description: Compaction mode. Periodic retains history for a period of time. Revision
-                            retains a number of revisions.
+                          description: |-
+                            Compaction mode. Periodic retains history for a period of time. Revision retains a number of revisions.
+
+                            With Disabled, a client must compact the history. Otherwise the database grows until it reaches its quota.
                           type: string
                           enum:
                             - Periodic
                             - Revision
+                            - Disabled
                           default: Periodic
                         retention:
-                          description: 'How much history to keep: a duration such as 1h with Periodic, a number
-                            such as 1000 with Revision.'
+                          description: |-
+                            How much history to keep at least: a duration such as 1h with Periodic, a number such as 1000 with Revision.
+
+                            Periodic compacts once per retention period, or hourly if that is shorter. The quota must therefore hold the writes of up to two periods. A kube-apiserver needs at least 5m.
                           maxLength: 32
                           x-kubernetes-int-or-string: true
+                          default: 30m
                           anyOf:
                             - type: integer
                             - type: string
+                      default:
+                        mode: Periodic
+                        retention: 30m
                     httpOnClientPort:
                       description: |-
                         Whether members serve HTTP, including the JSON gateway, on port 2379 in addition to gRPC. Port 2382 always does.
@@ -726,6 +733,9 @@ spec:
                     heartbeatInterval: 100ms
                     electionTimeout: 1s
                     snapshotCount: 10000
+                    autoCompaction:
+                      mode: Periodic
+                      retention: 30m
                     httpOnClientPort: false
                 tls:
                   description: TLS encryption and authentication. Enabled by default.
@@ -2428,6 +2438,9 @@ spec:
                   heartbeatInterval: 100ms
                   electionTimeout: 1s
                   snapshotCount: 10000
+                  autoCompaction:
+                    mode: Periodic
+                    retention: 30m
                   httpOnClientPort: false
                 tls:
                   peer:

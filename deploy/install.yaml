@@ -1786,6 +1786,9 @@ spec:
                 repository: gcr.io/etcd-development/etcd
               members: 3
               options:
+                autoCompaction:
+                  mode: Periodic
+                  retention: 30m
                 electionTimeout: 1s
                 heartbeatInterval: 100ms
                 httpOnClientPort: false
@@ -2983,6 +2986,9 @@ spec:
                 type: object
               options:
                 default:
+                  autoCompaction:
+                    mode: Periodic
+                    retention: 30m
                   electionTimeout: 1s
                   heartbeatInterval: 100ms
                   httpOnClientPort: false
@@ -2991,35 +2997,46 @@ spec:
                 description: etcd configuration.
                 properties:
                   autoCompaction:
-                    description: Automatic compaction of the key history. Omit it for kube-apiserver, which performs
-                      its own compaction.
+                    default:
+                      mode: Periodic
+                      retention: 30m
+                    description: Automatic compaction of the key history. The default does not affect a kube-apiserver
+                      that compacts by itself.
                     properties:
                       mode:
                         default: Periodic
-                        description: Compaction mode. Periodic retains history for a period of time. Revision retains
+                        description: 'Compaction mode. Periodic retains history for a period of time. Revision retains
                           a number of revisions.
+
+
+                          With Disabled, a client must compact the history. Otherwise the database grows until it
+                          reaches its quota.'
                         enum:
                         - Periodic
                         - Revision
+                        - Disabled
                         type: string
                       retention:
                         anyOf:
                         - type: integer
                         - type: string
-                        description: 'How much history to keep: a duration such as 1h with Periodic, a number such
-                          as 1000 with Revision.'
+                        default: 30m
+                        description: 'How much history to keep at least: a duration such as 1h with Periodic, a
+                          number such as 1000 with Revision.
+
+
+                          Periodic compacts once per retention period, or hourly if that is shorter. The quota must
+                          therefore hold the writes of up to two periods. A kube-apiserver needs at least 5m.'
                         maxLength: 32
                         x-kubernetes-int-or-string: true
-                    required:
-                    - retention
                     type: object
                     x-kubernetes-validations:
                     - message: retention must be a duration such as 1h if mode is Periodic. To disable compaction,
-                        omit autoCompaction
+                        set mode to Disabled
                       rule: self.mode != 'Periodic' || (string(self.retention).matches('^([0-9]{1,5}(h|m|s|ms)){1,4}$')
                         && duration(string(self.retention)) > duration('0s'))
                     - message: retention must be a number of revisions such as 1000 if mode is Revision. To disable
-                        compaction, omit autoCompaction
+                        compaction, set mode to Disabled
                       rule: self.mode != 'Revision' || string(self.retention).matches('^[1-9][0-9]{0,17}$')
                   electionTimeout:
                     default: 1s

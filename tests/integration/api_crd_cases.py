@@ -82,7 +82,7 @@ BAD_FIELDS: dict[str, tuple[dict[str, Any], str, str]] = {
     "zero compaction period": (
         {"options": {"autoCompaction": {"retention": "0s"}}},
         "spec.options.autoCompaction",
-        "omit autoCompaction",
+        "set mode to Disabled",
     ),
     "revision compaction with a duration": (
         {"options": {"autoCompaction": {"mode": "Revision", "retention": "1h"}}},
@@ -220,6 +220,7 @@ GOOD_FIELDS: dict[str, dict[str, Any]] = {
     "size as an integer": {"storage": {"size": 8589934592}, "options": {"quotaBackendBytes": 4294967296}},
     "CPU as an integer": {"resources": {"requests": {"cpu": 2}, "limits": {"memory": "1.5Gi"}}},
     "long heartbeat and election timeouts": {"options": {"heartbeatInterval": "500ms", "electionTimeout": "2s500ms"}},
+    "no compaction": {"options": {"autoCompaction": {"mode": "Disabled"}}},
     "periodic compaction": {"options": {"autoCompaction": {"retention": "1h30m"}}},
     "revision count as an integer": {"options": {"autoCompaction": {"mode": "Revision", "retention": 1000}}},
     "revision count as a string": {"options": {"autoCompaction": {"mode": "Revision", "retention": "1000"}}},

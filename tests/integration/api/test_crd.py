@@ -84,7 +84,7 @@ def test_an_empty_spec_becomes_a_three_member_cluster(kubectl: Kubectl, created:
     assert spec["tls"]["peer"] == {"mode": "Managed"}
     assert spec["tls"]["client"] == {"mode": "Managed", "rotationGracePeriod": "5m", "bindingTimeout": "10m"}
     assert spec["options"]["quotaBackendBytes"] == "2Gi"
-    assert "autoCompaction" not in spec["options"]
+    assert spec["options"]["autoCompaction"] == {"mode": "Periodic", "retention": "30m"}
 
 
 def test_missing_spec_is_defaulted(kubectl: Kubectl, created: ClusterFactory) -> None:

@@ -32,7 +32,6 @@ def test_empty_spec_has_production_defaults() -> None:
     assert spec.tls.renew_before < spec.tls.certificate_duration
     assert spec.options.quota_backend_bytes.bytes == 2 * 2**30
     assert spec.options.election_timeout.milliseconds() == 10 * spec.options.heartbeat_interval.milliseconds()
-    assert spec.options.auto_compaction is None
     assert spec.resources == {"requests": {"cpu": "100m", "memory": "256Mi"}}
 
 
@@ -54,7 +53,6 @@ def test_camel_case_fields_are_parsed() -> None:
     assert spec.image.pull_secrets[0].name == "registry"
     assert (spec.storage.size, spec.storage.storage_class_name) == (Quantity("1Gi"), "fast")
     assert spec.resources == {"limits": {"cpu": 2, "memory": "1Gi"}}
-    assert spec.options.auto_compaction is not None
     assert (spec.options.auto_compaction.mode, spec.options.auto_compaction.retention) == ("Revision", "1000")
     assert spec.options.extra == {"cors": "*", "pre-vote": True}
     assert spec.tls.client.extra_sans == ("etcd.example.com",)

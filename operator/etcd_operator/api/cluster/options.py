@@ -107,19 +107,28 @@ class AutoCompaction(ApiModel):
         Rule(
             f"self.mode != 'Periodic' || ({is_duration('string(self.retention)')}"
             " && duration(string(self.retention)) > duration('0s'))",
-            "retention must be a duration such as 1h if mode is Periodic. To disable compaction, omit autoCompaction",
+            "retention must be a duration such as 1h if mode is Periodic. To disable compaction, set mode to Disabled",
         ),
         Rule(
             "self.mode != 'Revision' || string(self.retention).matches('^[1-9][0-9]{0,17}$')",
-            "retention must be a number of revisions such as 1000 if mode is Revision. To disable compaction, omit "
-            "autoCompaction",
+            "retention must be a number of revisions such as 1000 if mode is Revision. To disable compaction, set "
+            "mode to Disabled",
         ),
     )
 
-    mode: Literal["Periodic", "Revision"] = "Periodic"
-    """Compaction mode. Periodic retains history for a period of time. Revision retains a number of revisions."""
-    retention: Annotated[str, BeforeValidator(str), WithJsonSchema(QUANTITY_SCHEMA)]
-    """How much history to keep: a duration such as 1h with Periodic, a number such as 1000 with Revision."""
+    mode: Literal["Periodic", "Revision", "Disabled"] = "Periodic"
+    """Compaction mode. Periodic retains history for a period of time. Revision retains a number of revisions.
+
+    With Disabled, a client must compact the history. Otherwise the database grows until it reaches its quota.
+    """
+    # A kube-apiserver compacts revisions that are 5 minutes old, and up to 15 during a failover (runCompactLoop in
+    # k8s.io/apiserver). With a longer retention, etcd finds its revision already compacted and does nothing.
+    retention: Annotated[str, BeforeValidator(str), WithJsonSchema(QUANTITY_SCHEMA)] = "30m"
+    """How much history to keep at least: a duration such as 1h with Periodic, a number such as 1000 with Revision.
+
+    Periodic compacts once per retention period, or hourly if that is shorter. The quota must therefore hold the writes
+    of up to two periods. A kube-apiserver needs at least 5m.
+    """
 
 
 class EtcdOptions(ApiModel):
@@ -157,8 +166,8 @@ class EtcdOptions(ApiModel):
     """
     snapshot_count: Annotated[int, Field(ge=1, le=10_000_000)] = 10000
     """Number of writes after which etcd takes a snapshot and truncates its log. Higher values use more memory."""
-    auto_compaction: AutoCompaction | None = None
-    """Automatic compaction of the key history. Omit it for kube-apiserver, which performs its own compaction."""
+    auto_compaction: AutoCompaction = Field(default_factory=AutoCompaction)
+    """Automatic compaction of the key history. The default does not affect a kube-apiserver that compacts by itself."""
     http_on_client_port: bool = False
     """Whether members serve HTTP, including the JSON gateway, on port 2379 in addition to gRPC. Port 2382 always does.
 

@@ -82,13 +82,14 @@ def etcd_options(spec: EtcdClusterSpec) -> Options:
     """Convert `spec.options` to etcd's units, bytes and milliseconds."""
     spec_options = spec.options
     compaction = spec_options.auto_compaction
+    compacts = compaction.mode != "Disabled"
     return Options(
         quota_bytes=spec_options.quota_backend_bytes.bytes,
         heartbeat_ms=spec_options.heartbeat_interval.milliseconds(),
         election_ms=spec_options.election_timeout.milliseconds(),
         snapshot_count=spec_options.snapshot_count,
-        auto_compaction_mode=compaction.mode.lower() if compaction else None,
-        auto_compaction_retention=str(compaction.retention) if compaction else None,
+        auto_compaction_mode=compaction.mode.lower() if compacts else None,
+        auto_compaction_retention=compaction.retention if compacts else None,
         http_on_client_port=spec_options.http_on_client_port,
         extra=spec_options.extra,
     )

@@ -139,6 +139,8 @@ def _disabled_features(spec: EtcdClusterSpec) -> Iterator[tuple[str, tuple[str, 
         yield "TLS is disabled", ("tls.certificateDuration", "tls.renewBefore", "tls.caRenewBefore", *options)
     if "Managed" not in tls_modes:
         yield "no TLS mode is Managed", ("tls.caDuration",)
+    if spec.options.auto_compaction.mode == "Disabled":
+        yield "spec.options.autoCompaction.mode is Disabled", ("options.autoCompaction.retention",)
     if spec.recovery.force_from is None:
         yield "spec.recovery.forceFrom is not set", ("recovery.acceptDataLoss", "recovery.skipRevisionBump")
 

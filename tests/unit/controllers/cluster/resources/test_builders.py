@@ -98,8 +98,11 @@ def test_options_are_converted_to_etcd_units() -> None:
     assert file["log-level"] == "debug"
 
 
-def test_auto_compaction_is_omitted_by_default() -> None:
-    assert "auto-compaction-mode" not in file_of(make_desired(), "a-0")
+def test_history_is_compacted_unless_compaction_is_disabled() -> None:
+    file = file_of(make_desired(), "a-0")
+    assert (file["auto-compaction-mode"], file["auto-compaction-retention"]) == ("periodic", "30m")
+    disabled = file_of(make_desired(options={"autoCompaction": {"mode": "Disabled"}}), "a-0")
+    assert not [key for key in disabled if key.startswith("auto-compaction")]
 
 
 def test_config_map_and_stateful_set_carry_cluster_record() -> None:
